@@ -8,6 +8,7 @@
 #include "damage.h"
 #include "format/text.h"
 #include "must.h"
+#include "some_eras.h"
 #include "tools/backup/backup_int.h"
 
 static bool
@@ -40,6 +41,7 @@ try_image(void)
     for (uint64_t id = 0; id < 2; id++)
         image_add(&image, (struct branch_folder){0, id})->lock =
             (struct lock_object){.data_format = DATA_FORMAT_NEWEST, .rule = RULE_OBJECT};
+    some_eras(&image.at[0]->eras);
     image_encode(&good, &image);
     MUST(image_decode(buffer_slice(&good), &image) == T4_OK && image.n == 2);
     bad = damage(buffer_slice(&good));

@@ -11,6 +11,7 @@
 #include "must.h"
 #include "node/catchup_message_int.h"
 #include "node/peer_message_int.h"
+#include "some_eras.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -44,11 +45,12 @@ main(int argc, char **argv)
         const struct catchup_message m = {(enum catchup_kind)(CATCHUP_ASK + chance(6)),
                                           .id = chance(UINT64_MAX),
                                           .number = chance(999)};
+        struct copy_description d = {
+            .base = chance(9), .flushed = chance(9), .last = chance(9)};
 
+        some_eras(&d.eras);
         catchup_message_encode(&bytes, &m);
-        copy_description_append(&bytes, &(struct copy_description){.base = chance(9),
-                                                                   .flushed = chance(9),
-                                                                   .last = chance(9)});
+        copy_description_append(&bytes, &d);
         for (uint64_t n = chance(3); n > 0; n--)
             bytes.data[chance(chance(2) == 0 ? 20 : bytes.len)] = (uint8_t)chance(256);
         LLVMFuzzerTestOneInput(bytes.data,

@@ -14,6 +14,7 @@
 #include "format/segment.h"
 #include "must.h"
 #include "node/peer_message_int.h"
+#include "some_eras.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 int peer_message_fuzz(unsigned long rounds, uint64_t seed);
@@ -41,7 +42,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 int
 peer_message_fuzz(unsigned long rounds, uint64_t seed)
 {
-    struct buffer bytes = {0}, entry = {0};
+    struct buffer bytes = {0}, entry = {0}, history = {0};
 
     chance_state = seed;
     for (unsigned long i = 0; i < rounds; i++) {
@@ -54,8 +55,16 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
         struct entry e = {
             .kind = ENTRY_NORMAL, .index = msg.prev, .term = 1, .revision = 1};
         struct peer_message decoded;
+        struct era_list eras;
 
-        peer_message_begin(&bytes, &msg, &(struct peer_news){0});
+        some_eras(&eras);
+        buffer_clear(&history);
+        if (eras.n > 0)
+            eras_encode(&history, &eras);
+        peer_message_begin(&bytes, &msg,
+                           &(struct peer_news){.data_format = eras.n > 0 ? DATA_FORMAT_ERAS : 0,
+                                               .era_tag = eras_tag(&eras),
+                                               .eras = buffer_slice(&history)});
         for (uint64_t n = chance(8); n > 0; n--) {
             e.index++;
             e.term += chance(2);
@@ -72,6 +81,7 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
     }
     buffer_free(&bytes);
     buffer_free(&entry);
+    buffer_free(&history);
     return 0;
 }
 

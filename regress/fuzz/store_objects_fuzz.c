@@ -31,6 +31,7 @@
 #include "format/standby_report.h"
 #include "format/text.h"
 #include "format/voters.h"
+#include "some_eras.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -129,8 +130,15 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct merge_record merges;
     struct segment segment;
     struct voters_record voters;
+    struct era_list eras;
     t4_status status;
 
+    if (eras_decode(object, &eras)) {
+        eras_encode(&again, &eras);
+        if (!eras_decode(buffer_slice(&again), &eras))
+            stop_at("accepted eras cannot be written again");
+        buffer_clear(&again);
+    }
     if (voters_decode(object, &voters) && voters.n > VOTERS_MAX)
         stop_at("too many voters were accepted");
     if ((status = segment_decode(object, &segment)) == T4_OK) {
@@ -170,8 +178,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     buffer_clear(&again);
     if (manifest_decode(object, &manifest) == T4_OK &&
-        slice_has_prefix(object,
-                         slice_str("t4-manifest 3\n"))) { /* older: written as 3 */
+        (manifest.eras.n > 0 ||
+         slice_has_prefix(object, slice_str("t4-manifest 3\n")))) { /* older: written as 3 */
         manifest_encode(&again, &manifest);
         same_again(object, &again, "a manifest that is accepted has another encoding");
     }
@@ -436,6 +444,7 @@ make_object(struct buffer *out)
                                            .compacted = -1,
                                            .n_runs = (uint32_t)chance(4)};
 
+    some_eras(&manifest.eras);
     manifest.n_checkpoints = (uint32_t)chance(4);
     if (manifest.n_checkpoints > 0) {
         manifest.newest = checkpoint;
@@ -449,7 +458,15 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(18)) {
+    switch (chance(20)) {
+    case 19:
+        if (manifest.eras.n > 0)
+            eras_encode(out, &manifest.eras);
+        break;
+    case 18:
+        manifest_encode(out, &manifest);
+        damage_lines(out);
+        break;
     case 17:
         site_encode(out,
                     &(struct site_object){.counter = 1,

@@ -133,6 +133,7 @@ def what_was_written():
                "everything in base64", out)
         code, out, err = export("--data-dir", instance.data_dir, "--format=text", "--to=1")
         TAP.ok(code == 0 and re.fullmatch(
+            r'index=1 term=\d+ revision=2 time=\S+ kind=normal space=system op=put key="eras" via=api\n'
             r'index=1 term=\d+ revision=2 time=\S+ kind=normal space=keys op=put key="key0" '
             r'create_revision=2 version=1 lease=0 value="value 0" via=api\n', out),
             "as text", out, err)

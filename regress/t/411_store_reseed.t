@@ -30,6 +30,7 @@ from s3test import settings
 ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
 ROOT, PATIENT = "--user=root:secret", "--command-timeout=60s"
 JUMP = 1 << 36
+OLD_FORMAT = "--data-format=5"
 
 
 def single(cluster, *options, **kind):
@@ -481,8 +482,9 @@ def write_unanswered(server, count):
     wait_for("the tail", lambda: all(has_on_disk(server, "wal/0*", b"unanswered%d" % i) for i in range(len(calls))))
 
 
-def uncommitted_tail(cluster, length):
+def uncommitted_tail(cluster, length, *options):
     """an old leader's uncommitted writes never replace acknowledged ones, whichever disk is named first"""
+    cluster.options += options
     cluster.options += ("--checkpoint-interval=200ms",)
     old, new = cluster.start(2)
     checkpointed_put(old, b"early")
@@ -504,16 +506,17 @@ def uncommitted_tail(cluster, length):
     fresh = join_and_kill_all(cluster)
     for servers in (old, new), (fresh, new, old), (old, fresh, new):
         assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
-    assert keys_after_reseed(cluster, (old, fresh), "--accept-loss") == [b"early", b"precious"]
-    if length == "8":
+    # Only the stored history orders an empty log against a longer one.
+    assert keys_after_reseed(cluster, (old, fresh), *(["--accept-loss"] if options else [])) == [b"early", b"precious"]
+    if length == "8" and options:
         assert_doubt(cluster, chosen=fresh, other=old)
         zero_log(fresh)
         assert_doubt(cluster, chosen=old, other=fresh)
 
 
-def earlier_generation(cluster):
+def earlier_generation(cluster, *options):
     """a longer log that an earlier re-seed gave up does not replace the writes since then"""
-    cluster.options += ("--checkpoint-interval=200ms",)
+    cluster.options += ("--checkpoint-interval=200ms", *options)
     kept, given_up = cluster.start(2)
     durable_put(kept, b"early")
     kept.stop()
@@ -533,7 +536,10 @@ def earlier_generation(cluster):
     fresh = join_and_kill_all(cluster)
     for servers in (given_up, leader), (leader, given_up), (given_up, fresh, stale):
         assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
-    assert_doubt(cluster, chosen=given_up, other=fresh)
+    if options:
+        assert_doubt(cluster, chosen=given_up, other=fresh)
+    else:
+        assert keys_after_reseed(cluster, (given_up, fresh)) == [b"early", b"precious"]
 
 
 def voted_leader(cluster, followers):
@@ -1049,6 +1055,7 @@ if os.environ.get("T4_RESEED") == "more":
              (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
              (branch_first,), (branch_first, "--promoted=up"), (same_seed_twice,), (foreign_family, "main"),
              (foreign_family, "branch"), (repaired_store,), (restarted_follower,), (attached_database,),
+             (earlier_generation, OLD_FORMAT), (uncommitted_tail, "8", OLD_FORMAT),
              (uncommitted_tail, "2")]  # as long as the new leader's log
     CASES += itertools.product([left_out_disk], ("single", "member"), ("empty", "entries"), ("plain", "no jump"),
                                ("kept", "collected"))

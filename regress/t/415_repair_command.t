@@ -298,7 +298,7 @@ def own_key(site):
     site.stop()
     lose_both(site)
     assert site.repair() == 1 and "--database-key-dir" in site.said
-    assert site.repair("--database-key-dir=" + site.top, "--data-format=5") == 0 and "data format 5" in site.said
+    assert site.repair("--database-key-dir=" + site.top, "--data-format=6") == 0 and "data format 6" in site.said
     site.start()
     site.check_writes()
 

@@ -316,7 +316,7 @@ static const struct {
     {"segment-max-size-mb", "1024", {"1025", "-1", "16MB", ""}},
     {"segment-max-age-sec", "10", {"-1", "31536001", "10s", "x"}},
     {"moved", "true", {"maybe", "2", ""}},
-    {"data-format", "5", {"1", "6", ""}},
+    {"data-format", "6", {"1", "7", ""}},
     {"from-snapshot", "/backup/etcd.db", {""}},
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */

@@ -107,7 +107,7 @@ jump(struct work *w, struct objectlog *log, int64_t above)
     if (status == T4_OK)
         status = recovery_find_end(log, &end, &w->error);
     if (status == T4_OK)
-        status = recovery_append_reset(log, "undrop",
+        status = recovery_append_reset(log, ERA_UNDROP,
                                        (struct jump){JUMP_LOST_TAIL, .above = above},
                                        &end, &w->error);
     if (status == T4_OK)

@@ -1,7 +1,7 @@
 /*
  * wal_command.c - t4 wal export.
  *
- * Shows the entries of <data>/wal, or of a file divergent-F-L.log that log/leadership/joint.c has
+ * Shows the entries of <data>/wal, or of a file divergent-F-L.log that log/leadership/join_tail.c has
  * saved aside, one line per mutation.  Nothing is written but standard output and error.
  *
  * The directory's lock is not taken, so this works beside a running server and is never in the
@@ -32,7 +32,7 @@
 #include "tools/inspect/inspect.h"
 
 #define PATH_BYTES 4096
-#define LENGTH_BYTES 4u /* before each entry of a divergent file, see joint.c */
+#define LENGTH_BYTES 4u /* before each entry of a divergent file, see join_tail.c */
 
 struct wal_flags {
     const char *data_dir, *file, *store;

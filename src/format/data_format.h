@@ -11,7 +11,8 @@
  *   4  t4 0.4.0: revoked tokens, records of merges, quotas, the owners of leases, announced
  *      members, modules that a deployer loaded, sorted files of format 2, folds beside
  *      checkpoints
- *   5  what t4 0.4.0 would misread: see the features below
+ *   5  t4 0.5.0: voters, standbys, unfinished changes
+ *   6  what t4 0.5.0 would misread: see the features below
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,7 +20,7 @@
 #define FORMAT_DATA_FORMAT_H
 
 #define DATA_FORMAT_OLDEST 2u /* that this version can write */
-#define DATA_FORMAT_NEWEST 5u
+#define DATA_FORMAT_NEWEST 6u
 
 /* The first format with each feature. */
 #define DATA_FORMAT_ORIGINS 3u
@@ -43,5 +44,6 @@
 #define DATA_FORMAT_VOTES 5u
 #define DATA_FORMAT_STANDBY 5u
 #define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */
+#define DATA_FORMAT_ERAS 6u
 
 #endif

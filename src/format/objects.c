@@ -14,7 +14,8 @@
  *   t4-manifest    If there are checkpoints, the lines of the newest one follow
  *                  `checkpoints`, from `index` on, then the names of all, newest first.
  *                  Format 1 ended after floor-index; it reads as a manifest without
- *                  checkpoints.  Format 2 had no barrier; it reads as 0.
+ *                  checkpoints.  Format 2 had no barrier; it reads as 0.  Format 4 ends with
+ *                  the eras, and a manifest without any has format 3.
  * A revision of -1 is written as 18446744073709551615.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -27,7 +28,8 @@
 #include "format/text.h"
 
 #define FORMAT 1
-#define MANIFEST_FORMAT 3
+#define MANIFEST_FORMAT 3u
+#define MANIFEST_WITH_ERAS 4u
 #define RESTORING_WITH_KEY 2u
 #define LOCK_MOVED 2u /* see above */
 
@@ -478,7 +480,7 @@ name_read(struct text_reader *r, struct checkpoint_name *name)
 void
 manifest_encode(struct buffer *out, const struct manifest_object *m)
 {
-    text_begin(out, "t4-manifest", MANIFEST_FORMAT);
+    text_begin(out, "t4-manifest", m->eras.n > 0 ? MANIFEST_WITH_ERAS : MANIFEST_FORMAT);
     TEXT_LINES(out, manifest_lines, m);
     TEXT_LINES(out, floor_lines, &m->floor);
     TEXT_LINES(out, archive_lines, &m->archive);
@@ -488,6 +490,8 @@ manifest_encode(struct buffer *out, const struct manifest_object *m)
         state_text(out, &m->newest);
     for (uint32_t i = 0; i < m->n_checkpoints; i++)
         name_text(out, &m->checkpoint[i]);
+    if (m->eras.n > 0)
+        eras_write_lines(out, &m->eras);
     text_end(out);
 }
 
@@ -527,5 +531,7 @@ manifest_decode(struct t4_slice text, struct manifest_object *m)
         m->barrier = text_read_u64(&r, "barrier");
     if (format >= 2)
         read_checkpoints(&r, m);
-    return text_verdict(&r, format, MANIFEST_FORMAT);
+    if (format >= MANIFEST_WITH_ERAS)
+        eras_read_lines(&r, &m->eras);
+    return text_verdict(&r, format, MANIFEST_WITH_ERAS);
 }

@@ -15,6 +15,7 @@
 
 #include "base/buffer.h"
 #include "format/data_format.h"
+#include "format/era.h"
 
 #define PUT_ID_BYTES 16
 #define HASH_BYTES 32
@@ -231,6 +232,11 @@ struct manifest_object {
     uint32_t n_checkpoints;          /* 0: none yet */
     struct checkpoint_object newest; /* a copy of the first one in the list */
     struct checkpoint_name checkpoint[MANIFEST_CHECKPOINTS_MAX]; /* newest first */
+    /*
+     * It has at least the eras of the newest checkpoint.  For later ones the chain decides: it may
+     * have more, and that of a standby may not have reached them yet.
+     */
+    struct era_list eras;
 };
 
 bool manifest_lists(const struct manifest_object *m, uint64_t term, uint64_t index);

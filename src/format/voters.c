@@ -8,6 +8,8 @@
  */
 #include "format/voters.h"
 
+#include "format/era.h"
+
 void
 voters_encode(struct buffer *out, const struct voters_record *v)
 {
@@ -60,6 +62,7 @@ voters_of_entry(struct byte_reader mutations, struct voters_record *out)
 {
     struct mutation m;
 
+    eras_of_entry(&mutations, NULL);
     return reader_left(&mutations) > 0 && mutations.next[0] == SPACE_SYSTEM &&
            entry_next(&mutations, &m) && slice_equal(m.key, slice_str(VOTERS_KEY)) &&
            voters_decode(m.value, out);

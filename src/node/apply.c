@@ -168,6 +168,30 @@ keep_within_budget(struct evaluation *e)
     engine_work_poke(e->engine_work);
 }
 
+/* The entry is certain now. */
+static void
+apply_eras(struct evaluation *e, const struct entry *head)
+{
+    struct byte_reader r = reader_of(buffer_slice(&e->entry));
+    struct era_list eras;
+    struct mutation record;
+    struct entry decoded;
+
+    CHECK(entry_decode_head(&r, &decoded) && entry_next(&r, &record) &&
+          eras_decode(record.value, &eras));
+    insert_versions(e, head, &record, 1);
+    core_set_eras(e->core, &eras);
+}
+
+static void
+add_eras(struct evaluation *e, const struct entry *head)
+{
+    struct era_list eras;
+
+    core_next_eras(e->core, head, publication_now(e->publication).index, &eras);
+    eras_add_to_entry(&e->entry, &eras);
+}
+
 enum etcd_error
 apply_effects(struct evaluation *e, const struct effects *f)
 {
@@ -180,6 +204,7 @@ apply_effects(struct evaluation *e, const struct effects *f)
                          .mutations = (uint32_t)(f->n + f->n_extra)};
     const struct mutation *figures = NULL;
     size_t n_figures = 0;
+    bool has_eras;
     enum etcd_error error;
 
     ASSERT(role_is_held(e->role));
@@ -193,11 +218,14 @@ apply_effects(struct evaluation *e, const struct effects *f)
         head.reset = (struct entry_reset){e->core->identity.generation, e->now.index,
                                           e->now.revision};
     }
-    head.mutations += (uint32_t)n_figures;
+    has_eras = core_eras_are_due(e->core, &head);
+    head.mutations += (uint32_t)n_figures + has_eras;
     if (e->core->identity.format >= DATA_FORMAT_ORIGINS)
         head.origin = e->origin;
     buffer_clear(&e->entry);
     entry_encode_head(&e->entry, &head);
+    if (has_eras)
+        add_eras(e, &head);
     for (size_t i = 0; i < f->n; i++)
         add_mutation(e, f->mutation[i]);
     for (size_t i = 0; i < f->n_extra; i++)
@@ -212,6 +240,8 @@ apply_effects(struct evaluation *e, const struct effects *f)
     e->now.revision = head.revision;
     if (f->compact_to > 0)
         e->now.compacted = f->compact_to;
+    if (has_eras)
+        apply_eras(e, &head);
     insert_versions(e, &head, f->mutation, f->n);
     insert_versions(e, &head, f->extra, f->n_extra);
     if (e->prefixes.touched != NULL) {

@@ -10,6 +10,7 @@
 
 #define KIND "t4-copy"
 #define FORMAT 1u
+#define FORMAT_WITH_ERAS 2u
 #define INDEX_MAX (UINT64_C(1) << 62)
 
 void
@@ -68,8 +69,10 @@ copy_description_append(struct buffer *out, const struct copy_description *d)
 {
     struct buffer text = {0};
 
-    text_begin(&text, KIND, FORMAT);
+    text_begin(&text, KIND, d->eras.n > 0 ? FORMAT_WITH_ERAS : FORMAT);
     TEXT_LINES(&text, lines, d);
+    if (d->eras.n > 0)
+        eras_write_lines(&text, &d->eras);
     text_end(&text);
     buffer_append_slice(out, buffer_slice(&text));
     buffer_free(&text);
@@ -85,7 +88,10 @@ copy_description_decode(struct t4_slice text, struct copy_description *out)
     if (!text_open(&r, text, KIND, &format))
         return false;
     TEXT_READ_LINES(&r, lines, out);
-    return text_verdict(&r, format, FORMAT) == T4_OK && out->base <= out->flushed &&
-           out->flushed <= out->last && out->place.last_index <= out->last &&
-           out->last < INDEX_MAX && out->data_format <= DATA_FORMAT_NEWEST;
+    if (format >= FORMAT_WITH_ERAS)
+        eras_read_lines(&r, &out->eras);
+    return text_verdict(&r, format, FORMAT_WITH_ERAS) == T4_OK &&
+           out->base <= out->flushed && out->flushed <= out->last &&
+           out->place.last_index <= out->last && out->last < INDEX_MAX &&
+           out->data_format <= DATA_FORMAT_NEWEST;
 }

@@ -34,6 +34,7 @@ struct copy_description {
     /* What the source remembers of the store */
     uint64_t lock_counter, manifest_counter;
     struct chain_floor place;
+    struct era_list eras; /* as of `last`; empty in older formats */
     /* The receiver's */
     uint64_t last_term;
     bool saves_log;    /* its old log may have writes that the cluster has given up */

@@ -12,8 +12,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/mvcc/sweep.h"
-#include "format/entry.h"
-#include "format/jump.h"
+#include "format/copies.h"
 #include "format/segment.h"
 #include "node/disk_int.h"
 #include "node/intake_int.h"
@@ -207,13 +206,41 @@ receive_parts(struct reception *r, struct error *error)
     return status == T4_OK ? staged_log_sync(&r->log, error) : status;
 }
 
-/* Only a jump of revisions gives up committed entries. */
-static bool
-has_missed_jump(const struct reception *r)
+/* Decides what must stay of our own files, before the copy replaces them. */
+static t4_status
+compare_with_copy(struct reception *r, uint64_t generation, struct error *error)
 {
-    return wal_last_index(r->core->wal) > 0 &&
-           jump_lies_between(publication_now(r->core->member->publication).revision,
-                             r->log.last_revision);
+    struct core *c = r->core;
+    struct published now = publication_now(c->member->publication);
+    struct era_list eras;
+    struct copy_summary own = {&eras, wal_last_index(c->wal), .committed = now.index,
+                               .sample = {now.index, now.revision},
+                               .generation = generation};
+    const struct copy_summary theirs = {&r->copy.eras,
+                                        r->copy.last,
+                                        r->copy.last,
+                                        r->log.last_term,
+                                        .sample = {r->copy.last, r->log.last_revision},
+                                        .generation = r->copy.generation};
+    struct copy_comparison found;
+
+    if (own.last_index < own.committed) /* the log has not begun after a checkpoint yet */
+        own.last_index = own.committed;
+    core_recall_eras(c, &eras);
+    wal_replay(c->wal,
+               wal_has(c->wal, now.index + 1) ? now.index : wal_first_index(c->wal) - 1,
+               own.last_index, eras_note_entry, &eras, &(struct error){0});
+    own.last_term = eras.term;
+    found = copies_compare(&own, &theirs);
+    if (found.relation != COPY_FORKED && found.relation != COPY_UNKNOWN)
+        return T4_OK;
+    r->copy.saves_log =
+        found.common == 0 || found.common < own.committed ||
+        (found.other_next != NULL && era_may_lose_writes(found.other_next));
+    if (found.common >= own.committed || wal_has(c->wal, found.common + 1) ||
+        core_keep_engine(c))
+        return T4_OK;
+    return error_set(error, T4_E_NOSPACE, "cannot write to %s", c->data_dir);
 }
 
 t4_status
@@ -245,7 +272,8 @@ catchup_receive(struct catchup *k, uint64_t peer, uint64_t least, uint64_t *lack
     }
     ask_source(&r, CATCHUP_CLOSE, 0, NULL);
     r.copy.last_term = r.log.last_term;
-    r.copy.saves_log = has_missed_jump(&r);
+    if (status == T4_OK)
+        status = compare_with_copy(&r, wish.generation, error);
     staged_log_close(&r.log);
     mvcc_free(r.mvcc);
     if (r.engine != NULL)

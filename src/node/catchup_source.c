@@ -58,6 +58,11 @@ describe_end(struct core *c, struct copy_description *d, struct error *error)
     d->generation = generation;
     d->data_format = c->identity.format;
     d->last = applied > d->place.last_index ? applied : d->place.last_index;
+    core_read_eras(c, &d->eras);
+    if (applied < d->last)
+        wal_replay(c->wal, applied, d->last, eras_note_entry, &d->eras,
+                   &(struct error){0});
+    eras_cut(&d->eras, d->last);
     return wal_has(c->wal, d->last)
                ? T4_OK
                : error_set(error, T4_E_UNAVAILABLE, "it has not caught up itself");

@@ -18,7 +18,7 @@
 
 #define STAGED_LOG "wal.incoming"
 #define DESCRIPTION "incoming"
-#define DESCRIPTION_MAX 4096u
+#define DESCRIPTION_MAX 32768u
 
 /* --- the staged files --------------------------------------------------------------- */
 
@@ -202,6 +202,7 @@ switch_log(struct core *c, const struct copy_description *d, const char *dir,
         status = save_old_log(c, dir, error);
     if (status == T4_OK) {
         core_remove_file(c, "wal");
+        core_forget_saved_eras(c);
         if (c->options.store != NULL)
             snprintf(memory.url, sizeof memory.url, "%s", object_url(c->options.store));
         status = leadership_adopt_memory(env, c->data_dir, &ids, &memory, error);

@@ -39,6 +39,7 @@ core_init(struct core *c, const struct node_options *o)
     task_list_init(&c->tasks, o->env, true);
     mutex_init(&c->lead_change.lock);
     mutex_init(&c->divergence.lock);
+    mutex_init(&c->eras.lock);
     lazy_init(&c->divergence.rebuilder);
     lazy_init(&c->keeper);
     mutex_init(&c->lease_lock);
@@ -64,6 +65,7 @@ core_free(struct core *c)
     lazy_destroy(&c->keeper);
     lazy_destroy(&c->divergence.rebuilder);
     mutex_destroy(&c->divergence.lock);
+    mutex_destroy(&c->eras.lock);
     mutex_destroy(&c->lease_lock);
     if (c->options.usage == NULL)
         usage_free(c->usage);

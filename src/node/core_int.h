@@ -25,6 +25,7 @@
 #include "log/wal/wal.h"
 #include "node/clock.h"
 #include "node/divergence_int.h"
+#include "node/eras_int.h"
 #include "node/node.h"
 #include "node/store_loss_int.h"
 
@@ -80,6 +81,7 @@ struct core {
     _Atomic enum keeper_mode keeper_mode;
     _Atomic uint32_t n_unseen; /* core_note_write() calls since keeper_tick() acted */
     struct divergence divergence;
+    struct node_eras eras;
     struct known_loss loss;
     struct server_clock own_clock;   /* use options.clock, which may be another */
     _Atomic uint64_t newest_ms;      /* the time of the newest entry */
@@ -220,6 +222,8 @@ bool core_doom_engine(struct core *c);
 bool core_doom_history(struct core *c);
 /* True once after that. */
 bool core_history_was_doomed(struct core *c);
+/* The next replacement of the engine keeps the old one until the operator deletes it. */
+bool core_keep_engine(struct core *c);
 /* As engine_stats(), from any thread, even while the engine is being replaced. */
 t4_status core_engine_stats(struct core *c, struct t4_engine_stats *stats);
 /*

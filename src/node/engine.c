@@ -10,12 +10,14 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/sort/sort.h"
 #include "data/txn/request.h"
 #include "node/core_int.h"
@@ -23,6 +25,8 @@
 #define ASIDE_NAME "set-aside"
 #define INCOMING_NAME "incoming"
 #define LATECOMER "latecomer"
+#define KEEP_ENGINE "keep-engine"
+#define UNFINISHED_KEPT ENGINE_ASIDE ".kept"
 #define UNFINISHED_ASIDE ENGINE_ASIDE ".new"
 #define DELETED_ASIDE ENGINE_ASIDE ".deleted"
 
@@ -76,6 +80,12 @@ core_history_was_doomed(struct core *c)
     if (was_doomed)
         core_remove_file(c, LATECOMER);
     return was_doomed;
+}
+
+bool
+core_keep_engine(struct core *c)
+{
+    return create_empty_file(c, KEEP_ENGINE) && core_sync_folder(c, NULL, NULL) == T4_OK;
 }
 
 /* Discarding the whole engine is cheap: the next start does it in about a second. */
@@ -193,6 +203,35 @@ finish_aside(struct core *c, const char *unfinished, struct error *error)
     return status;
 }
 
+/* Nothing deletes a folder of this name.  After a crash, UNFINISHED_KEPT makes the next start go on. */
+static t4_status
+keep_for_operator(struct core *c, const char *dir, struct error *error)
+{
+    struct env *env = c->options.env;
+    char name[64], *unfinished = env_path(c->data_dir, UNFINISHED_KEPT), *path;
+    struct emptying e = {env, dir, unfinished, T4_OK, error};
+    t4_status status;
+
+    snprintf(name, sizeof name, ENGINE_ASIDE "-%" PRIu64,
+             env->wall_ns(env->state) / MILLISECOND);
+    path = env_path(c->data_dir, name);
+    status = env->list(env->state, dir, take_out, &e, error);
+    if (status == T4_OK || status == T4_E_NOTFOUND)
+        status = e.status;
+    if (status == T4_OK && core_has_file(c, UNFINISHED_KEPT) &&
+        (status = env->sync_dir(env->state, unfinished, error)) == T4_OK &&
+        (status = env->rename(env->state, unfinished, path, error)) == T4_OK)
+        LOG_WARN(
+            "nothing shows that the database has all writes of the old storage engine, "
+            "so it was kept",
+            "saved", path, "hint", "delete that folder when you no longer need it", NULL);
+    if (status == T4_OK)
+        core_remove_file(c, KEEP_ENGINE);
+    mem_free(path);
+    mem_free(unfinished);
+    return status;
+}
+
 /*
  * Only the first engine is kept.  While it is there, a later one has nothing that did not just
  * come from the log or the store.  After a crash, UNFINISHED_ASIDE makes the next start go on.
@@ -207,7 +246,9 @@ empty_folder(struct core *c, const char *dir, bool keeps, struct error *error)
     t4_status status;
 
     make_room(c);
-    status = env->list(env->state, dir, take_out, &e, error);
+    status = core_has_file(c, KEEP_ENGINE) ? keep_for_operator(c, dir, error) : T4_OK;
+    if (status == T4_OK)
+        status = env->list(env->state, dir, take_out, &e, error);
     if (status == T4_E_NOTFOUND) {
         status = T4_OK;
     } else if (status == T4_OK) {
@@ -310,8 +351,8 @@ t4_status
 core_open_engine(struct core *c, enum old_engine old, struct error *error)
 {
     char *dir = env_path(c->data_dir, "engine");
-    bool doomed =
-        core_has_file(c, NODE_ENGINE_DOOMED) || core_has_file(c, UNFINISHED_ASIDE);
+    bool doomed = core_has_file(c, NODE_ENGINE_DOOMED) ||
+                  core_has_file(c, UNFINISHED_ASIDE) || core_has_file(c, UNFINISHED_KEPT);
     t4_status status = T4_OK;
 
     if (c->engine != NULL)

@@ -69,6 +69,15 @@ node_standby_look(const struct node *n, struct standby_report *out)
     return true;
 }
 
+bool
+node_standby_follows(const struct node *n)
+{
+    struct leadership_view view;
+
+    leadership_look(n->core.leadership, &view);
+    return view.state == LEADERSHIP_FOLLOWING && !view.degraded;
+}
+
 /* It stays ready while the primary is down, because that is when it is needed. */
 static void
 look_at_standby(struct node *n, struct node_health *h)

@@ -298,8 +298,10 @@ identity_upgrade(struct core *c, struct error *error)
                 ? "keeping the data format of t4 0.1.0, which has no origins and no users"
             : c->identity.format < DATA_FORMAT_MERGES
                 ? "keeping the data format of t4 0.3.0, which does not record merges"
-                : "keeping the data format of t4 0.4.0",
-            "hint", "once no server needs an earlier version, start with --data-format=5",
+            : c->identity.format < DATA_FORMAT_VOTES
+                ? "keeping the data format of t4 0.4.0"
+                : "keeping the data format of t4 0.5.0, which does not store its history",
+            "hint", "once no server needs an earlier version, start with --data-format=6",
             NULL);
     return T4_OK;
 }

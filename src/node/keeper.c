@@ -218,6 +218,7 @@ drop_segments(struct keeper *k, uint64_t now)
     if (o->engine_ops == NULL || covered == 0 ||
         k->core->loss.level == LOSS_OF_RECOVERY || divergence_holds_logs(k->core, is_low))
         return REST_NS;
+    core_save_eras(k->core, flushed);
     if (k->core->member != NULL && !is_low)
         everywhere = k->core->member->on_all_voters;
     if (everywhere <= unneeded) {

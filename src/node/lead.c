@@ -81,6 +81,7 @@ take_the_log(struct lead *l, struct evaluation *e, const struct leadership_acqui
         status = recover_more(e, last, commit, error);
     if (status != T4_OK)
         return status;
+    c->eras.slot = a->place.next_slot;
     restart_leases(e, a->all_leases_full);
     if (committed.compacted > 0)
         mvcc_compact(c->mvcc, committed.compacted);
@@ -98,7 +99,8 @@ take_the_log(struct lead *l, struct evaluation *e, const struct leadership_acqui
 
 /* A serving node can only move forward. To reload an older checkpoint it must restart. */
 static t4_status
-on_rebase(void *arg, const struct checkpoint_object *c, struct error *error)
+on_rebase(void *arg, const struct checkpoint_object *c, bool keeps_old,
+          struct error *error)
 {
     struct lead *l = arg;
     struct evaluation *e = role_take(l->role);
@@ -106,7 +108,11 @@ on_rebase(void *arg, const struct checkpoint_object *c, struct error *error)
 
     wal_reader_close(l->unapplied);
     l->unapplied = NULL;
-    if (l->core->hub == NULL) {
+    if (keeps_old && !core_keep_engine(l->core)) {
+        status =
+            error_set(error, T4_E_NOSPACE, "cannot write to %s; make room on its disk",
+                      l->core->data_dir);
+    } else if (l->core->hub == NULL) {
         status = recover_from_checkpoint(e, c, error);
     } else if (c->index > wal_last_index(l->core->wal)) {
         struct hydration *next;
@@ -125,6 +131,12 @@ on_rebase(void *arg, const struct checkpoint_object *c, struct error *error)
     }
     role_leave(l->role);
     return status;
+}
+
+static void
+on_read_eras(void *arg, struct era_list *out)
+{
+    core_recall_eras(((struct lead *)arg)->core, out);
 }
 
 static t4_status
@@ -347,6 +359,7 @@ checkpointer_options_of(struct lead *l, uint64_t term)
         .copy = {engine_copy_records, l->core->mvcc},
         .has_gap = l->has_gap,
         .read_engine = lead_read_engine,
+        .read_eras = on_read_eras,
         .suspects = on_suspicion,
         .advance = lead_advance,
         .set = o->checkpoint,
@@ -377,6 +390,7 @@ on_make_room(void *arg, uint64_t term)
     if (options.set.interval_ns == 0 || on_held(arg))
         return;
     options.covered = NULL; /* the local log has not been replayed yet */
+    options.read_eras = NULL;
     options.generation = 0; /* the store may still lack our reset entry */
     status = checkpointer_make_room(&options, &error);
     if (status != T4_OK && status != T4_E_CANCELLED)
@@ -462,7 +476,7 @@ on_accepted(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
     struct checkpoint_mark mark = {index, bytes, *place, compacted};
     struct checkpointer *c = atomic_load(&l->checkpoints);
 
-    l->scrubbing.end_slot = place->next_slot;
+    l->scrubbing.end_slot = l->core->eras.slot = place->next_slot;
     if (l->core->member != NULL)
         member_stored(l->core->member, l->term, place);
     if (c != NULL)
@@ -590,6 +604,7 @@ on_attached(void *arg, const struct leadership_acquired *a)
     struct lead *l = arg;
 
     free_checkpoints(l);
+    l->core->eras.slot = a->place.next_slot;
     l->has_gap = a->gap_end != 0;
     publication_stored(l->publication, a->object_frontier, a->object_revision);
     member_stored(l->core->member, a->term, &a->place);
@@ -754,6 +769,7 @@ lead_identify(struct lead *l, struct error *error)
         .metrics = &l->core->metrics,
         .arg = l,
         .now_ms = on_now_ms,
+        .read_eras = on_read_eras,
         .raise_format = on_raise_format,
         .rebase = on_rebase,
         .make_room = on_make_room,
@@ -835,7 +851,8 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     struct error why = {0};
     /* Reads of an older state are harmless, but not with an older set of permissions. */
     bool needs_store = l->was_fresh || r->needs_base || r->log_was_healed ||
-                       r->accounts_in_doubt || r->history_in_doubt || l->core->awaits_fork;
+                       r->accounts_in_doubt || r->history_in_doubt ||
+                       l->core->awaits_fork;
     uint64_t wait_ns = needs_store ? UINT64_MAX / 4 : l->core->options.store_grace_ns;
 
     if (r->accounts_in_doubt)

@@ -506,6 +506,7 @@ node_peer_down(struct node *n, uint64_t peer)
     i = member_find(m, peer);
     if (i < CLUSTER_MAX) {
         m->peer[i].is_up = false;
+        m->peer[i].era_tag = 0; /* it may come back with another disk */
         member_update_view(m);
         if (m->core->options.hand_over == NULL && member_leads(m)) {
             m->reader.must_mark = true;
@@ -627,7 +628,8 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
                 checking_receive(&n->checking, peer, message));
     mutex_lock(&m->lock);
     p.msg.from = member_find(m, peer);
-    if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX && admit_generation(m, &p)) {
+    if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX && member_admit_history(m, &p) &&
+        admit_generation(m, &p)) {
         m->peer[p.msg.from].is_filling = p.news.is_filling;
         m->peer[p.msg.from].watch_rate = p.news.watch_rate;
         if (p.msg.kind == MSG_APPEND)

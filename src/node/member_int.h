@@ -2,6 +2,7 @@
  * member_int.h - runs the cluster protocol (log/replication) for a node.
  *
  *   member_voters.c numbers the servers, and tracks the lists of voters in the log
+ *   member_eras.c   keeps out peers of another history
  *   member_step.c   feeds the state machine, and performs or queues its actions
  *   member_waits.c  requests that wait for a read index
  *   member_lock.c   the threads that read and swap the lock
@@ -40,9 +41,9 @@
 struct member_peer {
     uint64_t id;
     bool is_up, is_filling;
-    uint64_t watch_rate;       /* as in its last message */
-    size_t sent_bytes;         /* since it was last paused or idle */
-    struct wal_reader *reader; /* while it catches up */
+    uint64_t watch_rate, era_tag; /* as in its last message */
+    size_t sent_bytes;            /* since it was last paused or idle */
+    struct wal_reader *reader;    /* while it catches up */
     uint64_t reader_next;
     uint64_t old_index, old_term; /* the last entry that was read for it */
 };
@@ -147,6 +148,7 @@ struct member {
     /* Votes */
     struct buffer lists;        /* of struct voters_record, see member_voters.c */
     bool must_list, must_jump;  /* after ACT_VOTERS */
+    bool must_raise;            /* our directory to own.data_format */
     bool must_attach;           /* this term has not started the store thread yet */
     uint64_t newest_generation; /* that a leader has shown us */
     bool leader_has_votes;      /* as last heard */
@@ -203,6 +205,13 @@ void member_next_voters(const struct member *m, uint64_t index,
 /* Finds the lists again after the log or the state was replaced. It takes the role. */
 t4_status member_load_voters(struct member *m, struct cluster_log *log,
                              struct error *error);
+
+/* member_eras.c; both need the lock */
+
+/* Begins a message for that peer in m->message. */
+void member_begin_message(struct member *m, const struct cluster_msg *msg);
+/* False: the sender has committed entries of another history, so its terms mean nothing here. */
+bool member_admit_history(struct member *m, const struct peer_message *p);
 
 /* member_step.c; all need the lock, except where noted */
 

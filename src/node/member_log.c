@@ -156,6 +156,7 @@ apply(struct member *m, uint64_t commit, struct error *error)
             wal_reader_open_at(m->core->wal, e->now.index + 1, &m->apply_reader, error);
     if (status == T4_OK)
         status = recover_follow(e, m->apply_reader, commit, error);
+    m->core->eras.has_followed = true;
     leases_changed(e);
     leave_role(m);
     if (is_batch) {
@@ -349,6 +350,18 @@ log_voters(struct member *m)
     leave_role(m);
     if (!is_written)
         member_stored(m, m->led_term, NULL);
+}
+
+/* A leader cannot wait for room.  Until a later term, its entries then keep the old format. */
+static void
+raise_while_leading(struct member *m, uint32_t data_format)
+{
+    struct error error = {0};
+
+    role_take(m->role);
+    if (identity_raise(m->core, data_format, &error) != T4_OK)
+        LOG_ERROR("cannot raise the data format", "reason", error.message, NULL);
+    leave_role(m);
 }
 
 /* The commit of the term's first entry tells us what earlier terms committed. */
@@ -709,7 +722,8 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     m->own.data_format = m->core->identity.format;
     m->may_serve =
         !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
-        !r->history_in_doubt && !m->core->awaits_fork && a.object_frontier <= m->applied &&
+        !r->history_in_doubt && !m->core->awaits_fork &&
+        a.object_frontier <= m->applied &&
         !(m->core->options.wants_majority && identity_has_lost_entries(m->core));
     begin_terms(m, log, m->applied);
     return read_terms(m, log, error);
@@ -746,7 +760,7 @@ struct turn {
     uint64_t commit;
     struct peer_news heard;
     uint32_t data_format;
-    bool leads, accepts, must_list, must_reset, must_record, is_quiet;
+    bool leads, accepts, must_list, must_raise, must_reset, must_record, is_quiet;
 };
 
 /* [lock] */
@@ -760,11 +774,13 @@ begin_turn(struct member *m, bool is_quiet)
                      .leads = member_leads(m),
                      .accepts = cluster_accepts(&m->machine),
                      .must_list = m->must_list,
+                     .must_raise = m->must_raise,
                      .must_reset = m->must_reset,
                      .must_record = m->must_record,
                      .is_quiet = is_quiet};
 
     m->tasks = m->last_task = NULL;
+    m->must_raise = false;
     return t;
 }
 
@@ -851,7 +867,8 @@ follow(struct member *m, const struct turn *turn, struct error *error)
 static bool
 turn_is_small(const struct member *m)
 {
-    if (m->tasks != NULL || m->must_reset || m->must_list || !waits_are_brief(m))
+    if (m->tasks != NULL || m->must_reset || m->must_list || m->must_raise ||
+        !waits_are_brief(m))
         return false;
     if (m->led_term == 0)
         return m->has_confirmed && m->machine.commit <= m->applied;
@@ -887,6 +904,8 @@ run_turn(struct member *m, const struct turn *turn)
         defer_end();
         if (turn->must_list) /* an opening entry comes before any write */
             log_voters(m);
+        if (turn->must_raise)
+            raise_while_leading(m, turn->data_format);
         steer(m, turn->accepts);
     } else {
         bool insisted = shortage_insist(true);

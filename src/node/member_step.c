@@ -181,7 +181,7 @@ send_message(struct member *m, const struct cluster_msg *msg)
     head.needs_lock |= m->machine.now < m->suspended_until;
     if (msg->yields)
         m->own.stored_revision = (uint64_t)m->publication->stored_revision;
-    peer_message_begin(&m->message, &head, &m->own);
+    member_begin_message(m, &head);
     if (msg->kind == MSG_ENTRIES)
         add_pulled_entries(m, msg);
     else if (msg->last > msg->prev)
@@ -418,7 +418,8 @@ member_log_has_work(const struct member *m)
         return c->commit > m->applied || (m->heard.place.last_index <= m->applied &&
                                           (m->heard.place.next_slot != m->followed_slot ||
                                            m->heard.covered != m->followed_covered));
-    if (!member_leads(m) || m->must_list || m->own.accepts != cluster_accepts(c))
+    if (!member_leads(m) || m->must_list || m->must_raise ||
+        m->own.accepts != cluster_accepts(c))
         return true;
     if (m->marks.len == 0)
         return member_has_drained(m);
@@ -568,6 +569,17 @@ offer_for_upload(struct member *m)
     m->unoffered_bytes = 0;
 }
 
+/* A leader by votes swaps the lock while it serves, so no join raises its directory. */
+static void
+follow_own_lock(struct member *m)
+{
+    if (m->known.body.data_format <= m->own.data_format ||
+        m->known.body.term != m->led_term || !member_leads(m))
+        return;
+    m->own.data_format = m->known.body.data_format;
+    m->must_raise = true;
+}
+
 void
 member_step(struct member *m, struct cluster_event event, const struct peer_message *from)
 {
@@ -578,6 +590,7 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
         m->own.data_format = from->news.data_format;
     if (event.kind != EV_READ)
         step_once(m, event, from);
+    follow_own_lock(m);
     if (m->must_trim) {
         m->must_trim = false;
         step_once(m,

@@ -22,7 +22,8 @@
 /*
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
  * of the flags `lacks_...`, a counted text follows, with `yields` a revision, and with `paces` a
- * rate.  t4 0.4.0 ignores all three.
+ * rate.  t4 0.4.0 ignores all three.  From DATA_FORMAT_ERAS on, the tag of the eras and their
+ * counted list come last, and after a list the applied index.
  */
 static const size_t flags[] = {
     AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
@@ -85,6 +86,12 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
         buffer_append_varint(out, news->stored_revision);
     if (news->paces)
         buffer_append_varint(out, news->watch_rate);
+    if (news->data_format >= DATA_FORMAT_ERAS) {
+        buffer_append_varint(out, news->era_tag);
+        buffer_append_counted(out, news->eras);
+        if (news->eras.len > 0)
+            buffer_append_varint(out, news->applied);
+    }
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -145,6 +152,12 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         out->news.watch_rate = reader_varint(&r);
     if (out->msg.yields)
         out->news.stored_revision = reader_varint(&r);
+    if (out->news.data_format >= DATA_FORMAT_ERAS) {
+        out->news.era_tag = reader_varint(&r);
+        out->news.eras = reader_counted(&r);
+        if (out->news.eras.len > 0)
+            out->news.applied = reader_varint(&r);
+    }
     if (r.bad || out->msg.inc == 0 || out->news.stored_revision > INT64_MAX ||
         out->msg.prev > INDEX_MAX)
         return T4_E_CORRUPT;

@@ -28,6 +28,10 @@ struct peer_news {
     bool lacks_history, lacks_recovery;
     struct t4_slice lost;
     uint64_t stored_revision; /* with msg.yields: at the end of the chain */
+    /* With DATA_FORMAT_ERAS.  The list is sent only to a peer that has shown another tag. */
+    uint64_t era_tag;
+    struct t4_slice eras; /* encoded, as of entry `applied`; or empty */
+    uint64_t applied;
 };
 
 struct peer_message {

@@ -74,6 +74,14 @@ system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *
         e->voters = (struct voters_record){0};
         return value == NULL || voters_decode(*value, &e->voters);
     }
+    if (slice_equal(key, slice_str(ERAS_KEY))) {
+        struct era_list eras;
+
+        if (value == NULL || !eras_decode(*value, &eras))
+            return false;
+        core_set_eras(e->core, &eras);
+        return true;
+    }
     if (slice_equal(key, slice_str(UNFINISHED_KEY))) {
         core_set_unfinished(e->core, value);
         return true;
@@ -322,6 +330,7 @@ forget_system_records(struct evaluation *e)
     e->leases = lease_table_new(e->core->identity.incarnation);
     limits_forget_alarms(e->limits);
     core_set_unfinished(e->core, NULL);
+    core_set_eras(e->core, NULL);
     e->voters = (struct voters_record){0};
     mirroring_set(e, (struct mirror_record){0});
     accounts_unref(e->accounts);
@@ -331,12 +340,26 @@ forget_system_records(struct evaluation *e)
     e->catalog = catalog_new();
 }
 
+/* The log will begin after the checkpoint, and so without the eras' record. */
+static t4_status
+begin_at_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
+                    struct error *error)
+{
+    t4_status status = begin_at(e, c->index, c->revision, c->time_ms, error);
+
+    if (status == T4_OK && e->core->eras.tag == 0)
+        core_forget_saved_eras(e->core);
+    else if (status == T4_OK)
+        core_save_eras(e->core, c->index);
+    return status;
+}
+
 t4_status
 recover_from_seed(struct evaluation *e, const struct checkpoint_object *c,
                   struct error *error)
 {
     forget_system_records(e);
-    return begin_at(e, c->index, c->revision, c->time_ms, error);
+    return begin_at_checkpoint(e, c, error);
 }
 
 t4_status
@@ -384,7 +407,7 @@ recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
     if (status == T4_OK)
         status = filling_begin(e->filling, c, error);
     if (status == T4_OK)
-        status = begin_at(e, c->index, c->revision, c->time_ms, error);
+        status = begin_at_checkpoint(e, c, error);
     if (status != T4_OK)
         return status;
     snprintf(revision, sizeof revision, "%" PRId64, c->revision);
@@ -699,6 +722,8 @@ recover(struct evaluation *e, struct recovered *out, struct error *error)
                                              : replay_alone(e, &out->log, error);
     if (status != T4_OK)
         return status;
+    if (wal_first_index(e->core->wal) > 1) /* it may be the copy of a peer's */
+        core_save_eras(e->core, e->now.index);
     lease_restart_all(e->leases, core_lease_now(e->core));
     publication_begin(e->publication, e->now);
     publication_stage(e->publication, e->now.index, e->accounts);

@@ -51,6 +51,7 @@ struct restore {
     struct moment moment;
     struct checkpoint_object checkpoint;
     struct checkpoint_restore facts;
+    struct era_list eras;
     uint8_t sha[HASH_BYTES];
     bool may_have_happened; /* the swap was sent */
     bool holds_lock;        /* see suspend_votes() */
@@ -462,6 +463,23 @@ describe_checkpoint(struct restore *r, struct evaluation *e)
     c->time_ms = apply_next_time_ms(e);
 }
 
+/* The checkpoint stands for the era's first entry. */
+static void
+begin_era(struct restore *r, struct core *core, struct system_records *next)
+{
+    const struct checkpoint_object *c = &r->checkpoint;
+    struct new_era era = {&r->eras, ERA_RESTORE, .writer = core->identity.incarnation};
+
+    core_read_eras(core, &r->eras);
+    if (r->eras.n == 0) /* log_attempt() has begun the list, if the format has one */
+        return;
+    era.after_term = r->eras.term;
+    core->options.env->random(core->options.env->state, era.id, sizeof era.id);
+    eras_begin_with(
+        &era, &(struct entry){c->index, c->term, c->revision, .time_ms = c->time_ms});
+    system_records_put_eras(next, &r->eras);
+}
+
 /* The history after the restored moment stays readable, so its marks stay too. */
 static void
 keep_marks(const struct system_records *present, struct system_records *next)
@@ -516,6 +534,7 @@ write_checkpoint(struct restore *r, struct evaluation *e, struct error *error)
         r->request->review(r->request->review_arg, &present, &next);
     if (status == T4_OK && r->request->edit != NULL)
         r->request->edit(r->request->arg, &next);
+    begin_era(r, e->core, &next);
     if (status == T4_OK)
         status = moment_write_checkpoint(&r->moment, r->log, &next, &r->checkpoint,
                                          r->sha, error);
@@ -581,7 +600,8 @@ switch_over(struct restore *r, struct evaluation *e, struct error *error)
         status = begin_step(r, STEP_SWAP);
     r->may_have_happened = status == T4_OK;
     if (status == T4_OK)
-        status = moment_publish_restore(r->log, &r->checkpoint, r->sha, r->facts, error);
+        status = moment_publish_restore(r->log, &r->checkpoint, r->sha, r->facts,
+                                        &r->eras, error);
     begin_step(r, STEP_DONE);
     if (e->core->member != NULL && (status == T4_OK || status == T4_E_UNKNOWN)) {
         hydration_free(next);

@@ -28,5 +28,7 @@ node_is_standby(const struct node *n)
 
 /* False if it is not a standby. */
 bool node_standby_look(const struct node *n, struct standby_report *out);
+/* True if its last look at its store found that the store continues its directory. */
+bool node_standby_follows(const struct node *n);
 
 #endif

@@ -7,9 +7,9 @@
  */
 #include "base/env/file.h"
 #include "base/memory.h"
-#include "format/entry.h"
-#include "format/epoch.h"
+#include "log/objectlog/compare.h"
 #include "node/cluster.h"
+#include "node/eras.h"
 #include "reseed/donor_int.h"
 
 t4_status
@@ -43,6 +43,7 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
         c->last_compaction = index;
     if (e.kind == ENTRY_RESET && e.reset.generation > c->generation)
         c->generation = e.reset.generation;
+    eras_of_entry(&r, &c->eras);
     if (voters_of_entry(r, &list))
         c->voters = list;
     c->last_index = index;
@@ -65,6 +66,10 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
         mvcc_get(c->reader, slice_str("s" VOTERS_KEY), STAMP_NEWEST, &list) == T4_OK &&
         !voters_decode(list.value, &c->voters))
         c->voters = (struct voters_record){0};
+    if (!c->reader->complete ||
+        mvcc_get(c->reader, slice_str("s" ERAS_KEY), STAMP_NEWEST, &list) != T4_OK ||
+        !eras_decode(list.value, &c->eras))
+        node_directory_eras(env, s->dir, &c->eras);
     c->last_index = c->base.index;
     c->last_revision = c->base.revision;
     c->generation = s->identity.generation;
@@ -72,6 +77,9 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
     c->time_ms = c->last_time_ms = env->wall_ns(env->state) / 1000000;
     status = copy_read_log(s, c->base.index - (c->base.index > 0), note_entry, c, &found,
                            error);
+    eras_cut(&c->eras, c->last_index);
+    if (c->last_term == 0) /* the log has no entry, but each term has written this */
+        c->last_term = c->eras.n > 0 ? c->eras.term : 0;
     /* A leader's engine has all that it has acknowledged, and its log is being written. */
     c->is_damaged = !c->leads && (c->is_damaged || found.damaged > 0);
     c->term = found.term > c->last_term ? found.term : c->last_term;
@@ -206,61 +214,20 @@ copy_close(struct copy *c)
 
 /* --- comparing it with a re-seeded target ------------------------------------------- */
 
-struct match {
-    const struct copy *copy;
-    bool is_decided, is_found;
-};
-
-/* Logs that have the same term at one index agree up to there. */
-static t4_status
-match_entry(void *arg, uint64_t index, struct t4_slice bytes,
-            const struct segment *segment, struct error *error)
+static const char *
+explain_lack(const struct subject *s, const struct copy *c, struct objectlog *log,
+             enum copy_relation relation)
 {
-    struct byte_reader r = reader_of(bytes);
-    struct match *m = arg;
-    const struct copy *c = m->copy;
-    struct entry e;
+    /* Not the counters: a directory notes those even if it then cannot join the chain. */
+    bool has_followed = s->identity.memory.place.next_slot >=
+                            objectlog_manifest(log)->archive.next_slot ||
+                        c->last_term == objectlog_lock(log)->term;
 
-    (void)segment;
-    if (index < c->last_index)
-        return T4_OK;
-    m->is_decided = true;
-    m->is_found = index == c->last_index && entry_decode_head(&r, &e) &&
-                  e.revision == c->last_revision &&
-                  (c->last_term == 0 || e.term == c->last_term);
-    return error_set(error, T4_E_CANCELLED, "the rest of the log is not needed");
-}
-
-static t4_status
-compare_with(struct objectlog *log, const struct copy *c, uint64_t followed_epoch,
-             const char **lack, struct error *error)
-{
-    const struct lock_object *lock = objectlog_lock(log);
-    /* Until history is removed, this has the seed's base and the last term of its log. */
-    struct chain_floor first = objectlog_manifest(log)->archive;
-    struct match m = {.copy = c};
-    struct objectlog_tail tail;
-
-    /* Not the lock's counter, which a repair raises too. */
-    if (followed_epoch >= epoch_of(first.next_slot) ||
-        (c->last_term != 0 ? c->last_term : c->term) == lock->term)
-        return T4_OK;
-    if (!epoch_begins_at(first.next_slot)) {
-        *lack = "the store was re-seeded too long ago to show that it has them";
-        return T4_OK;
-    }
-    if (c->last_term != 0 && c->last_term < first.term) /* the seed has superseded it */
-        return T4_OK;
-    if (c->last_index <= first.last_index) {
-        m.is_found = c->last_term <= first.term;
-    } else {
-        objectlog_begin_at(log, &first);
-        if (objectlog_read(log, match_entry, &m, &tail, error) != T4_OK && !m.is_decided)
-            return error->status;
-    }
-    if (!m.is_found)
-        *lack = "the store was re-seeded from a copy that lacks them";
-    return T4_OK;
+    if (relation == COPY_FORKED || (relation == COPY_AHEAD && !has_followed))
+        return "the store was re-seeded from a copy that lacks them";
+    return relation == COPY_UNKNOWN && !has_followed
+               ? "the store was re-seeded too long ago to show that it has them"
+               : "";
 }
 
 t4_status
@@ -268,6 +235,16 @@ copy_compare(const struct subject *s, const struct copy *c, const char **lack,
              struct error *error)
 {
     struct objectlog_options options = *objectlog_options(s->log);
+    const struct copy_summary own = {
+        &c->eras,
+        c->last_index,
+        c->base.index,
+        c->last_term,
+        c->term,
+        .sample = {c->last_index, c->last_revision, c->last_time_ms},
+        .generation = c->generation,
+        .slot = s->identity.memory.place.next_slot};
+    enum copy_relation relation;
     enum objectlog_found found;
     struct objectlog *log;
     t4_status status;
@@ -276,9 +253,9 @@ copy_compare(const struct subject *s, const struct copy *c, const char **lack,
     status = objectlog_open(&options, &log, &found, error);
     if (status != T4_OK)
         return status;
-    /* Not the counters: a directory notes those even if it then cannot join the chain. */
-    status =
-        compare_with(log, c, epoch_of(s->identity.memory.place.next_slot), lack, error);
+    status = objectlog_compare(log, &own, &relation, error);
+    if (status == T4_OK)
+        *lack = explain_lack(s, c, log, relation);
     objectlog_close(log);
     return status;
 }

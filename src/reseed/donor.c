@@ -350,6 +350,7 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
                          ? memory->place.next_slot
                          : memory->lock_counter;
     const char *lack = "";
+    struct buffer eras = {0};
     struct copy c;
     t4_status status = copy_open(s, false, &c, error), compared = T4_OK;
     struct log_extent extent = extent_of(s, &c);
@@ -381,7 +382,11 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     r.generation =
         c.generation > s->identity.generation ? c.generation : s->identity.generation;
     r.is_uncertain = extent.is_uncertain;
+    if (c.eras.n > 0)
+        eras_encode(&eras, &c.eras);
+    r.eras = (ProtobufCBinaryData){eras.len, eras.data};
     append_response(out, &r);
+    buffer_free(&eras);
     copy_close(&c);
     /* These say nothing about the copy, so nobody may give it up because of them. */
     return status == T4_E_TIMEOUT || status == T4_E_NOMEM || status == T4_E_DENIED

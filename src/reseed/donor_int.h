@@ -125,6 +125,7 @@ struct copy {
     uint64_t last_index, last_term, last_time_ms, last_compaction;
     int64_t last_revision;
     struct voters_record voters; /* the newest list, if there is one */
+    struct era_list eras;
     bool leads, is_damaged;
 };
 /* With `applies_log`, the reader of a closed database also shows the whole log.  Always close. */

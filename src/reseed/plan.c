@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
-#include "format/entry.h"
+#include "format/copies.h"
 #include "format/jump.h"
 #include "reseed/reseed.h"
 
@@ -151,32 +151,30 @@ check_donors(const struct plan *p, struct error *error)
 
 /* --- choosing a copy ---------------------------------------------------------------- */
 
-/* A log that began from a checkpoint may have no entry.  Then this is an upper bound. */
-static uint64_t
-last_term(const report *r)
+static struct copy_summary
+summary_of(const report *r, struct era_list *eras)
 {
-    return r->last_term == 0 && !r->is_uncertain ? r->term : r->last_term;
+    eras_decode(slice_of(r->eras.data, r->eras.len), eras);
+    return (struct copy_summary){eras,
+                                 r->last_index,
+                                 r->committed < r->last_index ? r->committed
+                                                              : r->last_index,
+                                 r->last_term,
+                                 r->is_uncertain ? 0 : r->term,
+                                 .sample = {r->last_index, r->revision},
+                                 .generation = r->generation};
 }
 
-/* A recovery gives up even committed entries, and uses their indexes again. */
-static bool
-is_later_generation(const report *a, const report *b)
+/* A copy that has deliberately gone on without another's last writes counts as ahead of it. */
+static enum copy_relation
+relation_of(const report *a, const report *b)
 {
-    return a->generation > b->generation && a->last_term > last_term(b);
-}
+    struct era_list a_eras, b_eras;
+    const struct copy_summary first = summary_of(a, &a_eras),
+                              second = summary_of(b, &b_eras);
+    struct copy_comparison c = copies_compare(&first, &second);
 
-/* Raft's rule, unless a committed state decides. */
-static bool
-is_ahead(const report *a, const report *b)
-{
-    if (is_later_generation(a, b))
-        return true;
-    if (is_later_generation(b, a) || a->last_index <= b->committed)
-        return false;
-    if (b->last_index <= a->committed && a->last_index > b->last_index)
-        return true;
-    return last_term(a) == last_term(b) ? a->last_index > b->last_index
-                                        : last_term(a) > last_term(b);
+    return c.succession != COPY_UNKNOWN ? c.succession : c.relation;
 }
 
 static bool
@@ -198,20 +196,28 @@ find_leader(const struct plan *p)
     return p->copy[best]->leads ? best : NOBODY;
 }
 
-/* Empty logs make is_ahead() circular, so copies that add nothing are left out first. */
 static bool
-is_obsolete(const struct plan *p, const report *r)
+is_outdone(const struct plan *p, const report *r)
 {
-    for (size_t i = 0; i < p->options->n_donors; i++) {
-        const report *c = p->copy[i];
-        bool contains = c->generation >= r->generation && c->committed >= r->last_index &&
-                        c->lack[0] == '\0';
-
-        if (is_usable(p, i) && c->last_term != 0 &&
-            (is_later_generation(c, r) || (r->last_term == 0 && contains)))
+    for (size_t i = 0; i < p->options->n_donors; i++)
+        if (is_usable(p, i) && relation_of(p->copy[i], r) == COPY_AHEAD)
             return true;
-    }
     return false;
+}
+
+/* Among copies that cannot be ordered, this is what --accept-loss takes. */
+static bool
+is_preferable(const struct plan *p, const report *a, const report *b)
+{
+    uint64_t a_term = a->last_term != 0 ? a->last_term : a->term,
+             b_term = b->last_term != 0 ? b->last_term : b->term;
+
+    if (is_outdone(p, a) != is_outdone(p, b))
+        return is_outdone(p, b);
+    if (relation_of(a, b) == COPY_SAME)
+        return b->lack[0] != '\0' ||
+               (b->last_term == 0 && a->last_term != 0 && a->lack[0] == '\0');
+    return a_term != b_term ? a_term > b_term : a->last_index > b->last_index;
 }
 
 static size_t
@@ -223,9 +229,8 @@ choose(const struct plan *p)
         return best;
     best = NOBODY;
     for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_usable(p, i) && !is_obsolete(p, p->copy[i]) &&
-            (best == NOBODY || is_ahead(p->copy[i], p->copy[best]) ||
-             (!is_ahead(p->copy[best], p->copy[i]) && p->copy[best]->lack[0] != '\0')))
+        if (is_usable(p, i) &&
+            (best == NOBODY || is_preferable(p, p->copy[i], p->copy[best])))
             best = i;
     return best;
 }
@@ -248,58 +253,44 @@ has_seen_all_members(const struct plan *p)
     return true;
 }
 
-static report
-seen_by(const report *r)
-{
-    return (report){.generation = r->generation,
-                    .last_index = r->seen_index,
-                    .last_term = r->seen_term};
-}
-
+/* Damage may hide a copy's newest eras, so its traces are taken for a part of the chosen history. */
 static bool
-is_superseded(const struct plan *p, const report *r)
+has_seen_more(const report *r, const report *chosen)
 {
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (p->copy[i]->last_term > last_term(r) && is_ahead(p->copy[i], r))
-            return true;
-    return false;
-}
+    const report seen = {.eras = chosen->eras,
+                         .generation = r->generation,
+                         .last_index = r->seen_index,
+                         .last_term = r->seen_term,
+                         .revision = chosen->revision};
+    enum copy_relation relation = relation_of(&seen, chosen);
 
-/* Without an entry, nothing shows whether another log continues a copy or contradicts it. */
-static bool
-is_in_doubt(const struct plan *p, const report *chosen, const report *other)
-{
-    report seen = seen_by(other);
-
-    if (other->generation > chosen->generation && other->term > chosen->last_term)
-        return true;
-    if (last_term(other) == 0 && other->committed > chosen->committed &&
-        other->term > last_term(chosen))
-        return true;
-    return chosen->last_term == 0 && seen.last_index > chosen->last_index &&
-           !is_superseded(p, &seen);
+    return (r->seen_index > r->last_index || r->seen_term > r->last_term) &&
+           relation != COPY_SAME && relation != COPY_BEHIND;
 }
 
 /* Returns why the chosen copy seems to lack writes, or NULL. */
 static const char *
 known_lack(const struct plan *p, size_t best)
 {
+    const report *chosen = p->copy[best];
+
     if (best == find_leader(p))
         return NULL;
     for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_ahead(p->copy[i], p->copy[best]) && !is_obsolete(p, p->copy[i]))
+        if (relation_of(p->copy[i], chosen) == COPY_AHEAD)
             return "the copies that have them cannot be used";
-    if (p->copy[best]->lack[0] != '\0')
-        return p->copy[best]->lack;
+    if (chosen->lack[0] != '\0')
+        return chosen->lack;
     for (size_t i = 0; i < p->options->n_donors; i++) {
-        report seen = seen_by(p->copy[i]);
+        enum copy_relation relation = relation_of(p->copy[i], chosen);
 
-        if (is_obsolete(p, p->copy[i]) && is_obsolete(p, &seen))
-            continue;
-        if (is_ahead(&seen, p->copy[best]))
+        if (has_seen_more(p->copy[i], chosen))
             return "a server has seen them, but its copy is damaged or incomplete";
-        if (is_in_doubt(p, p->copy[best], p->copy[i]))
-            return "another copy may be newer, but an empty log cannot be compared; "
+        if (relation == COPY_FORKED)
+            return "another copy has gone on with other writes; name only the one that "
+                   "you trust";
+        if (relation == COPY_UNKNOWN && !is_outdone(p, p->copy[i]))
+            return "another copy may be newer, but the two cannot be compared; "
                    "name more servers, or only the one that you trust";
     }
     return NULL;

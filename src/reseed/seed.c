@@ -196,13 +196,18 @@ add_reset(struct seed *z, struct error *error)
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};
+    struct new_era era = {&z->copy.eras, ERA_RESEED, .after_term = c->last_term,
+                          .in_doubt = c->last_index - c->base.index, .slot = z->start};
+    struct env *env = z->subject->donor->env;
     struct buffer entry = {0};
     t4_status status;
 
+    env->random(env->state, era.id, sizeof era.id);
     if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(ALONE_TASK);
-    join_encode_reset(object_checked_time_ms(z->subject->store), &e, jump_revision(jump),
-                      &entry);
+    join_encode_reset(
+        object_checked_time_ms(z->subject->store), &e, jump_revision(jump),
+        eras_are_kept(era.eras, z->subject->identity.data_format) ? &era : NULL, &entry);
     z->revision = e.revision;
     status = add_entry(z, buffer_slice(&entry), error);
     buffer_free(&entry);
@@ -265,6 +270,8 @@ write_manifest(struct seed *z, struct error *error)
     checkpoint_first_objects(&z->checkpoint, hash, s->identity.data_format, &z->lock,
                              &z->manifest);
     z->manifest.n_checkpoints = z->checkpoint.index > 0;
+    z->manifest.eras = z->copy.eras;
+    eras_cut(&z->manifest.eras, z->end.last_index);
     z->manifest.term = z->term;
     z->manifest.counter = z->start;
     env->random(env->state, z->manifest.put_id, PUT_ID_BYTES);
@@ -373,8 +380,8 @@ end(struct seed *z)
 }
 
 /*
- * The same copy may have been a seed before, and other directories may have followed that
- * chain.  They refuse a lower epoch, and compare their logs with a higher one.
+ * The same copy may have been a seed before.  Late uploads for that chain must miss this one, and
+ * in formats without eras nothing else tells the two apart.
  */
 static void
 skip_random_epochs(struct seed *z)

@@ -16,6 +16,7 @@
 #include "base/units.h"
 #include "catalog/catalog.h"
 #include "log/leadership/leadership.h"
+#include "node/standby.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
 #include "standby/standby.h"
@@ -44,7 +45,7 @@ struct site_watch {
     struct sites sites;           /* [thread] its stores are set under the lock */
     struct site_object site;      /* [lock] */
     struct site_object opened;    /* [lock] what role_settle() has returned */
-    struct metrics *metrics;      /* [lock] or NULL */
+    struct node *node;            /* [lock] or NULL */
     bool must_reopen;             /* [lock] until role_settle() */
     struct error error;           /* [lock] of the last look */
     uint64_t n_begun, n_ended;    /* [lock] looks */
@@ -370,8 +371,8 @@ adopt_site(struct site_watch *w, struct site_object *site)
     must_reopen = was_open && is_outdated(w);
     w->is_open &= !must_reopen;
     w->must_reopen |= must_reopen;
-    if (w->metrics != NULL)
-        metric_set(w->metrics, METRIC_STANDBY_UNFENCED, site->must_fence);
+    if (w->node != NULL)
+        metric_set(node_metrics(w->node), METRIC_STANDBY_UNFENCED, site->must_fence);
     condition_broadcast(&w->looked);
     mutex_unlock(&w->lock);
     if (was_open && check_may_serve(w, site, &error) != T4_OK)
@@ -520,7 +521,7 @@ look_at_site(void *watch)
     struct site_object site;
     struct error error = {0};
     t4_status status;
-    bool is_open;
+    bool can_take_over;
 
     mutex_lock(&w->lock);
     w->n_begun++;
@@ -535,14 +536,16 @@ look_at_site(void *watch)
     w->error = error;
     w->error.status = status;
     w->n_ended++;
-    is_open = w->is_open;
+    /* A server that cannot join its own store would leave both sites without a leader. */
+    can_take_over = status == T4_OK && w->is_open && site.role == SITE_ASKED &&
+                    node_is_standby(w->node) && node_standby_follows(w->node);
     condition_broadcast(&w->looked);
     mutex_unlock(&w->lock);
     if (status != T4_OK)
         return ROLE_LOOK_NS;
     if (site.counter == 0)
         return w->options->set.standby.source != NULL ? ROLE_LOOK_NS : UNTIL_WOKEN;
-    if (is_open || site.role != SITE_ASKED)
+    if (can_take_over || site.role != SITE_ASKED)
         tend(w, &site);
     return site.role != SITE_PRIMARY && site.role != SITE_STANDBY &&
                    posix_now_ns() - w->since_ns < 60 * SECOND
@@ -677,11 +680,11 @@ role_settle(struct site_watch *w, struct site_object *out, struct error *error)
 }
 
 void
-role_watch(struct site_watch *w, struct metrics *metrics)
+role_watch(struct site_watch *w, struct node *node)
 {
     mutex_lock(&w->lock);
-    w->metrics = metrics;
-    w->is_open = metrics != NULL;
+    w->node = node;
+    w->is_open = node != NULL;
     mutex_unlock(&w->lock);
 }
 

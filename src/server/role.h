@@ -25,6 +25,7 @@ struct role_events {
     void *arg;
 };
 
+struct node;
 struct site_watch;
 struct site_watch *role_new(const struct run_options *o,
                             const struct role_events *events);
@@ -33,7 +34,7 @@ void role_free(struct site_watch *w);
 /* Waits until the site is a primary or a standby.  INVALID: it is fenced. */
 t4_status role_settle(struct site_watch *w, struct site_object *out, struct error *error);
 /* Call it once the databases are open in that role, and with NULL before they close. */
-void role_watch(struct site_watch *w, struct metrics *metrics);
+void role_watch(struct site_watch *w, struct node *node);
 /* The newest version that was read.  True: the server must reopen.  Any thread. */
 bool role_is_outdated(struct site_watch *w, struct site_object *out);
 /* After a failed start.  True: the site has another role than role_settle() has assumed. */

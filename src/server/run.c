@@ -1197,7 +1197,7 @@ start_serving(struct server *s, struct error *error)
     /* Clients are about to be served, so from here a signal must stop us gracefully. */
     hold_signals();
     if (st == T4_OK)
-        role_watch(s->role, node_metrics(s->node));
+        role_watch(s->role, s->node);
     if (st == T4_OK && s->peers == NULL && s->standby == NULL &&
         (st = open_mirror(s, error)) == T4_E_BUSY)
         return T4_OK;

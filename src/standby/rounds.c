@@ -113,9 +113,12 @@ note_result(struct standby *s, const struct error *e)
     if (e->status == T4_OK && s->n_failures >= 2)
         LOG_INFO("copying from the primary again", NULL);
     s->n_failures = e->status == T4_OK ? 0 : s->n_failures + 1;
-    if (s->n_failures == 2)
+    /* An outage must not hide that the store which came back has another history. */
+    if (s->n_failures == 2 ||
+        (s->n_failures > 2 && e->status == T4_E_PRECONDITION && e->status != s->last_status))
         LOG_WARN("cannot copy from the primary; retrying", "reason", e->message, "hint",
                  remedy, NULL);
+    s->last_status = e->status;
     if (e->status == T4_OK || e->status == T4_E_CORRUPT || e->status == T4_E_PRECONDITION)
         s->cut_off_ns = 0;
     else if (s->cut_off_ns == 0)

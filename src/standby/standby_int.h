@@ -32,6 +32,7 @@ struct standby {
     struct object_store *source;
     uint64_t prune_ns;
     unsigned n_failures;
+    t4_status last_status;
     struct tenant_copies *tenants;
     struct error tenant_failure;
 

@@ -91,12 +91,14 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
         status = announce_late_slots(c, error);
     if (status == T4_OK &&
         end.writer != site->change) { /* or an earlier run has jumped */
-        status = recovery_append_reset(c, PROMOTION_TASK,
+        status = recovery_append_reset(c, ERA_PROMOTION,
                                        (struct jump){JUMP_PROMOTION, .size = site->jump},
                                        &end, error);
         end.index++;
         end.revision = end.new_revision;
     }
+    if (status == T4_OK)
+        status = recovery_publish_eras(c, &end, error);
     next.promoted_index = next.released_index = end.index;
     next.released_revision = end.revision;
     return status == T4_OK ? unmark(v, c, &next, error) : status;

@@ -168,7 +168,8 @@ await_answer(struct switchover *w, struct error *error)
         error_set(error, T4_E_TIMEOUT, "no server of the standby %s has answered",
                   url_of_log(w->to.root));
         if (env_now_ns(w->sites->env) >= deadline)
-            return error_hint(error, "start one with --standby-of");
+            return error_hint(error, "start one with --standby-of; the log of a running "
+                                     "one says why it cannot take over");
         sites_pause(w->sites, ANSWER_LOOK_NS, error->message);
         status = site_read(w->to.root, &w->to.site, error);
     }

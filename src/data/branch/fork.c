@@ -23,6 +23,7 @@ struct fork {
     struct branch_line line, kept; /* in the parent's registry, and in the branch's */
     struct moment moment;
     struct system_records system;
+    struct era_list eras;
     struct checkpoint_object first;
     struct buffer ancestry;
     const char *warning;
@@ -178,6 +179,9 @@ write_runs(struct fork *f, struct error *error)
                                                   .time_ms = c->time_ms,
                                                   .revision = c->revision}};
     f->moment.data_format = f->data_format;
+    if (f->data_format >= DATA_FORMAT_ERAS)
+        checkpoint_found_eras(c, &f->eras);
+    system_records_put_eras(&f->system, &f->eras);
     status = set_ancestry(f, error);
     if (status == T4_OK)
         status = moment_write_runs(&f->moment, f->branch.log, c->term, c->index, error);
@@ -220,6 +224,7 @@ write_database(struct fork *f, struct error *error)
     checkpoint_pack(c, key, &all[5].text, f->kept.checkpoint.sha256);
     checkpoint_first_objects(c, f->kept.checkpoint.sha256, f->data_format, &lock,
                              &manifest);
+    manifest.eras = f->eras;
     cluster_encode(&all[0].text,
                    &(struct cluster_object){c->cluster_id, c->lineage, WINDOW_MAX});
     lock_encode(&all[1].text, &lock);

@@ -483,6 +483,7 @@ open_log(struct checkpointer *c, struct error *error)
     status = look_back(c, error);
     if (status != T4_OK)
         return status;
+    publish_eras(c, &(struct error){0}); /* if this fails, the next manifest has them */
     folding_follow_manifest(c);
     show(c);
     if (objectlog_manifest(log)->newest.index > 0 && c->options.covered != NULL)

@@ -131,6 +131,8 @@ struct checkpointer_options {
      * any thread.  May be NULL.
      */
     void (*pace)(void *arg, uint64_t bytes_per_second, uint64_t until_ns);
+    /* Optional.  The eras of the log, at least up to the newest mark. */
+    void (*read_eras)(void *arg, struct era_list *out);
     /* Optional.  The store seems to have lost an object. */
     void (*suspects)(void *arg);
     /*
@@ -230,6 +232,8 @@ struct checkpoint_seed {
 struct objectlog;
 t4_status checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                           struct sst_source records, struct error *error);
+/* The eras of a database that begins with this checkpoint. */
+void checkpoint_found_eras(const struct checkpoint_object *first, struct era_list *out);
 /* Writes only the base of such a checkpoint, and enters it in *c, which has all else. */
 t4_status checkpoint_write_base(struct objectlog *log, uint32_t data_format,
                                 struct sst_source records, struct checkpoint_object *c,

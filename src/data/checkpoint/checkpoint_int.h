@@ -466,6 +466,8 @@ t4_status publish_survey(struct checkpointer *c, uint64_t last, struct error *er
 /* Writes `next` as the manifest, with our term and generation. */
 t4_status publish_manifest(struct checkpointer *c, struct manifest_object *next,
                            struct error *error);
+/* Each new manifest gets the eras.  One that may have lost writes does not wait for that. */
+t4_status publish_eras(struct checkpointer *c, struct error *error);
 
 /*
  * If the newest checkpoint has lost its object or the index of a run, it is useless, and

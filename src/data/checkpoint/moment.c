@@ -248,7 +248,7 @@ moment_check_restore(struct objectlog *log, uint64_t term, struct error *error)
 t4_status
 moment_publish_restore(struct objectlog *log, const struct checkpoint_object *c,
                        const uint8_t sha[HASH_BYTES], struct checkpoint_restore facts,
-                       struct error *error)
+                       const struct era_list *eras, struct error *error)
 {
     struct manifest_object next = *objectlog_manifest(log);
     const struct checkpoint_name *listed;
@@ -264,6 +264,7 @@ moment_publish_restore(struct objectlog *log, const struct checkpoint_object *c,
     list_add(&next, c, sha);
     next.checkpoint[0].restore = facts;
     next.generation = c->generation;
+    next.eras = *eras;
     status = objectlog_write_manifest(log, c->term, &next, error);
     if (status == T4_E_CANCELLED || status == T4_E_CORRUPT || status == T4_E_UNSUPPORTED)
         return error->status = T4_E_UNKNOWN;

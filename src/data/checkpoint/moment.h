@@ -80,6 +80,7 @@ t4_status moment_check_restore(struct objectlog *log, uint64_t term, struct erro
 /* Swaps the manifest.  After any error but UNKNOWN, the swap has not happened. */
 t4_status moment_publish_restore(struct objectlog *log, const struct checkpoint_object *c,
                                  const uint8_t sha[HASH_BYTES],
-                                 struct checkpoint_restore facts, struct error *error);
+                                 struct checkpoint_restore facts,
+                                 const struct era_list *eras, struct error *error);
 
 #endif

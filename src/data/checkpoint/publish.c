@@ -14,6 +14,37 @@
 #include "data/checkpoint/checkpoint_int.h"
 #include "log/objectlog/ages.h"
 
+static void
+update_eras(struct checkpointer *c, struct manifest_object *next)
+{
+    uint64_t uploaded = checkpointer_newest_mark(c).index;
+    struct era_list eras;
+
+    if (c->options.read_eras == NULL)
+        return;
+    c->options.read_eras(c->options.arg, &eras);
+    eras_cut(&eras, uploaded > next->newest.index ? uploaded : next->newest.index);
+    if (eras.n > 0)
+        next->eras = eras;
+}
+
+t4_status
+publish_eras(struct checkpointer *c, struct error *error)
+{
+    struct manifest_object next = *objectlog_manifest(c->log);
+    const struct era_list *listed = &objectlog_manifest(c->log)->eras;
+    bool is_urgent = false;
+
+    update_eras(c, &next);
+    for (uint32_t i = next.eras.n; i-- > 0;) {
+        if (listed->n > 0 &&
+            memcmp(next.eras.era[i].id, eras_newest(listed)->id, ERA_ID_BYTES) == 0)
+            break;
+        is_urgent |= era_may_lose_writes(&next.eras.era[i]);
+    }
+    return is_urgent ? publish_manifest(c, &next, error) : T4_OK;
+}
+
 t4_status
 publish_manifest(struct checkpointer *c, struct manifest_object *next,
                  struct error *error)
@@ -21,6 +52,7 @@ publish_manifest(struct checkpointer *c, struct manifest_object *next,
     t4_status status;
 
     next->term = c->options.term;
+    update_eras(c, next);
     if (next->generation < c->options.generation)
         next->generation = c->options.generation;
     status = objectlog_write_manifest(c->log, c->options.term, next, error);

@@ -99,6 +99,40 @@ checkpoint_first_objects(const struct checkpoint_object *c, const uint8_t sha[HA
     list_add(manifest, c, sha);
 }
 
+void
+checkpoint_found_eras(const struct checkpoint_object *first, struct era_list *out)
+{
+    eras_found(out, first->cluster_id, first->lineage, first->revision, first->time_ms);
+    out->term = first->term;
+}
+
+/* Their record is newer than any that `records` has from another database. */
+static t4_status
+write_with_eras(struct run_target *target, const struct checkpoint_seed *seed,
+                struct sst_source records, const struct era_list *eras,
+                struct checkpoint_object *o, struct error *error)
+{
+    struct sst_sorter record = {0};
+    struct buffer value = {0};
+    struct sst_merge *merge;
+    t4_status status;
+
+    if (eras->n == 0)
+        return seed_write_base(target, seed, records, o, error);
+    eras_encode(&value, eras);
+    sst_sorter_add(&record, &(struct entry){.index = seed->index},
+                   &(struct mutation){.space = SPACE_SYSTEM,
+                                      .key = slice_str(ERAS_KEY),
+                                      .value = buffer_slice(&value)},
+                   &(uint32_t){0});
+    merge = sst_merge_new((struct sst_source[]){sst_sorter_source(&record), records}, 2);
+    status = seed_write_base(target, seed, sst_merge_source(merge), o, error);
+    sst_merge_free(merge);
+    sst_sorter_free(&record);
+    buffer_free(&value);
+    return status;
+}
+
 t4_status
 checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                 struct sst_source records, struct error *error)
@@ -122,14 +156,19 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                                 .index = seed->index,
                                 .data_format = data_format,
                                 .resumes = seed->resumes};
-    t4_status status = seed_write_base(&target, seed, records, &o, error);
+    struct era_list eras = {0};
+    t4_status status;
 
+    if (data_format >= DATA_FORMAT_ERAS)
+        checkpoint_found_eras(&o, &eras);
+    status = write_with_eras(&target, seed, records, &eras, &o, error);
     if (status == T4_OK)
         status = checkpoint_put(log, &o, sha, error);
     if (status != T4_OK)
         return status;
     /* The manifest refers to the checkpoint, so it must be written after it. */
     checkpoint_first_objects(&o, sha, data_format, &lock, &manifest);
+    manifest.eras = eras;
     lock.holder = seed->holder;
     lock.rule = seed->rule;
     return objectlog_bootstrap_as(log, &lock, &manifest, error);

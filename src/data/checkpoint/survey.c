@@ -35,7 +35,8 @@ survey_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *err
     if (!entry_decode_head(&r, &e))
         return error_set(error, T4_E_CORRUPT, "log entry %" PRIu64 " cannot be decoded",
                          index);
-    for (uint32_t i = 0; i < e.mutations && !worthy && entry_next(&r, &m); i++)
+    for (uint32_t i = eras_of_entry(&r, NULL);
+         i < e.mutations && !worthy && entry_next(&r, &m); i++)
         worthy = !is_remainder(&m);
     s->worthy |= (worthy && e.kind == ENTRY_NORMAL) || e.kind == ENTRY_RESET;
     if (s->bytes == 0)

@@ -197,6 +197,18 @@ system_records_continue(struct system_records *s, const struct merged_state *fro
     buffer_free(&value);
 }
 
+void
+system_records_put_eras(struct system_records *s, const struct era_list *eras)
+{
+    struct buffer value = {0};
+
+    if (eras->n == 0)
+        return;
+    eras_encode(&value, eras);
+    system_records_put(s, slice_str(ERAS_KEY), &(struct t4_slice){value.data, value.len});
+    buffer_free(&value);
+}
+
 t4_status
 system_records_carry_over(struct system_records *past, struct system_records *present,
                           bool with_users, struct system_records *out,

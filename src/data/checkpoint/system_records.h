@@ -10,6 +10,7 @@
 
 #include "base/error.h"
 #include "base/slice.h"
+#include "format/era.h"
 #include "format/merges.h"
 
 struct system_record {
@@ -45,5 +46,8 @@ t4_status system_records_carry_over(struct system_records *past,
 
 /* Notes the state that a fork or a restore goes on from; see merge_record_continue(). */
 void system_records_continue(struct system_records *s, const struct merged_state *from);
+
+/* Replaces the record of the eras.  An empty list, of an older format, changes nothing. */
+void system_records_put_eras(struct system_records *s, const struct era_list *eras);
 
 #endif

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/log.h"
 #include "data/copier/copier_int.h"
 #include "format/entry.h"
 #include "log/objectlog/site.h"
@@ -221,6 +222,28 @@ raise_facts(struct database_image *d, int64_t revision, uint64_t time_ms,
     d->generation = generation > d->generation ? generation : d->generation;
 }
 
+/* A backup keeps its earlier states, so it can go on in another chain.  In the same, slots would collide. */
+static t4_status
+check_earlier_state(struct round *r)
+{
+    const struct manifest_object *source = &r->image->manifest;
+    struct era_list eras;
+    const struct copy_summary copy = image_describe(r->previous, &r->previous->manifest,
+                                                    &eras),
+                              store = copy_of_manifest(source);
+    struct copy_comparison c = copies_compare(&copy, &store);
+
+    if (c.relation != COPY_FORKED)
+        return T4_OK;
+    if (r->previous->end.next_slot >= source->archive.next_slot)
+        return round_diverged(r);
+    LOG_WARN("the source has gone on without writes that only earlier backups have",
+             "source", object_url(r->copier->options.source),
+             c.other_next != NULL ? "after" : NULL,
+             c.other_next != NULL ? era_cause_text(c.other_next->cause) : NULL, NULL);
+    return T4_OK;
+}
+
 t4_status
 round_plan_chain(struct round *r)
 {
@@ -238,11 +261,14 @@ round_plan_chain(struct round *r)
         status = list_archives(r, d->manifest.archive.next_slot, 0);
     if (status != T4_OK || p == NULL || p->end.next_slot == 0)
         return status;
+    if ((status = check_earlier_state(r)) != T4_OK)
+        return status;
     if (p->end.next_slot > d->end.next_slot &&
         p->manifest.floor.next_slot <= d->end.next_slot) {
         d->end = p->end;
         memcpy(d->last_slot, p->last_slot, HASH_BYTES);
         raise_facts(d, p->revision, p->time_ms, p->generation);
+        d->eras = p->eras;
     }
     return check_last_slot(r);
 }
@@ -270,6 +296,10 @@ read_entries(struct database_image *d, const struct segment *s, uint32_t *data_f
 
         good = entry_decode_head(&head, &e) && e.index == index;
         raise_facts(d, e.revision, e.time_ms, e.reset.generation);
+        d->sample = (struct copy_sample){index, e.revision, e.time_ms};
+        d->sample_term = e.term;
+        if (good && eras_of_entry(&head, &d->eras) && *data_format < DATA_FORMAT_ERAS)
+            *data_format = DATA_FORMAT_ERAS;
         if (good && entry_data_format(&e) > *data_format)
             *data_format = entry_data_format(&e);
     }

@@ -33,6 +33,7 @@ struct followed {
 
     uint64_t visited_ns, checked_ns, fresh_ns, retry_files_ns;
     uint64_t listed_counter; /* of the registry whose children the follower has */
+    uint64_t continued_slot; /* the source's log that begins here contains the target's */
     bool is_settled, is_listed;
     struct error failure, files_failure;
 };

@@ -54,6 +54,35 @@ image_key(char room[IMAGE_KEY_BYTES], struct branch_folder folder, const char *k
     return slice_str(room);
 }
 
+struct copy_summary
+image_describe(const struct database_image *d, const struct manifest_object *m,
+               struct era_list *eras)
+{
+    struct copy_summary s = {eras,
+                             d->end.last_index,
+                             d->end.last_index,
+                             .term = d->end.term,
+                             .generation = d->generation > m->generation ? d->generation
+                                                                         : m->generation,
+                             .slot = d->end.next_slot};
+    const struct era *read = eras_newest(&d->eras);
+
+    /* The manifest has the eras of all entries that a copier skips. */
+    *eras = m->eras;
+    eras_cut(eras, s.last_index);
+    if (read != NULL && read->after < s.last_index &&
+        (eras->n == 0 || read->after >= eras_newest(eras)->after))
+        *eras = d->eras;
+    if (d->sample.index == s.last_index) {
+        s.sample = d->sample;
+        s.last_term = d->sample_term;
+    } else if (m->n_checkpoints > 0 && m->newest.index == s.last_index) {
+        s.sample = copy_of_checkpoint(m).sample;
+    }
+    return s;
+}
+
+/* In data format 6, the eras follow as a counted record, which may be empty. */
 void
 image_encode(struct buffer *out, const struct store_image *image)
 {
@@ -77,6 +106,11 @@ image_encode(struct buffer *out, const struct store_image *image)
         buffer_append_counted(out, buffer_slice(&text));
         buffer_append_counted(out, buffer_slice(&d->registry));
         buffer_append_counted(out, buffer_slice(&d->archives));
+        buffer_clear(&text);
+        if (d->eras.n > 0)
+            eras_encode(&text, &d->eras);
+        if (d->lock.data_format >= DATA_FORMAT_ERAS)
+            buffer_append_counted(out, buffer_slice(&text));
     }
     buffer_free(&text);
 }
@@ -105,6 +139,12 @@ decode_database(struct byte_reader *r, struct database_image *d)
     memcpy(d->end.hash, hashes.data, HASH_BYTES);
     memcpy(d->last_slot, hashes.data + HASH_BYTES, HASH_BYTES);
     status = lock_decode(lock, &d->lock);
+    if (status == T4_OK && d->lock.data_format >= DATA_FORMAT_ERAS) {
+        struct t4_slice eras = reader_counted(r);
+
+        if (r->bad || (eras.len > 0 && !eras_decode(eras, &d->eras)))
+            return T4_E_CORRUPT;
+    }
     return status == T4_OK ? manifest_decode(manifest, &d->manifest) : status;
 }
 

@@ -10,6 +10,7 @@
 #define COPIER_IMAGE_H
 
 #include "format/branches.h"
+#include "format/copies.h"
 
 struct database_image {
     struct branch_folder folder;
@@ -22,7 +23,16 @@ struct database_image {
         last_slot[HASH_BYTES]; /* the hash of the object before the end; zeros: unknown */
     int64_t revision;          /* these three are of the last entry */
     uint64_t time_ms, generation;
+    /* The newest entry and the newest record of eras that were read.  The end may have skipped on. */
+    struct copy_sample sample;
+    uint64_t sample_term;
+    struct era_list eras;
 };
+
+/* Describes the chain up to d->end, which belongs to the manifest `m`.  It refers to *eras. */
+struct copy_summary image_describe(const struct database_image *d,
+                                   const struct manifest_object *m,
+                                   struct era_list *eras);
 
 /* Start with zeros. */
 struct store_image {

@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/copier/follower_int.h"
+#include "log/objectlog/compare.h"
 
 #define ATTEMPTS 4
 #define CHECK_NS (30 * SECOND) /* a lost slot looks like an idle source, unless we list */
@@ -34,6 +35,7 @@ begin_at(struct database_image *d, const struct chain_floor *place)
 {
     d->end = *place;
     memset(d->last_slot, 0, HASH_BYTES);
+    d->sample.index = d->eras.n = 0;
 }
 
 /* A damaged one is replaced, like a missing one. */
@@ -63,7 +65,7 @@ survey(struct visit *v)
     t4_status status = read_stored(v, MANIFEST_KEY, &b->manifest_object);
 
     memset(&b->stored, 0, sizeof b->stored);
-    b->mirrored.term = b->checked_ns = 0;
+    b->mirrored.term = b->checked_ns = b->continued_slot = 0;
     if (status == T4_OK && b->manifest_object.version.tag_length > 0)
         status = round_decoded(
             &r, MANIFEST_KEY,
@@ -197,6 +199,58 @@ read_source(struct visit *v)
     return status;
 }
 
+static t4_status
+compare_with_source(struct visit *v, const struct copy_summary *copy,
+                    enum copy_relation *out)
+{
+    const struct follower *f = v->follower;
+    const struct objectlog_options options = {
+        .env = f->options.env,
+        .store = object_view(f->options.source, v->b->image.folder),
+        .address = "",
+        .timeout_ns = f->options.timeout_ns,
+        .use = USE_EXAMINE};
+    enum objectlog_found found;
+    struct objectlog *log;
+    t4_status status = objectlog_open(&options, &log, &found, v->r.error);
+
+    if (status == T4_OK) {
+        status = objectlog_compare(log, copy, out, v->r.error);
+        objectlog_close(log);
+    }
+    object_close(options.store);
+    return status;
+}
+
+/* While the source has the slot at which the target ends, its hash shows the rest. */
+static t4_status
+check_history(struct visit *v)
+{
+    struct followed *b = v->b;
+    const struct manifest_object *source = &b->image.manifest;
+    struct era_list eras;
+    const struct copy_summary copy = image_describe(&b->image, &b->stored, &eras),
+                              store = copy_of_manifest(source);
+    enum copy_relation relation = copies_compare(&copy, &store).relation;
+    t4_status status;
+
+    if (relation == COPY_FORKED)
+        return round_diverged(&v->r);
+    if (b->image.end.next_slot >= source->archive.next_slot ||
+        b->continued_slot == source->archive.next_slot)
+        return round_check_end(&v->r);
+    if ((status = compare_with_source(v, &copy, &relation)) != T4_OK)
+        return status;
+    if (relation == COPY_UNKNOWN)
+        return error_set(v->r.error, T4_E_PRECONDITION,
+                         "nothing shows that %s still has the writes of its copy",
+                         object_url(v->follower->options.source));
+    if (relation != COPY_SAME && relation != COPY_BEHIND)
+        return round_diverged(&v->r);
+    b->continued_slot = source->archive.next_slot;
+    return T4_OK;
+}
+
 /* --- the log ------------------------------------------------------------------------ */
 
 static t4_status
@@ -255,6 +309,7 @@ pass_restore(struct visit *v, const struct checkpoint_name *name,
     if (status != T4_OK || *must_wait)
         return status;
     m.generation = m.newest.generation;
+    m.eras = b->image.manifest.eras;
     m.n_checkpoints = 0;
     for (uint32_t i = 0; i < b->ready.n_checkpoints; i++)
         if (b->ready.checkpoint[i].index <= name->index)
@@ -386,7 +441,7 @@ attempt(struct visit *v)
     is_thorough = b->checked_ns == 0 || d->lock.move != b->mirrored.move ||
                   memcmp(d->manifest.put_id, b->stored.put_id, PUT_ID_BYTES) != 0;
     if (is_thorough && b->stored.counter > 0 && d->lock.move != MOVE_REMOVED &&
-        (status = round_check_end(&v->r)) != T4_OK)
+        (status = check_history(v)) != T4_OK)
         return status;
     has_files = follower_want_files(v->follower, b);
     status = d->lock.move == MOVE_REMOVED ? copy_removed(v, has_files)

@@ -262,13 +262,16 @@ acquire_check_store(struct leadership *l, struct error *error)
         return T4_OK;
     if (acquire_check_role(l, lock, USE_EXAMINE, error) != T4_OK)
         return T4_E_INVALID;
+    join_meet_store(l);
     if (known && lock->counter < m->lock_counter)
         return set_back(l, "the lock's counter", m->lock_counter, lock->counter, error);
     if (known && l->found == OBJECTLOG_COMPLETE &&
         manifest->counter < m->manifest_counter)
         return set_back(l, "the manifest's counter", m->manifest_counter,
                         manifest->counter, error);
-    return known ? doubt_place(l, error) : T4_OK;
+    if (known && doubt_place(l, error) != T4_OK)
+        return error->status;
+    return join_verify_place(l, error);
 }
 
 t4_status

@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
@@ -138,25 +137,19 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
     return acquire_note_counters(l, error);
 }
 
-/*
- * A repair changes the lock's epoch too, but only a re-seed changes that of the slots.
- * A second one from the same copy may draw a lower epoch than the first.
- */
+/* Only the chain can tell whether a re-seed, a promotion or a jump has kept what this disk holds. */
 static bool
-has_missed_seed(const struct leadership *l, const struct lock_object *lock)
+must_read_chain(struct leadership *l)
 {
-    uint64_t followed = epoch_of(l->memory.place.next_slot);
     struct manifest_object manifest;
     struct buffer text = {0};
-    bool has_missed =
-        epoch_of(lock->counter) != 0 && epoch_of(lock->counter) != followed &&
-        object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
-                   OBJECT_TEXT_MAX, GLANCE_NS, &text, NULL, NULL) == T4_OK &&
-        manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
-        epoch_of(manifest.archive.next_slot) != followed;
+    bool must = object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                           OBJECT_TEXT_MAX, GLANCE_NS, &text, NULL, NULL) == T4_OK &&
+                manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
+                manifest.lineage == l->ids.lineage && !join_may_skip_chain(l, &manifest);
 
     buffer_free(&text);
-    return has_missed;
+    return must;
 }
 
 /*
@@ -182,8 +175,7 @@ glance_at_lock(struct leadership *l, struct error *error)
         status = T4_E_PRECONDITION;
     if (status == T4_OK && lock_is_repaired(&lock) && !lock_suits_cluster(&lock))
         status = T4_E_PRECONDITION;
-    /* Only the chain can tell whether a re-seed has kept what this disk holds. */
-    if (status == T4_OK && has_missed_seed(l, &lock))
+    if (status == T4_OK && lock.counter > 0 && must_read_chain(l))
         status = T4_E_PRECONDITION;
     buffer_free(&text);
     if (status != T4_OK || lock.counter == 0)
@@ -509,8 +501,10 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
     /* After a repair, the chain may be shorter than it was. */
     if (place->term != l->memory.place.term
             ? place->term > l->memory.place.term
-            : place->next_slot > l->memory.place.next_slot)
+            : place->next_slot > l->memory.place.next_slot) {
         l->memory.place = *place;
+        l->place_is_proven = true;
+    }
     wal_set_object_frontier(l->wal, place->last_index);
     leadership_note_degraded(l, NULL);
     store_check_report(l, NULL);

@@ -86,13 +86,16 @@ struct leadership_options {
     /* All are called on the store thread, with no lock held. */
     void *arg;
     uint64_t (*now_ms)(void *arg); /* the time for an entry */
+    /* The eras of the node's state, which has all that was applied, and perhaps more. */
+    void (*read_eras)(void *arg, struct era_list *out);
     /* Marks the directory with at least this data format, before the log gets such entries. */
     t4_status (*raise_format)(void *arg, uint32_t data_format, struct error *error);
     /*
      * The local log is too far behind: rebuild the engine from this checkpoint. Runs
-     * before the log starts, and `acquired` follows.
+     * before the log starts, and `acquired` follows.  With `keeps_old`, the old engine may have
+     * writes that the store lacks, and stays until the operator deletes it.
      */
-    t4_status (*rebase)(void *arg, const struct checkpoint_object *c,
+    t4_status (*rebase)(void *arg, const struct checkpoint_object *c, bool keeps_old,
                         struct error *error);
     /*
      * The term is ours, but the store is too full for the log's tail, so `acquired` must

@@ -10,7 +10,7 @@
  * loss.c          is the store's log as long as it is known to have been?
  * own_slots.c     notes what we put into slots, and restores those that get damaged
  * heal.c          replaces a damaged local log
- * joint.c         the local log and the chain become one; reset entry
+ * join*.c         the local log and the chain become one: see join_int.h
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
  * store_check.c   does the store still have our lock and manifest?
  * state.c         what must hold between two steps
@@ -135,7 +135,12 @@ struct leadership {
     uint64_t recovered_term;  /* newest in the local log at start */
     uint64_t log_begins;      /* the log's first entry if the engine is lost, else 0 */
     struct chain_floor begun; /* place of the checkpoint that this process began from */
-    bool tried_to_rebase;     /* even a failed attempt may have deleted the engine */
+    struct era_list eras;     /* [store thread] see join_eras() */
+    uint64_t eras_end;        /* they are those of this entry; 0: not read */
+    bool place_is_proven;     /* this process has seen that the chain has memory.place */
+    uint64_t
+        was_uploaded; /* how far the log was in a chain whose place we have forgotten */
+    bool tried_to_rebase; /* even a failed attempt may have deleted the engine */
     uint64_t base_term, base_index; /* of the checkpoint that the engine needs; 0: none */
     struct objectlog_loss loss;     /* [store thread] the store's loss, if accepted */
     uint64_t gap_end;    /* we pass a gap in the store's log below this slot; 0: none */
@@ -319,7 +324,15 @@ t4_status turn_wait(struct leadership *l, struct error *error);
 /* After being deposed, waits until no server leads. Returns false if we stop first. */
 bool turn_comes_back(struct leadership *l, bool has_tail);
 
-/* joint.c */
+/* join_history.c */
+/* After an opening of the store: forgets what we remember of it, if that is of another history. */
+void join_meet_store(struct leadership *l);
+/* Forgets the remembered place if the chain has other segments there. */
+t4_status join_verify_place(struct leadership *l, struct error *error);
+/* True if a member may start without reading the chain of this manifest. */
+bool join_may_skip_chain(struct leadership *l, const struct manifest_object *m);
+
+/* joint.c and join_late.c */
 /*
  * A leader may remove what a member is about to read, also one that has just deposed it. So
  * damage counts only if the manifest still has this counter. Otherwise returns UNAVAILABLE.

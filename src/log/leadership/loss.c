@@ -21,7 +21,7 @@
  *
  * With --accept-loss we continue from the newest checkpoint if it is above the hole, and
  * otherwise from before the hole. We upload whatever our own log still has. If that is
- * not enough, a reset entry (joint.c) skips past every revision that was issued.
+ * not enough, a reset entry (join_reset.c) skips past every revision that was issued.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

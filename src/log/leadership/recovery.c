@@ -35,6 +35,8 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes,
     r->time_ms = e.time_ms;
     if (e.kind == ENTRY_RESET && e.reset.generation > r->generation)
         r->generation = e.reset.generation;
+    eras_of_entry(&reader, &r->eras);
+    r->eras.term = e.term;
     return T4_OK;
 }
 
@@ -46,6 +48,8 @@ recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *err
 
     r->generation = m->generation;
     r->revision = 1;
+    r->eras = m->eras;
+    eras_cut(&r->eras, m->n_checkpoints > 0 ? m->newest.index : 0);
     if (m->n_checkpoints > 0) {
         r->index = m->newest.index;
         r->revision = m->newest.revision;
@@ -86,19 +90,27 @@ may_have_had_votes(const struct lock_object *l)
 }
 
 t4_status
-recovery_append_reset(struct objectlog *chain, const char *task, struct jump jump,
+recovery_append_reset(struct objectlog *chain, enum era_cause cause, struct jump jump,
                       struct recovery *r, struct error *error)
 {
     struct entry e = {.term = objectlog_lock(chain)->term,
                       .time_ms = r->time_ms,
-                      .origin = origin_of_task(task),
+                      .origin = origin_of_task(cause == ERA_PROMOTION ? PROMOTION_TASK
+                                               : cause == ERA_UNDROP  ? "undrop"
+                                                                      : "recover"),
                       .reset = {r->generation + 1, r->index, r->revision}};
+    struct new_era era = {&r->eras, cause, .after_term = r->eras.term,
+                          .slot = objectlog_manifest(chain)->floor.next_slot};
+    struct env *env = objectlog_options(chain)->env;
     struct buffer entry = {0}, raw = {0};
     t4_status status;
 
     jump.known = r->revision;
-    join_encode_reset(object_checked_time_ms(objectlog_options(chain)->store), &e,
-                      jump_revision(jump), &entry);
+    env->random(env->state, era.id, sizeof era.id);
+    join_encode_reset(
+        object_checked_time_ms(objectlog_options(chain)->store), &e, jump_revision(jump),
+        eras_are_kept(&r->eras, objectlog_lock(chain)->data_format) ? &era : NULL,
+        &entry);
     segment_entry_append(&raw, buffer_slice(&entry));
     status =
         objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);
@@ -106,6 +118,18 @@ recovery_append_reset(struct objectlog *chain, const char *task, struct jump jum
     buffer_free(&entry);
     buffer_free(&raw);
     return status;
+}
+
+t4_status
+recovery_publish_eras(struct objectlog *chain, const struct recovery *r,
+                      struct error *error)
+{
+    struct manifest_object next = *objectlog_manifest(chain);
+
+    if (eras_tag(&r->eras) == eras_tag(&next.eras))
+        return T4_OK;
+    next.eras = r->eras;
+    return objectlog_write_manifest(chain, objectlog_lock(chain)->term, &next, error);
 }
 
 /* Lets the chain end before any damaged slots at its end. */
@@ -139,7 +163,9 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
     if (status == T4_OK) /* a late upload may have arrived before the fence */
         status = recovery_find_end(chain, r, error);
     if (status == T4_OK)
-        status = recovery_append_reset(chain, "recover", jump, r, error);
+        status = recovery_append_reset(chain, ERA_RECOVERY, jump, r, error);
+    if (status == T4_OK)
+        status = recovery_publish_eras(chain, r, error);
     return status == T4_OK
                ? objectlog_release(chain, r->index + 1, r->new_revision, error)
                : status;

@@ -28,6 +28,8 @@ struct recovery {
     uint64_t index, generation, time_ms, writer; /* of the store's newest entry */
     int64_t revision;
     int64_t new_revision; /* with accept_loss */
+    struct era_list
+        eras; /* as of that entry; their term is 0 if only a checkpoint has it */
 };
 
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
@@ -40,9 +42,12 @@ struct objectlog;
 /* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
-/* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision. */
-t4_status recovery_append_reset(struct objectlog *chain, const char *task,
+/* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision and eras. */
+t4_status recovery_append_reset(struct objectlog *chain, enum era_cause cause,
                                 struct jump jump, struct recovery *r,
+                                struct error *error);
+/* Puts the eras of that entry into the manifest. */
+t4_status recovery_publish_eras(struct objectlog *chain, const struct recovery *r,
                                 struct error *error);
 
 #endif

@@ -26,10 +26,10 @@ bool leadership_check_now(struct leadership *l);
 
 /*
  * Completes and encodes a reset entry that has its term, origin and `reset`, and the time
- * of the entry before it. `revision` comes from jump_revision().
+ * of the entry before it. `revision` comes from jump_revision(). The entry begins
+ * `era`, unless that is NULL for an older data format.
  */
-struct entry;
 void join_encode_reset(uint64_t now_ms, struct entry *e, int64_t revision,
-                       struct buffer *out);
+                       struct new_era *era, struct buffer *out);
 
 #endif

@@ -156,6 +156,8 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
                                             .time_ms = b->env->wall_ns(b->env->state) /
                                                        MILLISECOND};
         memcpy(z->mark.sha256, hash, HASH_BYTES);
+        /* It tells this restore from all others of the same backup. */
+        b->env->random(b->env->state, &z->mark.cluster_id, sizeof z->mark.cluster_id);
         snprintf(z->mark.source, sizeof z->mark.source,
                  "a backup (t4 backup restore --number=%" PRIu64 ")", b->index.number);
         status = reserve_revisions(z, error);

@@ -19,6 +19,8 @@ struct revival {
     struct copier *copier;
     struct database_image *image; /* it follows what is appended */
     struct buffer text, entry;
+    struct era_list eras;
+    struct new_era era; /* cause 0: the next entry begins none */
     struct error *error;
 };
 
@@ -78,6 +80,24 @@ next_head(const struct database_image *d)
     return e;
 }
 
+/* The mark is random, and the same in a second run. */
+static void
+plan_era(struct revival *v, const struct restoring_object *mark)
+{
+    const struct database_image *d = v->image;
+    uint8_t hash[HASH_BYTES];
+
+    image_describe(d, &d->manifest, &v->eras);
+    v->era = (struct new_era){&v->eras, .slot = d->end.next_slot};
+    if (!eras_are_kept(&v->eras, d->lock.data_format))
+        return;
+    v->era.cause = ERA_BACKUP;
+    restoring_encode(&v->text, mark);
+    buffer_append_u64(&v->text, d->lock.lineage);
+    sha256(buffer_slice(&v->text), hash);
+    memcpy(v->era.id, hash, ERA_ID_BYTES);
+}
+
 static t4_status
 append_records(struct revival *v, const struct stored_record *first, size_t n)
 {
@@ -87,7 +107,11 @@ append_records(struct revival *v, const struct stored_record *first, size_t n)
         e.mutations += first[i].is_changed;
     if (e.mutations == 0)
         return T4_OK;
+    e.mutations += v->era.cause != 0;
     entry_encode_head(&v->entry, &e);
+    if (v->era.cause != 0)
+        eras_add_to_entry(&v->entry, eras_begin_with(&v->era, &e));
+    v->era.cause = 0;
     for (const struct stored_record *r = first; r < first + n; r++) {
         if (!r->is_changed)
             continue;
@@ -104,18 +128,26 @@ append_records(struct revival *v, const struct stored_record *first, size_t n)
 }
 
 static t4_status
+replace_manifest(struct revival *v)
+{
+    char room[IMAGE_KEY_BYTES];
+
+    manifest_encode(&v->text, &v->image->manifest);
+    return copier_replace(v->copier, image_key(room, v->image->folder, MANIFEST_KEY),
+                          buffer_slice(&v->text), v->error);
+}
+
+static t4_status
 extend_log(struct revival *v, const struct restoring_object *mark,
            const struct stored_records *changed)
 {
     struct database_image *d = v->image;
-    char room[IMAGE_KEY_BYTES];
     struct entry e;
     t4_status status;
 
+    plan_era(v, mark);
     d->lock.term = d->manifest.term = d->lock.term + SKIPPED_TERMS;
-    manifest_encode(&v->text, &d->manifest);
-    status = copier_replace(v->copier, image_key(room, d->folder, MANIFEST_KEY),
-                            buffer_slice(&v->text), v->error);
+    status = replace_manifest(v);
     if (status == T4_OK)
         status = append_slot(v);
     for (size_t i = 0; status == T4_OK && changed != NULL && i < changed->n;
@@ -128,9 +160,12 @@ extend_log(struct revival *v, const struct restoring_object *mark,
     join_encode_reset(d->time_ms + 1, &e,
                       jump_revision((struct jump){JUMP_LOST_TAIL, .known = d->revision,
                                                   .above = (int64_t)mark->holder}),
-                      &v->entry);
+                      v->era.cause != 0 ? &v->era : NULL, &v->entry);
     d->revision = e.revision;
-    return status == T4_OK ? append_slot(v) : status;
+    if (status == T4_OK)
+        status = append_slot(v);
+    d->manifest.eras = v->eras;
+    return status == T4_OK && v->eras.n > 0 ? replace_manifest(v) : status;
 }
 
 /* The counter stays, or the fleet would never delete a database that was dropped. */

@@ -100,6 +100,7 @@ find_format(struct repair *r, const struct survey *s, const struct manifest_obje
     t4_status status =
         m->newest.n_runs > 0 ? run_fetch(r->log, &m->newest.run[0], &run, error) : T4_OK;
     const uint32_t least[] = {s->data_format,
+                              m->eras.n > 0 ? DATA_FORMAT_ERAS : 0,
                               r->lock.data_format,
                               r->options->own_format,
                               (uint32_t)r->options->set->database.data_format,
@@ -263,23 +264,17 @@ commit_lock(struct repair *r, struct lock_object l, bool is_trusted, struct erro
  * Voters may be running without the store, so no server may take the new lock alone.  A closing
  * entry is uploaded before votes end.  If the log cannot be read, the servers compare theirs.
  */
-static t4_status
-keep_votes(struct repair *r, struct objectlog *log, struct lock_object *l,
-           struct error *error)
+static void
+keep_votes(struct moment *present, uint64_t generation, struct lock_object *l)
 {
-    struct history_options source = {
-        .env = r->options->env, .tmp = r->options->tmp, .log = log};
-    struct moment present = {0};
-    struct voters_record list;
-    t4_status status = moment_open(&present, &source, &(struct history_moment){0}, error);
     const struct t4_slice *value =
-        status == T4_OK ? system_records_get(&present.system, slice_str(VOTERS_KEY))
-                        : NULL;
+        system_records_get(&present->system, slice_str(VOTERS_KEY));
+    struct voters_record list;
 
     /* Each term of voters begins with a list.  A recovery's term does not. */
     if (value != NULL && voters_decode(*value, &list) &&
-        list.term == present.point.term &&
-        voters_are_open(&list, l->lineage, objectlog_manifest(log)->generation)) {
+        list.term == present->point.term &&
+        voters_are_open(&list, l->lineage, generation)) {
         l->rule = RULE_OBJECT;
         l->is_watched = true;
         l->epoch = list.epoch;
@@ -290,10 +285,45 @@ keep_votes(struct repair *r, struct objectlog *log, struct lock_object *l,
         if (l->data_format < DATA_FORMAT_VOTES)
             l->data_format = DATA_FORMAT_VOTES;
     }
-    moment_close(&present);
-    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID
+}
+
+/* A new manifest, or one that was set back, must get the eras of its checkpoints again. */
+static t4_status
+keep_eras(struct moment *present, struct objectlog *log, struct lock_object *l,
+          struct error *error)
+{
+    const struct t4_slice *value =
+        system_records_get(&present->system, slice_str(ERAS_KEY));
+    struct manifest_object next = *objectlog_manifest(log);
+    uint64_t tag = eras_tag(&next.eras);
+
+    if (value == NULL || !eras_decode(*value, &next.eras))
+        return T4_OK;
+    if (l->data_format < DATA_FORMAT_ERAS)
+        l->data_format = DATA_FORMAT_ERAS;
+    return eras_tag(&next.eras) == tag
                ? T4_OK
-               : status;
+               : objectlog_write_manifest(log, l->term, &next, error);
+}
+
+/* If the log cannot be read, the next leader has both in its own records. */
+static t4_status
+keep_records(struct repair *r, struct objectlog *log, struct lock_object *l,
+             bool is_trusted, struct error *error)
+{
+    struct history_options source = {
+        .env = r->options->env, .tmp = r->options->tmp, .log = log};
+    struct moment present = {0};
+    t4_status status = moment_open(&present, &source, &(struct history_moment){0}, error);
+
+    if (status == T4_OK && !is_trusted)
+        keep_votes(&present, objectlog_manifest(log)->generation, l);
+    if (status == T4_OK)
+        status = keep_eras(&present, log, l, error);
+    else if (status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID)
+        status = T4_OK;
+    moment_close(&present);
+    return status;
 }
 
 /* The fence is in the holder's name, or that server would have to give up its tail. */
@@ -310,8 +340,8 @@ fence(struct repair *r, struct lock_object *l, bool is_trusted, struct error *er
     status = objectlog_open(&options, &log, &found, error);
     if (status == T4_OK)
         status = objectlog_fence(log, l->term, error);
-    if (status == T4_OK && !is_trusted)
-        status = keep_votes(r, log, l, error);
+    if (status == T4_OK && (!is_trusted || l->data_format >= DATA_FORMAT_ERAS))
+        status = keep_records(r, log, l, is_trusted, error);
     objectlog_close(log);
     return status;
 }

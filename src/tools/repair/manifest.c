@@ -111,6 +111,8 @@ manifest_from_survey(struct repair *r, const struct survey *s, struct manifest_o
                                     s->start.next_slot < oldest->object.place.next_slot)
                      ? s->start
                      : oldest->object.place;
+    m->eras = r->manifest.eras;
+    eras_cut(&m->eras, s->end.last_index);
     m->floor = s->floor.next_slot > m->archive.next_slot ? s->floor : m->archive;
     return T4_OK;
 }

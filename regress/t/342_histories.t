@@ -1,0 +1,227 @@
+#!/usr/bin/python3
+"""342_histories.t - no directory, standby or backup is trusted because its numbers look right.
+
+Each case combines two recovery tools. Those that need no stored history also run in data format 5.
+Arguments choose cases by name.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import pathlib
+import shutil
+import sys
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+
+import t4test  # noqa: E402
+from branchtest import EAGER  # noqa: E402
+from clustertest import retry, wait_for  # noqa: E402
+from reseedtest import directories, reseed, t4, wipe  # noqa: E402
+from sitetest import Site, pair  # noqa: E402
+
+TAP = t4test.Tap()
+MANIFEST = "manifest+/latest"
+OLD_FORMAT = "--data-format=5"
+FORMATS = {"format 6": (), "format 5": (OLD_FORMAT,)}
+
+
+def keys(server):
+    answer = retry(server.client.range, b"\0", b"\0", serializable=True)
+    return {kv.key.decode(): kv.value.decode() for kv in answer.kvs}
+
+
+def single(site, *options):
+    """Another single server of that site, on an empty disk."""
+    server = site.add(*options)
+    server.peer = None
+    return server
+
+
+def session(server, *pairs, options=()):
+    """Starts the server, writes, and stops it. Returns its keys."""
+    kept = list(server.options)
+    server.options += options
+    server.start()
+    for pair_ in pairs:
+        retry(server.client.put, *pair_.encode().split(b"="))
+    found = keys(server)
+    assert server.stop() == 0, server.log_tail()
+    server.options = kept
+    return found
+
+
+def refusal(server):
+    """The error with which it exits."""
+    status = server.start(wait=False).wait(120)
+    return server.log_tail(3) if status == 1 else "exit status %d" % status
+
+
+def collect_history(site, server):
+    """Leaves the store with a checkpoint and none of the log before it."""
+    before = max(int(path.name) for path in site.path.glob("wal+/*"))
+
+    def is_collected():
+        server.client.put(b"filler", b"x")
+        return (site.path / MANIFEST).exists() and int(site.line(MANIFEST, "archive-slot") or 0) > before
+
+    kept = list(server.options)
+    server.options += EAGER
+    server.start()
+    wait_for("the collection of the log", is_collected)
+    found = keys(server)
+    server.stop()
+    server.options = kept
+    return found
+
+
+def left_out(site):
+    """Re-seeds the store from an older disk. Returns that server, and the one with the newer disk."""
+    old, new = site.first, single(site)
+    session(old, "k=old")
+    session(new, "k=given-up", "gone1=1", "gone2=1", "gone3=1")
+    wipe(site.path)
+    reseed(*directories([old]), "--to=" + site.url)
+    return old, new
+
+
+def fork_sites(east, west, with_checkpoint):
+    """Both jump once, and the log of the old site gets longer. Returns the keys of the promoted one."""
+    pair(east, west, is_named=False)
+    east.first.kill()
+    away = east.path.rename(east.path.parent / "away")
+    west.first.options += ["--checkpoint-interval=100ms"] if with_checkpoint else []
+    assert west.command("promote", "--force").returncode == 0
+    west.put(b"owner", b"west")
+    west.first.stop()
+    west.first.start()
+    revision = west.put(b"paid")
+    wait_for("a checkpoint", lambda: not with_checkpoint or west.line(MANIFEST, "revision") == str(revision))
+    west.first.stop()
+    away.rename(east.path)
+    session(single(east, "--take-over-now"), "owner=east", *("gone%d=1" % i for i in range(12)))
+    west.first.start()
+    east.becomes("fenced")
+    return keys(west.first)
+
+
+def discard():
+    for name, options in FORMATS.items():
+        with Site(1, *options) as site:
+            old, new = left_out(site)
+            want = session(old, "k=current", *("paid%d=1" % i for i in range(6)))
+            TAP.ok("--discard-divergent-tail" in refusal(new), name + ": a disk that a re-seed left out is refused")
+            TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "... and with the flag has the store's keys")
+            TAP.equal(session(new), want, "... also after a restart")
+            saved = [t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")]
+            TAP.ok("gone3" in "".join(saved) or "Z29uZTM" in "".join(saved), "... and its own writes are saved")
+
+
+def collected_seed():
+    with Site(1) as site:
+        harmless = single(site)
+        session(harmless, "early=1")
+        old, new = left_out(site)
+        want = collect_history(site, old)
+        TAP.ok("acknowledged writes" in refusal(new), "a left-out disk is refused after the seed's log is collected")
+        TAP.ok("lacks them" in reseed(*directories([new]), "--to=" + site.url, status=1), "... and reseed reports its writes")
+        TAP.ok("nothing to re-seed" in reseed(*directories([harmless]), "--to=" + site.url), "an older disk is no loss")
+        TAP.equal(session(harmless), want, "... and catches up")
+        TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "the left-out disk follows on request")
+
+
+def collected_seed_without_eras():
+    with Site(1, OLD_FORMAT) as site:
+        old, new = left_out(site)
+        want = collect_history(site, old)
+        TAP.equal(session(new), want, "format 5: a disk that cannot be compared begins from the checkpoint")
+        kept = list(pathlib.Path(new.data_dir).glob("engine/set-aside-*")) + list(pathlib.Path(new.data_dir).glob("divergent-*"))
+        TAP.ok(len(kept) == 2 and all(str(path) in new.log() for path in kept), "... but keeps its engine and log, and says so")
+
+
+def two_reseeds():
+    with Site(1) as site:
+        first, twin = site.first, single(site, "--moved")
+        session(first, "k=old")
+        shutil.copytree(first.data_dir, twin.data_dir)
+        for server, value in (first, "k=first"), (twin, "k=second"):
+            wipe(site.path)
+            reseed(*directories([server]), "--to=" + site.url)
+            want = session(server, value)
+        TAP.ok("acknowledged writes" in refusal(first), "a disk of the first of two re-seeds from one copy is refused")
+        wipe(site.path)
+        said = reseed(*directories([first, twin]), "--to=" + site.url, status=1)
+        TAP.ok("other writes" in said, "a third re-seed does not choose between them")
+        reseed(*directories([twin]), "--to=" + site.url)
+        TAP.equal(session(first, options=["--discard-divergent-tail"]), want, "the first follows the second on request")
+
+
+def set_back_prefix():
+    with Site(1) as site:
+        newer, other = site.first, single(site)
+        session(newer, "k=old")
+        copy = shutil.copytree(site.path, site.path.parent / "copy")
+        session(newer, "k=newer", "paid=1")
+        shutil.rmtree(site.path)
+        copy.rename(site.path)
+        for _ in range(4):  # until its counters have passed those of the newer disk
+            session(other, "k=other")
+        collect_history(site, other)
+        TAP.ok("acknowledged writes" in refusal(newer), "a disk survives a prefix that was set back and used again")
+
+
+def accepted_loss():
+    for name, options in FORMATS.items():
+        with Site(1, *options) as site:
+            newer = site.first
+            session(newer, "k=old", *("gone%d=1" % i for i in range(6)))
+            for path in sorted(site.path.glob("wal+/*"))[-5:]:
+                path.unlink()
+            session(single(site), options=["--accept-loss"])
+            said = refusal(newer)
+            TAP.ok(newer.data_dir in said and "acknowledged writes" in said,
+                   name + ": after --accept-loss, an old disk blames itself, not the store")
+
+
+def old_disk_as_standby():
+    for name, options in FORMATS.items():
+        for history in "a checkpoint", "no checkpoint":
+            with Site(1, "--wal-sync-upload=false", *options) as east, Site(1, *options) as west, Site(1) as again:
+                want = fork_sites(east, west, history == "a checkpoint")
+                old = east.servers[-1]
+                t4("standby", "rejoin", *east.near.options(), *directories([old]), "--to=" + again.url,
+                   "--save-to=%s/lost" % old.directory)
+                again.other = west
+                old.options += ["--object-store=fault+" + again.url, *again.naming(again.link)]
+                TAP.ok(old.data_dir in refusal(old), f"{name}, {history}: the old primary's disk is refused as a standby's")
+                TAP.ok(again.command("switchover", "--timeout=200ms").returncode == 1 and keys(west.first) == want,
+                       "... and no switchover to it succeeds")
+
+
+def newer_standby():
+    for name, options in FORMATS.items():
+        with Site(1, *options) as east, Site(1, *options) as west:
+            old, east.first = east.first, single(east)
+            session(old, "k=old")
+            east.servers.remove(old)
+            pair(east, west, is_named=False)
+            east.put(b"paid", b"1")
+            west.has(b"paid")
+            east.first.kill()
+            east.servers.append(old)
+            wipe(east.path)
+            reseed(*directories([old]), "--to=" + east.url)
+            session(old, "z=1")
+            wait_for("the standby's report", lambda: "does not continue" in west.first.log())
+            assert west.command("promote", "--force").returncode == 0
+            west.put(b"promoted")
+            TAP.ok("paid" in keys(west.first) and "z" not in keys(west.first),
+                   name + ": a standby keeps the writes that a re-seed has left out")
+
+
+for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
+             old_disk_as_standby, newer_standby):
+    if case.__name__ in sys.argv or len(sys.argv) == 1:
+        case()
+TAP.done()

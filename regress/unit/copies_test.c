@@ -1,0 +1,424 @@
+/*
+ * copies_test.c - copies_compare() against a model that knows the truth.
+ *
+ * Two copies begin with one log.  The test tries all short sequences of operations on them, and
+ * after each step compares the copies, and also their checkpoints.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "format/copies.h"
+#include "format/epoch.h"
+#include "format/jump.h"
+
+#define DEPTH 5 /* 6 takes half a minute */
+#define LOG_MAX (DEPTH + 2)
+
+struct model_entry {
+    uint32_t id; /* the same id is the same entry */
+    uint64_t term, generation;
+    int64_t revision;
+    struct era era; /* that it begins; cause 0: none */
+};
+
+/* A store with its lock: one history that leaders extend. */
+struct line {
+    uint64_t term, slot;
+    uint32_t newest_committed; /* that entry's id */
+    bool has_ended;
+};
+
+struct model_copy {
+    struct model_entry log[LOG_MAX];
+    uint32_t n, line;
+    uint32_t committed, known_committed; /* when the copy was in this state */
+    uint64_t leads_term;                 /* it may have been deposed without knowing it */
+};
+
+struct world {
+    struct model_copy copy[2];
+    struct line line[DEPTH + 1];
+    uint32_t n_lines, n_entries;
+    bool has_eras, was_promoted;
+};
+
+enum operation {
+    WRITE,
+    COMMIT,
+    COMMIT_UNNOTICED, /* the copy goes down before it learns of it */
+    ELECT,
+    CATCH_UP,
+    SET_BACK,
+    JUMP,
+    VOTERS_JUMP, /* it may never be committed */
+    RESTORE,
+    PROMOTE,
+    RESEED,
+    ADOPT, /* of a store that was set back to this copy */
+    N_OPERATIONS
+};
+static const char *const operation_name[] = {
+    "write", "commit",      "commit unnoticed", "elect",   "catch up", "set back",
+    "jump",  "voters jump", "restore",          "promote", "re-seed",  "adopt"};
+
+static int path[DEPTH];
+static uint64_t answers[COPY_FORKED + 1];
+
+/* --- operations --------------------------------------------------------------------- */
+
+static struct model_entry *
+append(struct world *w, struct model_copy *c, uint64_t term, int64_t step)
+{
+    struct model_entry last = c->log[c->n - 1];
+
+    c->log[c->n] = (struct model_entry){w->n_entries++, term, last.generation,
+                                        .revision = last.revision + step};
+    return &c->log[c->n++];
+}
+
+static bool
+has_entry(const struct model_copy *c, uint32_t id)
+{
+    for (uint32_t i = 0; i < c->n; i++)
+        if (c->log[i].id == id)
+            return true;
+    return false;
+}
+
+static bool
+commit(struct world *w, struct model_copy *c, bool is_noticed)
+{
+    struct line *line = &w->line[c->line];
+
+    if (c->leads_term != line->term || line->has_ended || c->known_committed == c->n)
+        return false;
+    c->committed = c->n;
+    line->newest_committed = c->log[c->n - 1].id;
+    if (is_noticed)
+        c->known_committed = c->n;
+    return true;
+}
+
+static void
+begin_era(struct world *w, struct model_copy *c, enum era_cause cause, uint64_t term,
+          int64_t revision, uint64_t generations)
+{
+    struct model_entry last = c->log[c->n - 1],
+                       *e = append(w, c, term, revision - last.revision);
+
+    e->generation += generations;
+    e->era = (struct era){.id = {(uint8_t)e->id},
+                          .after = c->n - 1,
+                          .after_term = last.term,
+                          .committed = cause == ERA_ALONE || cause == ERA_RESEED
+                                           ? c->known_committed
+                                           : c->n - 1,
+                          .revision = revision,
+                          .cause = cause};
+    c->leads_term = term;
+}
+
+/* The old store may go on beside the new one. */
+static void
+begin_line(struct world *w, struct model_copy *c, uint64_t term, uint64_t slot)
+{
+    w->line[w->n_lines] = (struct line){term, .slot = slot};
+    c->line = w->n_lines++;
+    assert_true(commit(w, c, true));
+}
+
+/* With eras, both sides of a fork get the same numbers.  Older formats rely on different ones. */
+static bool
+fork_off(struct world *w, struct model_copy *c, enum operation op)
+{
+    const struct model_entry last = c->log[c->n - 1];
+    uint64_t slot = w->line[c->line].slot, luck = w->has_eras ? 0 : 1u << w->n_entries;
+    struct jump jump = {JUMP_RESEED, .known = last.revision};
+
+    if (op == RESEED) {
+        begin_era(w, c, ERA_RESEED, last.term + 1000000 + 256 * luck, jump_revision(jump),
+                  jump_generations(JUMP_RESEED));
+        begin_line(w, c, c->leads_term, epoch_start(epoch_of(slot) + 1 + luck));
+        return true;
+    }
+    /* Both begin from a store, which has only committed entries. */
+    if (c->committed < c->n || (!w->has_eras && (op == ADOPT || w->was_promoted)))
+        return false;
+    jump =
+        (struct jump){JUMP_PROMOTION, last.revision, .size = jump_promotion_size(false)};
+    w->was_promoted |= op == PROMOTE;
+    if (op == PROMOTE)
+        begin_era(w, c, ERA_PROMOTION, last.term + 30000000, jump_revision(jump), 1);
+    else
+        begin_era(w, c, ERA_ADOPTION, last.term + 1, last.revision + 1, 0);
+    begin_line(w, c, c->leads_term, slot);
+    return true;
+}
+
+/* False: it cannot happen in this state. */
+static bool
+carry_out(struct world *w, int who, enum operation op)
+{
+    struct model_copy *c = &w->copy[who];
+    struct line *line = &w->line[c->line];
+    int64_t revision = c->log[c->n - 1].revision,
+            jumped = jump_revision((struct jump){JUMP_LOST_TAIL, .known = revision});
+
+    switch (op) {
+    case WRITE: return c->leads_term != 0 && append(w, c, c->leads_term, 1) != NULL;
+    case COMMIT:
+    case COMMIT_UNNOTICED: return commit(w, c, op == COMMIT);
+    case ELECT:
+        if (line->has_ended || !has_entry(c, line->newest_committed))
+            return false;
+        c->leads_term = ++line->term;
+        return append(w, c, c->leads_term, 0) != NULL;
+    case CATCH_UP:
+        *c = w->copy[!who];
+        c->leads_term = 0;
+        return true;
+    case SET_BACK:
+        if (c->n < 2 || c->log[c->n - 1].era.cause != 0)
+            return false;
+        c->leads_term = 0;
+        c->n--;
+        if (c->committed > c->n)
+            c->committed = c->known_committed =
+                c->known_committed <= c->n ? c->known_committed : 1;
+        return true;
+    case VOTERS_JUMP:
+        if (line->has_ended)
+            return false;
+        begin_era(w, c, ERA_ALONE, line->term += 1024, jumped, 0);
+        return true;
+    case JUMP:
+    case RESTORE:
+        if (line->has_ended ||
+            (op == RESTORE && (c->leads_term != line->term || c->known_committed < c->n)))
+            return false;
+        if (op == JUMP)
+            begin_era(w, c, ERA_ALONE, line->term + 1, jumped, 1);
+        else
+            begin_era(w, c, ERA_RESTORE, line->term, revision + 2, 1);
+        line->has_ended = true;
+        begin_line(w, c, c->leads_term, line->slot);
+        return true;
+    default: return fork_off(w, c, op);
+    }
+}
+
+/* --- the truth ---------------------------------------------------------------------- */
+
+/* A whole copy, or the checkpoint of its first n entries, which does not know their term. */
+struct view {
+    const struct model_copy *copy;
+    uint32_t n;
+    bool is_checkpoint;
+    struct era_list eras;
+    struct copy_summary summary;
+};
+
+static void
+describe(const struct world *w, int who, bool is_checkpoint, struct view *v)
+{
+    const struct model_copy *c = &w->copy[who];
+    uint32_t n = is_checkpoint ? c->known_committed : c->n;
+    const struct model_entry *last = &c->log[n - 1];
+
+    v->copy = c;
+    v->n = n;
+    v->is_checkpoint = is_checkpoint;
+    v->eras.n = 0;
+    for (uint32_t i = 0; i < c->n && w->has_eras; i++)
+        if (c->log[i].era.cause != 0)
+            v->eras.era[v->eras.n++] = c->log[i].era;
+    v->summary = (struct copy_summary){&v->eras,
+                                       n,
+                                       c->known_committed,
+                                       is_checkpoint ? 0 : last->term,
+                                       c->log[c->n - 1].term,
+                                       {n, last->revision, 1000 + last->id},
+                                       last->generation,
+                                       .slot = w->line[c->line].slot};
+}
+
+static uint32_t
+true_common(const struct view *a, const struct view *b)
+{
+    uint32_t n = 0;
+
+    while (n < a->n && n < b->n && a->copy->log[n].id == b->copy->log[n].id)
+        n++;
+    return n;
+}
+
+static bool
+has_committed_after(const struct view *v, uint32_t common)
+{
+    return common < v->n && common < v->copy->committed;
+}
+
+/* Returns what is wrong with the answer, or NULL. */
+static const char *
+fault_of(const struct world *w, const struct view *a, const struct view *b,
+         struct copy_comparison c)
+{
+    uint32_t common = true_common(a, b);
+
+    if (c.common > common)
+        return "the logs differ below `common`";
+    switch (c.relation) {
+    case COPY_SAME:
+        return common == a->n && common == b->n ? NULL : "they are not the same";
+    case COPY_BEHIND: return has_committed_after(a, common) ? "it is not behind" : NULL;
+    case COPY_AHEAD: return has_committed_after(b, common) ? "it is not ahead" : NULL;
+    case COPY_FORKED:
+        if (common == a->n || common == b->n)
+            return "one continues the other";
+        return c.fork < common ? "they fork later" : NULL;
+    default:
+        return w->has_eras && !a->is_checkpoint && !b->is_checkpoint
+                   ? "unknown, although their eras overlap"
+                   : NULL;
+    }
+}
+
+static void
+judge(const struct world *w, int depth)
+{
+    static struct view a, b;
+
+    for (int kind = 0; kind < 4; kind++) {
+        struct copy_comparison c;
+        const char *fault;
+
+        describe(w, 0, kind & 1, &a);
+        describe(w, 1, kind & 2, &b);
+        c = copies_compare(&a.summary, &b.summary);
+        answers[c.relation]++;
+        if ((fault = fault_of(w, &a, &b, c)) == NULL)
+            continue;
+        for (int i = 0; i < depth; i++)
+            print_error("%c: %s\n", 'a' + path[i] % 2, operation_name[path[i] / 2]);
+        fail_msg("%s against %s: answer %d, but %s", kind & 1 ? "a's checkpoint" : "a",
+                 kind & 2 ? "b's checkpoint" : "b", c.relation, fault);
+    }
+}
+
+static void
+explore(const struct world *w, int depth, int limit)
+{
+    judge(w, depth);
+    for (int step = 0; depth < limit && step < 2 * N_OPERATIONS; step++) {
+        struct world next = *w;
+
+        path[depth] = step;
+        if (carry_out(&next, step % 2, (enum operation)(step / 2)))
+            explore(&next, depth + 1, limit);
+    }
+}
+
+/* Shorter sequences come first, so that a failure shows the simplest one. */
+static void
+explore_all(bool has_eras)
+{
+    struct world w = {.line = {{.term = 2, .slot = 1}},
+                      .n_lines = 1,
+                      .n_entries = 1,
+                      .has_eras = has_eras};
+
+    w.copy[0] = (struct model_copy){{{0, 2, 1, 2, {.cause = ERA_FOUNDING}}},
+                                    .n = 1,
+                                    .committed = 1,
+                                    .known_committed = 1};
+    w.copy[1] = w.copy[0];
+    w.copy[0].leads_term = 2;
+    assert_true(carry_out(&w, 0, WRITE));
+    memset(answers, 0, sizeof answers);
+    for (int limit = 0; limit <= DEPTH; limit++)
+        explore(&w, 0, limit);
+    for (enum copy_relation r = COPY_SAME; r <= COPY_FORKED; r++)
+        assert_true(answers[r] > 10000);
+}
+
+/* --- the cases ---------------------------------------------------------------------- */
+
+static void
+eras_always_tell(void **state)
+{
+    (void)state;
+    explore_all(true);
+}
+
+static void
+older_formats_never_guess_wrong(void **state)
+{
+    (void)state;
+    explore_all(false);
+    assert_true(answers[COPY_UNKNOWN] > 10000);
+}
+
+static void
+add_era(struct era_list *l, uint8_t id, enum era_cause cause, uint64_t index)
+{
+    eras_begin_with(&(struct new_era){l, cause, {id}, .after_term = 2},
+                    &(struct entry){index, .term = 2});
+}
+
+static void
+a_full_list_forgets_its_oldest_era(void **state)
+{
+    struct era_list old = {0}, newer;
+    const struct copy_summary a = {&old, 5, 5, .last_term = 2},
+                              b = {&newer, 1000, 1000, .last_term = 2};
+
+    (void)state;
+    eras_found(&old, 1, 2, 1, 0);
+    newer = old;
+    for (uint8_t i = 1; i < ERAS_MAX; i++)
+        add_era(&newer, i, ERA_RESTORE, 10u * i);
+    assert_int_equal(copies_compare(&a, &b).relation, COPY_BEHIND);
+    add_era(&newer, ERAS_MAX, ERA_RESTORE, 900);
+    assert_int_equal(newer.n, ERAS_MAX);
+    assert_int_equal(copies_compare(&a, &b).relation, COPY_UNKNOWN);
+}
+
+/* A re-seed takes the copy that succeeds the others, so a wrong answer here loses writes. */
+static void
+only_a_deliberate_step_succeeds_a_copy(void **state)
+{
+    struct era_list old = {0}, left, right;
+    const struct copy_summary stayed = {&old, 20, 20, .last_term = 2},
+                              a = {&left, 15, 15, .last_term = 3},
+                              b = {&right, 30, 30, .last_term = 4};
+
+    (void)state;
+    eras_found(&old, 1, 2, 1, 0);
+    left = right = old;
+    add_era(&left, 1, ERA_RESEED, 11);
+    add_era(&right, 2, ERA_ADOPTION, 11);
+    assert_int_equal(copies_compare(&a, &stayed).succession, COPY_AHEAD);
+    assert_int_equal(copies_compare(&stayed, &a).succession, COPY_BEHIND);
+    assert_int_equal(copies_compare(&b, &stayed).succession, COPY_UNKNOWN);
+    assert_int_equal(copies_compare(&a, &b).relation, COPY_FORKED);
+    assert_int_equal(copies_compare(&a, &b).succession, COPY_UNKNOWN);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(eras_always_tell),
+        cmocka_unit_test(older_formats_never_guess_wrong),
+        cmocka_unit_test(a_full_list_forgets_its_oldest_era),
+        cmocka_unit_test(only_a_deliberate_step_succeeds_a_copy),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

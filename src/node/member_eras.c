@@ -1,0 +1,88 @@
+/*
+ * member_eras.c - shows this server's eras to its peers, and keeps out those of another history.
+ *
+ * The protocol takes two entries with one index and term for the same.  Across a fork that is not
+ * so.  Each message has the tag of its sender's eras, and the whole list while the tags differ.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "format/copies.h"
+#include "node/member_int.h"
+
+/* The index comes first, because the list has all that is published, and perhaps more. */
+static uint64_t
+read_applied_eras(struct member *m, struct era_list *out)
+{
+    uint64_t applied = publication_now(m->publication).index;
+
+    core_read_eras(m->core, out);
+    eras_cut(out, applied);
+    return applied;
+}
+
+static void
+begin_with_list(struct member *m, const struct cluster_msg *msg)
+{
+    struct peer_news news = m->own;
+    struct buffer encoded = {0};
+    struct era_list eras;
+
+    news.applied = read_applied_eras(m, &eras);
+    if (eras.n > 0)
+        eras_encode(&encoded, &eras);
+    news.eras = buffer_slice(&encoded);
+    peer_message_begin(&m->message, msg, &news);
+    buffer_free(&encoded);
+}
+
+void
+member_begin_message(struct member *m, const struct cluster_msg *msg)
+{
+    m->own.era_tag = m->core->eras.tag;
+    if (m->own.era_tag == m->peer[msg->to].era_tag)
+        peer_message_begin(&m->message, msg, &m->own);
+    else
+        begin_with_list(m, msg);
+}
+
+static bool
+has_forked(struct member *m, const struct peer_news *news, uint64_t *fork)
+{
+    struct era_list ours, theirs;
+    uint64_t applied = read_applied_eras(m, &ours);
+    struct copy_comparison c;
+
+    if (ours.n == 0 || !eras_decode(news->eras, &theirs))
+        return false;
+    c = copies_compare(
+        &(struct copy_summary){&ours, applied, .committed = applied},
+        &(struct copy_summary){&theirs, news->applied, .committed = news->applied});
+    *fork = c.fork;
+    return c.relation == COPY_FORKED;
+}
+
+/* A leader of another generation sends us to the store, where a join decides. */
+bool
+member_admit_history(struct member *m, const struct peer_message *p)
+{
+    char reason[160];
+    uint64_t fork;
+
+    m->peer[p->msg.from].era_tag = p->news.era_tag;
+    if (p->news.eras.len == 0 || p->news.generation != m->own.generation ||
+        !has_forked(m, &p->news, &fork))
+        return true;
+    /* Once we have followed another leader, a deposed one says nothing about our data. */
+    if (p->msg.kind == MSG_APPEND && m->machine.role == CLUSTER_FOLLOWER &&
+        (p->msg.term >= m->machine.promise || m->last_leader == 0)) {
+        snprintf(reason, sizeof reason,
+                 "the leader of term %" PRIu64
+                 " has another history after entry %" PRIu64,
+                 p->msg.term, fork);
+        divergence_raise(m->core, reason, false);
+    }
+    return false;
+}
