@@ -70,8 +70,8 @@ dir_read_info(const struct t4_store *s, struct t4_call *call, int fd, struct t4_
                 "check the URL: the folder may hold another database, or a fleet's");
         return s->host->fail(call, T4_E_CORRUPT, message,
                              "it is damaged, or not an object",
-                             "remove it if it does not belong to t4; restore a damaged "
-                             "object from a backup");
+                             "if it belongs to t4, keep it and run t4 store repair, or "
+                             "restore it from a backup");
     }
     info->length = body;
     info->modified_ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;

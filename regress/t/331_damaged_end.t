@@ -160,6 +160,13 @@ def whole_files(site):
         site.start()
         site.put()
         assert (site.revision < JUMP) == has_notes
+    site.put(4)
+    site.kill()
+    earlier = site.objects.path(site.objects.list("wal/")[-3])
+    earlier.write_bytes(b"")
+    forget_slots(site)
+    site.start()
+    wait_for("the slot before intact ones", lambda: earlier.stat().st_size > 0)
     site.check_bucket()
 
 

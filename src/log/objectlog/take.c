@@ -629,11 +629,14 @@ objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
     struct t4_object_info old = {.size = sizeof old};
     t4_status status =
         object_head(c->options.store, slice_str(key), c->options.timeout_ns, &old, error);
-    bool exists = status == T4_OK;
+    bool exists = status == T4_OK, has_no_version = status == T4_E_CORRUPT;
 
-    if (exists || status == T4_E_NOTFOUND)
+    if (exists || has_no_version || status == T4_E_NOTFOUND)
         status = objectlog_check_term(c, term, error);
-    if (status == T4_OK) {
+    if (status == T4_OK && has_no_version) {
+        status =
+            objectlog_replace_version(c, key, &(struct t4_object_info){0}, body, error);
+    } else if (status == T4_OK) {
         buffer_clear(&c->scratch);
         buffer_append_slice(&c->scratch, body);
         status = replace_lost(c, key, exists ? &old : NULL, error);
