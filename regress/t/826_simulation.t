@@ -35,7 +35,8 @@ PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(
     __progname|program_invocation_short_name|
     random|  # libmicrohttpd 1.0 calls it, and without srandom() its numbers are always the same
     (__xpg_)?basename|dirname|fnmatch|gai_strerror|getnameinfo|gmtime_r|timegm|tzset|dlerror|dl_iterate_phdr|environ|__environ|
-    std(in|out|err)|f(close|error|flush|ileno|seek|tell|write)|put(s|c|char)|getc\w*|setv?buf|sem_(init|post|destroy)|
+    std(in|out|err)|f(close|eof|error|flush|ileno|seek|tell|write)|put(s|c|char)|(un)?getc\w*|clearerr|setv?buf|
+    sem_(init|post|destroy)|
     alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|trunc""", re.VERBOSE)
 # The simulation's own.
 OWN = re.compile(r"backtrace\w*|[gs]etcontext|makecontext|exit|getopt_long|getrusage|opt(arg|err|ind)|mprotect|sigaltstack|wait4")
