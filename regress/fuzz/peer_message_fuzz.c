@@ -61,10 +61,11 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
         buffer_clear(&history);
         if (eras.n > 0)
             eras_encode(&history, &eras);
-        peer_message_begin(&bytes, &msg,
-                           &(struct peer_news){.data_format = eras.n > 0 ? DATA_FORMAT_ERAS : 0,
-                                               .era_tag = eras_tag(&eras),
-                                               .eras = buffer_slice(&history)});
+        peer_message_begin(
+            &bytes, &msg,
+            &(struct peer_news){.data_format = eras.n > 0 ? DATA_FORMAT_ERAS : 0,
+                                .era_tag = eras_tag(&eras),
+                                .eras = buffer_slice(&history)});
         for (uint64_t n = chance(8); n > 0; n--) {
             e.index++;
             e.term += chance(2);

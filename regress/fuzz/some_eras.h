@@ -20,11 +20,12 @@ some_eras(struct era_list *out)
         return;
     eras_found(out, 1 + chance(99), 2, 1, chance(99));
     for (uint64_t n = chance(100) > 0 ? chance(4) : ERAS_MAX + 2; n > 0; n--) {
-        const struct new_era era = {out,
-                                    (enum era_cause)(ERA_UPGRADE + chance(ERA_BACKUP - 1)),
-                                    {(uint8_t)n},
-                                    .after_term = first.term++,
-                                    .in_doubt = chance(2)};
+        const struct new_era era = {
+            out,
+            (enum era_cause)(ERA_UPGRADE + chance(ERA_BACKUP - 1)),
+            {(uint8_t)n},
+            .after_term = first.term++,
+            .in_doubt = chance(2)};
 
         first.index += 2 + chance(9);
         first.revision++;

@@ -179,7 +179,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     buffer_clear(&again);
     if (manifest_decode(object, &manifest) == T4_OK &&
         (manifest.eras.n > 0 ||
-         slice_has_prefix(object, slice_str("t4-manifest 3\n")))) { /* older: written as 3 */
+         slice_has_prefix(object,
+                          slice_str("t4-manifest 3\n")))) { /* older: written as 3 */
         manifest_encode(&again, &manifest);
         same_again(object, &again, "a manifest that is accepted has another encoding");
     }

@@ -15,6 +15,7 @@
  *   hang                     a sync on a thread that reads a socket creates CONTROL.hung, and waits
  *   engine                   so does a sync on the engine thread
  *   copy                     so does a sync on the thread that copies a peer's data
+ *   slow                     every fdatasync takes 200 ms
  *   rename TEXT              SIGKILL follows a rename to a path that ends in TEXT
  *   zeros                    so does the write of a page of zeros, on any thread
  *   kill                     a write of several pages ends after the first, with SIGKILL
@@ -58,6 +59,7 @@ enum fault {
     FAULT_ONCE,
     FAULT_HANG,
     FAULT_ENGINE,
+    FAULT_SLOW,
     FAULT_COPY,
     FAULT_RENAME,
     FAULT_ZEROS,
@@ -73,7 +75,7 @@ static const struct {
     {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
     {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
     {"read", FAULT_READ},   {"zeros", FAULT_ZEROS},       {"engine", FAULT_ENGINE},
-    {"kill", FAULT_KILL},   {"copy", FAULT_COPY}};
+    {"kill", FAULT_KILL},   {"copy", FAULT_COPY},         {"slow", FAULT_SLOW}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -322,6 +324,8 @@ sync_call(int fd, int (*call)(int))
 int
 fdatasync(int fd)
 {
+    if (fault_is(FAULT_SLOW))
+        usleep(200000);
     return sync_call(fd, REAL(fdatasync));
 }
 

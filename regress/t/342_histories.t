@@ -18,8 +18,10 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import t4test  # noqa: E402
 from branchtest import EAGER  # noqa: E402
 from clustertest import retry, wait_for  # noqa: E402
+from diskfault import Disk  # noqa: E402
 from reseedtest import directories, reseed, t4, wipe  # noqa: E402
 from sitetest import Site, pair  # noqa: E402
+from storetest import metric  # noqa: E402
 
 TAP = t4test.Tap()
 MANIFEST = "manifest+/latest"
@@ -56,6 +58,17 @@ def refusal(server):
     """The error with which it exits."""
     status = server.start(wait=False).wait(120)
     return server.log_tail(3) if status == 1 else "exit status %d" % status
+
+
+def checkpoint(site, server):
+    """Starts the server, writes, and stops it once a checkpoint has the write. Returns its keys."""
+    server.options += ["--checkpoint-interval=100ms", "--upload-max-age=10ms"]
+    revision = server.start().client.put(b"covered", b"x").header.revision
+    wait_for("a checkpoint", lambda: site.line(MANIFEST, "revision") == str(revision))
+    found = keys(server)
+    server.stop()
+    del server.options[-2:]
+    return found
 
 
 def collect_history(site, server):
@@ -184,6 +197,59 @@ def accepted_loss():
                    name + ": after --accept-loss, an old disk blames itself, not the store")
 
 
+def replaced_tail():
+    with Site(1, "--wal-sync-upload=false", "--take-over-now") as site:
+        first, second = site.first, single(site, "--upload-max-age=10ms")
+        session(first, "k=old")
+        first.options.append("--upload-max-age=1h")
+        for server, count in (first, 2), (second, 5):
+            server.start()
+            for i in range(count):
+                revision = server.client.put(b"k", b"%d" % i).header.revision
+            wait_for("the upload", lambda: server is first or metric(server, "t4_store_revision") == revision)
+            server.kill()
+        session(first, options=["--discard-divergent-tail"])
+        want = checkpoint(site, first)
+        TAP.equal(session(second), want, "a jump after a discarded tail keeps the eras that replaced the tail")
+
+
+def repaired_manifest():
+    with Site(1) as site:
+        first, second = site.first, single(site)
+        checkpoint(site, first)
+        manifest = (site.path / MANIFEST).read_bytes()
+        checkpoint(site, second)
+        want = session(second, "paid=1")
+        (site.path / MANIFEST).write_bytes(manifest)
+        max(site.path.glob("wal+/*")).unlink()
+        t4("store", "repair", "--force", "--object-store=" + site.url, status=1)
+        TAP.equal(session(second), want, "a repaired manifest has the eras of its checkpoint, so the last disk heals the log")
+
+
+def restore_as_first_write():
+    with Site(1) as site:
+        session(site.first, "k=old", "k=new")
+        at = "--endpoints=" + site.first.start().address
+        t4("restore", "--to-revision=2", "--in-place", at)
+        TAP.ok("command:restore" in t4("log", at), "a restore that is its term's first write keeps its caller")
+
+
+def slow_successor():
+    with Site(1, "--checkpoint-interval=100ms") as site:
+        first = site.add().start()
+        revision = retry(first.client.put, b"k", b"v").header.revision
+        wait_for("a checkpoint", lambda: site.line(MANIFEST, "revision") == str(revision))
+        second = site.add()
+        disk = Disk(second)
+        second.start()
+        site.settle()
+        disk.says("slow")
+        first.etcdctl("move-leader", "%x" % second.id())
+        wait_for("its term", lambda: second.leads() or "DIVERGED" in second.log())
+        retry(first.client.put, b"k", b"later")
+        TAP.ok("DIVERGED" not in second.log(), "a leader with only a checkpoint is not misled by its own unsynced entry")
+
+
 def old_disk_as_standby():
     for name, options in FORMATS.items():
         for history in "a checkpoint", "no checkpoint":
@@ -221,7 +287,7 @@ def newer_standby():
 
 
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
-             old_disk_as_standby, newer_standby):
+             replaced_tail, repaired_manifest, restore_as_first_write, slow_successor, old_disk_as_standby, newer_standby):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

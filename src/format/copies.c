@@ -130,7 +130,8 @@ part_before(const struct copy_summary *s, const struct era *next)
 static bool
 may_lie_within(const struct copy_summary *s, const struct copy_summary *part)
 {
-    return s->last_index <= part->last_index && !has_later_term(s, part) && !samples_differ(s, part);
+    return s->last_index <= part->last_index && !has_later_term(s, part) &&
+           !samples_differ(s, part);
 }
 
 /* Only one of two forked copies has begun an era.  True if it is the one that counts. */
@@ -181,6 +182,9 @@ compare_from(const struct copy_summary *a, const struct era *a_next,
         return c;
     c.next = a_next;
     c.other_next = b_next;
+    for (const struct era *e = b_next;
+         e != NULL && e <= eras_newest(b->eras) && e->after < b->last_index; e++)
+        c.other_causes |= ERA_BIT(e->cause);
     if (c.relation != COPY_FORKED &&
         ((a_next == NULL && a_has_more && may_lie_within(a, &b_part)) ||
          (b_next == NULL && b_has_more && may_lie_within(b, &a_part)))) {
@@ -267,8 +271,8 @@ infer(const struct copy_summary *a, const struct copy_summary *b)
     uint64_t shorter = least(a->last_index, b->last_index);
     bool has_seed = (a->is_seed && b->last_index >= a->last_index) ||
                     (b->is_seed && a->last_index >= b->last_index);
-    bool has_one_leader =
-        a->last_term != 0 && a->last_term == b->last_term && may_share_chain(a, b) && !samples_differ(a, b);
+    bool has_one_leader = a->last_term != 0 && a->last_term == b->last_term &&
+                          may_share_chain(a, b) && !samples_differ(a, b);
 
     if (samples_match(a, b) || has_one_leader)
         return (struct copy_comparison){a->last_index == b->last_index  ? COPY_SAME

@@ -49,6 +49,7 @@ struct copy_comparison {
     uint64_t fork; /* COPY_FORKED: they differ after this entry at the latest */
     /* The era with which each has left the newest one that they share, or NULL. */
     const struct era *next, *other_next;
+    uint32_t other_causes; /* ERA_BIT() of other_next and of all eras after it */
     /*
      * For COPY_FORKED and COPY_UNKNOWN.  COPY_AHEAD: the first has deliberately gone on without
      * what only the second has.  COPY_BEHIND: the reverse.  COPY_UNKNOWN: neither, or both.

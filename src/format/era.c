@@ -62,12 +62,6 @@ eras_cut(struct era_list *l, uint64_t index)
         l->n--;
 }
 
-bool
-era_may_lose_writes(const struct era *era)
-{
-    return era->cause > ERA_RESTORE;
-}
-
 const char *
 era_cause_text(enum era_cause cause)
 {

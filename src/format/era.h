@@ -36,6 +36,15 @@ enum era_cause {
     ERA_BACKUP     /* a backup was restored */
 };
 
+/* Sets of causes. */
+#define ERA_BIT(cause) (1u << (cause))
+#define ERAS_OF_NEW_STORE                                                                \
+    (ERA_BIT(ERA_RESEED) | ERA_BIT(ERA_PROMOTION) | ERA_BIT(ERA_BACKUP))
+/* These may have given up acknowledged writes. */
+#define ERAS_WITH_LOSS                                                                   \
+    (ERA_BIT(ERA_LOST_TAIL) | ERA_BIT(ERA_ALONE) | ERA_BIT(ERA_RECOVERY) |               \
+     ERA_BIT(ERA_UNDROP) | ERAS_OF_NEW_STORE)
+
 struct era {
     uint8_t id[ERA_ID_BYTES];
     uint64_t after;      /* the last entry before it */
@@ -92,8 +101,6 @@ const struct era_list *eras_begin_with(const struct new_era *era,
 /* Makes it the list as of entry `index`.  Its `term` is then only an upper bound. */
 void eras_cut(struct era_list *l, uint64_t index);
 
-/* False if the operation keeps every acknowledged write. */
-bool era_may_lose_writes(const struct era *era);
 /* For messages, such as "a re-seed". */
 const char *era_cause_text(enum era_cause cause);
 

@@ -234,9 +234,8 @@ compare_with_copy(struct reception *r, uint64_t generation, struct error *error)
     found = copies_compare(&own, &theirs);
     if (found.relation != COPY_FORKED && found.relation != COPY_UNKNOWN)
         return T4_OK;
-    r->copy.saves_log =
-        found.common == 0 || found.common < own.committed ||
-        (found.other_next != NULL && era_may_lose_writes(found.other_next));
+    r->copy.saves_log = found.common == 0 || found.common < own.committed ||
+                        (found.other_causes & ERAS_WITH_LOSS) != 0;
     if (found.common >= own.committed || wal_has(c->wal, found.common + 1) ||
         core_keep_engine(c))
         return T4_OK;

@@ -114,8 +114,8 @@ note_result(struct standby *s, const struct error *e)
         LOG_INFO("copying from the primary again", NULL);
     s->n_failures = e->status == T4_OK ? 0 : s->n_failures + 1;
     /* An outage must not hide that the store which came back has another history. */
-    if (s->n_failures == 2 ||
-        (s->n_failures > 2 && e->status == T4_E_PRECONDITION && e->status != s->last_status))
+    if (s->n_failures == 2 || (s->n_failures > 2 && e->status == T4_E_PRECONDITION &&
+                               e->status != s->last_status))
         LOG_WARN("cannot copy from the primary; retrying", "reason", e->message, "hint",
                  remedy, NULL);
     s->last_status = e->status;

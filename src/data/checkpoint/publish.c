@@ -40,7 +40,7 @@ publish_eras(struct checkpointer *c, struct error *error)
         if (listed->n > 0 &&
             memcmp(next.eras.era[i].id, eras_newest(listed)->id, ERA_ID_BYTES) == 0)
             break;
-        is_urgent |= era_may_lose_writes(&next.eras.era[i]);
+        is_urgent |= (ERA_BIT(next.eras.era[i].cause) & ERAS_WITH_LOSS) != 0;
     }
     return is_urgent ? publish_manifest(c, &next, error) : T4_OK;
 }

@@ -162,7 +162,7 @@ struct attempt {
     struct buffer entry;
 };
 
-/* A restore begins with an empty entry that records its caller. */
+/* A restore begins with an entry that records its caller, and has at most the eras. */
 static t4_status
 keep_attempt(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
@@ -172,8 +172,8 @@ keep_attempt(void *arg, uint64_t index, struct t4_slice bytes, struct error *err
 
     (void)index;
     a->past->bytes_read += bytes.len;
-    if (entry_decode_head(&r, &e) && e.mutations == 0 &&
-        slice_equal(e.origin.name, slice_str("restore"))) {
+    if (entry_decode_head(&r, &e) && slice_equal(e.origin.name, slice_str("restore")) &&
+        e.mutations == (eras_of_entry(&r, NULL) ? 1 : 0)) {
         buffer_clear(&a->entry);
         buffer_append_slice(&a->entry, bytes);
     }

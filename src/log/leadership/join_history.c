@@ -76,7 +76,9 @@ describe_directory(struct leadership *l, uint64_t index)
     struct entry_state state;
 
     if (l->local_end == 0 || !wal_has(l->wal, l->local_end)) {
-        s.last_term = s.eras->n > 0 ? s.eras->term : 0;
+        /* A new leader's list has the term of an entry that its log may still lack. */
+        s.last_term =
+            s.eras->n > 0 && s.eras->term != l->unfenced_term ? s.eras->term : 0;
         return s;
     }
     if (join_own_state(l, l->local_end, &state, &(struct error){0}) == T4_OK)
@@ -154,7 +156,7 @@ join_meet_store(struct leadership *l)
         return;
     forget_place(l);
     /* These make a store anew, so its counters may be below those of our side of the fork. */
-    if (c.other_next != NULL && c.other_next->cause >= ERA_RESEED)
+    if ((c.other_causes & ERAS_OF_NEW_STORE) != 0)
         l->memory.lock_counter = l->memory.manifest_counter = l->stored.manifest_counter =
             0;
 }
@@ -214,8 +216,8 @@ join_verify_place(struct leadership *l, struct error *error)
     t4_status status;
 
     if (l->wal == NULL || l->found != OBJECTLOG_COMPLETE || l->place_is_proven ||
-        !remembers_database(l) || l->memory.place.next_slot == 0 || l->memory.place.next_slot < known->next_slot ||
-        l->memory.place.term == m->term)
+        !remembers_database(l) || l->memory.place.next_slot == 0 ||
+        l->memory.place.next_slot < known->next_slot || l->memory.place.term == m->term)
         return T4_OK;
     status = look_back(l, known, &finding, error);
     if (status != T4_OK)

@@ -148,6 +148,7 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
         join_report_tail(j, NEVER_ACKNOWLEDGED);
     status = wal_cut(l->wal, keep, error);
     l->local_end = keep;
+    l->eras_end = 0;
     if (l->was_uploaded > keep)
         l->was_uploaded = keep;
     j->wal_started = false;

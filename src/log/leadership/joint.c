@@ -339,7 +339,6 @@ leave_fork(struct join *j, bool only_checks, struct error *error)
 {
     struct leadership *l = j->l;
     struct copy_comparison c = join_compare_checkpoint(l);
-    const struct era *theirs = c.other_next;
     uint64_t keep = c.common;
 
     CHECK(c.relation == COPY_FORKED && keep < l->local_end);
@@ -350,10 +349,11 @@ leave_fork(struct join *j, bool only_checks, struct error *error)
                        !l->options.set.discard_divergent_tail
                    ? join_refuse_tail(j, keep, error)
                    : T4_OK;
-    if (must_explain(l, keep + 1) && theirs != NULL &&
-        (theirs->cause == ERA_ALONE || theirs->cause == ERA_RESEED))
+    if (must_explain(l, keep + 1) &&
+        (c.other_causes & (ERA_BIT(ERA_ALONE) | ERA_BIT(ERA_RESEED))) != 0)
         return come_late(l, error);
-    j->may_be_late = theirs == NULL ? c.next == NULL : era_may_lose_writes(theirs);
+    j->may_be_late =
+        c.other_next == NULL ? c.next == NULL : (c.other_causes & ERAS_WITH_LOSS) != 0;
     return join_diverge(j, keep, error);
 }
 
@@ -843,6 +843,7 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone,
     t4_status status;
 
     l->local_end = wal_last_index(l->wal);
+    l->eras_end = 0; /* the protocol may have replaced the tail */
     /* Invariants (3) and (4) of replication.h. */
     CHECK(l->memory.led_term == term && l->local_end >= l->uploaded);
     status = jumps ? join_append_reset(&j, l->uploaded, error) : T4_OK;

@@ -306,29 +306,46 @@ keep_eras(struct moment *present, struct objectlog *log, struct lock_object *l,
                : objectlog_write_manifest(log, l->term, &next, error);
 }
 
-/* If the log cannot be read, the next leader has both in its own records. */
+static bool
+is_unreadable(t4_status status)
+{
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID;
+}
+
+/* Takes the eras from the end of the log if that can be read, and else from the newest checkpoint. */
 static t4_status
 keep_records(struct repair *r, struct objectlog *log, struct lock_object *l,
-             bool is_trusted, struct error *error)
+             bool is_trusted, bool has_end, struct error *error)
 {
+    const struct manifest_object *m = objectlog_manifest(log);
     struct history_options source = {
         .env = r->options->env, .tmp = r->options->tmp, .log = log};
-    struct moment present = {0};
-    t4_status status = moment_open(&present, &source, &(struct history_moment){0}, error);
+    struct moment newest = {0};
+    t4_status status =
+        has_end ? moment_open(&newest, &source, &(struct history_moment){0}, error)
+                : T4_E_NOTFOUND;
 
     if (status == T4_OK && !is_trusted)
-        keep_votes(&present, objectlog_manifest(log)->generation, l);
+        keep_votes(&newest, m->generation, l);
+    if (is_unreadable(status) && m->n_checkpoints > 0) {
+        moment_close(&newest);
+        status = moment_open(
+            &newest, &source,
+            &(struct history_moment){.index = m->newest.index, .is_checkpoint = true},
+            error);
+    }
     if (status == T4_OK)
-        status = keep_eras(&present, log, l, error);
-    else if (status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID)
+        status = keep_eras(&newest, log, l, error);
+    else if (is_unreadable(status)) /* the next leader has both in its own records */
         status = T4_OK;
-    moment_close(&present);
+    moment_close(&newest);
     return status;
 }
 
 /* The fence is in the holder's name, or that server would have to give up its tail. */
 static t4_status
-fence(struct repair *r, struct lock_object *l, bool is_trusted, struct error *error)
+settle_log(struct repair *r, struct lock_object *l, bool is_trusted, bool fences,
+           struct error *error)
 {
     struct objectlog_options options = *objectlog_options(r->log);
     enum objectlog_found found;
@@ -338,10 +355,10 @@ fence(struct repair *r, struct lock_object *l, bool is_trusted, struct error *er
     options.incarnation = l->holder;
     options.assumed_lock = l;
     status = objectlog_open(&options, &log, &found, error);
-    if (status == T4_OK)
+    if (status == T4_OK && fences)
         status = objectlog_fence(log, l->term, error);
     if (status == T4_OK && (!is_trusted || l->data_format >= DATA_FORMAT_ERAS))
-        status = keep_records(r, log, l, is_trusted, error);
+        status = keep_records(r, log, l, is_trusted, fences, error);
     objectlog_close(log);
     return status;
 }
@@ -394,8 +411,9 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
         repair_tell(r, REPAIR_LOSS,
                     "the log breaks off at slot %" PRIu64 ", after revision %" PRId64,
                     s->end.next_slot, s->revision);
-    else if (status == T4_OK && !r->options->dry_run && l.move == MOVE_NONE)
-        status = fence(r, &l, is_trusted, error);
+    if (status == T4_OK && !r->options->dry_run)
+        status = settle_log(r, &l, is_trusted,
+                            !has_lost_end(s, &l) && l.move == MOVE_NONE, error);
     return status == T4_OK ? commit_lock(r, l, is_trusted, error) : status;
 }
 
