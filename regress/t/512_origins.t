@@ -32,7 +32,7 @@ def put(client, key, request_id, *metadata):
 
 def origins(lines):
     return [" ".join(line[name] for name in ("via", "via_name", "user", "request_id")
-                     if name in line) for line in lines]
+                     if name in line) for line in lines if line.get("key") != "eras"]
 
 
 def history(key, *source):

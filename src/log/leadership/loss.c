@@ -781,7 +781,7 @@ glance_at_end(struct leadership *l, const struct findings *f, struct error *erro
     uint64_t covered = objectlog_manifest(l->chain)->newest.place.next_slot;
     t4_status status = T4_OK;
 
-    for (unsigned i = 0; i <= (f->last > 0) && status == T4_OK; i++) {
+    for (unsigned i = 0; i < (f->last > 0 ? 2u : 1u) && status == T4_OK; i++) {
         enum slot_state state = SLOT_FREE;
 
         if (ends[i] > covered)
