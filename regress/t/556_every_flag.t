@@ -170,7 +170,8 @@ class Trial:
         with tempfile.TemporaryDirectory() as folder:
             done = t4(*words, cwd=folder, env=dict(CLEAN, T4_ENDPOINTS=self.relay.address))
             files = {path.name: path.is_file() and path.read_bytes()[:8] for path in pathlib.Path(folder).iterdir()}
-        out, err = (re.sub(r"[\d.]+ ?[mµn]?s\b|\S+Z(?= WARN)", "TIME", text.replace(folder, "")) for text in (done.stdout, done.stderr))
+        out, err = (re.sub(r"[\d.]+ ?[mµn]?s\b|\S+Z(?= WARN)|(?<=--above-revision=)\d{15}", "TIME", text.replace(folder, ""))
+                    for text in (done.stdout, done.stderr))
         return done.returncode, out, err, self.relay.requests, files
 
     def begin(self, command):

@@ -139,7 +139,7 @@ def snapshots():
     expect(f"snapshot restore s.db --data-dir={other.data_dir} --name=m1 --bump-revision=1000 --mark-compacted",
            says="--name has no effect", prints="Restored")
     (FOLDER / "no-hash.db").write_bytes((FOLDER / "s.db").read_bytes()[:-32])
-    for command in ("status no-hash.db", "restore no-hash.db --data-dir=unhashed --bump-revision=1 --mark-compacted"):
+    for command in ("status no-hash.db", "restore no-hash.db --data-dir=unhashed --bump-revision=100000000000 --mark-compacted"):
         expect("snapshot " + command, 1, "no hash")
         expect("snapshot " + command + " --skip-hash-check")
     expect("export s.ndjson", prints="revision")
