@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/log.h"
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 #include "node/member_int.h"
@@ -165,6 +166,17 @@ mark_prefix(struct lock_worker *w)
     w->mark_at_ns = core_now(w->member->core) + MARK_AGAIN_NS;
 }
 
+/* [lock] A repair has opened the lock to any server, but only a start can convert it for a cluster. */
+static bool
+must_reopen(const struct member *m, const struct lock_object *l)
+{
+    const struct node_options *o = &m->core->options;
+
+    return m->is_running && o->vacant != NULL && !o->wants_majority &&
+           lock_is_repaired(l) && l->released && l->move == MOVE_NONE &&
+           lease_of(m, l) == CLUSTER_FOREVER;
+}
+
 uint64_t
 member_lock_turn(void *worker)
 {
@@ -172,6 +184,7 @@ member_lock_turn(void *worker)
     struct member *m = w->member;
     bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached, is_lost;
     bool expects_mark; /* of a switchover */
+    bool reopens;
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
@@ -218,7 +231,13 @@ member_lock_turn(void *worker)
     m->store_error = error;
     report(m, event, status, &v);
     is_unattached = member_leads(m) && m->must_attach;
+    reopens = status == T4_OK && must_reopen(m, &v.body);
+    m->is_running &= !reopens;
     mutex_unlock(&m->lock);
+    if (reopens) {
+        LOG_INFO("reopening, because t4 store repair has released the lock", NULL);
+        m->core->options.vacant(m->core->options.deposed_arg);
+    }
     if (is_unattached && error.status != T4_OK) /* no store thread would notice */
         leadership_note_degraded(m->core->leadership, &error);
     w->n_misses = is_lost ? w->n_misses + 1 : 0;
