@@ -64,6 +64,22 @@ has_forked(struct member *m, const struct peer_news *news, uint64_t *fork)
     return c.relation == COPY_FORKED;
 }
 
+/* True if our own log contradicts the engine, so that a rebuild gives up none of our writes. */
+static bool
+has_foreign_engine(struct member *m, uint64_t fork)
+{
+    struct era_list of_engine, of_log;
+
+    core_read_eras(m->core, &of_engine);
+    eras_cut(&of_engine, fork + 1);
+    of_log = of_engine;
+    eras_cut(&of_log, fork);
+    return wal_has(m->core->wal, fork + 1) &&
+           wal_replay(m->core->wal, fork, fork + 1, eras_note_entry, &of_log,
+                      &(struct error){0}) == T4_OK &&
+           eras_tag(&of_log) != eras_tag(&of_engine);
+}
+
 /* A leader of another generation sends us to the store, where a join decides. */
 bool
 member_admit_history(struct member *m, const struct peer_message *p)
@@ -76,13 +92,15 @@ member_admit_history(struct member *m, const struct peer_message *p)
         !has_forked(m, &p->news, &fork))
         return true;
     /* Once we have followed another leader, a deposed one says nothing about our data. */
-    if (p->msg.kind == MSG_APPEND && m->machine.role == CLUSTER_FOLLOWER &&
+    if (!m->has_met_fork && p->msg.kind == MSG_APPEND &&
+        m->machine.role == CLUSTER_FOLLOWER &&
         (p->msg.term >= m->machine.promise || m->last_leader == 0)) {
         snprintf(reason, sizeof reason,
                  "the leader of term %" PRIu64
                  " has another history after entry %" PRIu64,
                  p->msg.term, fork);
-        divergence_raise(m->core, reason, false);
+        m->has_met_fork = true;
+        divergence_raise(m->core, reason, has_foreign_engine(m, fork));
     }
     return false;
 }

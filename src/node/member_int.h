@@ -175,6 +175,7 @@ struct member {
     uint64_t catch_up_to, catch_up_since; /* a recent commit index that we lack, or 0 */
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
+    bool has_met_fork;             /* and has reported the divergence */
     bool is_needed;                /* it has left, but its log may have unique writes */
     bool must_record, is_recorded; /* see identity_record_catching_up() */
 
