@@ -17,7 +17,8 @@
 #include "format/epoch.h"
 #include "format/jump.h"
 
-#define DEPTH 5 /* 6 takes half a minute */
+/* At 6, older formats err: a checkpoint of this model may have the term of an uncommitted jump. */
+#define DEPTH 5
 #define LOG_MAX (DEPTH + 2)
 
 struct model_entry {

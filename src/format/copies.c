@@ -236,6 +236,15 @@ terms_show_jump(const struct copy_summary *a, const struct copy_summary *b)
     return high != UINT64_MAX && high - low >= VOTERS_SKIPPED_TERMS;
 }
 
+/* An uncommitted jump gives `s` numbers like those of a copy that has jumped without its writes. */
+static bool
+tail_may_hide_jump(const struct copy_summary *s, const struct copy_summary *other)
+{
+    return s->committed < s->last_index && s->last_term >= VOTERS_SKIPPED_TERMS &&
+           highest_term(other) != s->last_term &&
+           jump_lies_between(0, s->sample.revision);
+}
+
 /* A re-seed moves the slots to a higher epoch.  The state that it begins with is older. */
 static bool
 may_share_chain(const struct copy_summary *a, const struct copy_summary *b)
@@ -285,7 +294,8 @@ infer(const struct copy_summary *a, const struct copy_summary *b)
         c = (struct copy_comparison){COPY_FORKED, .fork = shorter};
     else if (may_share_chain(a, b) && !samples_show_jump(a, b) &&
              (has_seed || (a->generation != 0 && a->generation == b->generation &&
-                           !terms_show_jump(a, b))))
+                           !terms_show_jump(a, b) && !tail_may_hide_jump(a, b) &&
+                           !tail_may_hide_jump(b, a))))
         c = compare_in_one_history(a, b);
     if (c.relation == COPY_FORKED || c.relation == COPY_UNKNOWN)
         c.succession = has_superseded(a, b)   ? COPY_AHEAD
