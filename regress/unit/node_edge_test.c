@@ -911,7 +911,7 @@ own_records(struct place *p)
 static void
 test_automatic_compaction(void **kind)
 {
-    enum { KEEP = 500, SYSTEM = 1 /* the compacted revision */ };
+    enum { KEEP = 500, SYSTEM = 2 /* the compacted revision, and the eras */ };
     struct revisions *h = mem_zalloc(sizeof *h);
     struct chance c = {test_seed()};
     struct node_status status;
