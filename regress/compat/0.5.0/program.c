@@ -37,7 +37,7 @@ static const t4_travel_options defaults = T4_TRAVEL_OPTIONS_INIT;
 #define MAPS "/registry/configmaps/shop/"
 #define NAMESPACE(name)                                                                  \
     "{\"apiVersion\":\"v1\",\"kind\":\"Namespace\",\"metadata\":{\"name\":\"" name "\"}" \
-                                                                                   "}"
+    "}"
 #define MAP(name)                                                                        \
     "{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\",\"metadata\":{\"name\":\"" name       \
     "\",\"namespace\":\"shop\"}}"
