@@ -138,7 +138,7 @@ struct setting {
     const char *help;
 };
 
-#define SETTINGS_MAX 176 /* an upper bound on settings_count */
+#define SETTINGS_MAX 192 /* an upper bound on settings_count */
 extern const struct setting settings_table[];
 extern const size_t settings_count;
 
