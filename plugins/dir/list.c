@@ -191,7 +191,7 @@ read_folder(struct walk *w, size_t key_length, struct folder *out)
 
 /* --- the walk ----------------------------------------------------------------------- */
 
-/* True for the name of an object of t4's log, which is no stranger's file even if it is damaged. */
+/* True if the name is one of t4's log objects.  Such a file is ours even if damaged. */
 static bool
 is_log_object(struct t4_slice key)
 {

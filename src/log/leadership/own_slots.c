@@ -107,7 +107,7 @@ own_slots_note(void *arg, uint64_t slot, const struct segment *head,
     mem_free(path);
 }
 
-/* Returns false if there is no note.  The caller frees *out either way. */
+/* Returns false if nothing has been recorded.  The caller must always free *out. */
 static bool
 read_notes(const struct leadership *l, struct buffer *out, struct note *newest)
 {
