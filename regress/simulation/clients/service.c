@@ -351,7 +351,8 @@ clients_expect_service(const char *after_what)
     struct buffer why = {0};
 
     for (unsigned i = 0; i < world.n_servers; i++)
-        while (!world.servers[i]->is_crippled && !serves(world.servers[i], &why)) {
+        while (!world.servers[i]->is_crippled && !world.awaits_crippled &&
+               !serves(world.servers[i], &why)) {
             for (size_t j = 0; j < why.len; j++)
                 why.data[j] = why.data[j] == '\n' ? ' ' : why.data[j];
             if (sim_now() > began + most)

@@ -320,6 +320,7 @@ cripple_minority(void)
     sim_note("the lasting faults end");
     while (n-- > 0)
         set_crippled(victims[n], kinds[n], false);
+    world.awaits_crippled = false;
     trouble_end(TROUBLE_SILENCE);
     trouble_end(TROUBLE_ANY);
 }

@@ -109,6 +109,10 @@ supervise(void *arg)
 
     /* It is silent until it serves again, or its next process ends. */
     is_missed = is_member(s);
+    if (!s->may_exit && s->is_damaged && world.may_have_votes && world.waits_forever)
+        for (unsigned i = 0; i < world.n_servers; i++)
+            world.awaits_crippled |=
+                world.servers[i] != s && world.servers[i]->is_crippled;
     if (is_missed) {
         trouble_begin(TROUBLE_ANY);
         trouble_begin(TROUBLE_SILENCE);

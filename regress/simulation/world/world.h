@@ -54,6 +54,8 @@ struct world {
     unsigned data_format; /* that servers start with */
     bool wants_majority;  /* likewise */
     bool may_have_votes;  /* until the cluster is known to have switched off */
+    /* Old damage has restarted a voter, which now waits forever for one with a lasting fault. */
+    bool awaits_crippled;
 
     /* What the seed has chosen. */
     bool is_cluster;        /* the servers have --peer-listen; otherwise there is one */
