@@ -20,6 +20,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+import storetest  # noqa: E402
 import t4test  # noqa: E402
 from clustertest import Cluster  # noqa: E402
 from fleettest import Fleet  # noqa: E402
@@ -217,6 +218,22 @@ def yields(options=(), own_options=()):
         watcher.stop()
 
 
+def aborted_promotion():
+    with storetest.DirStore() as store, storetest.server(store, *QUICK).start() as main:
+        parent = fork(main, "parent")
+        must(main, "put k kept --branch=parent")
+        must(main, "branch fork parent/child")
+        main.kill()
+        promote = "branch promote parent/child " + shlex.join(store.options())
+        store.control(f"fail put branches/{0:016}-{parent['id']}/branches/latest 9 denied")
+        refused(main, promote, "not finished", "a promotion takes the lock from a dead host, and is interrupted")
+        store.control()
+        must(main, promote + " --abort")
+        main.start()
+        TAP.ok(eventually(lambda: value(main, "k", "--branch=parent") == "kept"), "after --abort the host serves the parent again",
+               main.log_tail())
+
+
 def asynchronous():
     yields(["--wal-sync-upload=false"], [f"--peer-listen=127.0.0.1:{t4test.free_port()}"])
 
@@ -326,8 +343,8 @@ def other_servers():
         TAP.equal(value(etcd, "k"), "", "it has none")
 
 
-for part in (built_in_store, restarts, yields, asynchronous, in_a_cluster, in_a_fleet, leases, emptied_store,
-             unknown_names, other_servers):
+for part in (built_in_store, restarts, yields, aborted_promotion, asynchronous, in_a_cluster, in_a_fleet, leases,
+             emptied_store, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

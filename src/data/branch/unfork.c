@@ -15,6 +15,7 @@
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
 #include "log/objectlog/ages.h"
+#include "log/objectlog/hosted.h"
 
 #define SILENT_MS 3600000 /* a live server answers a claim within minutes */
 
@@ -44,6 +45,8 @@ database_mark(struct database *d, enum move_state mark, const char *branch,
     if (!next.released && next.move == MOVE_NONE) {
         t4_status status = mark == MOVE_REMOVED && next.n_members > 0
                                ? objectlog_take_from_members(d->log, &term, error)
+                           : lock_is_hosted(&next)
+                               ? objectlog_take_from_host(d->log, &term, error)
                                : objectlog_take_over(d->log, &term, error);
 
         if (status != T4_OK)

@@ -5,6 +5,9 @@
  */
 #include "log/objectlog/hosted.h"
 
+#include <stdio.h>
+
+#include "base/assert.h"
 #include "base/units.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -60,6 +63,21 @@ objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns, struct error 
             status = objectlog_look_at_lock(c, error);
     }
     *silent_ns = 0;
+    return status;
+}
+
+t4_status
+objectlog_take_from_host(struct objectlog *c, uint64_t *term, struct error *error)
+{
+    const char *own = c->options.address;
+    char address[ADDRESS_BYTES];
+    t4_status status;
+
+    CHECK(lock_is_hosted(&c->leader));
+    snprintf(address, sizeof address, "%s" HOSTED_SUFFIX, own);
+    c->options.address = address;
+    status = objectlog_take_over(c, term, error);
+    c->options.address = own;
     return status;
 }
 

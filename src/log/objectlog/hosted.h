@@ -17,6 +17,12 @@
  */
 t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
                                    struct error *error);
+/*
+ * Like objectlog_take_over(), for a command.  The lock still counts as hosted, so the host takes it
+ * back if the command is killed or aborted.
+ */
+t4_status objectlog_take_from_host(struct objectlog *c, uint64_t *term,
+                                   struct error *error);
 /* `news` is for the operator, or NULL.  Returns false to give up. */
 typedef bool objectlog_waiting_fn(void *arg, const char *news);
 /*
