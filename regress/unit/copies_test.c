@@ -390,6 +390,27 @@ a_full_list_forgets_its_oldest_era(void **state)
     assert_int_equal(copies_compare(&a, &b).relation, COPY_UNKNOWN);
 }
 
+/* Such as the start of a store's log. Equal generations prove nothing, because an adoption keeps them. */
+static void
+a_part_before_a_full_list_is_not_guessed(void **state)
+{
+    struct era_list list = {0}, forked;
+    const struct copy_summary start = {&list, 8, 8, .last_term = 2, .generation = 1},
+                              whole = {&list, 1000, 1000, .last_term = 2},
+                              other = {&forked, 7, 7, .last_term = 2, .generation = 1};
+
+    (void)state;
+    eras_found(&list, 1, 2, 1, 0);
+    forked = list;
+    add_era(&forked, 200, ERA_ADOPTION, 4);
+    for (uint8_t i = 1; i <= ERAS_MAX; i++)
+        add_era(&list, i, ERA_ADOPTION, 10u * i);
+    assert_int_equal(copies_compare(&other, &start).relation, COPY_UNKNOWN);
+    assert_int_equal(copies_compare(&start, &other).relation, COPY_UNKNOWN);
+    assert_int_equal(copies_compare(&whole, &start).relation, COPY_AHEAD);
+    assert_int_equal(copies_compare(&start, &whole).relation, COPY_BEHIND);
+}
+
 /* A re-seed takes the copy that succeeds the others, so a wrong answer here loses writes. */
 static void
 only_a_deliberate_step_succeeds_a_copy(void **state)
@@ -418,6 +439,7 @@ main(void)
         cmocka_unit_test(eras_always_tell),
         cmocka_unit_test(older_formats_never_guess_wrong),
         cmocka_unit_test(a_full_list_forgets_its_oldest_era),
+        cmocka_unit_test(a_part_before_a_full_list_is_not_guessed),
         cmocka_unit_test(only_a_deliberate_step_succeeds_a_copy),
     };
 

@@ -304,6 +304,27 @@ infer(const struct copy_summary *a, const struct copy_summary *b)
     return c;
 }
 
+/* Its own eras were dropped from a full list, which now has only later ones. */
+static bool
+precedes_its_list(const struct copy_summary *s)
+{
+    return s->eras != NULL && s->eras->n == ERAS_MAX && count_eras(s) == 0;
+}
+
+/* A copy that has reached one of those later eras contains the part.  Nothing else is known. */
+static struct copy_comparison
+compare_with_part(const struct copy_summary *whole, const struct copy_summary *part,
+                  enum copy_relation if_contained)
+{
+    uint32_t n = count_eras(whole);
+
+    for (uint32_t i = 0; i < n; i++)
+        for (uint32_t k = 0; k < part->eras->n; k++)
+            if (memcmp(whole->eras->era[i].id, part->eras->era[k].id, ERA_ID_BYTES) == 0)
+                return (struct copy_comparison){if_contained, .common = part->last_index};
+    return (struct copy_comparison){.relation = COPY_UNKNOWN};
+}
+
 struct copy_comparison
 copies_compare(const struct copy_summary *copy, const struct copy_summary *other)
 {
@@ -315,6 +336,10 @@ copies_compare(const struct copy_summary *copy, const struct copy_summary *other
                                                         ? COPY_SAME
                                                     : copy->last_index == 0 ? COPY_BEHIND
                                                                             : COPY_AHEAD};
+    if (precedes_its_list(other))
+        return compare_with_part(copy, other, COPY_AHEAD);
+    if (precedes_its_list(copy))
+        return compare_with_part(other, copy, COPY_BEHIND);
     return n > 0 && n_other > 0 ? compare_by_eras(copy, n, other, n_other)
                                 : infer(copy, other);
 }

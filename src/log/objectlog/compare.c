@@ -58,7 +58,9 @@ objectlog_compare(struct objectlog *c, const struct copy_summary *copy,
         return T4_OK;
     r.store = is_recent ? copy_of_checkpoint(m) : copy_of_log_start(m);
     r.store.eras = &r.eras;
-    eras_cut(&r.eras, r.store.last_index);
+    /* An empty list would pass for an older format. */
+    if (r.eras.n < ERAS_MAX || r.eras.era[0].after < r.store.last_index)
+        eras_cut(&r.eras, r.store.last_index);
     objectlog_begin_at(c, is_recent ? &m->newest.place : &m->archive);
     if (r.store.last_index < r.until)
         status = objectlog_read(c, extend_summary, &r, &tail, error);
