@@ -17,6 +17,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import t4test
 from buckettest import JUMP, LOCK, side_by_side
 from clustertest import wait_for
+from diskfault import Disk, wait_for_reserve
+from etcdclient import Client
 from standbytest import standby_of
 
 ASYNC = ("--wal-sync-upload=false", "--upload-max-age=1h")
@@ -270,10 +272,24 @@ def recovered(site):
     site.put()
 
 
+def full_disk():
+    with t4test.T4() as server:
+        disk = Disk(server)
+        wait_for_reserve(server.start())
+        Client(server.address).put(b"k", b"kept")
+        server.stop()
+        slots = sorted(Path(server.data_dir).glob("store/wal+/*"))
+        slots[-1].write_bytes(bytes(slots[-1].stat().st_size))
+        disk.says("free 0")
+        return [kv.value for kv in Client(server.start().address).range(b"k").kvs]
+
+
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
                            unproven, whole_files, old_disk, deposed, no_disk)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):
     TAP.ok(not failure, case.__doc__, failure)
+if len(sys.argv) == 1 or "full_disk" in sys.argv:
+    TAP.equal(full_disk(), [b"kept"], "a built-in store on a full disk starts, although its last slot cannot be restored")
 TAP.done()

@@ -89,11 +89,11 @@ def collect_history(site, server):
     return found
 
 
-def left_out(site):
+def left_out(site, *more):
     """Re-seeds the store from an older disk. Returns that server, and the one with the newer disk."""
     old, new = site.first, single(site)
     session(old, "k=old")
-    session(new, "k=given-up", "gone1=1", "gone2=1", "gone3=1")
+    session(new, "k=given-up", "gone1=1", "gone2=1", "gone3=1", *more)
     wipe(site.path)
     reseed(*directories([old]), "--to=" + site.url)
     return old, new
@@ -129,6 +129,15 @@ def discard():
             TAP.equal(session(new), want, "... also after a restart")
             saved = [t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")]
             TAP.ok("gone3" in "".join(saved) or "Z29uZTM" in "".join(saved), "... and its own writes are saved")
+
+    with Site(1) as site:
+        old, new = left_out(site, *("large%d=%s" % (i, os.urandom(600000).hex()) for i in range(4)))
+        session(old, "k=current")
+        pathlib.Path(new.data_dir, "wal", "reserve").unlink(missing_ok=True)
+        Disk(new).says("free 100000")
+        new.options.append("--discard-divergent-tail")
+        TAP.ok("make room" in refusal(new) and not list(pathlib.Path(new.data_dir).glob("divergent-*")),
+               "a disk without room for those writes is refused, and keeps no part of the file", new.log_tail(3))
 
 
 def collected_seed():

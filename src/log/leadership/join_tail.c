@@ -81,7 +81,12 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
         j->saved.entries = l->local_end - keep;
         j->saved.first_revision = f->first_revision;
         j->saved.last_revision = f->last_revision;
+        return T4_OK;
     }
+    env->unlink(env->state, path, NULL); /* a part would pass for the whole */
+    if (status == T4_E_NOSPACE)
+        error_hint(error, "make room for a copy of this directory's log, or start with "
+                          "an empty --data-dir");
     return status;
 }
 

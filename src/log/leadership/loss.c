@@ -757,7 +757,8 @@ check_end(struct leadership *l, struct error *error)
     struct chain_end e;
     t4_status status = own_slots_restore(l, l->chain, &(bool){false}, error);
 
-    if (status == T4_OK)
+    /* A built-in store shares our disk, and a full disk must not stop a start. */
+    if (status == T4_OK || status == T4_E_NOSPACE)
         status = survey_end(l, &e, error);
     if (status != T4_OK || !chain_end_is_lost(&e))
         return status;
