@@ -10,16 +10,36 @@ use strict;
 use warnings;
 use T4::Sanitizers;
 use T4::Scratch;
+use Time::HiRes 'time';
 use parent 'TAP::Harness';
 
-my (@failures, %skips);
+my (@failures, %skips, %costs);
+my $reaped = 0;    # CPU seconds of the tests that have ended
 
 # Some container images set this. Each test would then compile regress/lib and the stubs again.
 delete $ENV{PYTHONDONTWRITEBYTECODE};
 
+# Tests end one at a time, so all that our children's times have grown belongs to this one.
+# prove's own --timer also counts the tests that ended while it ran.
+sub note_cost {
+    my ($name, $began) = @_;
+    my (undef, undef, $user, $system) = times;
+    $costs{$name} = { cpu => $user + $system - $reaped, elapsed => time - $began };
+    $reaped = $user + $system;
+}
+
+sub print_costs {
+    my @names = sort { $costs{$b}{cpu} <=> $costs{$a}{cpu} } keys %costs;
+    my $shown = $ENV{T4_COSTS} || 10;
+    splice @names, $shown if @names > $shown;
+    print "The most expensive files, in seconds:\n    CPU elapsed\n";
+    printf "%7.1f %7.1f  %s\n", @{ $costs{$_} }{qw(cpu elapsed)}, $_ for @names;
+}
+
 # Says what was skipped. Repeats the first failures, because CI systems often keep only a log's end.
 sub summary {
     my ($self, @args) = @_;
+    print_costs();
     $self->SUPER::summary(@args);
     print "skipped: $_: $skips{$_}\n" for sort keys %skips;
     print substr($_, 0, 200), "\n" for splice(@failures, 0, 14);
@@ -33,7 +53,8 @@ sub make_parser {
     $ENV{GLIBC_TUNABLES} = 'glibc.malloc.trim_threshold=268435456:glibc.malloc.mmap_threshold=33554432'
         if $test =~ /_test$/;
     my ($parser, $session) = $self->SUPER::make_parser(@args);
-    my $details = 0;
+    my ($details, $began) = (0, time);
+    $parser->callback(EOF => sub { note_cost($test =~ s{.*/}{}r, $began) });
     $parser->callback(test => sub {
         $details = $_[0]->is_ok ? 0 : 6;
         push @failures, $_[0]->as_string if $details;
