@@ -80,6 +80,7 @@ class Bed:
     def __init__(self, engine, *objects, options=()):
         self.server = t4test.T4(["--storage-engine=" + engine, "--segment-size=1MiB",
                                  "--upload-max-age=1h", *options])
+        self.server.binary = os.path.join(t4test.BUILD_DIR, "t4-shared")
         self.memory = NoMemory(self.server.directory, *objects)
         self.server.environment.update(self.memory.environment(),
                                        T4_PLUGIN_DIR=os.path.join(t4test.BUILD_DIR, "plugins"))
