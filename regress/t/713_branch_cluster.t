@@ -14,6 +14,7 @@ import ssl
 import struct
 import sys
 import time
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -180,6 +181,21 @@ def messages_of_a_peer():
     tap.equal(branch.get(a, b"after"), [b"restart"], "the hold ends with its holder's connection")
 
 
+def abandoned_claim():
+    with Cluster("--leadership-lease=2s") as lone, t4test.T4(["--object-store=" + lone.store.plain_url, "--branch=ci"]) as own:
+        host, = lone.start(1)
+        assert t4(host, "branch", "fork", "ci").returncode == 0
+        ci = Hosted(lone, "ci")
+        retry(ci.on(host).put, b"k", b"kept")
+        host.kill()
+        lock, = Path(lone.store.path).glob("branches+/*/leader-lock")
+        own.start(wait=False)
+        wait_for("the request for the lock", lambda: b"claimant fffffffffffffffe" in lock.read_bytes())
+        own.kill()
+        shutil.rmtree(host.data_dir)
+        tap.equal(ci.get(host.start(), b"k"), [b"kept"], "a host serves a branch whose lock a dead process has asked for")
+
+
 with Cluster("--sleep-after=1s", "--upload-max-age=300ms") as cluster:
     a, b, c = cluster.start(3)
     branch, clock = Hosted(cluster, "preview"), Hosted(cluster, "clock")
@@ -193,4 +209,5 @@ with Cluster("--sleep-after=1s", "--upload-max-age=300ms") as cluster:
     stopping()
     endpoints_and_unfork()
     messages_of_a_peer()
+abandoned_claim()
 tap.done()

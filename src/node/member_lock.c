@@ -101,13 +101,16 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
     return true;
 }
 
-/* [lock] Only a leader can release a lock that has members, so hosts elect one before they close. */
+/*
+ * [lock] Hosts elect a leader before they close.  Only a leader can release a lock that has members,
+ * and only an election clears the claim of a process that has died.
+ */
 static void
 answer_handover(struct member *m, const struct lock_object *l)
 {
     const struct node_options *o = &m->core->options;
-    bool needs_leader = lock_is_hosted(l) && l->n_members > 0 &&
-                        m->machine.role != CLUSTER_LEADER && atomic_load(&m->leader) == 0;
+    bool needs_leader = lock_is_hosted(l) && m->machine.role != CLUSTER_LEADER &&
+                        atomic_load(&m->leader) == 0;
 
     if (o->hand_over == NULL && lock_has_votes(l))
         member_suspend_votes(m);
