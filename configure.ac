@@ -146,7 +146,6 @@ AC_SUBST([CMOCKA_LIBS])
 AC_PATH_PROG([PROTOC],[protoc],[missing])
 AC_PATH_PROG([GRPC_PYTHON_PLUGIN],[grpc_python_plugin],[missing])
 AC_PATH_PROG([PROVE],[prove],[missing])
-AC_PATH_PROG([CLANG_FORMAT],[clang-format],[missing])
 
 dnl --enable-x switches.  SAN collects the sanitizers: they go to the compiler and the linker.
 dnl T4_SWITCH(name, what it does, commands)

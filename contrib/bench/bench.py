@@ -41,7 +41,7 @@ def want(*programs, client=CLIENT):
                      NAME, BUILD, BUILD, os.path.abspath(t4test.SRC_DIR)))
     for program in (client,) + programs:
         if program is None or not os.path.exists(program):
-            sys.exit("%s: %s is missing: run contrib/quickstart check" % (
+            sys.exit("%s: %s is missing: run contrib/quickstart check-more" % (
                 NAME, program or "etcd"))
 
 

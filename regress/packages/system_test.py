@@ -3,7 +3,7 @@
 
 T4_SUITE names the release. The packages of any other than the newest must also survive the upgrade
 to that one. The tests' whole output goes to packaging/SUITE-COMMAND.log. With QUICK=1, it runs only
-`quickstart check-quick`.
+`quickstart check`.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -35,7 +35,7 @@ def run_tests(debian, command):
     with open(path, "w") as log:
         log.write(output)
     TAP.ok(worked and "Result: PASS" in output, f"quickstart {command} passes", "see " + path, output[-4000:])
-    TAP.diag("\n".join(re.findall(r"^(?:== going on|== no|== .* could not|Files=|skipped: ).*", output, re.M)))
+    TAP.diag("\n".join(re.findall(r"^(?:== going on|== no|== .* could not|== minutes|Files=|skipped: ).*", output, re.M)))
 
 
 @contextlib.contextmanager
@@ -51,7 +51,7 @@ def follow_the_readme(debian):
         [ "$(etcdctl --endpoints=127.0.0.1:3379 get greeting --print-value-only)" = hello ]
         http /ui/""", "<html")
     debian.check("the build gave no warning", "! grep -i warning /srv/t4/build/quickstart.log")
-    run_tests(debian, "check")
+    run_tests(debian, "check-more")
 
 
 def make_packages(root, debian, target):
@@ -83,7 +83,7 @@ def use_packages(debian):
 need("debootstrap", "git")
 # On a system of its own, because the packages of another command would hide one that it forgets.
 with fresh_checkout() as (_, bare):
-    run_tests(bare, "check-quick")
+    run_tests(bare, "check")
 if not os.environ.get("QUICK"):
     with fresh_checkout() as (builder, bare), fresh_debian(SUITE, packages=()) as (server, other):
         follow_the_readme(bare)

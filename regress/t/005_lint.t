@@ -6,6 +6,7 @@ the binding (pyproject.toml). Shell: shellcheck (.shellcheckrc). JavaScript: Bio
 Go: gofmt, and go vet for the soak, if a Go that can build it is installed.
 Those files list the rules and say why some are off. Use the versions from Debian 12 and
 regress/linters/build, because others give different results. `make lint` runs only this test.
+cppcheck takes minutes, so only there does it also read the files that are as in the last release.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -110,6 +111,18 @@ def batches(paths):
     return [batch.paths for batch in found]
 
 
+def since_release(paths):
+    """The files that differ from the last release, which has passed. Without git's history, all of them."""
+    release = re.findall(r"^\| [\d.]+ \| (\w+) \|$", Path(TOP, "regress/compat/README.md").read_text(), re.M)[-1]
+    if os.environ.get("T4_EXHAUSTIVE") or shutil.which("git") is None:
+        return paths
+    status, known = run(["git", "ls-tree", "-r", "--name-only", release])
+    if status != 0:
+        return paths
+    same = set(known.splitlines()) - set(run(["git", "diff", "--name-only", release])[1].splitlines())
+    return [path for path in paths if path not in same] or paths[:2]
+
+
 def cppcheck(paths):
     # A run over other files empties the cache, so each set of files gets its own.
     cache = os.path.join(TOOLS, "cppcheck-" + ("tree" if len(paths) > 1 else "fault"))
@@ -147,7 +160,7 @@ LINTERS = [
      lambda paths: ["clang-format", "--dry-run", "-Werror", *paths],
      lambda: files(C_FOLDERS, is_c), ("x.c", "int  x;\n")),
     ("cppcheck", "Cppcheck 2.10", "Debian's package cppcheck", cppcheck,
-     lambda: files(C_FOLDERS, lambda path: path.endswith(".c")),
+     lambda: since_release(files(C_FOLDERS, lambda path: path.endswith(".c"))),
      ("x.c", "int\nf(void)\n{\n    int a[2] = {0};\n    return a[2];\n}\n")),
     ("shellcheck", "version: 0.9", "Debian's package shellcheck",
      lambda paths: ["shellcheck", "-f", "gcc", *paths],

@@ -157,7 +157,7 @@ def closing(server):
 def behind_nginx(server):
     nginx = shutil.which("nginx", path=t4test.BUILD_DIR + "/nginx/usr/sbin:/usr/sbin")
     if nginx is None:
-        TAP.skip("no nginx; contrib/quickstart check unpacks it")
+        TAP.skip("no nginx; contrib/quickstart check-more unpacks it")
         return
     with open(os.path.join(t4test.SRC_DIR, "sql-like-docs/guide/branches.md")) as page:
         guide = page.read().split("```nginx\n")[1].split("```")[0]

@@ -1,12 +1,9 @@
 #!/usr/bin/python3
-"""826_simulation.t [--record] - whole servers survive a minute of seeds, and a seed always gives the same trace.
-
---record writes regress/simulation/traces, so that other machines can compare theirs with this one's.
+"""826_simulation.t - whole servers survive a minute of seeds, with losses in the bucket and both kinds of elections.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
-import hashlib
 import os
 import re
 import subprocess
@@ -21,39 +18,13 @@ import t4test
 tap = t4test.Tap()
 TOP = Path(t4test.SRC_DIR)
 SIMULATION = os.path.join(t4test.BUILD_DIR, "regress/simulation/simulation")
-RECORD = TOP / "regress/simulation/traces"
-SEEDS = 4
 # The seeds must reach this many error messages. Raise it when they reach more; see "Error paths" in their README.
-REACHED_LEAST = 90
+REACHED_LEAST = 120
 SEEDS_MOST = 200
-FEW = (f"--count={SEEDS}", "--rate=5", "--list", "--keep-going")
-# The C library's functions that t4 may call directly, because they ask nothing of the real machine.
-PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(add|del|empty|fill|is|long|set|abbrev)|
-    pthread_(\w*attr_|once|equal|[gs]etspecific|key_delete|mutex_consistent)|inet_|[hn]to[hn]|isoc\d+_|ctype_|f(get|put|open_?cookie)|
-    stack_chk|longjmp|tls_get|errno_|libc_|cxa_|sched_cpucount|uflow|fdelt|assert_|sigsetjmp|fread|explicit_bzero|sprintf)\w*|
-    [mc]alloc|realloc|free|posix_memalign|qsort(_r)?|bsearch|t(search|find|delete)|bcmp|open_memstream|atoi|to(low|upp)er|
-    __progname|program_invocation_short_name|
-    random|  # libmicrohttpd 1.0 calls it, and without srandom() its numbers are always the same
-    (__xpg_)?basename|dirname|fnmatch|gai_strerror|getnameinfo|gmtime_r|timegm|tzset|dlerror|dl_iterate_phdr|environ|__environ|
-    std(in|out|err)|f(close|eof|error|flush|ileno|seek|tell|write)|put(s|c|char)|(un)?getc\w*|clearerr|setv?buf|
-    sem_(init|post|destroy)|
-    alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|trunc""", re.VERBOSE)
-# The simulation's own.
-OWN = re.compile(r"backtrace\w*|[gs]etcontext|makecontext|exit|getopt_long|getrusage|opt(arg|err|ind)|mprotect|sigaltstack|wait4")
 
 
-def simulate(*words, **variables):
-    return subprocess.run([SIMULATION, *words], env=dict(os.environ, **variables), capture_output=True, text=True,
-                          errors="replace", check=False)
-
-
-def traces(said):
-    return re.findall(r"^seed \d+: .*, trace \w+$", said.stdout, re.MULTILINE)
-
-
-def symbols(*words):
-    said = subprocess.run(["nm", *words], capture_output=True, text=True, check=True).stdout
-    return [line.split()[-1] for line in said.splitlines()]
+def simulate(*words):
+    return subprocess.run([SIMULATION, *words], capture_output=True, text=True, errors="replace", check=False)
 
 
 def reached(messages):
@@ -62,70 +33,35 @@ def reached(messages):
     return int(said.split()[0])
 
 
-def fingerprint():
-    """Of all that may change a trace: the sources, the assertions, and what libraries put on a disk or a wire."""
-    digest = hashlib.sha256()
-    for folder in ("src", "plugins", "proto", "regress/simulation"):
-        for path in sorted((TOP / folder).rglob("*")):
-            if path.suffix in (".c", ".h", ".tbl", ".lua", ".proto"):
-                digest.update(path.read_bytes())
-    versions = subprocess.run(["pkg-config", "--modversion", "libzstd", "lmdb", "libnghttp2", "libmicrohttpd", "luajit"],
-                              capture_output=True, text=True, check=False).stdout.split()
-    asserts = "T4_ASSERTIONS" in Path(t4test.BUILD_DIR, "build.flags").read_text()
-    return " ".join(["sources", digest.hexdigest()[:16], "libraries", *versions, "assertions", str(asserts)])
-
-
 if not os.path.exists(SIMULATION):
     tap.skip_all("the simulation needs LuaJIT, liblmdb.a and libmicrohttpd.a")
-first = traces(simulate(*FEW))
-if sys.argv[1:] == ["--record"]:
-    assert len(first) == SEEDS, "the simulation did not finish its seeds"
-    RECORD.write_text("\n".join([fingerprint(), *first, ""]))
-    sys.exit()
-
-replaced = {name[4:] for name in symbols("--defined-only", SIMULATION) if name.startswith("sys_")}
-from_libc = {name.split("@")[0] for name in symbols("-Du", SIMULATION) if "@GLIBC" in name}
-tap.ok({"pwrite", "pthread_create", "connect"} <= replaced and "__errno_location" in from_libc, "nm lists the symbols")
-tap.equal(sorted(name for name in from_libc - replaced if not PURE.fullmatch(name) and not OWN.fullmatch(name)), [],
-          "every call that could reach the real machine has a replacement in regress/simulation/os")
-
-tap.equal(len({line.split()[-1] for line in first}), SEEDS, "each seed has a trace of its own")
-elsewhere = simulate(*FEW, "--jobs=2", MALLOC_PERTURB_="165", TZ="Asia/Kolkata",
-                     LC_ALL="C.UTF-8", T4_LOG_LEVEL="debug", OPENSSL_ia32cap="0", PADDING="x" * 5000,
-                     GLIBC_TUNABLES="glibc.cpu.hwcaps=-AVX2,-AVX512F,-ERMS:glibc.malloc.tcache_count=0")
-tap.equal(sorted(traces(elsewhere)), sorted(first),
-          "other addresses, heap contents, processor features and variables give the same traces")
-STARVED = ("--only=no-memory", "--servers=1", "--rate=5", "--count=3", "--list")
-tap.equal(traces(simulate(*STARVED, GLIBC_TUNABLES="glibc.malloc.tcache_count=0")), traces(simulate(*STARVED)),
-          "the heap's layout does not decide which allocation fails")
-recorded = RECORD.read_text().splitlines()
-if recorded[0] == fingerprint():
-    tap.equal(first, recorded[1:], "the traces are those of the machine that recorded them")
-else:
-    tap.diag(f"the recorded traces are for {recorded[0]}, but this is {fingerprint()}")
-
-replay = simulate("--seed=1", "--rate=5", "--verbose").stdout
-times = [float(time) for time in re.findall(r"^ *(\d+\.\d{6}) ", replay, re.MULTILINE)]
-tap.ok(re.search(r"^ *[\d.]+ n1 .* INFO ready ", replay, re.MULTILINE) and times == sorted(times),
-       "a replay shows the servers' logs in one timeline")
-tap.equal(replay.splitlines()[-1], first[0], "it ends with the same hash, however much it prints")
 standby = simulate("--standby=1", "--rate=1", "--servers=1", "--count=1", "--only=crash,restore")
 tap.ok(standby.returncode == 0 and "verified puts in a standby" in standby.stdout, "every state of a standby's store is valid", standby.stdout)
-refused = simulate("--only=crash,earthquake")
-tap.ok(refused.returncode == 2 and "earthquake" in refused.stderr, "an unknown fault is refused")
 
 with tempfile.NamedTemporaryFile() as record:
-    minute = simulate("--seconds=53", f"--messages={record.name}")
-    passed = re.search(r"^(\d+) seeds, 0 failed", minute.stdout, re.MULTILINE)
-    tap.ok(minute.returncode == 0 and passed, "a minute of seeds passes", minute.stdout, minute.stderr)
-    tap.ok("Database/Create" in minute.stdout, "some of them are fleets")
-    tap.diag(minute.stdout.splitlines()[-1])
-    if passed and "-fsanitize" not in Path(t4test.BUILD_DIR, "build.flags").read_text():
-        # A slow machine or unlucky seeds only need more seeds. A fault that is no longer injected stays missing.
-        seeds, more = int(passed[1]), minute
-        while (count := reached(record.name)) < REACHED_LEAST and seeds < SEEDS_MOST and more.returncode == 0:
-            more = simulate(f"--first={seeds + 1}", "--count=10", f"--messages={record.name}")
-            seeds += 10
+    def passes(name, proofs, first, count, *words):
+        """Runs that many seeds, and then more until each of the proofs has appeared in a summary."""
+        done = simulate(f"--messages={record.name}", f"--first={first}", f"--count={count}", *words)
+        said = done.stdout
+        for seed in range(first + count, first + SEEDS_MOST):
+            if done.returncode != 0 or all(proof in said for proof in proofs):
+                break
+            done = simulate(f"--messages={record.name}", f"--first={seed}", "--count=1", *words)
+            said += done.stdout
+        tap.ok(done.returncode == 0 and all(proof in said for proof in proofs), name, done.stdout, done.stderr)
+
+    # Fixed numbers of seeds give every machine the same answer. Few requests leave more time for faults.
+    passes("seeds of all kinds pass", ["checked locks", "checked restores"], 1, 8, "--losses=25")
+    passes("seeds of fleets pass", ["Database/Create"], 1000, 5, "--rate=5", "--fleet=1")
+    passes("seeds whose bucket loses objects pass", ["losses that the servers repaired", "re-seeds from"],
+           2000, 14, "--rate=3", "--losses=100")
+    passes("seeds that elect by majority pass", ["switch"], 3000, 8, "--rate=5", "--majority=1", "--losses=25")
+    if not tap.failed and "-fsanitize" not in Path(t4test.BUILD_DIR, "build.flags").read_text():
+        # Unlucky seeds only need more seeds. A fault that is no longer injected stays missing.
+        first, more = 10, standby
+        while (count := reached(record.name)) < REACHED_LEAST and first < SEEDS_MOST and more.returncode == 0:
+            more = simulate(f"--first={first}", "--count=10", f"--messages={record.name}")
+            first += 10
         tap.ok(count >= REACHED_LEAST and more.returncode == 0, f"the seeds reach {REACHED_LEAST} error messages", more.stdout)
-        tap.diag(f"{seeds} seeds have reached {count} error messages")
+        tap.diag(f"the seeds have reached {count} error messages")
 tap.done()

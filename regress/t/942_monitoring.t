@@ -217,7 +217,7 @@ def running_server():
 
 
 if not PROMTOOL.exists():
-    tap.skip_all("no promtool; contrib/quickstart check unpacks it")
+    tap.skip_all("no promtool; contrib/quickstart check-more unpacks it")
 # Grafana makes $__rate_interval at least four times a query's interval. A panel's interval does not count.
 tap.equal({target.get("interval") for target in TARGETS if "$__rate_interval" in target["expr"]}, {"1m"},
           "rates span several samples at Prometheus's default scrape interval")
