@@ -9,7 +9,6 @@ import functools
 import json
 import os
 import subprocess
-import time
 import urllib.error
 import urllib.request
 
@@ -27,8 +26,8 @@ DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 def wait_for(what, condition, seconds=120):
     """Returns the condition's first true result. An unavailable server counts as false."""
-    deadline, last = time.monotonic() + seconds, None
-    while time.monotonic() < deadline:
+    last = None
+    for _ in t4test.polls(seconds):
         try:
             if last := condition():
                 return last
@@ -38,7 +37,6 @@ def wait_for(what, condition, seconds=120):
             last = error
         except (OSError, Closed) as error:
             last = error
-        time.sleep(0.05)
     raise TimeoutError("waited in vain for %s: %s" % (what, last))
 
 
@@ -108,7 +106,7 @@ class Member(t4test.T4):
 
     def etcdctl(self, *words):
         return subprocess.run(
-            [os.path.join(t4test.ETCD_DIR, "etcdctl"), "--endpoints=" + self.address,
+            [t4test.etcdctl_binaries()[-1][1], "--endpoints=" + self.address,
              "--dial-timeout=60s", "--command-timeout=60s", *words],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
 

@@ -13,7 +13,6 @@ import os
 import shutil
 import tempfile
 import threading
-import time
 import urllib.request
 
 import gcs_servers
@@ -155,14 +154,12 @@ def status_page(instance):
 
 def until(condition, seconds=120):
     """Polls a condition that has no notification.  Returns False on timeout."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
+    for _ in t4test.polls(seconds):
         try:
             if condition():
                 return True
         except OSError:
             pass
-        time.sleep(0.02)
     return False
 
 

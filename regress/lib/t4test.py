@@ -23,6 +23,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import atexit
 import contextlib
+import functools
 import glob
 import http.client
 import json
@@ -278,6 +279,14 @@ def answers(channel, seconds):
         return True
     except grpc.RpcError:
         return False
+
+
+def polls(seconds):
+    """Yields until that time has passed. The pauses grow, so a short wait ends soon and a long one costs little."""
+    began = time.monotonic()
+    while (waited := time.monotonic() - began) < seconds:
+        yield
+        time.sleep(min(0.01 + waited / 20, 0.15))
 
 
 class StartError(Exception):
@@ -548,6 +557,7 @@ def subject(options=()):
     return Etcd(options, debian=chosen == "etcd-3.4")
 
 
+@functools.cache
 def etcdctl_binaries():
     """Returns [(version, path)] of the available real etcdctl programs, Debian's first."""
     found = []

@@ -20,7 +20,7 @@ TAP = t4test.Tap()
 SOURCE = CONTRIB / "operator"
 GO = SOURCE / "go"
 if not gotest.has_go():
-    TAP.skip_all("Go 1.23 or later is missing; contrib/quickstart check installs it")
+    TAP.skip_all("Go 1.23 or later is missing; contrib/quickstart check-more installs it")
 
 
 def passes(what, *argv):
