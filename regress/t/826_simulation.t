@@ -5,7 +5,6 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
-import re
 import subprocess
 import sys
 import tempfile
