@@ -258,7 +258,7 @@ def without_a_server(run):
     (run.folder / "keys").write_text("one:%s\n" % ("ab" * 32))
     (run.folder / "users.json").write_text(
         '{"users": {"root": {"roles": ["root"], "password_file": "password"}}}')
-    with Server("--from-snapshot=%s/snapshot.db" % run.folder) as run.server:
+    with Server("--from-snapshot=%s/snapshot.db" % run.folder, "--bcrypt-cost=4") as run.server:
         run.server.start()
         run("get a", prints="a\n2\n")
         run("auth apply users.json")
@@ -273,7 +273,7 @@ def without_a_server(run):
     run.each(f"gc {store}", f"recover {store} --take-over-now", f"restore {store} --into={sealed}",
              f"store keys --object-store={sealed}", f"store repair {store} --dry-run", f"store repair {store}",
              "etcd --version", "etcd --name=a --data-dir=etcd --snapshot-count=10000 --dry-run",
-             "cert", "plugin list", "plugin check rbac --rounds=1",
+             "cert", "plugin list", "plugin check rbac --rounds=1 --set=rbac.bcrypt_cost=4",
              "completion bash", "version", "version --short", "help")
     run.each("get a --command-timeout=200ms", "endpoint health --command-timeout=200ms",
              f"recover --object-store=file://{run.folder}/none", status=1)

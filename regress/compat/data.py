@@ -5,16 +5,14 @@ Entry points: freeze() and check().  seen() and inspected() record what clients 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import base64
 import json
 import os
 import shutil
 import subprocess
 
-import t4test
-from authtest import auth
 from google.protobuf.json_format import MessageToDict
 from installed_t4 import Server, frozen, pack, read_lines, t4, unpack, write_lines
-from selecttest import Selecting
 
 FIELDS = ("key_base64", "revision", "op", "create_revision", "version", "lease", "type",
           "first_revision", "last_revision", "operations")
@@ -31,12 +29,12 @@ def inspected(directory):
     return lines
 
 
-def states(server, compacted, newest):
+def text(data):
+    return base64.b64encode(data).decode()
+
+
+def states(client, compacted, newest):
     """All keys at the oldest and newest revisions, and the changes of each revision in between."""
-    client = Selecting(server.address, headers=[("t4-" + kind, name) for kind, name in server.selected.items()])
-    if server.user:
-        name, password = server.user.split(":")
-        client.token = auth(client, "Authenticate", name=name, password=password).token
     for revision in range(compacted, newest + 1):
         at = MessageToDict(client.range(b"\0", b"\0", revision=revision), preserving_proto_field_name=True)
         for kv in at.get("kvs", []):
@@ -45,36 +43,33 @@ def states(server, compacted, newest):
                     "key", "create_revision", "mod_revision", "version", "lease",
                     "value"))[:200]))
         yield "at %d: %s keys" % (revision, at.get("count", 0))
-    client.close()
 
 
-def leases(server):
-    for lease in sorted(one["id"] for one in server.json("lease", "list").get("leases", [])):
-        answer = server.json("lease", "timetolive", "--keys", "%x" % lease)
-        yield "lease %x granted %d keys %s" % (lease, answer["granted-ttl"],
-                                               " ".join(sorted(answer.get("keys") or [])))
+def leases(client):
+    for lease in sorted(one.ID for one in client.leases().leases):
+        answer = client.time_to_live(lease, keys=True)
+        yield "lease %x granted %d keys %s" % (lease, answer.grantedTTL, " ".join(sorted(map(text, answer.keys))))
 
 
-def events(server, compacted, newest):
-    watch = subprocess.Popen(
-        [t4test.T4.binary, "watch", "--prefix", "", "--rev=%d" % (compacted + 1), "-w", "json",
-         *server.client_flags()], stdout=subprocess.PIPE, text=True)
+def events(client, compacted, newest):
+    watch = client.watch_stream()
+    watch.created(b"\0", b"\0", start_revision=compacted + 1)
     last = newest if compacted == newest else 0
     while last < newest:
-        for event in json.loads(watch.stdout.readline()).get("Events") or []:
-            last = event["kv"]["mod_revision"]
-            yield "event %d %s %s" % (last, event.get("type", 0), event["kv"]["key"])
-    watch.kill()
-    watch.communicate()
+        for event in watch.next().events:
+            last = event.kv.mod_revision
+            yield "event %d %s %s" % (last, event.type, text(event.kv.key))
+    watch.cancel()
 
 
 def seen(server):
     """Everything that clients can see, as lines."""
-    newest = server.json("get", "a")["header"]["revision"]
     compacted = json.loads(server.must("status", "--json"))["compacted_revision"]
-    return ["revision %d" % newest, "oldest readable revision %d" % compacted,
-            *states(server, compacted, newest), *leases(server),
-            *events(server, compacted, newest)]
+    with server.connect() as client:
+        newest = client.range(b"a").header.revision
+        return ["revision %d" % newest, "oldest readable revision %d" % compacted,
+                *states(client, compacted, newest), *leases(client),
+                *events(client, compacted, newest)]
 
 
 def whole(tap, store, what, *flags):

@@ -6,6 +6,7 @@ fields, and compare() checks such a list.  frozen() finds the files of the relea
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import copy
 import json
 import os
@@ -17,13 +18,16 @@ import urllib.request
 from pathlib import Path
 
 import t4test
+from authtest import auth
 from fleettest import Fleet
+from selecttest import Selecting
 from storetest import metric, until
 
 HERE = Path(__file__).resolve().parent
 # make.py sets these two.
 SOURCE = Path(t4test.SRC_DIR)  # the tree of the installed t4, for what is not installed
 RECORD = None  # the folder to which compare() writes the lists
+EXHAUSTIVE = False  # run.py sets it
 PATIENT = "1m"
 # A server remembers its store's URL. With a link, this one is the same wherever an archive is unpacked.
 STORE = "--object-store=file:///proc/self/cwd/store"
@@ -61,6 +65,16 @@ class Server(t4test.T4):
         view = copy.copy(self)
         view.user, view.selected = user, {kind: name for kind, name in (("database", database), ("branch", branch)) if name}
         return view
+
+    @contextlib.contextmanager
+    def connect(self):
+        """A gRPC client with the same user and database as the commands. It costs less than a process."""
+        headers = [("t4-" + kind, name) for kind, name in self.selected.items()]
+        with contextlib.closing(Selecting(self.address, headers=headers)) as client:
+            if self.user:
+                name, password = self.user.split(":")
+                client.token = auth(client, "Authenticate", name=name, password=password).token
+            yield client
 
     def client_flags(self):
         return ["--endpoints=" + self.address, "--command-timeout=" + PATIENT] + (

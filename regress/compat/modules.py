@@ -53,14 +53,23 @@ def passes(tap, place, what):
 
 
 def check(tap, folder):
+    """Releases share files. What would run exactly as it did for an earlier release is left out."""
+    libraries, tests = [], set()
     for archive in frozen("modules.tar.xz"):
         place = unpack(archive, folder)
+        files = {path: path.read_bytes() for path in place.iterdir()}
+        library = {path.name: content for path, content in files.items()}
+        if library in libraries:
+            continue
+        libraries.append(library)
         passes(tap, place, archive.parent.name + ": its modules work")
         # Without a module beside it, a test gets that of the installed library.
-        for path in place.iterdir():
-            if not path.name.endswith("_test.lua") or path.name == "reference_test.lua":
+        for path, content in files.items():
+            if not path.name.endswith("_test.lua") or path.name == "reference_test.lua" or content in tests:
                 path.unlink()
-        passes(tap, place, archive.parent.name + ": today's library does what its library did")
+            tests.add(content)
+        if any(place.iterdir()):
+            passes(tap, place, archive.parent.name + ": today's library does what its library did")
     (folder / "globals.lua").write_text(GLOBALS)
     with installed_t4.Server() as server:
         server.start().must("script", "load", str(folder / "globals.lua"))

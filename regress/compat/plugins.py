@@ -16,8 +16,9 @@ SHARED = ("-fPIC", "-fvisibility=hidden", "-shared", "-Wl,--as-needed", "-lpthre
 
 
 def keeps_keys(server):
-    for number in range(20):
-        server.must("put", "k%02d" % number, "v%d" % number)
+    with server.connect() as client:
+        for number in range(20):
+            client.put(b"k%02d" % number, b"v%d" % number)
     out = server.restart().must("get", "--prefix", "k").split()
     return len(out) == 40 and out[-2:] == ["k19", "v19"]
 
@@ -87,16 +88,18 @@ def check(tap, folder):
         to_check, to_run, does_its_job = PLUGINS[name]
         now = folder / release / "now"
         places = {"then": binary.parent} if RUNS_BINARIES else {}
-        if source.read_text() not in compiled or not places:
+        is_new = source.read_text() not in compiled
+        if is_new or not places:
             compiled.add(source.read_text())
             places["now"] = now
             now.mkdir(exist_ok=True)
             works(tap, compiler(source, now / binary.name, *SHARED),
                   "%s: %s compiles without warnings" % (release, name))
-        # This takes seconds, so it runs on one of the two.
-        status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
-                                "--plugin-dir=%s" % places.get("then", now), *to_check.split(), cwd=source.parent)
-        tap.ok(status == 0, "%s: %s keeps its contract" % (release, name), out, error)
+        # This takes seconds, so it runs on one of the two, and by default on the oldest binary of each source.
+        if is_new or installed_t4.EXHAUSTIVE:
+            status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
+                                    "--plugin-dir=%s" % places.get("then", now), *to_check.split(), cwd=source.parent)
+            tap.ok(status == 0, "%s: %s keeps its contract" % (release, name), out, error)
         for which, place in places.items():
             with Server("--plugin-dir=%s" % place, *to_run.split()) as server:
                 tap.ok(does_its_job(server.start()) and server.stop() == 0,

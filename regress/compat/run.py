@@ -64,5 +64,7 @@ def check(chosen):
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit("usage: run.py PREFIX [PART]..., with the prefix of an installed t4")
+    exhaustive = bool(os.environ.get("T4_EXHAUSTIVE"))  # use() removes the variable
     use(sys.argv[1])
+    importlib.import_module("installed_t4").EXHAUSTIVE = exhaustive
     check(parts(sys.argv[2:]))

@@ -10,6 +10,7 @@ import contextlib
 import os
 import shutil
 
+import grpc
 from commands import Session, all_commands
 from data import first_part, second_part, seen, whole
 from features import do
@@ -34,7 +35,12 @@ def sites(place):
 
 
 def has(server, key, value):
-    return until(lambda: server.t4("get", key, "--consistency=s")[1] == "%s\n%s\n" % (key, value))
+    def is_there():
+        with contextlib.suppress(grpc.RpcError):
+            return [kv.value for kv in client.range(key.encode(), serializable=True).kvs] == [str(value).encode()]
+
+    with server.connect() as client:
+        return until(is_there)
 
 
 def content(server):
