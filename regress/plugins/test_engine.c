@@ -1,5 +1,5 @@
 /*
- * test_engine.c - a storage engine that breaks the contract, one rule at a time.
+ * test_engine.c - a storage engine that breaks chosen rules of the contract.
  *
  * This is contrib/hello_engine with a defect chosen by the setting test_engine.fault. `t4
  * plugin check` must fail at the line that 600_engines.t names.  830_divergence.t uses the
@@ -24,12 +24,13 @@ static const struct t4_plugin *hello_plugin_v1(void) __attribute__((unused));
 #undef pwrite
 #undef t4_plugin_v1
 
-static char fault[64], trigger[4096];
+static char fault[256], trigger[4096];
 
+/* The setting may name several faults. No name is part of another. */
 static bool
 has(const char *name)
 {
-    return strcmp(fault, name) == 0;
+    return strstr(fault, name) != NULL;
 }
 
 /* --- files -------------------------------------------------------------------------- */

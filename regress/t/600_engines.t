@@ -2,7 +2,8 @@
 """600_engines.t - t4 plugin check passes the bundled storage engines and fails faulty ones.
 
 1. lmdb, the built-in memory engine and contrib/hello_engine keep the contract.
-2. regress/plugins/test_engine.c breaks one rule at a time, and the kit names the rule.
+2. regress/plugins/test_engine.c breaks rules, and the kit names each.  With T4_EXHAUSTIVE=1 it
+   breaks one at a time, otherwise several that do not affect each other.
 3. The same seed gives the same history.  The scratch folder is removed at the end.
 
 SPDX-License-Identifier: Apache-2.0
@@ -70,6 +71,13 @@ FAULTS = {
     "reading creates": "open_reading() while another process writes",
     "load": "plugin test_engine loads",
 }
+# No fault may fail the line of another in its group.  Those that no group has run alone.
+GROUPS = [] if os.environ.get("T4_EXHAUSTIVE") == "1" else [
+    ["unordered", "empty write", "miscounts", "leak"],
+    ["end is final", "wrong flushed", "living snapshot", "forgetful sync", "leaves a file open"],
+    ["seek behind", "two halves", "leaves a thread"],
+    ["value moves", "reading creates", "crash without memory", "writes elsewhere"],
+]
 
 
 def faulty():
@@ -77,12 +85,13 @@ def faulty():
     check = ["--rounds=10", "--seed=" + SEED, "--dir=" + MEMORY]
     os.chdir(FOLDER)  # one fault leaves a file in the working directory
     enginetest.passes(TAP, "test_engine without a fault", 40, *check, plugin)
-    for fault, line in sorted(FAULTS.items()):
+    for group in GROUPS + [[fault] for fault in sorted(set(FAULTS).difference(*GROUPS))]:
         status, output, errors = enginetest.t4(
-            "check", *check, "--set=test_engine.fault=" + fault, plugin)
+            "check", *check, "--set=test_engine.fault=" + "+".join(group), plugin)
         failed = enginetest.lines(output, "not ok")
-        TAP.ok(status == 1 and any(line in text for text in failed),
-               "an engine with the fault \"%s\" is noticed" % fault, status, *failed, errors)
+        for fault in group:
+            TAP.ok(status == 1 and any(FAULTS[fault] in text for text in failed),
+                   "an engine with the fault \"%s\" is noticed" % fault, status, *failed, errors)
     TAP.equal(os.listdir(MEMORY), [], "nothing is left in the folder")
 
 

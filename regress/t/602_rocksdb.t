@@ -3,7 +3,8 @@
 
 1. We install t4 in a scratch folder.  contrib/rocksdb_engine is built with its own Makefile,
    using only t4_plugin.h and the flags that pkg-config gives for that folder.
-2. The installed t4 confirms that the engine keeps the contract.
+2. The installed t4 confirms that the engine keeps the contract; with T4_EXHAUSTIVE=1, in as many
+   rounds as by default.
 3. A server runs on it.  Puts and deletes survive kill -9, also at old revisions, whether a
    compaction flushed them to the engine or only the log holds them.
 
@@ -36,6 +37,8 @@ MEMORY = tempfile.mkdtemp(prefix="t4-602-",
 ROOT = os.path.join(FOLDER, "root")
 ROUNDS = 3
 KEYS = 200
+# With 20, the random history still grows, shrinks and reopens the engine.
+CHECK_ROUNDS = 50 if os.environ.get("T4_EXHAUSTIVE") == "1" else 20
 
 
 def install():
@@ -152,7 +155,7 @@ def main():
         environment, prefix = install()
         plugins = build(environment, prefix)
         enginetest.passes(TAP, "rocksdb", 41, "--seed=20240229", "--dir=" + MEMORY,
-                          os.path.join(plugins, "rocksdb.so"),
+                          "--rounds=%d" % CHECK_ROUNDS, os.path.join(plugins, "rocksdb.so"),
                           binary=os.path.join(prefix, "bin", "t4"))
         TAP.equal(os.listdir(MEMORY), [], "nothing is left in the folder")
         server_on(plugins)
