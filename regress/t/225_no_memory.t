@@ -4,10 +4,11 @@
 For n = 1, 2, 3, ... we fail the n-th allocation of a request, until n exceeds their number. The
 server must answer correctly or return a clear error; only the gRPC library may end it. In every
 case the request is atomic and agrees with its response, and the server works afterwards. Then we
-repeat with the later allocations failing too, for a moment. This covers every kind of request on
-both engines, and libt4 through regress/tools/lib_calls.c.
+repeat with the later allocations failing too, for a moment. This covers every kind of request, and
+libt4 through regress/tools/lib_calls.c.
 
-T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200; otherwise n skips ahead from 3.
+T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200, and every request on both engines.
+Otherwise n skips ahead from 3, and the memory engine gets only the requests in ENGINE_WORK.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -38,6 +39,13 @@ ENDS = re.compile("std::bad_alloc|t4: ended by abort")  # the last message, if a
 MOMENT = 0.005  # seconds
 # The errors that a client may get: the process ended, or this request ran out of memory.
 CODES = ("UNAVAILABLE", "RESOURCE_EXHAUSTED")
+# These requests and calls make every kind of call to the engine.
+ENGINE_WORK = ("put", "get", "range in the engine", "iterator", "compact", "compact, physical",
+               "defragment", "snapshot")
+
+
+def is_chosen(engine, name):
+    return EVERY or engine == "lmdb" or name in ENGINE_WORK
 
 
 def api():
@@ -93,7 +101,8 @@ class Bed:
         import etcdclient
         if self.client is not None:
             self.client.close()
-        self.log_began = len(self.server.log())
+        with open(self.server.log_path, "ab") as log:
+            self.log_began = log.tell()
         self.server.start(wait=False)
         deadline = time.monotonic() + t4test.START_SECONDS
         while READY not in self.said():
@@ -103,8 +112,10 @@ class Bed:
         self.client = etcdclient.Client(self.server.address)
 
     def said(self):
-        """What this process logged."""
-        return self.server.log()[self.log_began:]
+        """What this process has logged so far."""
+        with open(self.server.log_path, "rb") as log:
+            log.seek(self.log_began)
+            return log.read().decode(errors="replace")
 
     @property
     def word(self):
@@ -177,8 +188,8 @@ def removes(prefix):
 def with_keys(prefix, number, lease=0):
     """Returns a setup step that puts `number` keys under `prefix`."""
     def prepare(bed):
-        for i in range(number):
-            bed.client.put(prefix + b"%03d" % i, b"x", lease=lease)
+        bed.client.txn(success=[api().RequestOp(request_put=api().PutRequest(
+            key=prefix + b"%03d" % i, value=b"x", lease=lease)) for i in range(number)])
     return prepare
 
 
@@ -527,7 +538,7 @@ def server(engine):
     # A watch cannot catch up on compacted history, so compactions come last.
     order = sorted(requests(), key=lambda request: request[0].startswith("compact"))
     lines = []
-    for request in order:
+    for request in (request for request in order if is_chosen(engine, request[0])):
         lines.append(try_one(bed, request))
         if not bed.server.running():
             return [*lines, (False, "the server has ended: " + bed.said()[-2000:])]
@@ -647,7 +658,7 @@ class Library:
 def library(engine):
     """Tests libt4 on one engine.  Returns lines for TAP."""
     bed, lines = Library(engine), []
-    for name in CALLS:
+    for name in (name for name in CALLS if is_chosen(engine, name)):
         try:
             lines.append((True, bed.exhaust(name)))
         except AssertionError as error:
