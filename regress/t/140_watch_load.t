@@ -1,10 +1,13 @@
 #!/usr/bin/python3
 """140_watch_load.t - watchers that stop reading use bounded memory and miss no event.
 
-A hundred streams stop reading. We then write 50 MB to five families of keys, each stream
+Many streams stop reading. We then write 50 MB to five families of keys, each stream
 watching one, while a normal client receives everything. The server may queue only 1 MiB of
 events plus one revision per stream. When the streams resume, each must get every event of its
 family exactly once and in order.
+
+T4_EXHAUSTIVE=1 takes 100 streams. Otherwise there are 25, and the server's buffers have a quarter
+of their size.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -25,7 +28,8 @@ import t4test  # noqa: E402
 from storetest import until  # noqa: E402
 
 TAP = t4test.Tap()
-STREAMS = 100
+SHRINK = 1 if os.environ.get("T4_EXHAUSTIVE") == "1" else 4
+STREAMS = 100 // SHRINK
 FAMILIES = 5
 PUTS = 5000
 VALUE = 10 * 1024
@@ -34,7 +38,9 @@ MIB = 1 << 20
 # Per stream: the hub's limit and its last revision, a message in flight, gRPC's windows and
 # write buffers.  Per server: three 32 MiB memtables, and as much again for everything else.
 STREAM_BYTES = int(2.5 * MIB)
-SERVER_BYTES = 192 * MIB
+SERVER_BYTES = 192 * MIB // SHRINK
+# Memtables and the memory for events have their full size from 1 GiB on.
+OPTIONS = ["--memory-limit=%dMiB" % (1024 // SHRINK)] if SHRINK > 1 else []
 
 
 # Without these options the client library grows its windows to fit whatever is sent, and
@@ -103,7 +109,7 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     import etcdclient
-    with t4test.T4() as server:
+    with t4test.T4(OPTIONS) as server:
         server.start()
         clients = [etcdclient.Client(server.address) for _ in range(5)]
         for client in clients[1:]:

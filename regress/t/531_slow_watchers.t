@@ -9,7 +9,7 @@ the others catch up from the engine, because their part of the log is gone. The 
 a compaction, which cancels them. Each gets every event once and in order, with revisions
 unsplit.
   T4_SLOW_READERS, T4_SLOW_MB   readers, and megabytes written (make check-slow-watchers: 1,000
-                                and 1,000; otherwise 200 and 100)
+                                and 1,000; otherwise 50 and 25, with a quarter of the server's buffers)
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -28,21 +28,22 @@ import t4test  # noqa: E402
 
 TAP = t4test.Tap()
 MIB = 1 << 20
-READERS = int(os.environ.get("T4_SLOW_READERS", "200"))
-WRITTEN = int(os.environ.get("T4_SLOW_MB", "100")) * MIB
+SHRINK = 1 if "T4_SLOW_MB" in os.environ else 4
+READERS = int(os.environ.get("T4_SLOW_READERS", "50"))
+WRITTEN = int(os.environ.get("T4_SLOW_MB", "25")) * MIB
 FAMILIES = min(READERS // 5, WRITTEN // (5 * MIB))
 VALUE = 10 * 1024
 AT_ONCE = 50
-SEGMENT = 4 * MIB
+SEGMENT = 4 * MIB // SHRINK
 KEPT = WRITTEN * 6 // 10  # how much of the newest log is kept
-SECONDS = 60 + WRITTEN // MIB  # a deadline for each wait, not a measurement
+SECONDS = 60 + SHRINK * WRITTEN // MIB  # a deadline for each wait, not a measurement
 # The guide's bounds: one for all watches, and per stream a share, a message and a connection.
-WATCH_BYTES = 64 * MIB
+WATCH_BYTES = 64 * MIB // SHRINK
 SHARE_BYTES = 16 * 1024
 MESSAGE_BYTES = 64 * 1024
 CONNECTION_BYTES = 32 * 1024
 # The rest of the server: memtables, the engine's work, upload and checkpoint buffers.
-SERVER_BYTES = 192 * MIB
+SERVER_BYTES = 192 * MIB // SHRINK
 
 
 class Expected:
@@ -274,6 +275,8 @@ def main():
     # Otherwise the server, like etcd, closes a connection that reads nothing for 20 s.
     options = ["--grpc-keepalive-timeout=10m", "--checkpoint-interval=500ms",
                "--segment-max-size-mb=%d" % (SEGMENT // MIB), "--wal-keep-bytes=%d" % KEPT]
+    if SHRINK > 1:  # memtables and the memory for events have their full size from 1 GiB on
+        options.append("--memory-limit=%dMiB" % (1024 // SHRINK))
     with t4test.T4(options) as server:
         server.start()
         Test(server).run()
