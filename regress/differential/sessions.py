@@ -65,6 +65,11 @@ class Life:
         self.below = False      # it starts below the compacted revision
         self.due = []           # revisions of the events that it must get
         self.looked = 0         # events of the history examined so far
+        self.compared = 0       # items of the log that are known to equal the other server's
+
+    def __str__(self):
+        return "watch %d, which has %d of %d events\n%s" % (
+            self.id, self.events, len(self.due), show(self.request))
 
     def learn(self, history):
         for event in history.events[self.looked:]:
@@ -87,6 +92,7 @@ class Stream:
         self.stream = client.watch_stream()
         self.pending = []       # creates not answered yet
         self.answers = []       # responses to creates and cancels
+        self.compared = 0       # those that are known to equal the other server's
         self.cancels = 0        # outstanding responses to cancels
         self.lives = []
         self.open = {}          # by id
@@ -355,36 +361,36 @@ class Play:
         for number, pair in enumerate(self.streams):
             for side in pair:
                 for life in side.lives:
-                    life.learn(self.history)
-                    self.wait(side, lambda: life.canceled or not life.below
-                              and life.lacks(self.revision) <= 0,
-                              "%d of %d events of\n%s" % (life.events, len(life.due),
-                                                          show(life.request)))
+                    if not life.canceled:
+                        life.learn(self.history)
+                        self.wait(side, lambda: life.canceled or not life.below
+                                  and life.lacks(self.revision) <= 0, life)
             self.compare(number, pair)
 
     def compare(self, number, pair):
-        self.same("answers of stream %d" % number, *[side.answers for side in pair])
         one, two = pair
+        one.compared = self.same(number, "answers", one.answers, two.answers, one.compared)
         if len(one.lives) != len(two.lives):
             raise Broken("%d watches and %d" % (len(one.lives), len(two.lives)))
         for left, right in zip(one.lives, two.lives):
-            what = "watch %d of stream %d\n%s" % (left.id, number, show(left.request))
-            self.same(what, left.log, right.log)
+            left.compared = self.same(number, left, left.log, right.log, left.compared)
             if (left.canceled, left.compacted) != (right.canceled, right.compacted):
-                raise Broken("only one is canceled: " + what)
+                raise Broken("only one is canceled: stream %d, %s" % (number, left))
 
-    def same(self, what, one, two):
-        for index, (left, right) in enumerate(zip(one, two)):
+    def same(self, number, what, one, two, first):
+        """Compares two lists from index `first` on, and returns their length."""
+        for index, (left, right) in enumerate(zip(one[first:], two[first:]), first):
             found = ([("kind", type(left).__name__, type(right).__name__)]
                      if type(left) is not type(right) else differences(left, right))
             if found:
-                raise Broken("%s\nitem %d differs: %s\n%s: %s\n%s: %s" % (
-                    what, index, found, self.servers[0].name, show(left),
+                raise Broken("stream %d, %s\nitem %d differs: %s\n%s: %s\n%s: %s" % (
+                    number, what, index, found, self.servers[0].name, show(left),
                     self.servers[1].name, show(right)))
         if len(one) != len(two):
             longer = max(one, two, key=len)
-            raise Broken("%s\n%d items and %d; the first one more is\n%s" % (
-                what, len(one), len(two), show(longer[min(len(one), len(two))])))
+            raise Broken("stream %d, %s\n%d items and %d; the first one more is\n%s" % (
+                number, what, len(one), len(two), show(longer[min(len(one), len(two))])))
+        return len(one)
 
     def finish(self):
         """Compares once more and closes all streams."""
