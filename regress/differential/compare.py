@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import fnmatch
+import functools
 import re
 
 from etcdclient import api
@@ -75,11 +76,16 @@ def _translate(message, leases, identity, members):
     return copy
 
 
+@functools.cache
 def _is_map(field):
     return field.type == field.TYPE_MESSAGE and field.message_type.GetOptions().map_entry
 
 
 def _rewrite(message, leases, identity, members):
+    if type(message) is api.KeyValue:  # most messages are, and this is much faster
+        if message.lease in leases:
+            message.lease = leases[message.lease]
+        return
     of_lease = message.DESCRIPTOR.name.startswith("Lease")
     of_member = message.DESCRIPTOR.name.startswith(("Member", "MoveLeader"))
     for field, value in message.ListFields():
@@ -191,9 +197,11 @@ def _compare(path, reference, subject, found):
                 found.append((here + ".length", len(one), len(other)))
             for index, (left, right) in enumerate(zip(one, other)):
                 there = "%s[%d]" % (here, index)
+                if left == right:
+                    continue
                 if message:
                     _compare(there + ".", left, right, found)
-                elif left != right:
+                else:
                     found.append((there, left, right))
         elif message:
             present = reference.HasField(field.name), subject.HasField(field.name)

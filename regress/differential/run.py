@@ -232,12 +232,10 @@ class Pair:
 
     def step_call(self, step):
         requests = [step.request, self.ids.to_subject(step.request)]
-        futures = [client.begin(step.name, request)
-                   for client, request in zip(self.clients, requests)]
         answers = []
-        for future in futures:
+        for client, request in zip(self.clients, requests):
             try:
-                answers.append(future.result())
+                answers.append(client.call(step.name, request))
             except grpc.RpcError as error:
                 answers.append(Failure(*status_of(error)))
         reference, subject = answers
@@ -452,6 +450,7 @@ class Pair:
             while client.time_to_live(step.request).TTL >= 0:
                 if time.monotonic() > deadline:
                     raise Difference("%s\nthe lease does not expire" % self.where(step))
+                time.sleep(0.02)
         self.generator.forget_lease(step.request)
         return self.clients[0].range(b"a")
 

@@ -25,6 +25,7 @@ import t4test  # noqa: E402
 TAP = t4test.Tap()
 REQUESTS = int(os.environ.get("T4_DIFF_REQUESTS", "2500"))
 SEED = os.environ.get("T4_DIFF_SEED", "3")
+FAST = "--bcrypt-cost=4"
 
 
 def every_method():
@@ -40,7 +41,7 @@ def every_method():
 
 
 def main():
-    reference, subject = t4test.reference(), t4test.subject()
+    reference, subject = t4test.reference([FAST]), t4test.subject([FAST])
     if reference is None:
         TAP.skip_all("no etcd to compare with in %s; contrib/quickstart puts it there"
                      % t4test.BUILD_DIR)
