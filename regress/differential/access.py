@@ -3,7 +3,7 @@
 Users, roles and passwords change along the way, and authentication goes off and on.  Callers keep
 their old tokens for a while.  Keys and leases are few, so that requests overlap with permissions.
 
-Entry points: Access(pair, ...), Access.step().
+Entry points: CallerPair, Access(pair, ...), Access.step().
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,9 +13,9 @@ import collections
 import grpc
 
 import authtest
-from compare import Failure
-from etcdclient import api, status_of
+from etcdclient import api
 from generate import Step
+from run import Pair
 
 USERS = ["ann", "bob", "cy"]
 ROLES = ["r1", "r2", "r3"]
@@ -28,6 +28,17 @@ HASH = "JDJhJDA0JGFiY2RlZmdoaWprbG1ub3BxcnN0dXVySnFDZkpJN292b2pnVkVmV3RtQnJlbVdQ
 def is_for_any_user(method, message):
     return (method.startswith("Lease/") or method in ("Maintenance/Status", "Cluster/MemberList") or
             (method == "Maintenance/Alarm" and message.action == 0))
+
+
+class CallerPair(Pair):
+    """Its clients are recording.py's.  They keep no streams open."""
+
+    def open_streams(self):
+        pass
+
+    def close(self):
+        for client in self.clients:
+            client.close()
 
 
 class Access:
@@ -57,14 +68,7 @@ class Access:
         for client, token, own in zip(self.pair.clients, self.tokens.get(who, (None, None)),
                                       (message, self.pair.ids.to_subject(message))):
             client.token = token
-            answer = authtest.attempt(client, method, own)
-            if isinstance(answer, grpc.RpcError):
-                answer = Failure(*status_of(answer))
-            elif answer is None:
-                answer = Failure("OK", "the stream ended without a response")
-            elif method in ("Maintenance/Snapshot", "KV/RangeStream"):
-                answer.Clear()  # each server splits the response differently
-            answers.append(answer)
+            answers.append(client.outcome(method, own))
         self.pair.number += 1
         self.methods[who].add(method)
         self.outcomes[getattr(answers[0], "text", authtest.OK)] += 1
