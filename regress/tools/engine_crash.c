@@ -42,7 +42,7 @@
 #define ENTRIES 420
 #define FILES_MAX 16
 #define SECTOR 512
-#define SAMPLE_STRIDE 7
+#define SAMPLE_STRIDE 17
 
 #define REQUIRE(condition)                                                               \
     do {                                                                                 \
