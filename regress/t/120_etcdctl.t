@@ -4,6 +4,9 @@
 Each command line runs against both; standard output, the error line and the exit status must be
 the same once the names that servers choose (ids, addresses, lease numbers) are replaced.
 
+The newest etcdctl runs every line.  An older one runs each sub-command, and every line only in
+`make check-etcdctl`.
+
 SPDX-License-Identifier: Apache-2.0
 """
 
@@ -292,7 +295,38 @@ get app/a --user=root:pw
 
 T4_ONLY_36 = [("downgrade enable 3.6", "snapshot")]
 
-
+# For an older etcdctl: the sub-commands that neither USERS nor a long-running command covers.
+# The hash comes before the first lease, whose id each server chooses.
+EACH_COMMAND = r"""
+put a 1
+put a 2 --prev-kv -w json
+put a/1 one
+put a/2 two
+get a/ --prefix --limit=1 --sort-by=MODIFY --order=DESCEND -w fields
+get a --rev=1000000
+txn << value("a") = "2"\n\nput t yes\nget t\n\nput t no\n\n
+del t --prev-kv
+endpoint hashkv
+grant one 1000
+put l/1 v --lease={one}
+lease timetolive {one} --keys
+lease list
+lease revoke {one}
+endpoint status --cluster -w json
+member list -w json
+member add new --peer-urls={peer}
+member remove {member}
+member update {member} --peer-urls={peer}
+member promote {member}
+move-leader {member}
+alarm list
+alarm disarm
+defrag
+version
+role add r
+role get r
+role delete r
+"""
 
 # Flags for make-mirror.  Only 3.6 supports the last set.
 MIRRORS = ["--prefix=m{side}", "--dest-prefix=copy/{side}/ --prefix=m{side}/",
@@ -461,7 +495,7 @@ class AllCommands(Comparison):
             self.asked.append(name)
             self.same(line, results)
 
-    def every_command(self):
+    def every_command(self, with_flags=True):
         """Checks that we ran every sub-command and flag that this etcdctl's help lists."""
         given = {}
         for line in self.asked:
@@ -470,17 +504,18 @@ class AllCommands(Comparison):
                 given.setdefault(" ".join(words[:n]), set()).update(words)
         missing = []
         for name in help_lines(self.sides[0], "", r"^\s+(\w[\w-]*(?: [a-z][\w-]*)?)\t+\s*[A-Z]"):
-            if name.startswith(NO_SERVER) or name == "check perf":
-                continue    # check perf: make check-etcdctl
+            if name.startswith(NO_SERVER) or name.startswith("check perf" if with_flags else "check"):
+                continue    # make check-etcdctl
             if name not in given:
                 missing.append(name)
+            if name not in given or not with_flags:
                 continue
             for flag in help_lines(self.sides[0], name, r"^(?:  -(?:\w), |      )(--[\w-]+)[=\[]"):
                 if flag not in given[name] and flag not in OTHER_FLAGS and SHORT.get(
                         flag) not in given[name]:
                     missing.append("%s %s" % (name, flag))
-        TAP.equal(missing, [], "etcdctl %s: every sub-command was given with all its flags"
-                  % self.version)
+        TAP.equal(missing, [], "etcdctl %s: every sub-command was given%s"
+                  % (self.version, " with all its flags" * with_flags))
 
     def refusals(self, lines):
         """t4 refuses these with its own message.  etcdctl prints it and exits with status 1."""
@@ -547,6 +582,7 @@ class AllCommands(Comparison):
                                         strip_keys(candidate.lines)))
                         candidate.stop()
                     listener.stop()
+        self.asked.append("elect -l boss")
         self.same("elect: a listener sees the leader and the next one", results)
 
 
@@ -593,6 +629,22 @@ def strip_keys(lines):
     return [re.sub("boss/[0-9a-f]+", "boss/KEY", line) for line in lines]
 
 
+def each_command(comparison):
+    comparison.lines(EACH_COMMAND)
+    if comparison.is_36():
+        comparison.lines(SERVICES_36)
+    comparison.snapshots()
+    comparison.mirrors()
+    comparison.watches()
+    comparison.locks()
+    comparison.elections()
+    comparison.run("compaction 5 --physical")
+    comparison.compacted_watch()
+    comparison.keep_alive()
+    comparison.lines(USERS)
+    comparison.every_command(with_flags=False)
+
+
 def main():
     binaries = t4test.etcdctl_binaries()
     if not binaries:
@@ -604,12 +656,16 @@ def main():
     if t4test.reference().is_old():
         # Later etcdctl versions print fields that an old etcd does not return.
         binaries = [(version, path) for version, path in binaries if version == t4test.reference().version]
+    is_long = bool(os.environ.get("T4_ETCDCTL_CHECKS"))
     for version, binary in binaries:
         fast = ["--bcrypt-cost=4"]
+        if is_long:
+            with t4test.reference().start() as reference, t4test.subject().start() as subject:
+                AllCommands(TAP, version, binary, [reference, subject]).checks(LONG_CHECKS)
         with t4test.reference(fast).start() as reference, t4test.subject(fast).start() as subject:
             comparison = AllCommands(TAP, version, binary, [reference, subject])
-            if os.environ.get("T4_ETCDCTL_CHECKS"):
-                comparison.checks(LONG_CHECKS)
+            if not is_long and binary != binaries[-1][1]:
+                each_command(comparison)
                 continue
             comparison.lines(alike.WRITES)
             comparison.lines(alike.READS)
