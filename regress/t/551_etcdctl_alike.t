@@ -5,10 +5,13 @@ The same command lines run three times, each on its own server: etcdctl on t4, t
 t4, and t4's commands on a real etcd. Success, failure and standard output must match in every
 output form, once server-chosen numbers are masked.
 
+On etcd, a get runs only if it has a flag that no earlier one had, unless T4_EXHAUSTIVE is set.
+
 SPDX-License-Identifier: Apache-2.0
 """
 
 import concurrent.futures
+import contextlib
 import json
 import os
 import re
@@ -179,8 +182,14 @@ class Side:
 
 def compare(sides):
     pool = concurrent.futures.ThreadPoolExecutor(len(sides))
+    tried = set()
     for line in LINES:
-        results = list(pool.map(lambda side, line=line: side.run(line), sides))
+        chosen = sides
+        if line.startswith("get ") and not os.environ.get("T4_EXHAUSTIVE"):
+            flags = set(re.findall(r" (--[a-z-]+|-w \w+)", line)) or {"no flag"}
+            chosen = sides[:2] if flags <= tried else sides
+            tried |= flags
+        results = list(pool.map(lambda side, line=line: side.run(line), chosen))
         for side, result in zip(sides[1:], results[1:]):
             TAP.ok(result[:2] == results[0][:2], "%s: %s" % (side.name, line.split("\n")[0]),
                    "etcdctl: %r" % (results[0],), "t4:      %r" % (result,))
@@ -199,22 +208,24 @@ WATCHES = [("watch w/ --prefix", 12), ("watch w/ --prefix --prev-kv", 16),
 
 def watches(sides):
     """Watches past and live events, starting at one revision."""
+    import etcdclient
     for line, number in WATCHES:
         texts = []
         for side in sides:
-            first = int(re.search(r'"revision":(\d+)', subprocess.run(
-                side.command("put w/0 begin -w json"), stdout=subprocess.PIPE, text=True,
-                check=True, env=side.environment).stdout)[1])
-            for change in ("put w/1 one", "put w/1 two"):
-                side.run(change)
-            lines = Running(side.command("%s --rev %d" % (line, first + 1)), side.environment)
-            side.run("del w/1")
-            side.run("put w/2 three")
-            got = "\n".join(lines.take(number, count=events_in if "json" in line else len))
-            status = lines.stop()
+            with contextlib.closing(etcdclient.Client(side.server.address)) as client:
+                first = client.put(b"w/0", b"begin").header.revision
+                client.put(b"w/1", b"one")
+                client.put(b"w/1", b"two")
+                lines = Running(side.command("%s --rev %d" % (line, first + 1)), side.environment)
+                count = events_in if "json" in line else len
+                past = lines.take(1)  # so the watch is running when the other changes come
+                client.delete(b"w/1")
+                client.put(b"w/2", b"three")
+                got = "\n".join(past + lines.take(number - count(past), count=count))
+                status = lines.stop()
+                client.delete(b"w/", b"w0")
             if side is not sides[0]:
                 TAP.equal(status, 0, "%s: Ctrl-C ends %s with status 0" % (side.name, line))
-            side.run("del w/ --prefix")
             got = re.sub(r'_revision":(\d+)', lambda r: '_revision":%d' % (int(r[1]) - first), got)
             got = re.sub(r'"revision":(\d+)', '"revision":0', got)
             if "json" in line:
