@@ -32,6 +32,8 @@ from t4test import CLOSED_PORT  # noqa: E402
 
 TAP = t4test.Tap()
 SECONDS = 60
+# The memtable is flushed at 8 MiB. Each command reads the log from the start of a segment.
+SMALL = ["--memory-limit=256MiB", "--segment-max-size-mb=1"]
 POOL = concurrent.futures.ThreadPoolExecutor(4)
 ENVIRONMENT = {name: value for name, value in os.environ.items()
                if not name.startswith(("ETCD", "T4_")) or name == "T4_PLUGIN_DIR"}
@@ -248,7 +250,7 @@ def sources():
     """Every source shows the same history."""
     import etcdclient
     model = Model()
-    with t4test.T4() as one:
+    with t4test.T4(SMALL) as one:
         one.start()
         directory, endpoint = "--data-dir=" + one.data_dir, "--endpoint=" + one.address
         client = etcdclient.Client(one.address)
@@ -263,7 +265,7 @@ def sources():
                   client.put(b"leased", b"with a lease", lease=lease).header.revision, lease)
         # Enough for a flush, and then a tail that is in the log only.
         big = b"x" * 500000
-        for number in range(100):
+        for number in range(20):
             model.put(b"big/%d" % (number % 3), big,
                       client.put(b"big/%d" % (number % 3), big).header.revision)
         TAP.ok(until(lambda: rows("meta", directory)[0]["engine_index"] > 0),
@@ -376,7 +378,7 @@ def beside_a_writer():
     """Every listing is a consistent snapshot, and the server is not disturbed."""
     import etcdclient
     api = etcdclient.api
-    with t4test.T4() as one:
+    with t4test.T4(SMALL) as one:
         one.start()
         directory = "--data-dir=" + one.data_dir
         stop, failed = threading.Event(), []
@@ -386,7 +388,7 @@ def beside_a_writer():
             try:
                 while not stop.is_set():
                     number += 1
-                    value = b"%d " % number + b"v" * 100000
+                    value = b"%d " % number + b"v" * 25000
                     answer = client.txn(success=[
                         api.RequestOp(request_put=api.PutRequest(key=key, value=value))
                         for key in (b"x", b"y", b"z")])
