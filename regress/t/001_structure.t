@@ -337,7 +337,7 @@ sub miscompiled_lines {
     my $wrong = qr/(?:(?:[^=!<>]=|,|return) |\()$reads [+|^] (\w+) : \1\b|\($reads : 0\) [+|^] /;
     return map {
         my $path = $_;
-        map { substr($path, length "$root/") . ": use `if` for $_" } grep { /$wrong/ } slurp_lines($path)
+        map { substr($path, length "$root/") . ": use `if` for $_" } grep { / \? / && /$wrong/ } slurp_lines($path)
     } map { files_below("$root/$_", qr/\.[ch]$/) } grep { -d "$root/$_" } qw(src plugins contrib regress);
 }
 
@@ -461,7 +461,12 @@ if (defined $build_dir) {
 # A header that a source includes before anything else has compiled alone in the build.
 my %built = map { join('', slurp_lines($_)) =~ m{\A(?:/\*(?:(?!\*/).)*\*/|\s)*#include "(.*?)"}s ? ("$src_dir/src/$1" => 1) : () }
     grep { defined $build_dir && -e $build_dir . substr($_, length $src_dir) =~ s/c$/o/r } files_below("$src_dir/src", qr/\.c$/);
-my @headers = grep { !m{/src/pb/} && !$built{$_} } files_below("$src_dir/src", qr/\.h$/);
+my @headers = grep { !m{/src/pb/} } files_below("$src_dir/src", qr/\.h$/);
+# Likewise, one that another header includes first compiles alone wherever that one does.
+my $blank = qr{(?:/\*(?:(?!\*/).)*\*/|\s)*}s;
+$built{"$src_dir/src/$_"} = 1
+    for map { join('', slurp_lines($_)) =~ m{\A$blank#ifndef \w+\n#define \w+\n$blank#include "(.*?)"} } @headers;
+@headers = grep { !$built{$_} } @headers;
 note(@headers . ' headers are compiled here');
 none('every header compiles alone', map { compile_problem($src_dir, $_, $cc, 'c', 'gnu11') } @headers);
 my @public = map { "$src_dir/src/include/$_" } qw(t4_plugin.h t4.h);
