@@ -17,7 +17,9 @@ import t4test
 
 TAP = t4test.Tap()
 TOOLS = os.path.join(t4test.BUILD_DIR, "browser")
-CHROMIUM = os.environ.get("CHROMIUM") or shutil.which("chromium")
+# The headless shell has no windows or toolbars, and needs half the CPU time.
+LIGHT_CHROMIUM = os.environ.get("CHROMIUM") or shutil.which("chromium-headless-shell") or shutil.which("chromium")
+CHROMIUM = os.environ.get("CHROMIUM") or shutil.which("chromium") or LIGHT_CHROMIUM
 TIMEOUT_MS = int(os.environ.get("T4_BROWSER_TIMEOUT", "120")) * 1000
 # The browser talks only to the test's server.
 FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
@@ -35,9 +37,9 @@ expect.set_options(timeout=TIMEOUT_MS)
 
 
 @contextlib.contextmanager
-def chromium():
+def chromium(program=CHROMIUM):
     with sync_playwright() as playwright, contextlib.closing(
-            playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)) as browser:
+            playwright.chromium.launch(executable_path=program, args=FLAGS)) as browser:
         yield browser
 
 

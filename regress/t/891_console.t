@@ -21,7 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import kubevalues
 import storetest
 import t4test
-from consoletest import TAP, Console, chromium, expect
+from consoletest import LIGHT_CHROMIUM, TAP, Console, chromium, expect
 from fleettest import PATIENT, Fleet
 from resttest import Reply, Rest, key_path
 from sitetest import t4
@@ -367,7 +367,7 @@ def main():
                    api.put("/users/root/roles/root"), api.put("/auth", {"enabled": True})]
         assert all(reply.status < 300 for reply in replies), replies
         delivery(server)
-        with chromium() as browser:
+        with chromium(LIGHT_CHROMIUM) as browser:
             ui, root = Console(browser, server, tls=True), api.log_in("root", "pw")
             for part in (pages, editing, going_back, objects, accounts, branches):
                 if not TAP.failed:
