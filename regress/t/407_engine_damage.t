@@ -23,8 +23,9 @@ from lmdbfile import EngineFile  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 TAP = t4test.Tap()
-# Values have 100 kB, so many keys fill a memtable.
-FEW, MANY = 120, 380
+# Values have 100 kB, so many keys fill a memtable, which has 8 MiB with this limit.
+FEW, MANY = 40, 95
+LITTLE_MEMORY = "--memory-limit=256MiB"
 NO_SWEEP = "--engine-check-interval=0"  # or it would find the damage first
 
 
@@ -38,14 +39,14 @@ def value_of(number):
 
 
 def fill(instance, keys):
-    """Writes the keys, and waits until the first hundred are in the engine's file."""
+    """Writes the keys, and waits until the first 35 are in the engine's file."""
     import etcdclient
     client = client_of(instance)
     for number in range(keys):
         client.put(b"key/%06d" % number, value_of(number))
     if keys == FEW:  # they do not fill a memtable
         client.call("Maintenance/Defragment", etcdclient.api.DefragmentRequest())  # flushes first
-    TAP.ok(until(lambda: metric(instance, "t4_engine_flushed_index") > 100), "keys are in the engine")
+    TAP.ok(until(lambda: metric(instance, "t4_engine_flushed_index") > 35), "keys are in the engine")
     client.close()
     instance.stop()
 
@@ -115,9 +116,9 @@ def by_a_read(name, needle, ask):
 def by_compaction():
     with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
-        client_of(instance).put(b"key/000077", b"older")
+        client_of(instance).put(b"key/000027", b"older")
         fill(instance, FEW)
-        TAP.ok(flip(instance, value_of(77)) > 0, "a value that replaces an older one is damaged")
+        TAP.ok(flip(instance, value_of(27)) > 0, "a value that replaces an older one is damaged")
         instance.start()
         client = client_of(instance)
         try:
@@ -130,7 +131,7 @@ def by_compaction():
 
 
 def at_start(name, damage):
-    with t4test.T4([NO_SWEEP]) as instance:
+    with t4test.T4([NO_SWEEP, LITTLE_MEMORY]) as instance:
         instance.start()
         fill(instance, MANY)
         damage(instance)
@@ -239,7 +240,7 @@ def memory_fault():
         fill(instance.start(), FEW)
         client = client_of(instance.start())
         os.truncate(engine_file(instance), 0)
-        error_of(lambda: client.range(b"key/000050"))
+        error_of(lambda: client.range(b"key/000017"))
         client.close()
         TAP.ok(instance.wait() < 0, "an unreadable page: the server ends by a memory fault")
         whole_again(instance, FEW, "an unreadable page", "ended by a memory fault")
@@ -248,8 +249,8 @@ def memory_fault():
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
-    by_a_read("a value", value_of(50), lambda client: client.range(b"key/000050"))
-    by_a_read("a value in a range", value_of(50),
+    by_a_read("a value", value_of(17), lambda client: client.range(b"key/000017"))
+    by_a_read("a value in a range", value_of(17),
               lambda client: client.range(b"key/", b"key0"))
     hidden_keys()
     by_compaction()
