@@ -4,6 +4,7 @@
 At each step of the checkpointer we hold a request, kill the server and restart it. Acknowledged
 writes must be there, and the state computed from the store alone (store_state) must match what a
 client reads. An idle server must upload nothing, and the local log must shrink.
+T4_EXHAUSTIVE=1 kills the server at more random moments.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -25,6 +26,7 @@ from storetest import DirStore, Load, metric, server, status_page, until  # noqa
 TAP = t4test.Tap()
 TOOLS = os.path.join(t4test.BUILD_DIR, "regress", "tools")
 SHORT = ["--checkpoint-interval=100ms", "--checkpoint-bytes=64KiB"]
+RANDOM_KILLS = 12 if os.environ.get("T4_EXHAUSTIVE") == "1" else 4
 
 
 def run(*words, text=None):
@@ -78,8 +80,7 @@ def covered(instance):
     return seen.get("checkpoint_index", 0) == seen.get("index", -1)
 
 
-def agree(instance, store, name):
-    want = client_state(instance)
+def agree(want, store, name):
     got, _ = store_state(store)
     TAP.ok(got == want, name + ": checkpoint and log give what a client reads",
            "%d keys, want %d; %s" % (len(got), len(want), got if isinstance(got, str) else ""))
@@ -125,28 +126,37 @@ POINTS = ["put sst/", "put run/", "put checkpoint/", "put manifest/", "put log/"
           "get wal/", "get sst/", "get run/", "remove *", "list sst/", "list branches/"]
 
 
+def write_until_held(instance, load, logged):
+    """Writes in small bursts, because some requests are due after many segments and others after some time."""
+    for _ in range(8):
+        load.slow_down_after(25)
+        until(lambda: len(load.acked) >= load.fast_until or load.failures)
+        if until(lambda: "holding a request" in instance.log()[logged:], 0.15):
+            return True
+    return False
+
+
 def killed_at_every_point():
     import etcdclient
     chance = random.Random(int(os.environ.get("T4_TEST_SEED", "5")))
     with DirStore() as store, \
             server(store, "--history-retention=1s", "--log-level=debug", *SHORT) as instance:
         acked = {}
+        instance.start()
         for point in POINTS:
             for how in ("hold", "hold-answer"):
                 name = "killed with %s %s" % (how, point)
-                instance.start()
                 client = etcdclient.Client(instance.address)
                 client.put(b"before", b"")
                 logged = len(instance.log())
                 store.control("%s %s" % (how, point))
                 load = Load(instance.address, "%s %s" % (how, point))
-                load.wait(100 + chance.randrange(100))
-                load.slow_down_after(0)
                 # A fold, for example, is not due in every round. Any other moment is valid too.
-                if not until(lambda: "holding a request" in instance.log()[logged:], 1):
+                if not write_until_held(instance, load, logged):
                     TAP.diag(name + ": no such request came")
-                instance.kill()
                 load.slow_down_after(1000)  # wakes the writers
+                assert load.wait(1 + chance.randrange(20)), load.failures
+                instance.kill()
                 load.join()
                 client.close()
                 store.control()
@@ -155,11 +165,9 @@ def killed_at_every_point():
                 found = client_state(instance)
                 wrong = [key for key, value in acked.items() if found.get(key) != value]
                 TAP.equal(wrong, [], name + ": every acknowledged write is there")
-                agree(instance, store, name)
-                instance.kill()
-        instance.start()
+                agree(found, store, name)
         TAP.ok(until(lambda: covered(instance)), "afterwards a checkpoint holds everything")
-        agree(instance, store, "in the end")
+        agree(client_state(instance), store, "in the end")
         got, _ = store_state(store, "first")
         TAP.ok(got == client_state(instance), "and so does the oldest one that is kept")
         TAP.ok(metric(instance, "t4_checkpoint_failures_total") == 0, "without a failure")
@@ -169,7 +177,7 @@ def killed_anywhere():
     chance = random.Random(int(os.environ.get("T4_TEST_SEED", "6")))
     with DirStore() as store, server(store, "--history-retention=0s", *SHORT) as instance:
         acked = {}
-        for turn in range(12):
+        for turn in range(RANDOM_KILLS):
             instance.start()
             load = Load(instance.address, "turn%d" % turn)
             load.wait(50 + chance.randrange(800))
@@ -180,7 +188,7 @@ def killed_anywhere():
         found = client_state(instance)
         TAP.equal([key for key, value in acked.items() if found.get(key) != value], [],
                   "killed at any time: %d acknowledged writes are there" % len(acked))
-        agree(instance, store, "killed at any time")
+        agree(found, store, "killed at any time")
         TAP.ok(until(lambda: covered(instance)), "checkpoints go on")
         TAP.ok(until(lambda: status_page(instance)["checkpoints_kept"] == 2),
                "without retention two are kept")
@@ -262,17 +270,17 @@ def shorter_log():
                         if name.endswith(".wal")])
         instance.start()
         client = etcdclient.Client(instance.address)
-        for number in range(400):
-            client.put(b"key%d" % (number % 50), os.urandom(100000))
+        for number in range(200):  # twenty segments, and more than a memtable
+            client.put(b"key%d" % (number % 20), os.urandom(100000))
         TAP.ok(until(lambda: metric(instance, "t4_engine_flushed_index") > 0 and
-                     segments() < 32), "the local log gets shorter", segments())
+                     segments() < 14), "the local log gets shorter", segments())
         client.close()
         want = client_state(instance)
         for crash in (True, False):
             instance.restart(crash)
             TAP.ok(client_state(instance) == want, "and the server restarts from it, %s" %
                    ("killed" if crash else "stopped"))
-        agree(instance, store, "a shorter log")
+        agree(want, store, "a shorter log")
 
 
 def large_segments():

@@ -33,8 +33,12 @@ fail(const struct error *e)
 static void
 print_hex(struct t4_slice bytes)
 {
-    for (size_t i = 0; i < bytes.len; i++)
-        printf("%02x", bytes.data[i]);
+    static const char digits[] = "0123456789abcdef";
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        putchar_unlocked(digits[bytes.data[i] >> 4]);
+        putchar_unlocked(digits[bytes.data[i] & 15]);
+    }
     if (bytes.len == 0)
         putchar('-');
 }
