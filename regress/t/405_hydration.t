@@ -10,6 +10,9 @@ the newest checkpoint and the log after it.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import atexit
+import copy
+import functools
 import os
 import random
 import shutil
@@ -119,8 +122,11 @@ def make_checkpoint(store, instance, content):
     instance.start()
 
 
-def fill(store, content):
-    """Leaves the store of a killed server: a checkpoint of all base keys, and a log tail after it."""
+@functools.cache
+def template():
+    """The store of a killed server, and its content: a checkpoint of all base keys, and a log tail after it."""
+    store, content = DirStore(), Content(1)
+    atexit.register(store.close)
     with server(store, "--take-over-now", *NEVER) as instance:
         instance.start()
         client = client_of(instance)
@@ -143,13 +149,24 @@ def fill(store, content):
         content.write(client, [key_of(8), key_of(15)])
         client.close()
         instance.kill()
+    return store, content
+
+
+def fill(store):
+    """Copies the template into the store, and returns its content."""
+    original, content = template()
+    shutil.copytree(original.path, store.path)
+    content = copy.copy(content)
+    content.keys = dict(content.keys)
+    content.files, content.runs = ([path.replace(original.path, store.path) for path in paths]
+                                   for paths in (content.files, content.runs))
+    return content
 
 
 def held_back():
     import etcdclient
-    content = Content(1)
     with DirStore() as store:
-        fill(store, content)
+        content = fill(store)
         TAP.ok(len(objects(store, "sst")) >= 3, "the checkpoint has several files", objects(store, "sst"))
         with server(store, "--take-over-now", *NEVER) as instance:
             store.control("hold get sst/")
@@ -195,9 +212,9 @@ def held_back():
             client.close()
             instance.stop()
         # A directory that has lost its engine, its log or both is as good as empty.
-        for lost in (["engine"], ["wal"], ["engine", "wal"]):
-            with server(store, "--take-over-now", *NEVER) as instance:
-                instance.start()
+        with server(store, "--take-over-now", *NEVER) as instance:
+            instance.start()
+            for lost in (["engine"], ["wal"], ["engine", "wal"]):
                 until(lambda: status_page(instance).get("hydrated") is not False)
                 client = client_of(instance)
                 content.write(client, [b"again/%s" % "+".join(lost).encode()])
@@ -210,15 +227,14 @@ def held_back():
                 TAP.equal(content.wrong(client), [], "%s deleted: everything comes back"
                           % " and ".join(lost))
                 client.close()
-                instance.stop()
+            instance.stop()
 
 
 def over_the_quota():
     """No compaction runs while a checkpoint is loading, so a write must not wait for one."""
     import etcdclient
-    content = Content(7)
     with DirStore() as store:
-        fill(store, content)
+        fill(store)
         with server(store, "--take-over-now", "--quota-backend-bytes=1048576", *NEVER) as instance:
             store.control("hold get sst/")
             client = client_of(instance.start())
@@ -234,10 +250,9 @@ def over_the_quota():
 
 def killed():
     """Kills the server repeatedly during hydration."""
-    content = Content(2)
     chance = random.Random(3)
     with DirStore() as store:
-        fill(store, content)
+        content = fill(store)
         with server(store, "--take-over-now", *NEVER) as instance:
             store.control("latency 30")
             for number in range(5):
@@ -259,23 +274,10 @@ def killed():
 
 def held_while_checkpoints_come_and_go():
     """Checkpoints continue while the engine hydrates from an older one, with almost no retention."""
-    content = Content(5)
     with DirStore() as store:
-        with server(store, *NEVER) as instance:
-            instance.start()
-            client = client_of(instance)
-            content.write(client, [key_of(n) for n in range(KEYS)])
-            client.close()
-            instance.stop()
-            instance.options = [o for o in instance.options if o not in NEVER] + OFTEN
-            instance.start()
-            client = client_of(instance)
-            content.write(client, [b"last"])
-            checkpointed(instance, content.keys[b"last"][1])
-            client.close()
-            instance.stop()
-        largest = max(objects(store, "sst"), key=os.path.getsize)
-        with server(store, "--checkpoint-interval=100ms", "--history-retention=0") as instance:
+        content = fill(store)
+        largest = largest_files(content)[-1]
+        with server(store, "--take-over-now", "--checkpoint-interval=100ms", "--history-retention=0") as instance:
             store.control("hold get sst/" + os.path.basename(largest))
             instance.start()
             client = client_of(instance)
@@ -327,9 +329,8 @@ def forget_the_log(store):
 
 
 def made_again():
-    content = Content(4)
     with DirStore() as store:
-        fill(store, content)
+        content = fill(store)
         bodies = {path: body_of(path) for path in content.files}
         for number, path in enumerate(largest_files(content)):
             with open(path, "rb") as file:
@@ -353,9 +354,8 @@ def made_again():
 
 def lost_index():
     """The newest checkpoint has lost a run's index.  An older one and the log repair the store."""
-    content = Content(5)
     with DirStore() as store:
-        fill(store, content)
+        content = fill(store)
         newest = max(path[-20:] for path in content.runs)
         for path in content.runs:
             if path.endswith(newest):
@@ -400,9 +400,8 @@ def watched_below_the_log(client, content, keys):
 
 def damaged():
     import etcdclient
-    content = Content(4)
     with DirStore() as store:
-        fill(store, content)
+        content = fill(store)
         forget_the_log(store)
         victims = largest_files(content)
         back = move_aside(store, victims)
@@ -449,7 +448,10 @@ def reads_during_replay():
             client = client_of(other.start())
             client.put(b"k", b"new")
             for batch in range(200):
-                client.txn(success=[{"request_put": {"key": b"%d/%d" % (batch, n)}} for n in range(128)])
+                request = etcdclient.api.TxnRequest()
+                for n in range(128):
+                    request.success.add().request_put.key = b"%d/%d" % (batch, n)
+                client.call("KV/Txn", request)
             other.kill()
         store.control("hold get sst/", "hold get leader-lock")
         reader.options.append("--take-over-now")
