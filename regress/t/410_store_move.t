@@ -10,6 +10,9 @@ message. T4_MOVE_ROUNDS (4) sets the number of random kills.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import atexit
+import contextlib
+import functools
 import hashlib
 import os
 import random
@@ -25,6 +28,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import gcs_servers  # noqa: E402
 import object_servers  # noqa: E402
 import t4test  # noqa: E402
+from buckettest import Directory  # noqa: E402
 from diskfault import Disk  # noqa: E402
 from storetest import DirStore, GcsStore, Load, S3Store, metric, server, until  # noqa: E402
 from upgrade import SEAL_KEY, SEALED  # noqa: E402
@@ -170,7 +174,10 @@ def put_once(instance, key):
 
 
 def listing(store):
-    """{key: size in bytes} for a store, listed through its plugin."""
+    """{key: size in bytes} for a store."""
+    if store.name == "dir":
+        folder = Directory(store.plain_url)
+        return {key: len(folder.get(key)) for key in folder.list()}
     found, after = {}, "-"
     tool = tool_of(store)
     while True:
@@ -539,39 +546,51 @@ def kill_behind(source, target, step):
     return good
 
 
+@contextlib.contextmanager
+def set_back_afterwards(*stores):
+    """A move records the stores' URLs, so their copies must return to the same places."""
+    existing = [store.path for store in stores if os.path.exists(store.path)]
+    for path in existing:
+        shutil.copytree(path, path + ".kept")
+    yield
+    for store in stores:
+        shutil.rmtree(store.path)
+    for path in existing:
+        os.rename(path + ".kept", path)
+
+
 def each_step():
     for step, (name, _, _, _) in enumerate(STEPS):
-        for take_back in (False, True):
-            with DirStore() as source, DirStore() as target, server(source) as instance:
-                instance.start()
-                fill(instance, revisions=5)
-                want = content(instance)
-                instance.stop()
-                TAP.ok(kill_behind(source, target, step), "killed after: " + name)
-                if step < DECIDED:
-                    refusal(instance, "%s: a server on the source" % name, "the store %s is being moved "
-                            "to %s" % (place(source), place(target)), "repeat the command t4 store move")
-                    with DirStore() as other:
-                        refused_with(move(source, other), 1, "the store %s is being moved to %s\n"
-                                     % (place(source), place(target)), "a move to another place")
-                        refused_with(move(source, other, "--abort"), 1, "the store %s is being moved "
-                                     "to %s\n" % (place(source), place(target)), "--abort of another")
-                else:
-                    refusal(instance, "%s: a server on the source" % name, "the store %s was moved "
-                            "to %s" % (place(source), place(target)))
-                if 1 <= step <= DECIDED:
-                    with server(target) as early:
-                        refusal(early, "%s: a server at the target" % name, "the move of the store %s to "
-                                "%s is not finished" % (place(source), place(target)))
-                if not take_back:
-                    resumed(name, source, target, want)
-                elif step < DECIDED:
-                    taken_back(name, source, target, instance, want)
-                else:
-                    refused_with(move(source, target, "--abort"), 1, "the store %s has already been moved to "
-                                 "%s: that cannot be undone\n" % (place(source), place(target)),
-                                 name + ": --abort")
-                    resumed(name, source, target, want)
+        with DirStore() as source, DirStore() as target, server(source) as instance:
+            instance.start()
+            fill(instance, revisions=5)
+            want = content(instance)
+            instance.stop()
+            TAP.ok(kill_behind(source, target, step), "killed after: " + name)
+            if step < DECIDED:
+                refusal(instance, "%s: a server on the source" % name, "the store %s is being moved "
+                        "to %s" % (place(source), place(target)), "repeat the command t4 store move")
+                with DirStore() as other:
+                    refused_with(move(source, other), 1, "the store %s is being moved to %s\n"
+                                 % (place(source), place(target)), "a move to another place")
+                    refused_with(move(source, other, "--abort"), 1, "the store %s is being moved "
+                                 "to %s\n" % (place(source), place(target)), "--abort of another")
+            else:
+                refusal(instance, "%s: a server on the source" % name, "the store %s was moved "
+                        "to %s" % (place(source), place(target)))
+            if 1 <= step <= DECIDED:
+                with server(target) as early:
+                    refusal(early, "%s: a server at the target" % name, "the move of the store %s to "
+                            "%s is not finished" % (place(source), place(target)))
+            with set_back_afterwards(source, target):
+                resumed(name, source, target, want)
+            if step < DECIDED:
+                taken_back(name, source, target, instance, want)
+            else:
+                refused_with(move(source, target, "--abort"), 1, "the store %s has already been moved to "
+                             "%s: that cannot be undone\n" % (place(source), place(target)),
+                             name + ": --abort")
+                resumed(name, source, target, want)
 
 
 def counter(store):
@@ -676,12 +695,26 @@ def s3_to_gcs():
 
 # ---- races ----------------------------------------------------------------------------------
 
-def stopped_source(source):
+def fill_and_stop(source):
     with server(source) as instance:
         instance.start()
         fill(instance, revisions=5)
         want = content(instance)
         instance.stop()
+    return want
+
+
+@functools.cache
+def template():
+    store = DirStore()
+    atexit.register(store.close)
+    return store.path, fill_and_stop(store)
+
+
+def stopped_source(source):
+    """Makes it a copy of a store whose server has stopped, and returns the content."""
+    path, want = template()
+    shutil.copytree(path, source.path)
     return want
 
 
@@ -823,7 +856,7 @@ def abort_left_behind():
         TAP.ok(code == 0 and " objects were removed from " in out, "--abort removes it", out, err)
         TAP.equal(listing(target), {}, "all of it")
         with DirStore() as stranger:
-            stopped_source(stranger)
+            fill_and_stop(stranger)
             TAP.ok(kill_behind(stranger, target, 4), "a move of another store begins there")
             before = listing(target)
             refused_with(move(source, target), 1, "the move of the store %s to %s is not finished\n  "
