@@ -4,7 +4,7 @@
 A server makes checkpoints, folds, archives and garbage as fast as it can while clients write,
 and another takes over. t4 verify --deep runs repeatedly and must raise no false alarm. We then
 remove, truncate, bit-flip or swap one object of each kind, and verify must name it. It must
-never change the store.
+never change the store. T4_EXHAUSTIVE=1 doubles the runs beside a server.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -26,6 +26,7 @@ TAP = t4test.Tap()
 SEED = int(os.environ.get("T4_TEST_SEED", "1"))
 FAST = ["--checkpoint-interval=100ms", "--checkpoint-bytes=64KiB", "--history-retention=0s"]
 KEPT = ["--checkpoint-interval=300ms", "--checkpoint-bytes=64KiB", "--history-retention=1h"]
+REPEATS = 2 if os.environ.get("T4_EXHAUSTIVE") == "1" else 1
 TRAILER = 32  # bytes that the directory store appends to an object
 
 
@@ -344,9 +345,9 @@ def main():
     wrong_words()
     built_in()
     with DirStore() as store:
-        at_rest(store, "nothing kept", *beside(store, "nothing kept", FAST, 10))
+        at_rest(store, "nothing kept", *beside(store, "nothing kept", FAST, 5 * REPEATS))
     with DirStore() as store:
-        at_rest(store, "all kept", *beside(store, "all kept", KEPT, 6))
+        at_rest(store, "all kept", *beside(store, "all kept", KEPT, 3 * REPEATS))
         for_people(store)
         one_checkpoint(store)
         with_a_tail(store)
