@@ -328,7 +328,17 @@ def invalid_keys():
                       lambda: restart((good[0], "other/0123456789")), lambda: None,
                       lambda: restart(good))
     else:
-        TAP.skip("no versitygw here; regress/object-servers/build makes it")
+        with S3Store(mock=True) as store:
+            mock, good = store.server, store.server.secrets
+
+            def accept(secrets):
+                mock.secrets = secrets
+                mock.clear()
+            withdrawn(store, "withdrawn keys", "InvalidAccessKeyId", lambda: mock.rule("", mock.cut(), 1 << 30),
+                      lambda: accept({}), lambda: accept(good))
+            withdrawn(store, "a new secret", "SignatureDoesNotMatch",
+                      lambda: accept({object_servers.ID: "other/0123456789"}), lambda: None,
+                      lambda: accept(good))
     with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store:
         expired = amazon.status(403, "ExpiredToken", "The provided token has expired.")
         withdrawn(store, "a session that has ended", "ExpiredToken",
