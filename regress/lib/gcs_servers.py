@@ -16,6 +16,8 @@ SPDX-License-Identifier: Apache-2.0
 
 import atexit
 import base64
+import collections
+import functools
 import http.client
 import http.server
 import json
@@ -36,6 +38,8 @@ import t4test
 
 SERVERS = os.path.join(t4test.BUILD_DIR, "object-servers")
 SECONDS = 60
+# With their small heaps, the servers that are written in Go would collect garbage all the time.
+GO_SETTINGS = {"GOGC": "1000", "GOMEMLIMIT": "384MiB"}
 
 
 class Tool:
@@ -55,7 +59,7 @@ class Tool:
             [self.path, url] + list(settings), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, env=env)
         self.rest = b""
-        self.lines = []
+        self.lines = collections.deque()
         self.opened = self._answer()
         atexit.register(self.close)
 
@@ -82,17 +86,17 @@ class Tool:
             self.listed.append(line)
 
     def _line(self, deadline):
-        with selectors.DefaultSelector() as ready:
-            ready.register(self.process.stdout, selectors.EVENT_READ)
-            while b"\n" not in self.rest:
+        while not self.lines:
+            with selectors.PollSelector() as ready:
+                ready.register(self.process.stdout, selectors.EVENT_READ)
                 if not ready.select(max(0, deadline - time.monotonic())):
                     raise TimeoutError("object_tool does not answer")
-                more = os.read(self.process.stdout.fileno(), 1 << 16)
-                if not more:
-                    return "INTERNAL (the tool ended: %s)" % self.rest.decode(errors="replace")
-                self.rest += more
-        line, self.rest = self.rest.split(b"\n", 1)
-        return line.decode(errors="replace")
+            more = os.read(self.process.stdout.fileno(), 1 << 16)
+            if not more:
+                return "INTERNAL (the tool ended: %s)" % self.rest.decode(errors="replace")
+            *lines, self.rest = (self.rest + more).split(b"\n")
+            self.lines.extend(lines)
+        return self.lines.popleft().decode(errors="replace")
 
     def close(self):
         """Ends the tool, and returns its exit status."""
@@ -137,7 +141,7 @@ class Process:
     def start(self):
         with open(os.path.join(self.directory, "log"), "ab") as log:
             self.process = subprocess.Popen(self.argv(), stdin=subprocess.DEVNULL, stdout=log,
-                                            stderr=log, cwd=self.directory,
+                                            stderr=log, cwd=self.directory, env=os.environ | GO_SETTINGS,
                                             start_new_session=True)  # or its clients starve it: see t4test.py
         deadline = time.monotonic() + SECONDS
         while True:
@@ -441,6 +445,15 @@ class Google:
         self.close()
 
 
+@functools.cache
+def key_pair():
+    """(private, public) in PEM. All accounts share it, because an RSA key takes long to make."""
+    private = subprocess.run(
+        ["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"],
+        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, check=True).stdout
+    return private, subprocess.check_output(["openssl", "pkey", "-pubout"], input=private, text=True)
+
+
 class Account:
     """A service account's key: a file for the plugin, and the public half to check it."""
 
@@ -448,14 +461,10 @@ class Account:
         self.directory = tempfile.mkdtemp(prefix="t4test-")
         atexit.register(shutil.rmtree, self.directory, True)
         self.file = os.path.join(self.directory, "key.json")
-        self.private = subprocess.run(
-            ["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"],
-            stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=True).stdout.decode()
+        self.private, public = key_pair()
         self.public = os.path.join(self.directory, "public.pem")
-        with open(self.public, "wb") as out:
-            out.write(subprocess.run(["openssl", "pkey", "-pubout"],
-                                     input=self.private.encode(), stdout=subprocess.PIPE,
-                                     check=True).stdout)
+        with open(self.public, "w") as out:
+            out.write(public)
         self.content = {"type": "service_account", "project_id": "t", "private_key_id": "k1",
                         "private_key": self.private, "client_email": "t4@t.example",
                         "client_id": "7", "token_uri": token_uri}
@@ -484,8 +493,9 @@ def certificate(directory):
     """Makes a self-signed certificate for 127.0.0.1.  Returns (certificate file, key file)."""
     crt, key = os.path.join(directory, "crt.pem"), os.path.join(directory, "key.pem")
     subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj",
-         "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", crt],
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+         "-days", "2", "-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1",
+         "-keyout", key, "-out", crt],
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
     return crt, key
 

@@ -15,6 +15,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import base64
 import email.utils
+import functools
 import hashlib
 import hmac
 import http.server
@@ -123,6 +124,12 @@ def real_server():
 
 # ---- an Amazon that can be told to misbehave ------------------------------------------------
 
+@functools.lru_cache(maxsize=64)
+def digest(kind, body):
+    """Tests send the same large parts again and again, and comparing them is cheaper than hashing."""
+    return hashlib.new(kind, body).digest()
+
+
 def sign(key, text):
     return hmac.new(key, text.encode(), hashlib.sha256).digest()
 
@@ -138,7 +145,7 @@ def wrong_signature(request, secrets, service="s3"):
     name, day, region, signed, signature = match.groups()
     if name not in secrets:
         return "InvalidAccessKeyId"
-    if request.headers.get("x-amz-content-sha256") != hashlib.sha256(request.body).hexdigest():
+    if request.headers.get("x-amz-content-sha256") != digest("sha256", request.body).hex():
         return "XAmzContentSHA256Mismatch"
     must = [n.lower() for n in request.headers if n.lower().startswith(("x-amz-", "if-")) or
             n.lower() in ("host", "range", "content-md5")]
@@ -421,12 +428,12 @@ class Amazon:
                 return None
             return (400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required "
                     "for Put Object requests with Object Lock parameters")
-        if base64.b64decode(h.headers["Content-MD5"]) != hashlib.md5(h.body).digest():
+        if base64.b64decode(h.headers["Content-MD5"]) != digest("md5", h.body):
             return 400, "BadDigest", "The Content-MD5 you specified did not match"
         return None
 
     def tag(self, body):
-        return self.quote % hashlib.md5(body).hexdigest()
+        return self.quote % digest("md5", body).hex()
 
     def lost(self, h, key):
         """Returns (status, code) if the put's condition fails."""

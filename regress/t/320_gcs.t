@@ -3,7 +3,7 @@
 
 Against fake-gcs-server: `t4 plugin check`, a listing of several pages, resumable uploads, a
 missing bucket, and a server that dies during a put. The start-up probe must refuse an emulator
-that ignores conditions.
+that ignores conditions. T4_EXHAUSTIVE=1 repeats the mock's partial listings there.
 
 Against a local mock of Google: token sources and validation, the result of each failure for
 writes and reads, puts sent only once, and no secret in any output.
@@ -647,7 +647,8 @@ def encrypted():
 
 
 def fuzzed():
-    """Runs regress/fuzz/gcs_json_fuzz.c briefly, to check that response parsing stays in bounds."""
+    """Runs regress/fuzz/gcs_json_fuzz.c briefly, to check that response parsing stays in bounds.
+    `make fuzz` runs it for long."""
     with tempfile.TemporaryDirectory(prefix="t4test-") as directory:
         program = os.path.join(directory, "gcs_json_fuzz")
         source = [os.path.join(t4test.SRC_DIR, path) for path in (
@@ -661,10 +662,10 @@ def fuzzed():
              for path in ("src/include", "plugins", "plugins/gcs")] + source + ["-ljansson"],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if TAP.ok(run.returncode == 0, "the fuzz program of the JSON is compiled", run.stdout):
-            run = subprocess.run([program, "60000"], stdout=subprocess.PIPE,
+            run = subprocess.run([program, "6000"], stdout=subprocess.PIPE,
                                  stderr=subprocess.STDOUT, text=True)
-            TAP.ok(run.returncode == 0 and run.stdout == "60000 texts\n",
-                   "60,000 mutated answers", run.stdout[-3000:])
+            TAP.ok(run.returncode == 0 and run.stdout == "6000 texts\n",
+                   "6,000 mutated answers", run.stdout[-3000:])
 
 
 def scripted():
@@ -702,9 +703,11 @@ def main():
     if os.path.exists(gcs.FakeGcs.path):
         with gcs.FakeGcs() as server:
             server.start().make_bucket("bucket")
-            # The listing comes last, because this server slows down with every object it holds.
-            for part in (semantics, awkward_names, large, wrong_bucket, conformance, listing):
+            for part in (semantics, awkward_names, wrong_bucket, conformance, large):
                 part(server)
+            # The listing comes last, because this server slows down with every object it holds.
+            if os.environ.get("T4_EXHAUSTIVE") == "1":
+                listing(server)
         killed_server()
     else:
         absent("no fake-gcs-server here: regress/object-servers/build makes it (needs Go)")

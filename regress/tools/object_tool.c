@@ -29,6 +29,7 @@
 
 #define MAX_WORDS 64
 #define MAX_SETTINGS 16
+#define PERIOD 1000003u /* of a body; a prime, so that the parts of an upload differ */
 
 static uint64_t timeout_ns;
 
@@ -85,8 +86,10 @@ body_of(uint64_t size, uint64_t seed)
 {
     uint8_t *data = mem_alloc(size + 1);
 
-    for (uint64_t i = 0; i < size; i++)
+    for (uint64_t i = 0; i < size && i < PERIOD; i++)
         data[i] = (uint8_t)((i * 2654435761u + seed * 40503u) >> 13);
+    for (uint64_t at = PERIOD; at < size; at += PERIOD)
+        memcpy(data + at, data, size - at < PERIOD ? size - at : PERIOD);
     return slice_of(data, size);
 }
 
