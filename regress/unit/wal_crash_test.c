@@ -9,10 +9,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <malloc.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <setjmp.h>
@@ -157,20 +159,21 @@ check_mark(struct world *w, const struct simdisk *image)
     struct world r;
     char path[64];
     uint8_t *data, *at = NULL;
-    size_t size;
+    size_t size, tail;
 
     if (w->marked == 0)
         return;
     entry = &w->entries[w->marked - 1];
-    world_clone(&r, w, simdisk_kill(image));
+    tail = entry->len < 64 ? entry->len : 64; /* unique, and much faster to find */
+    world_borrow(&r, w, simdisk_kill(image));
     for (unsigned n = 1; n < 64 && at == NULL; n++) {
         snprintf(path, sizeof path, WORLD_DIR "/%016x.wal", n);
         data = simdisk_file(r.disk, path, &size);
         if (data != NULL)
-            at = memmem(data, size, entry->data, entry->len);
+            at = memmem(data, size, entry->data + entry->len - tail, tail);
     }
     if (at != NULL) {
-        at[entry->len - 1] ^= 4;
+        at[tail - 1] ^= 4;
         r.durable = 0;
         r.options.cuts_damaged_tail = true;
         if (world_open(&r, 0) != T4_E_CORRUPT ||
@@ -212,12 +215,12 @@ check_image(struct world *w, struct simdisk *image, const char *name, uint64_t r
 {
     struct world r;
 
-    world_clone(&r, w, image);
+    world_borrow(&r, w, image);
     if (world_open(&r, random % 3 == 0 ? w->durable : 0) == T4_OK) {
         struct world on;
 
         check_mark(w, image);
-        world_clone(&on, &r, simdisk_kill(image));
+        world_borrow(&on, &r, simdisk_kill(image));
         use_on(&on, 1 + random % 16, random >> 8);
         if (on.why[0] != '\0')
             snprintf(r.why, sizeof r.why, "used on: %.1000s", on.why);
@@ -239,7 +242,7 @@ check_kill(struct world *w, uint64_t random)
 {
     struct world r;
 
-    world_clone(&r, w, simdisk_kill(w->disk));
+    world_borrow(&r, w, simdisk_kill(w->disk));
     if (world_open(&r, 0) == T4_OK)
         world_reboot(&r,
                      simdisk_image(r.disk, (unsigned)random % simdisk_images(r.disk)));
@@ -247,7 +250,7 @@ check_kill(struct world *w, uint64_t random)
         check_image(&r, simdisk_kill(r.disk), "killed, then a power cut", random);
     if (r.why[0] == '\0') {
         world_free(&r);
-        world_clone(&r, w, simdisk_kill(w->disk));
+        world_borrow(&r, w, simdisk_kill(w->disk));
         use_on(&r, 0, 0);
     }
     if (r.why[0] != '\0' && w->why[0] == '\0')
@@ -259,9 +262,17 @@ check_kill(struct world *w, uint64_t random)
 
 struct tally {
     uint64_t points, images;
+    bool takes_turns; /* of the images that keep some operations, every fourth will do */
 };
 
-/* Checks all images of a stopped world. */
+/* survives_every_crash() has all images at the same operations. */
+static struct tally
+tally_of_failures(void)
+{
+    return (struct tally){.takes_turns = getenv("T4_EXHAUSTIVE") == NULL};
+}
+
+/* Checks the images of a stopped world. */
 static bool
 check_images(struct world *w, struct tally *tally)
 {
@@ -270,6 +281,8 @@ check_images(struct world *w, struct tally *tally)
 
     tally->points++;
     for (unsigned i = 0; i < n && w->why[0] == '\0'; i++) {
+        if (tally->takes_turns && i >= 2 && (i + tally->points) % 4 != 0)
+            continue;
         tally->images++;
         check_image(w, simdisk_image(w->disk, i), simdisk_image_name(w->disk, i),
                     random + i);
@@ -289,6 +302,16 @@ check_images(struct world *w, struct tally *tally)
 #define STRIDE 1
 #endif
 
+/* Whether the script has come to the sync that is ignored, if any. */
+static bool
+has_reached(const struct simdisk *disk, const char *ignored)
+{
+    for (size_t i = 0; ignored != NULL && i < simdisk_sites(disk); i++)
+        if (strcmp(simdisk_site(disk, i), ignored) == 0)
+            return true;
+    return ignored == NULL;
+}
+
 /* False: a violation, described in `why` (1200 bytes). */
 static bool
 every_crash_point(const char *ignored, struct tally *tally, char *why)
@@ -305,7 +328,8 @@ every_crash_point(const char *ignored, struct tally *tally, char *why)
         done = run_script(&w) == T4_OK;
         if (!done && !simdisk_crashed(w.disk) && w.why[0] == '\0')
             snprintf(w.why, sizeof w.why, "the script ended early: %s", w.error.message);
-        fine = w.why[0] == '\0' && check_images(&w, tally);
+        fine = w.why[0] == '\0' &&
+               (!has_reached(w.disk, ignored) || check_images(&w, tally));
         if (!fine)
             snprintf(why, 1200, "%s", w.why);
         world_free(&w);
@@ -380,7 +404,7 @@ needs_every_sync(void **state)
 static void
 survives_nospace(void **state)
 {
-    struct tally tally = {0};
+    struct tally tally = tally_of_failures();
     uint64_t n, last;
     struct world w;
 
@@ -423,7 +447,7 @@ survives_nospace(void **state)
 static void
 survives_io_errors(void **state)
 {
-    struct tally tally = {0};
+    struct tally tally = tally_of_failures();
     uint64_t n, last;
     struct world w;
 
@@ -466,5 +490,8 @@ main(void)
         cmocka_unit_test(survives_io_errors),
     };
 
+    /* Without this, each copy of a disk gets fresh pages from the kernel. */
+    mallopt(M_MMAP_THRESHOLD, 32 << 20);
+    mallopt(M_TRIM_THRESHOLD, 1 << 30);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -41,7 +41,7 @@ void
 world_free(struct world *w)
 {
     wal_close(w->wal);
-    for (size_t i = 0; i < w->count; i++)
+    for (size_t i = w->borrowed; i < w->count; i++)
         buffer_free(&w->entries[i]);
     mem_free(w->entries);
     simdisk_free(w->disk);
@@ -49,7 +49,7 @@ world_free(struct world *w)
 }
 
 void
-world_clone(struct world *to, const struct world *from, struct simdisk *disk)
+world_borrow(struct world *to, const struct world *from, struct simdisk *disk)
 {
     *to = *from;
     to->disk = disk;
@@ -57,7 +57,19 @@ world_clone(struct world *to, const struct world *from, struct simdisk *disk)
     to->wal = NULL;
     to->entries = mem_zalloc((from->count + 1) * sizeof *to->entries);
     for (size_t i = 0; i < from->count; i++)
+        to->entries[i] = from->entries[i];
+    to->borrowed = from->count;
+}
+
+void
+world_clone(struct world *to, const struct world *from, struct simdisk *disk)
+{
+    world_borrow(to, from, disk);
+    for (size_t i = 0; i < from->count; i++) {
+        to->entries[i] = (struct buffer){0};
         buffer_append_slice(&to->entries[i], buffer_slice(&from->entries[i]));
+    }
+    to->borrowed = 0;
 }
 
 int64_t
@@ -94,7 +106,10 @@ static void
 forget_from(struct world *w, size_t count)
 {
     while (w->count > count)
-        buffer_free(&w->entries[--w->count]);
+        if (--w->count >= w->borrowed)
+            buffer_free(&w->entries[w->count]);
+        else
+            w->borrowed = w->count;
 }
 
 struct replay {

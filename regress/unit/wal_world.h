@@ -23,6 +23,7 @@ struct world {
     struct wal_options options;
     struct buffer *entries; /* [i]: entry i + 1 as last written */
     size_t count;
+    size_t borrowed;           /* the first entries belong to another world */
     uint64_t durable;          /* completed syncs cover this index */
     uint64_t marked;           /* a completed mark or start covers this index */
     uint64_t generation, term; /* of the last completed start */
@@ -44,6 +45,8 @@ void world_free(struct world *w);
  * closed.
  */
 void world_clone(struct world *to, const struct world *from, struct simdisk *disk);
+/* Like world_clone(), but shares the entries. `from` must not change meanwhile. */
+void world_borrow(struct world *to, const struct world *from, struct simdisk *disk);
 
 int64_t world_revision(uint64_t index);
 /* Appends an encoded entry with a value of `bytes` bytes. */
