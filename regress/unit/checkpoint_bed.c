@@ -11,10 +11,17 @@
 #include <cmocka.h>
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "base/memory.h"
 #include "data/lease/lease.h"
 
 /* --- the model ---------------------------------------------------------------------- */
+
+static uint8_t
+key_sum(struct t4_slice key)
+{
+    return (uint8_t)crc32c(0, key.data, key.len);
+}
 
 void
 log_model_add(struct log_model *m, struct entry *e, const struct mutation *mutation,
@@ -60,6 +67,7 @@ log_model_add(struct log_model *m, struct entry *e, const struct mutation *mutat
         record_key_encode(&r.key, buffer_slice(&ikey), r.stamp);
         record_value_encode(&r.value, buffer_slice(&r.key), &v);
         records_keep(&m->all, &r);
+        buffer_append_u8(&m->key_sums, key_sum(u->key));
         buffer_free(&r.key);
         buffer_free(&r.value);
         buffer_free(&ikey);
@@ -80,11 +88,13 @@ newest_revision(const struct log_model *m)
 static bool
 exists(const struct log_model *m, struct t4_slice key)
 {
+    uint8_t sum = key_sum(key);
+
     for (size_t i = m->all.n; i-- > 0;) {
         const struct buffer *ikey = &m->all.r[i].ikey;
 
-        if (ikey->len == 1 + key.len && ikey->data[0] == SPACE_KEYS &&
-            memcmp(ikey->data + 1, key.data, key.len) == 0)
+        if (m->key_sums.data[i] == sum && ikey->len == 1 + key.len &&
+            ikey->data[0] == SPACE_KEYS && memcmp(ikey->data + 1, key.data, key.len) == 0)
             return !m->all.r[i].tombstone;
     }
     return false;
@@ -185,6 +195,8 @@ log_model_free(struct log_model *m)
     mem_free(m->time_ms);
     mem_free(m->records);
     records_free(&m->all);
+    buffer_free(&m->compared);
+    buffer_free(&m->key_sums);
     *m = (struct log_model){0};
 }
 
@@ -516,6 +528,7 @@ add_records(struct t4_slice object, struct records *out)
     buffer_free(&scratch);
 }
 
+/* Without `out`, only checks that the file is there and has its hash. */
 static void
 add_file(struct objectlog *log, const struct run_sst *file, struct records *out)
 {
@@ -528,7 +541,8 @@ add_file(struct objectlog *log, const struct run_sst *file, struct records *out)
         sst_check_object(buffer_slice(&object), &file->info, &error) != T4_OK)
         fail_msg("%s: %s", name, error.message);
     assert_int_not_equal(file->info.first.data[0], SPACE_SYSTEM);
-    add_records(buffer_slice(&object), out);
+    if (out != NULL)
+        add_records(buffer_slice(&object), out);
     buffer_free(&object);
 }
 
@@ -614,9 +628,35 @@ assert_checkpoint(struct objectlog *log, const struct checkpoint_object *o,
     return has_counts && o->n_runs > 1;
 }
 
+/* Hashes tie a checkpoint to its runs and files, so intact ones have the same records. */
+static void
+assert_intact(struct objectlog *log, const struct checkpoint_object *o)
+{
+    struct error error = {0};
+
+    for (uint32_t i = 0; i < o->n_runs; i++) {
+        struct run_index run;
+
+        if (run_fetch(log, &o->run[i], &run, &error) != T4_OK)
+            fail_msg("%s", error.message);
+        for (size_t k = 0; k < run.n; k++)
+            add_file(log, &run.sst[k], NULL);
+        run_index_free(&run);
+    }
+}
+
+static bool
+was_compared(const struct log_model *m, const struct checkpoint_name *name)
+{
+    for (size_t at = 0; at < m->compared.len; at += sizeof name->sha256)
+        if (memcmp(m->compared.data + at, name->sha256, sizeof name->sha256) == 0)
+            return true;
+    return false;
+}
+
 struct reading {
     const struct log_model *m;
-    uint64_t next;
+    uint64_t next, last;
 };
 
 static t4_status
@@ -629,20 +669,23 @@ compare_entry(void *arg, uint64_t index, struct t4_slice entry,
     (void)error;
     assert_int_equal(index, r->next);
     assert_true(slice_equal(entry, buffer_slice(&r->m->entry[index - 1])));
-    r->next++;
-    return T4_OK;
+    return r->next++ < r->last ? T4_OK : T4_E_EXISTS;
 }
 
+/* Reads up to entry `last`, or to the end of the log. */
 static t4_status
-read_from(struct lead *l, struct objectlog *log, const struct chain_floor *place)
+read_from(struct lead *l, struct objectlog *log, const struct chain_floor *place,
+          uint64_t last)
 {
-    struct reading r = {l->model, place->last_index + 1};
+    struct reading r = {l->model, place->last_index + 1, last};
     struct objectlog_tail tail;
     struct error error = {0};
     t4_status status;
 
     objectlog_begin_at(log, place);
     status = objectlog_read(log, compare_entry, &r, &tail, &error);
+    if (status == T4_E_EXISTS && r.next > last)
+        return T4_OK;
     if (status == T4_OK)
         assert_int_equal(tail.last_index, l->uploaded);
     else if (status != T4_E_INVALID)
@@ -667,12 +710,21 @@ assert_store_is_whole(struct lead *l)
 
         if (objectlog_fetch_checkpoint(log, &m.checkpoint[i], &o, &error) != T4_OK)
             fail_msg("%s", error.message);
-        l->model->has_seen_counts |= assert_checkpoint(log, &o, l->model);
-        assert_int_equal(read_from(l, log, &o.place), T4_OK);
+        if (was_compared(l->model, &m.checkpoint[i])) {
+            assert_intact(log, &o);
+        } else {
+            l->model->has_seen_counts |= assert_checkpoint(log, &o, l->model);
+            buffer_append(&l->model->compared, m.checkpoint[i].sha256,
+                          sizeof m.checkpoint[i].sha256);
+        }
+        /* The rest of the log was read from the newer checkpoint. */
+        assert_int_equal(read_from(l, log, &o.place,
+                                   i > 0 ? m.checkpoint[i - 1].index + 1 : UINT64_MAX),
+                         T4_OK);
     }
-    assert_int_equal(read_from(l, log, &m.archive), T4_OK);
-    assert_int_equal(read_from(l, log, &m.floor), T4_OK);
-    assert_int_equal(read_from(l, log, &beginning),
+    assert_int_equal(read_from(l, log, &m.archive, UINT64_MAX), T4_OK);
+    assert_int_equal(read_from(l, log, &m.floor, UINT64_MAX), T4_OK);
+    assert_int_equal(read_from(l, log, &beginning, UINT64_MAX),
                      m.archive.next_slot > 0 ? T4_E_INVALID : T4_OK);
     objectlog_close(log);
 }

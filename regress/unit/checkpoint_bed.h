@@ -31,6 +31,8 @@ struct log_model {
     size_t value_bytes;   /* values have 1 to twice this many bytes */
     bool random_values;   /* incompressible values */
     bool has_seen_counts; /* assert_store_is_whole() has compared those of several runs */
+    struct buffer compared; /* the hashes of the checkpoints that it has compared */
+    struct buffer key_sums; /* [i]: one byte of a checksum of all.r[i].ikey */
 };
 
 /* Appends a random entry: puts, deletes, leases, attachments or, rarely, a compaction. */

@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "base/scale.h"
 #include "checkpoint_bed.h"
 
 static const struct manifest_object *
@@ -309,15 +310,24 @@ in_order(struct log_model *m, struct chance *c, unsigned from, unsigned to)
     for (unsigned i = from; i < to; i++) {
         struct entry e = {.kind = ENTRY_NORMAL,
                           .revision = m->n > 0 ? m->revision[m->n - 1] + 1 : 2};
-        struct mutation u = {.space = SPACE_KEYS, .value = slice_of(value, sizeof value)};
+        struct mutation u = {.space = SPACE_KEYS,
+                             .value = slice_of(value, scaled(sizeof value))};
 
-        for (size_t k = 0; k < sizeof value; k++)
+        for (size_t k = 0; k < u.value.len; k++)
             value[k] = (uint8_t)chance_next(c);
         snprintf(key, sizeof key, "%08u", i);
         u.key = slice_str(key);
         log_model_add(m, &e, &u, 1);
     }
     return m->n;
+}
+
+static int
+real_sizes(void **unused)
+{
+    (void)unused;
+    scale_shift = 0;
+    return 0;
 }
 
 static void
@@ -334,7 +344,9 @@ test_a_fold_keeps_files(void **unused)
     struct lead l;
 
     (void)unused;
+    scale_shift = 3; /* values and files shrink together */
     lead_init(&l, "fold", NULL, &model, 5);
+    l.check.build_bytes = 32u << 20; /* one run for all of it */
     take(&l);
     upload(&l, in_order(&model, &c, 0, 15000));
     lead_do(&l, WORK_CHECKPOINT);
@@ -1279,7 +1291,7 @@ main(void)
         cmocka_unit_test(test_walk),
         cmocka_unit_test(test_walk_with_faults),
         cmocka_unit_test(test_same_interval_same_objects),
-        cmocka_unit_test(test_a_fold_keeps_files),
+        cmocka_unit_test_teardown(test_a_fold_keeps_files, real_sizes),
         cmocka_unit_test(test_nothing_is_left),
         cmocka_unit_test(test_the_floor_moves_under_a_reader),
         cmocka_unit_test(test_flipped_bits_are_noticed),
