@@ -20,6 +20,7 @@
 
 #include "base/env/thread.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "data/hydrate/page.h"
 #include "engine_bed.h"
 #include "format/entry.h"
@@ -73,8 +74,8 @@ value_of(int64_t revision, uint32_t size)
     static uint8_t value[4096];
     struct chance c = {(uint64_t)revision * 77 + 1};
 
-    for (uint32_t i = 0; i < size; i++)
-        value[i] = (uint8_t)chance_next(&c);
+    for (uint32_t i = 0; i < size; i += 8)
+        put_u64le(value + i, chance_next(&c));
     return slice_of(value, size);
 }
 
@@ -239,7 +240,7 @@ world_new(const char *engine)
                 mem_realloc(w->history[k], (w->n[k] + 8) * sizeof(struct past));
         w->history[k][w->n[k]] =
             (struct past){revision, w->n[k] > 0 && chance_below(&w->chance, 6) == 0,
-                          (uint32_t)chance_below(&w->chance, 3000)};
+                          (uint32_t)chance_below(&w->chance, scaled(3000))};
         w->n[k]++;
     }
     w->checkpoint = (struct checkpoint_object){.cluster_id = 7,
@@ -332,7 +333,7 @@ begin(struct world *w, bool only_asked)
     struct hydration_options h = {.env = env_posix(),
                                   .store = w->store,
                                   .threads = 4,
-                                  .memory = 16u << 20,
+                                  .memory = scaled(16u << 20),
                                   .only_asked = only_asked,
                                   .metrics = &w->metrics,
                                   .arg = w,
@@ -728,5 +729,6 @@ main(void)
         cmocka_unit_test(test_a_damaged_file),
     };
 
+    scale_shift = 2; /* values, blocks, files and units shrink together */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,6 +18,7 @@
 
 #include "base/crc32c.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "sst_bed.h"
 
 /* --- round trips -------------------------------------------------------------------- */
@@ -249,7 +250,15 @@ test_writer_refuses(void **unused)
 
 /* --- cuts --------------------------------------------------------------------------- */
 
-/* Checks the file sizes for about 40 MiB of records with values of `mean` bytes. */
+static int
+real_sizes(void **unused)
+{
+    (void)unused;
+    scale_shift = 0;
+    return 0;
+}
+
+/* Checks the sizes of about 13 files of records with values of `mean` bytes. */
 static void
 check_cut_sizes(size_t mean, struct chance *c)
 {
@@ -257,17 +266,18 @@ check_cut_sizes(size_t mean, struct chance *c)
     struct files f;
     uint64_t total = 0;
 
-    records_bulk(&set, (40u << 20) / (mean + 60), mean, c);
+    records_bulk(&set, scaled(40u << 20) / (mean + 60), mean, c);
     files_write(&f, &set);
     for (size_t i = 0; i < f.run.n; i++) {
         uint64_t raw = f.run.sst[i].info.raw_bytes;
 
         total += raw;
-        assert_true(raw >= SST_RAW_MIN || i == f.run.n - 1);
-        assert_true(raw <= SST_RAW_MAX + 2 * mean + 100);
+        assert_true(raw >= scaled(SST_RAW_MIN) || i == f.run.n - 1);
+        assert_true(raw <= scaled(SST_RAW_MAX) + 2 * mean + 100);
         assert_int_equal(file_check(buffer_slice(&f.object[i]), NULL), T4_OK);
     }
-    assert_in_range(total / f.run.n, 2 * SST_RAW_MEAN / 3, 3 * SST_RAW_MEAN / 2);
+    assert_in_range(total / f.run.n, 2 * scaled(SST_RAW_MEAN) / 3,
+                    3 * scaled(SST_RAW_MEAN) / 2);
     files_free(&f);
     records_free(&set);
 }
@@ -278,9 +288,10 @@ test_cut_sizes(void **unused)
     struct chance c = {4711};
 
     (void)unused;
+    check_cut_sizes(40000, &c);
+    scale_shift = 3; /* the same number of files from fewer small records */
     check_cut_sizes(60, &c);
     check_cut_sizes(1000, &c);
-    check_cut_sizes(40000, &c);
 }
 
 /* None of these keys triggers a cut. */
@@ -386,7 +397,8 @@ test_changes_in_one_place_touch_few_files(void **unused)
     const int rounds = 12;
 
     (void)unused;
-    records_bulk(&set, 40000, 1000, &c);
+    scale_shift = 3;
+    records_bulk(&set, 10000, 500, &c);
     files_write(&before, &set);
     assert_true(before.run.n >= 10);
     for (int round = 0; round < rounds; round++) {
@@ -881,11 +893,11 @@ main(void)
         cmocka_unit_test(test_odd_records),
         cmocka_unit_test(test_same_records_same_bytes),
         cmocka_unit_test(test_writer_refuses),
-        cmocka_unit_test(test_cut_sizes),
+        cmocka_unit_test_teardown(test_cut_sizes, real_sizes),
         cmocka_unit_test(test_no_place_to_cut),
         cmocka_unit_test(test_versions_stay_together),
         cmocka_unit_test(test_large_keys_end_files),
-        cmocka_unit_test(test_changes_in_one_place_touch_few_files),
+        cmocka_unit_test_teardown(test_changes_in_one_place_touch_few_files, real_sizes),
         cmocka_unit_test(test_every_flip_is_noticed),
         cmocka_unit_test(test_every_length_is_noticed),
         cmocka_unit_test(test_lies_are_noticed),

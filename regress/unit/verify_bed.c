@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "base/scale.h"
 #include "format/codec/codec.h"
 #include "verify_bed.h"
 
@@ -92,10 +93,11 @@ value_for(int64_t revision)
 {
     static uint8_t value[VALUE_BYTES];
     struct chance c = {(uint64_t)revision * 77 + 1};
+    size_t n = scaled(100 + (uint64_t)revision * 1310 % (VALUE_BYTES - 100));
 
-    for (size_t i = 0; i < sizeof value; i++) /* half as random as it could be */
+    for (size_t i = 0; i < n; i++) /* half as random as it could be */
         value[i] = i % 8 < 2 ? (uint8_t)chance_next(&c) : 'v';
-    return slice_of(value, 100 + (uint64_t)revision * 1310 % (VALUE_BYTES - 100));
+    return slice_of(value, n);
 }
 
 static void

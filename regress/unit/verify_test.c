@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/scale.h"
 #include "log/objectlog/objectlog.h"
 #include "verify_bed.h"
 
@@ -75,7 +76,7 @@ run(struct stock *w, struct outcome *o, bool deep, uint32_t parallel)
                                      .parallel = parallel,
                                      .deep = deep,
                                      .tmp = w->folder,
-                                     .part_bytes = 4000,
+                                     .part_bytes = scaled(4000),
                                      .arg = o,
                                      .bad = on_bad,
                                      .note = on_note,
@@ -926,5 +927,6 @@ main(void)
         cmocka_unit_test(test_fence_ahead),
     };
 
+    scale_shift = 3; /* values, blocks and files shrink together */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
