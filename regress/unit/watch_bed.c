@@ -206,10 +206,12 @@ watch_bed_free(struct watch_bed *b)
 static struct t4_slice
 key_name(int key)
 {
-    static _Thread_local char name[8];
+    static _Thread_local char name[] = "k00";
 
-    snprintf(name, sizeof name, "k%02d", key);
-    return slice_str(name);
+    /* The model calls this so often that snprintf() would double the tests' time. */
+    name[1] = (char)('0' + key / 10);
+    name[2] = (char)('0' + key % 10);
+    return slice_of(name, 3);
 }
 
 static const struct past *
