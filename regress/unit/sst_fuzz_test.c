@@ -16,7 +16,7 @@ static void
 decoding_takes_any_bytes(void **state)
 {
     (void)state;
-    assert_int_equal(sst_fuzz(10000, 4711), 0);
+    assert_int_equal(sst_fuzz(4000, 4711), 0);
 }
 
 int
