@@ -3,6 +3,7 @@
 
 A request to the store may take ten minutes here, so a step that waits for one fails the test.
 Everything that hangs is local: a socket that never answers, and regress/preload/hosts.c.
+With the argument "azure", which 817_start_without_azure.t passes, it tests that plugin instead.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -102,11 +103,12 @@ def on_azurite():
 def main():
     tap = t4test.Tap()
     with object_servers.Amazon() as amazon, Google() as google, ThreadPoolExecutor(4) as pool:
-        parts = [plugin(s3, "s3://bucket/db", amazon.url), plugin(gcs, "gs://bucket/db", google.url), seal()]
-        if os.path.exists(azure_servers.Azurite.path):
-            parts.append(on_azurite())
+        if sys.argv[1:] != ["azure"]:
+            parts = [plugin(s3, "s3://bucket/db", amazon.url), plugin(gcs, "gs://bucket/db", google.url), seal()]
+        elif os.path.exists(azure_servers.Azurite.path):
+            parts = [on_azurite()]
         else:
-            tap.skip("no Azurite here: regress/object-servers/build installs it")
+            tap.skip_all("no Azurite here: regress/object-servers/build installs it")
         for checks in pool.map(list, parts):
             for check in checks:
                 tap.ok(*check)
