@@ -11,6 +11,7 @@ import os
 import pathlib
 import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -19,6 +20,7 @@ import t4test  # noqa: E402
 from branchtest import EAGER  # noqa: E402
 from clustertest import retry, wait_for  # noqa: E402
 from diskfault import Disk  # noqa: E402
+from etcdclient import api  # noqa: E402
 from reseedtest import directories, reseed, t4, wipe  # noqa: E402
 from sitetest import Site, pair  # noqa: E402
 from storetest import metric  # noqa: E402
@@ -82,6 +84,8 @@ def collect_history(site, server):
     kept = list(server.options)
     server.options += EAGER
     server.start()
+    for _ in range(64):  # enough slots for an archive
+        server.client.call("KV/Put", api.PutRequest(key=b"filler", value=b"x"), metadata=[("t4-durability", "object")])
     wait_for("the collection of the log", is_collected)
     found = keys(server)
     server.stop()
@@ -260,18 +264,24 @@ def slow_successor():
 
 
 def old_disk_as_standby():
-    for name, options in FORMATS.items():
-        for history in "a checkpoint", "no checkpoint":
-            with Site(1, "--wal-sync-upload=false", *options) as east, Site(1, *options) as west, Site(1) as again:
-                want = fork_sites(east, west, history == "a checkpoint")
-                old = east.servers[-1]
-                t4("standby", "rejoin", *east.near.options(), *directories([old]), "--to=" + again.url,
-                   "--save-to=%s/lost" % old.directory)
-                again.other = west
-                old.options += ["--object-store=fault+" + again.url, *again.naming(again.link)]
-                TAP.ok(old.data_dir in refusal(old), f"{name}, {history}: the old primary's disk is refused as a standby's")
-                TAP.ok(again.command("switchover", "--timeout=200ms").returncode == 1 and keys(west.first) == want,
-                       "... and no switchover to it succeeds")
+    def checks(name, history):
+        options = FORMATS[name]
+        with Site(1, "--wal-sync-upload=false", *options) as east, Site(1, *options) as west, Site(1) as again:
+            want = fork_sites(east, west, history == "a checkpoint")
+            old = east.servers[-1]
+            t4("standby", "rejoin", *east.near.options(), *directories([old]), "--to=" + again.url,
+               "--save-to=%s/lost" % old.directory)
+            again.other = west
+            old.options += ["--object-store=fault+" + again.url, *again.naming(again.link)]
+            said = refusal(old)
+            yield old.data_dir in said, f"{name}, {history}: the old primary's disk is refused as a standby's", said
+            done = again.command("switchover", "--timeout=200ms")
+            yield done.returncode == 1 and keys(west.first) == want, "... and no switchover to it succeeds", done.stdout
+
+    with ThreadPoolExecutor(4) as pool:  # each of them mostly waits
+        for results in pool.map(list, [checks(name, history) for name in FORMATS for history in ("a checkpoint", "no checkpoint")]):
+            for result in results:
+                TAP.ok(*result)
 
 
 def newer_standby():

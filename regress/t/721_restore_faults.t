@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import glob
 import os
 import shutil
@@ -233,13 +234,22 @@ def longer_tail():
         TAP.equal(state(db.start()), before, "on request, the server follows the restore")
 
 
+def fill_slots(db):
+    """Makes an archive due. Only archived log can be deleted."""
+    with contextlib.closing(Client(db.address)) as client:
+        for _ in range(64):
+            revision = client.put(b"k").header.revision
+            assert until(lambda: metric(db, "t4_store_revision") >= revision)
+
+
 def ageing():
     with DirStore() as store, server(store, "--checkpoint-interval=100ms") as db:
         good, _, _ = two_states(db.start())
         restore(at(db), *back_to(good))
         db.options.append("--history-retention=0")
         db.restart(crash=False)
-        TAP.ok(until(lambda: [put(db, b"k") for _ in range(10)] and not listed(at(db), "restore")),
+        fill_slots(db)
+        TAP.ok(until(lambda: checkpointed(db) and not listed(at(db), "restore")),
                "a restore leaves the list when its retention ends")
         TAP.ok("begins at revision" in t4("restore", at(db), *back_to(good + 1))[1],
                "the history before it has gone, too")
@@ -279,11 +289,12 @@ def built_in_history():
     with t4test.T4(["--checkpoint-interval=100ms", "--upload-max-age=10ms"]) as db:
         Disk(db).says("size %d" % (160 << 20))
         first = checkpointed(db.start())
-        for _ in range(6):
+        for _ in range(12):  # more than 1% of that disk
             overwrite()
         TAP.equal(oldest(), first, "the built-in store keeps history by default")
         db.options.append("--history-disk-percent=1")
         db.restart(crash=False)
+        fill_slots(db)
         TAP.ok(until(lambda: overwrite() and oldest() > first),
                "it drops what exceeds its share of the free disk")
 
