@@ -32,6 +32,7 @@ if not os.path.exists(t4test.T4.binary):
     TAP.skip_all("t4 was not built")
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("T4_", "ETCD"))}
 QUICK = ["--leadership-lease=1s", "--bcrypt-cost=4"]
+SMALL = [*QUICK, "--segment-size=1MiB"]  # each branch that wakes allocates two segments
 
 
 def t4(server, line, **variables):
@@ -89,7 +90,7 @@ def at(branch):
 
 
 def with_store(*options):
-    server = t4test.T4([*QUICK, *options])
+    server = t4test.T4([*SMALL, *options])
     server.store = f"--object-store=file://{server.directory}/bucket"
     server.options.append(server.store)
     return server
@@ -104,7 +105,7 @@ def watch(server, branch):
 
 
 def built_in_store():
-    with t4test.T4(QUICK).start() as main:
+    with t4test.T4(SMALL).start() as main:
         must(main, "put k main")
         url = must(main, "branch fork ci --expires=1h --print-endpoint")
         TAP.equal(listed(main)["ci"]["state"], "idle", "a fork sleeps until its first request")
@@ -202,7 +203,7 @@ def yields(options=(), own_options=()):
             TAP.equal(value(main, "a", at(live)), "", "a reset empties it")
             TAP.ok('"closed"' not in main.log() and " closed " not in main.log(), "none of that has closed it", main.log())
         must(main, "put k hosted " + at(live))
-        with t4test.T4([*QUICK, main.store, "--branch=live", *own_options]).start() as own:
+        with t4test.T4([*SMALL, main.store, "--branch=live", *own_options]).start() as own:
             TAP.ok(eventually(lambda: value(own, "k") == "hosted"), "it yields to t4 run --branch, with every write",
                    own.log_tail(), main.log_tail())
             must(own, "put k own")
@@ -293,7 +294,7 @@ def in_a_fleet():
 
 
 def leases():
-    with t4test.T4([*QUICK, "--sleep-after=1s"]).start() as main:
+    with t4test.T4([*SMALL, "--sleep-after=1s"]).start() as main:
         lease = must(main, "lease grant 3600").split()[1]
         must(main, "put k main --lease=" + lease)
         renewed, inherited = fork(main, "renewed"), fork(main, "inherited")

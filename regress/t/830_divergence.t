@@ -176,8 +176,8 @@ def wrong_leader_of_two(cluster):
     wrong.spoil(wrong, is_armed=True)
     wait_for("the difference", lambda: all(metric(server, "t4_check_undecided") for server in (wrong, other)))
     wrong.wait_idle("t4-checkpoint")
-    made, until = metric(wrong, "t4_checkpoints_total"), time.monotonic() + 1.5
-    while time.monotonic() < until:  # many times --checkpoint-interval
+    made = metric(wrong, "t4_checkpoints_total")
+    for _ in t4test.polls(1.5):  # many times --checkpoint-interval
         stored(wrong, b"meanwhile", bytes(10000))
     tap.ok(metric(wrong, "t4_checkpoints_total") == made and wrong.is_ready() and other.is_ready(),
            "while two servers differ and neither is proven wrong, both serve and checkpoints wait")
