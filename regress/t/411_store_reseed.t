@@ -892,6 +892,30 @@ def interrupted(cluster, how):
     assert state(from_store_alone(cluster)) == before
 
 
+def late_segments(cluster):
+    """segments of interrupted attempts may arrive after the last attempt"""
+    server = single(cluster, ASYNC)
+    durable_put(server, b"a")
+    before = state(server)
+    server.kill()
+    words = [*directories([server]), *server.store.options()]
+    wipe(cluster.store.path)
+    server.store.control("fail put checkpoint/ 1000 denied")
+    late = {}
+    for _ in range(8):
+        reseed(*words, status=1)
+        for path in pathlib.Path(cluster.store.path).glob("wal+/*"):
+            assert all(path > earlier for earlier in late), "an attempt wrote below an earlier one"
+            late[path] = path.read_bytes()
+            path.unlink()
+    server.store.control()
+    reseed(*words)
+    for path, content in late.items():
+        path.write_bytes(content)
+    t4("verify", "--deep", "--object-store=" + cluster.store.plain_url)
+    assert len(late) == 8 and state(from_store_alone(cluster)) == before
+
+
 def branches(cluster):
     """branches keep their names below an empty main and a lost parent"""
     server = single(cluster)
@@ -1038,7 +1062,7 @@ def run(case):
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
-         (late_upload,), (stale_host, "stopped"), (kept_promotion, "stopped"),
+         (late_upload,), (late_segments,), (stale_host, "stopped"), (kept_promotion, "stopped"),
          (left_out_disk, "member", "empty", "lost jump", "kept")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),

@@ -16,6 +16,7 @@
 #include "tools/inspect/inspect.h"
 
 #define GLANCE_NS UINT64_C(5000000000) /* for a store that may be gone */
+#define EPOCH_MAX (1u << 28)
 
 enum donor_view {
     VIEW_WATCH,
@@ -110,6 +111,12 @@ t4_status target_check_family(const struct subject *s, struct error *error);
 t4_status target_check_empty(const struct subject *s, struct error *error);
 /* True if the store answers with a lock and a manifest that our server would accept. */
 bool target_is_usable(const struct subject *s, struct object_store *store);
+/*
+ * Call it before the first segment of the epoch that begins at `start`.  A segment may arrive after
+ * the next attempt has looked, which must still choose a higher epoch.
+ */
+t4_status target_announce_epoch(const struct subject *s, uint64_t start,
+                                struct error *error);
 /* Raises the counter of its registry into the epoch that begins at `start`. */
 t4_status target_raise_registry(const struct subject *s, uint64_t start,
                                 struct error *error);

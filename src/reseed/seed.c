@@ -28,7 +28,6 @@
 #define RANDOM_EPOCHS 4096u
 #define TERMS_PER_EPOCH 256u
 #define TERM_MAX UINT64_C(9000000000)
-#define EPOCH_MAX (1u << 28)
 #define SEGMENT_BYTES (4u << 20)
 
 struct seed {
@@ -223,7 +222,9 @@ write_log(struct seed *z, struct error *error)
     z->last_added = z->end.last_index;
     z->revision = z->copy.last_revision;
     step("writing the log", TASK_ENTRIES, z->copy.last_index - z->last_added);
-    status = copy_read_log(z->subject, z->last_added, take_entry, z, &found, error);
+    status = target_announce_epoch(z->subject, z->start, error);
+    if (status == T4_OK)
+        status = copy_read_log(z->subject, z->last_added, take_entry, z, &found, error);
     if (status == T4_OK && z->last_added != z->copy.last_index)
         status = has_changed(error);
     if (status == T4_OK && z->request->jump_above != 0)

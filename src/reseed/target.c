@@ -3,12 +3,16 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "format/epoch.h"
 #include "format/servers.h"
 #include "reseed/donor_int.h"
 
+#define EPOCH_PREFIX PROBE_PREFIX "reseed-"
+#define EPOCH_DIGITS 10
 #define REPAIR_HINT                                                                      \
     "t4 store repair keeps what is left; or move the objects away, or add --to with an " \
     "empty prefix"
@@ -109,6 +113,34 @@ examine_slots(const struct subject *s, struct target_state *out, struct error *e
     return status;
 }
 
+static t4_status
+note_epoch(void *highest, struct t4_slice key, const struct t4_object_info *info)
+{
+    char digits[EPOCH_DIGITS + 1] = "";
+    uint64_t epoch;
+
+    (void)info;
+    if (key.len != strlen(EPOCH_PREFIX) + EPOCH_DIGITS)
+        return T4_OK;
+    memcpy(digits, (const char *)key.data + strlen(EPOCH_PREFIX), EPOCH_DIGITS);
+    epoch = strtoull(digits, NULL, 10);
+    if (epoch <= EPOCH_MAX && epoch > *(uint64_t *)highest)
+        *(uint64_t *)highest = epoch;
+    return T4_OK;
+}
+
+t4_status
+target_announce_epoch(const struct subject *s, uint64_t start, struct error *error)
+{
+    char key[sizeof EPOCH_PREFIX + EPOCH_DIGITS];
+    t4_status status;
+
+    snprintf(key, sizeof key, EPOCH_PREFIX "%0*" PRIu32, EPOCH_DIGITS,
+             (uint32_t)epoch_of(start));
+    status = objectlog_create(s->log, key, slice_str(key), error);
+    return status == T4_E_EXISTS ? T4_OK : status;
+}
+
 /* Every leader raises the counter, so nobody has ever used such a manifest. */
 static bool
 is_unfinished(struct t4_slice text, uint64_t *epoch)
@@ -166,7 +198,10 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
         status = error_hint(error, REPAIR_HINT);
     }
     buffer_free(&text);
-    return status == T4_OK && !out->is_stored ? examine_slots(s, out, error) : status;
+    if (status != T4_OK || out->is_stored)
+        return status;
+    status = objectlog_walk(s->log, EPOCH_PREFIX, "", note_epoch, &out->epoch, error);
+    return status == T4_OK ? examine_slots(s, out, error) : status;
 }
 
 static t4_status
