@@ -141,10 +141,10 @@ def metric(instance, name):
     """The value of one metric without labels."""
     with urllib.request.urlopen("http://%s/metrics" % instance.metrics_address,
                                 timeout=10) as page:
-        for line in page.read().decode().splitlines():
-            if line.startswith(name + " "):
-                return float(line.split(" ")[1])
-    raise KeyError(name)
+        _, found, rest = page.read().partition(b"\n%s " % name.encode())
+    if not found:
+        raise KeyError(name)
+    return float(rest.split(None, 1)[0])
 
 
 def status_page(instance):
