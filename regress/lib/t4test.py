@@ -405,15 +405,19 @@ class Server:
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
 
+    def threads(self, file):
+        """Yields that file of /proc for each thread. A thread may end meanwhile."""
+        process = self.process
+        for path in glob.glob("/proc/%d/task/*/%s" % (process.pid, file)) if process else ():
+            with contextlib.suppress(OSError), open(path) as source:
+                text = source.read()
+                if text:
+                    yield text
+
     def is_awake(self, thread=None):
         """Whether the thread of that name or id, or else any, has work to do."""
-        process = self.process
-        for path in glob.glob("/proc/%d/task/*/stat" % process.pid) if process else ():
-            with contextlib.suppress(OSError, ValueError), open(path) as stat:
-                number, name, state = stat.read().split()[:3]
-                if thread in (None, int(number), name[1:-1]) and state in "RD":
-                    return True
-        return False
+        return any(thread in (None, int(number), name[1:-1]) and state in "RD"
+                   for number, name, state, *_ in map(str.split, self.threads("stat")))
 
     def wait_idle(self, thread=None):
         deadline = time.monotonic() + STOP_SECONDS

@@ -11,7 +11,6 @@ import collections
 import concurrent.futures
 import contextlib
 import os
-import pathlib
 import signal
 import ssl
 import struct
@@ -267,9 +266,7 @@ def threads(server, client):
 
 def handshakes():
     def wake_ups():
-        texts = [path.read_text() for path in
-                 pathlib.Path("/proc/%d/task" % server.process.pid).glob("*/status")]
-        status, = [text for text in texts if "t4-grpc" in text]
+        status, = [text for text in server.threads("status") if "t4-grpc" in text]
         return int(status.split("voluntary_ctxt_switches:")[1].split()[0])
 
     hello = ssl.MemoryBIO()

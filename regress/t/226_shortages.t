@@ -322,11 +322,7 @@ def endless():
 
 def needed_threads(server):
     """Those that load a checkpoint are optional."""
-    n = 0
-    for path in Path(f"/proc/{server.process.pid}/task").iterdir():
-        with contextlib.suppress(OSError):
-            n += (path / "comm").read_text() != "t4-hydrate\n"
-    return n
+    return sum(name != "t4-hydrate\n" for name in server.threads("comm"))
 
 
 def plans():

@@ -392,7 +392,8 @@ def main():
         TAP.skip_all("no t4 in " + t4test.BUILD_DIR)
     if t4test.reference() is None:
         TAP.skip_all("no etcd was built to compare with")
-    beside_etcd()
+    if not t4test.reference().is_old():  # make check-more has a current one
+        beside_etcd()
     leases_under_corrupt()
     odd_requests()
     lost_disk()

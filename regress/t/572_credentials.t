@@ -227,7 +227,8 @@ def main():
     if t4test.Etcd.find() is None:
         TAP.skip_all("no etcd was built")
     for part in (make_keys, expiry, with_etcd, claims, revoking_in_format_3, revoking_in_branches, settings, certificates):
-        part()
+        if part is not with_etcd or not t4test.Etcd().is_old():  # make check-more has a current one
+            part()
     TAP.done()
 
 

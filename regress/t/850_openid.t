@@ -6,7 +6,6 @@ PyJWT makes the tokens and key sets, so they come from an independent implementa
 SPDX-License-Identifier: Apache-2.0
 """
 
-import contextlib
 import json
 import os
 import pathlib
@@ -246,9 +245,7 @@ def token_file():
 
 
 def is_asleep(thread):
-    with contextlib.suppress(OSError):  # another thread has just ended
-        return any(f"({thread}) S " in path.read_text() for path in pathlib.Path(f"/proc/{server.process.pid}/task").glob("*/stat"))
-    return False
+    return any(f"({thread}) S " in stat for stat in server.threads("stat"))
 
 
 def reloading():

@@ -4,7 +4,6 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
-import contextlib
 import os
 import re
 import shutil
@@ -45,11 +44,7 @@ def pool_bytes(server):
 
 
 def threads(server):
-    names = []
-    for task in Path("/proc/%d/task" % server.process.pid).iterdir():
-        with contextlib.suppress(OSError):  # it has just ended
-            names.append((task / "comm").read_text().strip())
-    return names
+    return [name.strip() for name in server.threads("comm")]
 
 
 def map_bytes(server):

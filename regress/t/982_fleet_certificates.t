@@ -5,9 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
-import glob
 import os
-import pathlib
 import socket
 import ssl
 import sys
@@ -162,7 +160,7 @@ def crowd():
         SERVER.resume()
         TAP.equal({one.recv(1) for one in sockets}, {b"\x16"}, "350 clients that arrive at once all get their handshake")
         TAP.equal(who(SERVER.url, "green.db.test", "green"), "green", "and those that never finish it keep nobody out")
-    threads = [pathlib.Path(path).read_text() for path in glob.glob("/proc/%d/task/*/comm" % SERVER.process.pid)]
+    threads = list(SERVER.threads("comm"))
     TAP.ok(threads.count("t4-tls\n") >= min(2, len(os.sched_getaffinity(0))), "several threads have shaken hands")
 
 
