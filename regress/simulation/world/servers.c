@@ -75,8 +75,8 @@ had_to_stop(const struct life *life)
     const char *log = (const char *)life->process->output.data;
     const char *why = last_words(life->process);
     bool is_new = life->is_first || strstr(log, "as a new member") != NULL;
-    /* A failed request takes as long as any other, so it may outlast its fault. */
-    uint64_t asked_at = sim_now() - 2 * world.store_latency_ns;
+    /* A failed request takes as long as any other, and the exit may wait for the disk. */
+    uint64_t asked_at = sim_now() - 2 * world.store_latency_ns - SECOND / 10;
 
     /* A start may refuse a bucket that lacks something. */
     if ((trouble_since(TROUBLE_BUCKET, life->began) ||
