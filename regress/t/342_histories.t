@@ -247,6 +247,24 @@ def restore_as_first_write():
         TAP.ok("command:restore" in t4("log", at), "a restore that is its term's first write keeps its caller")
 
 
+def short_log_after_restore():
+    with Site(1) as site:
+        server = single(site)
+        session(server, "k=old", "k=new")
+        t4("restore", "--to-revision=2", "--in-place", "--endpoints=" + server.start().address)
+        retry(server.client.put, b"same term", b"1")
+        server.stop()
+        checkpoint(site, server)
+        shutil.rmtree(server.data_dir)  # the next log begins after all that
+        session(server, "a=1")
+        older = shutil.copytree(server.data_dir, server.directory + "/older")
+        want = checkpoint(site, server)
+        shutil.copy(server.data_dir + "/store-memory", older)
+        shutil.rmtree(server.data_dir)
+        os.rename(older, server.data_dir)
+        TAP.equal(session(server, options=["--moved"]), want, "a log that has lost its end is compared across a restore in place")
+
+
 def slow_successor():
     with Site(1, "--checkpoint-interval=100ms") as site:
         first = site.add().start()
@@ -306,7 +324,8 @@ def newer_standby():
 
 
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
-             replaced_tail, repaired_manifest, restore_as_first_write, slow_successor, old_disk_as_standby, newer_standby):
+             replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore, slow_successor,
+             old_disk_as_standby, newer_standby):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

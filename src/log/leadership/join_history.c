@@ -319,14 +319,17 @@ check_below_log(struct join *j, uint64_t index, struct t4_slice entry,
 
     CHECK(index <= l->local_end &&
           entry_decode_head(&r, &e)); /* objectlog has checked it */
-    if (!j->is_below_log) {
-        j->is_below_log = true;
+    if (j->last_below_log == 0) {
         j->own = describe_directory(l, l->local_end);
         if (j->own.last_term == 0 && l->memory.place.last_index == l->local_end)
             j->own.term = l->memory.place.term;
         j->chain_eras = *j->own.eras;
-        eras_cut(&j->chain_eras, index - 1);
+    } else if (index > j->last_below_log + 1) {
+        /* A restore in place is a checkpoint, so only the manifest has its era. */
+        j->chain_eras = objectlog_manifest(l->chain)->eras;
     }
+    j->last_below_log = index;
+    eras_cut(&j->chain_eras, index - 1);
     eras_of_entry(&r, &j->chain_eras);
     chain.last_term = e.term;
     j->own.committed = larger(j->own.committed, index);

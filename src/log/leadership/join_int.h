@@ -33,7 +33,7 @@ struct join {
     uint64_t term, generation;
     struct wal_reader *local; /* at the next entry to compare; NULL: not opened */
     /* For entries below the local log: our side, and the chain's eras as far as it was read. */
-    bool is_below_log;
+    uint64_t last_below_log; /* 0: none was read */
     struct copy_summary own;
     struct era_list chain_eras;
     bool wal_started;
