@@ -153,6 +153,18 @@ def deletions(fleet):
     TAP.equal(files(stuck), {"leader-lock", "branches+/%s/leader-lock" % branch}, "the delayed one finishes, with its branch")
 
 
+def restored_creation(fleet):
+    url = fleet.create("left", no_auth=True)["url"]
+    claim, earlier = pathlib.Path(url.split("://")[1], "fleet"), record(fleet, "left") | {"state": "creating"}
+    assert fleet.act("left", "detach").status == 200
+    emptied = claim.read_bytes()
+    fleet.rest("catalog").put("/keys/databases/left", json.dumps(earlier).encode())
+    restart(fleet)
+    wait_for("the end of the creation", lambda: fleet.show("left").get("state") != "creating")
+    TAP.equal((fleet.show("left").status, claim.read_bytes()), (404, emptied),
+              "a catalog from the time of a creation does not take back a database that was detached since")
+
+
 def restored_catalog(cluster):
     def start():
         for server in cluster.servers:
@@ -193,6 +205,7 @@ with Fleet("--bcrypt-cost=4") as FLEET:
     changed_flags(FLEET)
     namesakes(FLEET)
     deletions(FLEET)
+    restored_creation(FLEET)
 with FleetCluster() as CLUSTER:
     restored_catalog(CLUSTER)
 TAP.done()

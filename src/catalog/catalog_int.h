@@ -222,6 +222,8 @@ t4_status place_read_lineage(struct place *p, json_t *record, struct error *erro
 t4_status place_erase(struct place *p, bool keeps_locks, struct error *error);
 /* The object `fleet` names the fleet that serves the database.  PRECONDITION: another. */
 t4_status place_claim(struct place *p, bool force, struct error *error);
+/* The same for a creation.  PRECONDITION also means that the database was detached since. */
+t4_status place_claim_first(struct place *p, struct error *error);
 t4_status place_refuse_claim(struct error *error);
 /* As fleet_catalog.check_claim(). */
 t4_status place_judge_claim(void *catalog, struct object_store *store,

@@ -58,7 +58,7 @@ static t4_status
 make_ready(struct work *w, struct record *r, struct place *p)
 {
     struct record next = {0};
-    t4_status status = place_claim(p, false, &w->error);
+    t4_status status = place_claim_first(p, &w->error);
 
     record_copy(&next, r);
     if (status == T4_OK && json_object_get(next.json, "lineage") == NULL)

@@ -376,6 +376,20 @@ place_claim(struct place *p, bool force, struct error *error)
 }
 
 t4_status
+place_claim_first(struct place *p, struct error *error)
+{
+    struct objectlog *log = log_of(p);
+    t4_status status =
+        objectlog_create(log, FLEET_KEY, own_claim(p->catalog, p->store), error);
+
+    objectlog_close(log);
+    if (status != T4_E_EXISTS)
+        return status;
+    error_set(error, T4_E_PRECONDITION, "the database has left this fleet");
+    return error_hint(error, "t4 database attach takes it back");
+}
+
+t4_status
 place_refuse_claim(struct error *error)
 {
     error_set(error, T4_E_PRECONDITION, "the database is attached to another fleet");
