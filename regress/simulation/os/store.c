@@ -368,6 +368,16 @@ store_is_well(const struct machine *m)
     return cuts[m->index] == 0;
 }
 
+uint64_t
+store_lag_ns(const struct machine *m)
+{
+    uint64_t ns = 0;
+
+    for (const struct store_fault *f = faults; f != NULL; f = f->next)
+        ns += affects(f, m) ? f->latency_ns : 0;
+    return ns;
+}
+
 static void
 note_disturbance(const struct machine *m, uint64_t until)
 {

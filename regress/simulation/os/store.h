@@ -46,6 +46,8 @@ void store_remove_fault(const struct store_fault *f);
 void store_cut_off(const struct machine *m, bool is_cut);
 /* True if no fault affects that machine now. */
 bool store_is_well(const struct machine *m);
+/* The most that faults now add to the time of one request. */
+uint64_t store_lag_ns(const struct machine *m);
 /* True if none has since then, and no late write of it has been on its way. */
 bool store_has_been_well(const struct machine *m, uint64_t since);
 void store_await_late_writes(const struct machine *m);
