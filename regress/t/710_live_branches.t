@@ -12,7 +12,6 @@ import os
 import pathlib
 import shlex
 import shutil
-import signal
 import socket
 import subprocess
 import sys
@@ -236,22 +235,6 @@ def aborted_promotion():
                main.log_tail())
 
 
-def killed_promotion():
-    with storetest.DirStore() as store, storetest.server(store, *QUICK, "--wal-sync-upload=false").start() as main:
-        parent, child = fork(main, "parent"), fork(main, "parent/child")
-        must(main, "put k kept --branch=parent/child")
-        main.stop()
-        folder = f"{parent['id']}-{child['id']}"
-        lock = pathlib.Path(store.path, "branches+", folder + "+", "leader-lock")
-        store.control(f"hold put branches/{folder}/wal")
-        promotion = Running([t4test.T4.binary, "branch", "promote", "parent/child", *store.options()], CLEAN)
-        assert eventually(lambda: b"command" in lock.read_bytes())
-        promotion.stop(signal.SIGKILL)
-        store.control()
-        done = t4(main, "branch promote parent/child " + shlex.join(store.options()))
-        TAP.ok(done.returncode == 0, "a promotion that was killed with the lock of an asynchronous branch can be repeated", done)
-
-
 def asynchronous():
     yields(["--wal-sync-upload=false"], [f"--peer-listen=127.0.0.1:{t4test.free_port()}"])
 
@@ -361,8 +344,8 @@ def other_servers():
         TAP.equal(value(etcd, "k"), "", "it has none")
 
 
-for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, asynchronous, in_a_cluster, in_a_fleet,
-             leases, emptied_store, unknown_names, other_servers):
+for part in (built_in_store, restarts, yields, aborted_promotion, asynchronous, in_a_cluster, in_a_fleet, leases,
+             emptied_store, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -11,7 +11,6 @@
 #include "base/log.h"
 #include "format/sst/sst.h"
 #include "log/leadership/leadership_int.h"
-#include "log/objectlog/hosted.h"
 
 #define RETRY_NS (2 * SECOND)
 #define RETRY_MAX_NS (60 * SECOND)
@@ -368,14 +367,6 @@ look_ahead(struct leadership *l)
     }
 }
 
-/* True if no disk has a write that the store lacks, and ours never will. */
-static bool
-inherits_nothing(const struct leadership *l, const struct previous_lock *j)
-{
-    return l->options.rule == RULE_OBJECT && l->local_end == 0 && !l->loss_accepted &&
-           j->released && objectlog_lock(l->chain)->released;
-}
-
 /* One attempt, from looking at the store to a joined log. */
 t4_status
 acquire_attempt(struct leadership *l, struct leadership_acquired *out,
@@ -427,8 +418,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     objectlog_want_format(l->chain, l->ids.data_format);
     status = acquire_note_counters(l, error);
     if (status == T4_OK)
-        status = inherits_nothing(l, &j) ? objectlog_take_released(l->chain, &term, error)
-                                         : objectlog_take_over(l->chain, &term, error);
+        status = objectlog_take_over(l->chain, &term, error);
     if (status == T4_OK)
         status = acquire_note_counters(l, error);
     if (status == T4_OK)

@@ -81,18 +81,6 @@ objectlog_take_from_host(struct objectlog *c, uint64_t *term, struct error *erro
     return status;
 }
 
-t4_status
-objectlog_take_released(struct objectlog *c, uint64_t *term, struct error *error)
-{
-    t4_status status;
-
-    CHECK(c->leader.released);
-    c->takes_under_object = true;
-    status = objectlog_take_over(c, term, error);
-    c->takes_under_object = false;
-    return status;
-}
-
 /* Returns what the operator has to do next. */
 static const char *
 ask_voters(struct objectlog *c, uint64_t *ask_at)

@@ -23,12 +23,6 @@ t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
  */
 t4_status objectlog_take_from_host(struct objectlog *c, uint64_t *term,
                                    struct error *error);
-/*
- * Like objectlog_take_over(), for an empty directory and a released lock.  It sets the rule OBJECT at
- * once, so that nobody waits for the disk of a command that is killed before it leads.
- */
-t4_status objectlog_take_released(struct objectlog *c, uint64_t *term,
-                                  struct error *error);
 /* `news` is for the operator, or NULL.  Returns false to give up. */
 typedef bool objectlog_waiting_fn(void *arg, const char *news);
 /*

@@ -71,9 +71,8 @@ struct objectlog {
     struct registry registry;
     struct tag registry_tag;
     bool has_registry;
-    uint32_t wanted_format;  /* objectlog_want_format() */
-    bool takes_under_object; /* during objectlog_take_released() */
-    objectlog_own_fn *own;   /* may be NULL */
+    uint32_t wanted_format; /* objectlog_want_format() */
+    objectlog_own_fn *own;  /* may be NULL */
     void *own_arg;
 
     uint64_t index;             /* how far the chain has come, for the lock */

@@ -157,8 +157,6 @@ take_lock(struct objectlog *c, uint64_t least, struct error *error)
     next.holder = c->options.incarnation;
     memset(next.address, 0, sizeof next.address);
     strncpy(next.address, c->options.address, sizeof next.address - 1);
-    if (c->takes_under_object && next.released)
-        next.rule = RULE_OBJECT;
     next.released = false;
     if (c->wanted_format > next.data_format)
         next.data_format = c->wanted_format;
