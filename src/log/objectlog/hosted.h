@@ -18,8 +18,8 @@
 t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
                                    struct error *error);
 /*
- * Like objectlog_take_over(), for a command.  The lock still counts as hosted, so the host takes it
- * back if the command is killed or aborted.
+ * Like objectlog_take_over(), for a command.  The lock still counts as hosted, so a host takes it
+ * back if the command is killed or aborted.  Under the rule LOCAL, that needs --take-over-now.
  */
 t4_status objectlog_take_from_host(struct objectlog *c, uint64_t *term,
                                    struct error *error);
