@@ -1,4 +1,4 @@
-"""recording.py - records etcd's responses to access.py, and plays them back where there is no etcd 3.7.
+"""recording.py - records how etcd answers the requests in access.py, so that the test can run without etcd 3.7.
 
 A seed and the responses so far determine each request, so a run repeats exactly.  A recording is
 gzipped JSON: etcd's version, root's token, and for each request its method, a checksum and the

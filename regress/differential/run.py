@@ -24,6 +24,7 @@ import grpc
 from compare import Failure, Ids, differences, normalise
 from etcdclient import Client, api, status_of
 from generate import STREAMS, covers
+from t4test import polls
 
 DUE_SECONDS = 20
 PROGRESS_SECONDS = 3
@@ -446,11 +447,8 @@ class Pair:
     def step_expire(self, step):
         """Waits until the lease expires on both servers.  Deleting its keys takes one revision."""
         for client in self.clients:
-            deadline = time.monotonic() + DUE_SECONDS
-            while client.time_to_live(step.request).TTL >= 0:
-                if time.monotonic() > deadline:
-                    raise Difference("%s\nthe lease does not expire" % self.where(step))
-                time.sleep(0.02)
+            if not any(client.time_to_live(step.request).TTL < 0 for _ in polls(DUE_SECONDS)):
+                raise Difference("%s\nthe lease does not expire" % self.where(step))
         self.generator.forget_lease(step.request)
         return self.clients[0].range(b"a")
 

@@ -8,7 +8,6 @@ import os
 import pathlib
 import subprocess
 import sys
-import time
 import traceback
 
 import t4test
@@ -33,13 +32,8 @@ def durable_put(server, key):
     return server.client.begin("KV/Put", api.PutRequest(key=key), metadata=DURABLE)
 
 
-def wait_for_check(what, condition, seconds=120):
-    """Polls rarely, because a server's next look at its store is seconds away."""
-    return wait_for(what, lambda: condition() or time.sleep(0.25), seconds)
-
-
 def says(server, words):
-    wait_for_check(words, lambda: words in server.page("/readyz")[1], 60)
+    wait_for(words, lambda: words in server.page("/readyz")[1], 60)
 
 
 def t4(*words):

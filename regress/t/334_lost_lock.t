@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clustertest import retry, wait_for
 from etcdclient import api
-from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4, wait_for_check
+from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
 from storetest import metric
 
 LOCK, MANIFEST = "leader-lock", "manifest/latest"
@@ -64,7 +64,7 @@ def is_rewritten(cluster, key, fault, mode):
     else:
         replace(cluster, key, old[key] if fault == "older" else old[key].replace(b"term", b"tern"))
     write = durable_put(server, b"during")  # it makes a checkpoint due
-    wait_for_check("the report", lambda: key + WORDS[fault] in server.log() and "uploads are paused" in server.log(), 60)
+    wait_for("the report", lambda: key + WORDS[fault] in server.log() and "uploads are paused" in server.log(), 60)
     acknowledged = write.exception() is None
     checkpoint(server)
     assert metric(server, "t4_store_lost") == 0 and server.stop() == 0
@@ -144,7 +144,7 @@ def old_lock_in_cluster(cluster):
     old = path(cluster, LOCK).read_bytes()
     cluster.start(1)
     replace(cluster, LOCK, old)
-    wait_for_check("the loss", lambda: leader.client.range(b"a") and leader.status()["store_lost"], 60)
+    wait_for("the loss", lambda: leader.client.range(b"a") and leader.status()["store_lost"], 60)
     says(leader, LOCK + WORDS["older"])
     leader.client.put(b"a")
 
@@ -154,7 +154,7 @@ def replaced_server(cluster, role):
     servers = cluster.start(2)
     empty(cluster)
     servers[role == "follower"].kill()
-    wait_for_check("the mark", path(cluster, "cluster").exists, 60)
+    wait_for("the mark", path(cluster, "cluster").exists, 60)
     refuses(cluster.add(), "t4 store reseed")
     assert not path(cluster, LOCK).exists()
 
@@ -165,7 +165,7 @@ def idle(cluster):
     server.stop()
     server.start()
     path(cluster, MANIFEST).unlink()
-    wait_for_check("the report", lambda: metric(server, "t4_store_losses_total") == 1, 60)
+    wait_for("the report", lambda: metric(server, "t4_store_losses_total") == 1, 60)
 
 
 def faster_server(cluster, kind):

@@ -10,7 +10,6 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -59,8 +58,7 @@ def pacing():
         TAP.ok(seen["checkpoint_lag_bytes"] >= 20 * MIB and recovery["log_bytes"] >= 20 * MIB,
                "status and REST show the log that a recovery would replay", seen, recovery)
         store.control()
-        # The next attempt is 20 s away, so look rarely.
-        assert until(lambda: metric(instance, "t4_checkpoint_lag_bytes") < MIB or time.sleep(0.5))
+        assert until(lambda: metric(instance, "t4_checkpoint_lag_bytes") < MIB)
         TAP.ok(0 < 1000 * metric(instance, "t4_recovery_estimate_seconds") < min(recovery["ms"], seen["recovery_milliseconds"]),
                "the estimate of its time falls when checkpoints catch up")
 
