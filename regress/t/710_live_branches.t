@@ -12,6 +12,7 @@ import os
 import pathlib
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -235,6 +236,33 @@ def aborted_promotion():
                main.log_tail())
 
 
+def killed_promotion():
+    with storetest.DirStore() as store, storetest.server(store, *QUICK, "--wal-sync-upload=false").start() as main:
+        parent = fork(main, "parent")
+        folders = {name: f"{parent['id']}-{fork(main, 'parent/' + name)['id']}" for name in ("promoted", "served")}
+        for name in folders:
+            must(main, f"put k kept --branch=parent/{name}")
+        main.stop()
+        for name, folder in folders.items():
+            lock = pathlib.Path(store.path, "branches+", folder + "+", "leader-lock")
+            store.control(f"hold put branches/{folder}/wal")
+            promotion = Running([t4test.T4.binary, "branch", "promote", "parent/" + name, *store.options()], CLEAN)
+            assert eventually(lambda lock=lock: b"command" in lock.read_bytes())
+            promotion.stop(signal.SIGKILL)
+        store.control()
+        main.start()
+        os.utime(lock, (time.time() + 3600,) * 2)
+        refused(main, "get k --branch=parent/served", "try again", "a host leaves an asynchronous branch to a command that has just taken it")
+        os.utime(lock, (time.time() - 20,) * 2)
+        TAP.ok(eventually(lambda: value(main, "k", "--branch=parent/served") == "kept"), "but takes it back 20 s later",
+               main.log_tail())
+        TAP.ok("a command was interrupted" in main.log(), "and says why the revisions jump", main.log_tail())
+        must(main, "branch delete parent/served")
+        main.stop()
+        done = t4(main, "branch promote parent/promoted " + shlex.join(store.options()))
+        TAP.ok(done.returncode == 0, "the killed promotion can be repeated", done)
+
+
 def asynchronous():
     yields(["--wal-sync-upload=false"], [f"--peer-listen=127.0.0.1:{t4test.free_port()}"])
 
@@ -344,8 +372,8 @@ def other_servers():
         TAP.equal(value(etcd, "k"), "", "it has none")
 
 
-for part in (built_in_store, restarts, yields, aborted_promotion, asynchronous, in_a_cluster, in_a_fleet, leases,
-             emptied_store, unknown_names, other_servers):
+for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, asynchronous, in_a_cluster, in_a_fleet,
+             leases, emptied_store, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -218,6 +218,13 @@ lock_is_hosted(const struct lock_object *l)
            strcmp(l->address + n - suffix, HOSTED_SUFFIX) == 0;
 }
 
+bool
+lock_is_half_taken(const struct lock_object *l)
+{
+    return !l->released && l->move == MOVE_NONE && l->rule == RULE_LOCAL &&
+           l->n_members == 0 && strcmp(l->address, TEMPORARY_HOLDER) == 0;
+}
+
 void
 hosted_branch_copy(struct hosted_branch *to, const struct hosted_branch *from)
 {

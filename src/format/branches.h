@@ -93,6 +93,10 @@ size_t registry_names(const struct registry *r, char *out, size_t size);
 #define HANDOVER_CLAIMANT (UINT64_MAX - 1)
 /* True if a host holds the lock now. */
 bool lock_is_hosted(const struct lock_object *l);
+/* The address of a node that begins with an empty directory, and uploads before it answers. */
+#define TEMPORARY_HOLDER "a t4 branch or t4 restore command (temporary)"
+/* True if such a node has taken the lock, but has not yet replaced the rule LOCAL. */
+bool lock_is_half_taken(const struct lock_object *l);
 
 #define HOSTED_NAME_BYTES 256
 #define HOSTED_LIST_BYTES 2048

@@ -239,6 +239,7 @@ start_node(const struct travel_context *c, struct travel_leader *l, struct error
     o.data_dir = c->data_dir;
     if (!has_data_dir(c, l->store)) {
         o.data_dir = l->directory = temporary_path(c->env, c->tmp);
+        o.advertise_urls = TEMPORARY_HOLDER;
         o.store_is_built_in = false;
         o.commit_rule = RULE_OBJECT;
         o.wal.segment_bytes = o.wal.reserve_bytes = TEMPORARY_LOG_BYTES;

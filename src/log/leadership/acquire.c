@@ -407,6 +407,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         l->memory.taken =
             (struct previous_lock){.was_ours = turn_is_ours(l),
                                    .released = lock->released && !lock_is_repaired(lock),
+                                   .was_half_taken = lock_is_half_taken(lock),
                                    .released_index = lock->released_index,
                                    .rule = lock->rule};
     l->memory.joining = true;

@@ -56,6 +56,9 @@ why_reset(const struct join *j)
         return "going on alone, because no member could vouch for its log: writes that "
                "only silent or damaged members have are lost; revisions continue above "
                "all that may have been issued";
+    if (j->joint->was_half_taken)
+        return "a command was interrupted while it took the lock; revisions continue "
+               "above all that may have been issued";
     if (j->joint->was_ours)
         return "this directory's log may have lost its end (it is torn or damaged, or "
                "the disk went back to an earlier moment): writes it had acknowledged "

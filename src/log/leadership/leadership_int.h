@@ -51,6 +51,8 @@ struct batch {
 struct previous_lock {
     bool was_ours; /* it named this directory with the last term it asked for or led */
     bool released; /* it was given back with everything in the chain */
+    bool
+        was_half_taken; /* by a command. Only a message needs this, so it is not stored */
     uint64_t released_index;
     uint32_t rule; /* in force */
 };

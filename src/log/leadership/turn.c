@@ -9,7 +9,8 @@
  * the lock, and a candidate waits for it to stop changing.
  *
  * Waiting never frees a LOCAL lock, because its holder's disk may have the only copy of
- * acknowledged writes.
+ * acknowledged writes. The exception is a command's temporary node, which acknowledges
+ * nothing under that rule. Its successor jumps, because the command may have owed a jump.
  *
  * An operator who starts a server wants it to lead, so it takes the lock at once unless a
  * lease is in use. A deposed server returns on its own, so it never deposes a server that
@@ -34,6 +35,7 @@
 #define CLAIM_PAUSE_NS (5 * SECOND)
 #define CLAIM_PAUSE_MAX_NS (30 * SECOND)
 #define RETURN_PAUSE_MAX_NS (300 * SECOND) /* a deposed server may wait forever */
+#define COMMAND_NS (15 * SECOND) /* a live command has replaced the rule LOCAL by then */
 
 /* Our observations of another server's lock. */
 struct turn {
@@ -59,6 +61,13 @@ turn_is_ours(const struct leadership *l)
              (lock->term - l->memory.term < REPAIR_TERMS ||
               term_is_repair_of(lock->term, l->memory.term) ||
               term_is_repair_of(lock->term, l->memory.led_term))));
+}
+
+/* True if acknowledged writes may be on the holder's disk only. */
+static bool
+needs_holders_disk(const struct lock_object *lock)
+{
+    return lock->rule == RULE_LOCAL && !lock_is_half_taken(lock);
 }
 
 static t4_status
@@ -100,6 +109,8 @@ is_silent(const struct lock_object *lock, const struct turn *t, uint64_t now)
 {
     uint64_t lease = lock->lease_ms > 0 ? lock->lease_ms * MILLISECOND : LOCK_LOOK_NS;
 
+    if (lock_is_half_taken(lock))
+        return now - t->since >= COMMAND_NS;
     if (lock->is_watched ? lock->claimant == 0 : lock->lease_ms == 0)
         return false;                       /* it has no reason to change the lock */
     return now - t->since >= lease * 5 / 4; /* lease.pml: WAIT */
@@ -150,8 +161,8 @@ judge(struct leadership *l, struct turn *t, bool *is_free, struct error *error)
     if (lock->n_members > 0)
         return objectlog_refuse_members(l->chain, error);
     *is_free = lock->released || turn_is_ours(l) || takes_over_now(l) ||
-               (lock->rule == RULE_OBJECT && lock->lease_ms == 0 && may_depose(l, t));
-    if (*is_free || lock->rule == RULE_LOCAL)
+               (!needs_holders_disk(lock) && lock->lease_ms == 0 && may_depose(l, t));
+    if (*is_free || needs_holders_disk(lock))
         return T4_OK;
     if (lock->counter != t->counter) {
         t->counter = lock->counter;
@@ -181,8 +192,10 @@ say_who_leads(struct leadership *l)
 static bool
 may_be_alive(const struct lock_object *lock, const struct turn *t)
 {
-    return (t->counter != 0 && lock->counter != t->counter) || lock->rule == RULE_LOCAL ||
-           (!lock->is_watched && lock->lease_ms == 0);
+    if (t->counter != 0 && lock->counter != t->counter)
+        return true;
+    return lock->rule == RULE_LOCAL ? needs_holders_disk(lock)
+                                    : !lock->is_watched && lock->lease_ms == 0;
 }
 
 /* Not BUSY, after which we would try again. */
@@ -196,6 +209,8 @@ refuse_in_use(struct leadership *l, struct error *error)
     if (!lock_is_hosted(lock))
         error_cause(error, CAUSE_STORE_IN_USE);
     error_prepend(error, "the store %s is in use by ", object_url(l->options.store));
+    if (lock_is_half_taken(lock))
+        return error_hint(error, "try again in a few seconds");
     if (l->options.hand_over != NULL && !lock_is_hosted(lock))
         return error_hint(error, "connect to that server, or stop it");
     if (l->options.hand_over != NULL && lock->rule == RULE_LOCAL)
@@ -219,16 +234,18 @@ respect_own_server(struct leadership *l, struct turn *t, struct error *error)
     const struct lock_object *lock = objectlog_lock(l->chain);
     int64_t lease_ms =
         (int64_t)(lock->lease_ms > 0 ? lock->lease_ms : LOCK_LOOK_NS / MILLISECOND);
+    bool is_half_taken = lock_is_half_taken(lock);
+    int64_t patience_ms =
+        is_half_taken ? (int64_t)(COMMAND_NS / MILLISECOND) : 2 * lease_ms + 1000;
     struct t4_object_info info = {.size = sizeof info};
 
-    if (!lock->is_watched || lock->n_members > 0)
+    if (!is_half_taken && (!lock->is_watched || lock->n_members > 0))
         return refuse_in_use(l, error);
-    if (lock->claimant == 0)
+    if (!is_half_taken && lock->claimant == 0)
         objectlog_claim(l->chain, error);
     else if (object_head(l->options.store, slice_str(LOCK_KEY), l->options.set.timeout_ns,
                          &info, error) == T4_OK &&
-             info.modified_ms > 0 &&
-             info.date_ms - info.modified_ms > 2 * lease_ms + 1000)
+             info.modified_ms > 0 && info.date_ms - info.modified_ms > patience_ms)
         t->abandoned = lock->counter;
     return t->abandoned != 0 ? T4_OK : refuse_in_use(l, error);
 }
@@ -282,7 +299,7 @@ turn_wait(struct leadership *l, struct error *error)
             return status;
         if (in_use && l->options.yields)
             return refuse_in_use(l, error);
-        if (objectlog_lock(l->chain)->rule == RULE_LOCAL && !l->options.returns)
+        if (needs_holders_disk(objectlog_lock(l->chain)) && !l->options.returns)
             return objectlog_lock(l->chain)->holder == l->options.incarnation
                        ? refuse_older_self(l, error)
                        : refuse_local(l, error);
