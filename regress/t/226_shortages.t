@@ -227,6 +227,15 @@ def cluster():
 
         ids = {server: server.id() for server in (other, short)}
         fail_each(short, "a change of leader", lead_and_follow, servers.settle)
+        hand_over(other, short)
+        servers.settle()
+        short.faults.fail(1, FOREVER, "thread start")
+        delete_all = request("KV/DeleteRange", key=b"a", range_end=b"b")  # too heavy for the thread that reads the connection
+        calls = []
+        wait_for("a handover", lambda: calls.append(short.client.begin("KV/DeleteRange", delete_all)) or other.leads(), 30)
+        TAP.ok(retry(other.client.put, b"k"), "a leader that gets no thread for its writes hands over")
+        short.faults.good()
+        servers.settle()
         other.stop()
         short.faults.fail(1, FOREVER, "thread start")
         other.start(wait=False)

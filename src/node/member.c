@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
@@ -392,6 +393,15 @@ exchange_watch_rates(struct member *m)
     watch_rate_set(&m->limits->peer_watchers, rate, now);
 }
 
+/* [lock] Most writes then wait for a thread, so another server should lead. */
+static bool
+lacks_thread(struct member *m)
+{
+    if (!atomic_load(&m->intake->drain_queued) || !shortage_of(RESOURCE_THREADS))
+        m->had_thread_at = m->machine.now;
+    return m->machine.now - m->had_thread_at > m->machine.o.wait;
+}
+
 /* [lock] */
 static void
 tick(struct member *m)
@@ -417,7 +427,8 @@ tick(struct member *m)
     attach_to_store(m);
     member_step(m,
                 (struct cluster_event){.kind = EV_TICK,
-                                       .full = atomic_load(&m->limits->disk_full),
+                                       .full = lacks_thread(m) ||
+                                               atomic_load(&m->limits->disk_full),
                                        .busy = m->sync_writes},
                 NULL);
     /* A reader keeps segments on the disk. */

@@ -154,6 +154,7 @@ struct member {
     bool leader_has_votes;      /* as last heard */
     uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
     uint64_t suspended_until; /* on the machine's clock; see member_suspend_votes() */
+    uint64_t had_thread_at;   /* on that clock: when no write last waited for a thread */
     uint32_t lock_holds;      /* see node_cluster_hold_lock() */
 
     /* The lock */
