@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -219,6 +220,26 @@ def changed_files(cluster):
     old_files(cluster, True)
 
 
+def futile_elections(cluster):
+    """Some stores take one write a second to an object."""
+    old, *others = cluster.start(3)
+    lock = Path(cluster.store.path, "leader-lock")
+
+    def term():
+        return int(re.search(rb"^term (\d+)", lock.read_bytes(), re.M)[1])
+
+    first = term()
+    old.pause()
+    flip(Path(cluster.store.path, "manifest+", "latest"))
+    old.kill()
+    began = time.monotonic()
+    wait_for("three elections", lambda: term() >= first + 3)
+    TAP.ok(time.monotonic() - began > 4, "servers that cannot lead without a repair leave the lock alone for seconds")
+    run = command(cluster, "store", "repair")
+    old.start(wait=False)
+    TAP.ok(run.returncode == 0 and retry(others[0].client.put, b"k"), "and lead after it", run.stdout, run.stderr)
+
+
 def run_part(part, *options):
     if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
         with Cluster(*OFTEN, *options) as servers:
@@ -227,7 +248,8 @@ def run_part(part, *options):
 
 PARTS = ((long_gap,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
          (old_files, "--history-retention=0"), (failover, RARELY, "--election-timeout=2000"), (killed, RARELY),
-         (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,))
+         (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,),
+         (futile_elections, RARELY, "--election-timeout=500"))
 for row in PARTS:
     run_part(*row)
 TAP.done()

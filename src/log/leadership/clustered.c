@@ -17,6 +17,8 @@
 #define SETUP_LOOK_NS (100 * MILLISECOND)
 #define SILENT_NS (5 * SECOND) /* after this long, a peer is the better source */
 #define GLANCE_NS (2 * SECOND) /* how long a silent store delays a member's start */
+#define REPAIR_LOOKS 10u       /* by a winner, at a store that needs a repair */
+#define REPAIR_LOOK_NS (SECOND / 2)
 
 /* --- before the protocol starts ----------------------------------------------------- */
 
@@ -86,7 +88,8 @@ convert(struct leadership *l, struct error *error)
     struct leadership_acquired acquired;
     t4_status status;
 
-    if (!lock->released && !turn_is_ours(l) && !l->options.set.take_over_now) {
+    if (!lock->released && !turn_is_ours(l) && !lock_is_half_taken(lock) &&
+        !l->options.set.take_over_now) {
         error_set(error, T4_E_PRECONDITION,
                   "%.200s leads the store without --peer-listen", lock->address);
         return error_hint(error, "restart that server with --peer-listen; if its disk is "
@@ -541,6 +544,24 @@ may_await_repair(const struct leadership *l, bool leads, const struct error *why
                                           &(struct error){0}) == T4_OK));
 }
 
+/*
+ * No winner can lead before a repair, and each election swaps the lock.  Some stores take one write
+ * a second to an object, so a winner keeps its term for a while, or the repair would get no turn.
+ */
+static t4_status
+open_as_winner(struct leadership *l, struct error *error)
+{
+    for (unsigned looks = 1;; looks++) {
+        t4_status status = open_chain(l, true, error);
+
+        if (status == T4_OK)
+            status = objectlog_refuse_old_lock(l->chain, error);
+        if (status != T4_E_CORRUPT || looks == REPAIR_LOOKS ||
+            leadership_pause(l, REPAIR_LOOK_NS, &(struct error){0}) != T4_OK)
+            return status;
+    }
+}
+
 t4_status
 leadership_fetch(struct leadership *l, uint64_t term, bool leads,
                  struct leadership_acquired *out, struct error *error)
@@ -552,7 +573,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     mutex_lock(&l->lock);
     l->stopping = l->finish;
     mutex_unlock(&l->lock);
-    status = open_chain(l, leads, error);
+    status = leads ? open_as_winner(l, error) : open_chain(l, false, error);
     /* A member that exited here would take a good copy out of reach of a repair. */
     if (status == T4_E_CORRUPT ||
         (status == T4_E_INVALID && may_await_repair(l, leads, error))) {
