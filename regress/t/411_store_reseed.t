@@ -472,9 +472,11 @@ def keys_after_reseed(cluster, servers, *flags):
 
 
 def assert_doubt(cluster, chosen, other):
+    """Without eras, the command asks. It offers the copy that has seen the later term, which has the acknowledged writes."""
     wipe(cluster.store.path)
     said = reseed(*directories([other, chosen]), target(cluster, "same"), status=1)
     assert "cannot be compared" in said and "takes the copy on " + chosen.data_dir in said, said
+    assert keys_after_reseed(cluster, (other, chosen), "--accept-loss") == [b"early", b"precious"]
 
 
 def write_unanswered(server, count):
@@ -507,11 +509,12 @@ def uncommitted_tail(cluster, length, *options):
     for servers in (old, new), (fresh, new, old), (old, fresh, new):
         assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
     # Only the stored history orders an empty log against a longer one.
-    assert keys_after_reseed(cluster, (old, fresh), *(["--accept-loss"] if options else [])) == [b"early", b"precious"]
-    if length == "8" and options:
+    if not options:
+        assert keys_after_reseed(cluster, (old, fresh)) == [b"early", b"precious"]
+    else:
         assert_doubt(cluster, chosen=fresh, other=old)
         zero_log(fresh)
-        assert_doubt(cluster, chosen=old, other=fresh)
+        assert_doubt(cluster, chosen=fresh, other=old)
 
 
 def earlier_generation(cluster, *options):
@@ -537,7 +540,7 @@ def earlier_generation(cluster, *options):
     for servers in (given_up, leader), (leader, given_up), (given_up, fresh, stale):
         assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
     if options:
-        assert_doubt(cluster, chosen=given_up, other=fresh)
+        assert_doubt(cluster, chosen=fresh, other=given_up)
     else:
         assert keys_after_reseed(cluster, (given_up, fresh)) == [b"early", b"precious"]
 
