@@ -67,7 +67,7 @@ def prepare(tree: Path, seed: int, count: int) -> list[changes.Change]:
         with (tree / "Makefile.in").open("a") as makefile:
             makefile.write(RULES)
         (tree / "build/runs").mkdir(parents=True)
-        subprocess.run(["../configure", "-q", "--enable-cassert"], cwd=tree / "build", check=True)
+        subprocess.run(["../configure", "-q", "--enable-cassert", "--enable-static-grpc"], cwd=tree / "build", check=True)
         plan.write_text(json.dumps(chosen))
     copy_sources(tree, "regress")
     return [changes.Change(*row) for row in json.loads(plan.read_text())]
@@ -196,7 +196,7 @@ def main() -> int:
                    cwd=tree / "build", stdout=subprocess.DEVNULL, check=True)
     os.environ.pop("CFLAGS", None)  # they were for configure, not for what the tests compile
     runner = Runner(tree / "build", len(chosen))
-    with ThreadPoolExecutor(2 * cores) as pool:
+    with ThreadPoolExecutor(4 * cores) as pool:
         try:
             return 0 if report(runner, pool, chosen) else 1
         finally:
