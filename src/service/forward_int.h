@@ -36,7 +36,8 @@ struct router {
     uint64_t self;              /* [const] */
     struct timer timer;
     uint64_t led_ns;      /* [timer] when there last was a leader */
-    bool was_led;         /* [timer] at the last tick */
+    uint64_t leader;      /* [timer] at the last tick, or 0 */
+    uint64_t changed_ns;  /* [timer] when that last changed */
     uint64_t reported_ns; /* [timer] when we last broadcast our health */
     uint64_t
         hand_over_ns; /* [timer] when to give up the lead, if keys are still lacking */

@@ -396,6 +396,14 @@ was_sent_to(const struct router *t, const struct service_request *r, uint64_t pe
     return r->route.target == peer;
 }
 
+/* A former leader whose disk hangs still talks to us, but never answers these. */
+static bool
+is_stranded(const struct router *t, const struct service_request *r, uint64_t now)
+{
+    return (r->op == SERVICE_LEASE_KEEPALIVE || operation_is(r, OP_KEYS_ONLY)) &&
+           now - t->changed_ns >= 2 * t->peers.election_ns;
+}
+
 /* A frozen leader keeps its connections open. A closed connection is left to
  * service_peer_down(), which knows whether the peer said goodbye. */
 static bool
@@ -407,7 +415,9 @@ is_overdue(const struct router *t, const struct service_request *r, uint64_t now
     return t->stopping || (r->deadline_ns != 0 && now >= r->deadline_ns) ||
            service_is_abandoned(r) ||
            (r->route.target != leader && !operation_is(r, OP_EACH_SERVER) &&
-            t->peers.silence_ms(t->peers.arg, r->route.target) >= patience / MILLISECOND);
+            (t->peers.silence_ms(t->peers.arg, r->route.target) >=
+                 patience / MILLISECOND ||
+             (leader != 0 && leader == t->leader && is_stranded(t, r, now))));
 }
 
 /* A leader of version 0.3.0 ignores this. */
@@ -494,11 +504,14 @@ static void
 watch_leader(struct router *t, uint64_t now)
 {
     bool was_leaderless = t->leaderless;
-    bool is_led = node_cluster_leader(t->service->node) != 0;
+    uint64_t leader = node_cluster_leader(t->service->node);
+    bool is_led = leader != 0;
 
-    if (is_led || t->was_led) /* the loss of a leader causes a tick */
+    if (leader != t->leader)
+        t->changed_ns = now;
+    if (is_led || t->leader != 0) /* the loss of a leader causes a tick */
         t->led_ns = now;
-    t->was_led = is_led;
+    t->leader = leader;
     t->leaderless = now - t->led_ns >= LEADERLESS_NS(t);
     if (t->leaderless && !was_leaderless)
         t->peers.leaderless(t->peers.arg);
@@ -522,9 +535,9 @@ tick(struct timer *timer)
     mutex_lock(&t->lock);
     must_hurry = t->held.first != NULL || t->watches_callers;
     mutex_unlock(&t->lock);
-    timer_set_tick(timer, must_hurry                              ? RETRY_NS
-                          : t->was_led && t->peers.borrows_roster ? CALM_TICK_NS
-                                                                  : TICK_NS);
+    timer_set_tick(timer, must_hurry                                  ? RETRY_NS
+                          : t->leader != 0 && t->peers.borrows_roster ? CALM_TICK_NS
+                                                                      : TICK_NS);
 }
 
 void
