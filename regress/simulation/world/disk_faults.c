@@ -735,6 +735,7 @@ cloned_disk(void)
         return false;
     if (clone == NULL)
         clone = server_new("clone");
+    disk_health(disk_of(clone))->volume_bytes = disk_health(disk_of(s))->volume_bytes;
     disk_restore(disk_of(clone), some_image(s));
     snprintf(clone->name, sizeof clone->name, "%s", s->name);
     clone->is_damaged = s->is_damaged;
