@@ -220,6 +220,24 @@ def changed_files(cluster):
     old_files(cluster, True)
 
 
+def lost_last_segment(cluster):
+    """Only the lock, which a change of members has rewritten, shows that the log was longer."""
+    leader, follower, leaver = cluster.start(3)
+    stored(leader, b"a", b"b")
+    leaver.stop()
+    cluster.settle()
+    expected = contents(leader)
+    follower.kill()
+    leader.kill()
+    objects(cluster, "wal")[-1].unlink()
+    logged(leader.start(wait=False), "no write is missing here")
+    follower.start(wait=False)
+    leader = cluster.settle()[0]
+    TAP.equal(contents(leader), expected, "after a crash of all members, the last leader uploads a lost last segment again")
+    TAP.ok(retry(leader.client.put, b"c").header.revision < 10, "without a jump")
+    check_store(cluster, leader, "a lost last segment")
+
+
 def futile_elections(cluster):
     """Some stores take one write a second to an object."""
     old, *others = cluster.start(3)
@@ -249,7 +267,7 @@ def run_part(part, *options):
 PARTS = ((long_gap,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
          (old_files, "--history-retention=0"), (failover, RARELY, "--election-timeout=2000"), (killed, RARELY),
          (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,),
-         (futile_elections, RARELY, "--election-timeout=500"))
+         (lost_last_segment, RARELY), (futile_elections, RARELY, "--election-timeout=500"))
 for row in PARTS:
     run_part(*row)
 TAP.done()

@@ -12,7 +12,7 @@
  * slot that the lost segment must be restored to.
  *
  * We pass a gap that the newest checkpoint or our own log covers, and leave its slots free.
- * The checkpointer then repairs it (data/checkpoint/repair.c). A single server that led last
+ * The checkpointer then repairs it (data/checkpoint/repair.c). The directory that led last
  * simply uploads a lost end again.
  *
  * A damaged slot at the end may have held any entries.  Only the directory that filled it can
@@ -416,8 +416,8 @@ has_entries_to(const struct leadership *l, uint64_t index)
 static bool
 may_upload_again(const struct leadership *l, uint64_t index)
 {
-    return !l->is_clustered && led_last(l) && l->log_is_whole &&
-           (l->options.built_in || turn_is_ours(l)) && has_entries_to(l, index);
+    return led_last(l) && l->log_is_whole && has_entries_to(l, index) &&
+           (l->options.built_in || l->is_clustered || turn_is_ours(l));
 }
 
 /* Two logs with the same entry agree on all earlier ones. */
@@ -575,6 +575,7 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
             if (l->memory.place.next_slot > f.free)
                 objectlog_place(l->chain, &l->memory.place);
             accept_loss(l, &f, (struct chain_floor){0});
+            l->log_is_short &= !l->is_clustered; /* members go on to compare their logs */
             break;
         }
         status = pass_gap(l, &f, error);
