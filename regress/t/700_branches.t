@@ -174,6 +174,7 @@ def registry():
                "nothing is deleted if the registry was rolled back")
         os.unlink(path)
         refused(family.run("branch", "fork", "z"), "is missing", "a lost registry is not replaced")
+        refused(family.run("branch", "reset", "b"), "is missing", "and does not pass for a database without branches")
         refused(family.run("verify"), "branches/latest", "verify reports it")
 
 

@@ -77,6 +77,8 @@ t4_status branch_check_name(const char *name, struct error *error);
 const char *branch_last_word(const char *name);
 t4_status branch_missing(const char *name, struct error *error);
 t4_status branch_registry_lost(const struct database *d, struct error *error);
+/* Without its registry, only their folders show that a database has children (I8). */
+t4_status database_check_no_folders(struct database *d, struct error *error);
 /* Reads the lock anew, before an edit of the registry.  A lost lock forbids nothing. */
 t4_status database_check_role(const struct database *d, enum store_use use,
                               struct error *error);

@@ -187,13 +187,45 @@ database_read_unordered(struct database *d, struct error *error)
 }
 
 static t4_status
+note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)key, (void)info;
+    *(bool *)found = true;
+    return T4_OK;
+}
+
+t4_status
+database_check_no_folders(struct database *d, struct error *error)
+{
+    char prefix[BRANCH_FOLDER_BYTES];
+    struct database root;
+    bool found = false;
+    t4_status status;
+
+    branch_folder_key(prefix, (struct branch_folder){object_folder(d->store).id, 1});
+    strchr(prefix, '-')[1] = '\0';
+    database_at(d->options, (struct branch_folder){0, 0}, &root);
+    status = objectlog_list(root.log, prefix, "", note_any, &found, error);
+    database_close(&root);
+    return found ? branch_registry_lost(d, error) : status;
+}
+
+static t4_status
 find_child(struct database *parent, struct t4_slice word, struct branch_line *line,
            struct database *d, struct error *error)
 {
     const struct registry *r;
     t4_status status = objectlog_read_registry(parent->log, &r, error);
-    const struct branch_line *found = registry_find_name(r, word);
+    const struct branch_line *found;
 
+    if (status == T4_OK && r->counter == 0 &&
+        (status = database_check_no_folders(parent, error)) == T4_E_CORRUPT) {
+        /* The first fork may have made both meanwhile. */
+        status = objectlog_read_registry(parent->log, &r, error);
+        if (status == T4_OK && r->counter == 0)
+            return branch_registry_lost(parent, error);
+    }
+    found = registry_find_name(r, word);
     if (status != T4_OK || found == NULL)
         return status != T4_OK ? status : T4_E_NOTFOUND;
     *line = *found;

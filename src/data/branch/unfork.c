@@ -330,31 +330,6 @@ remove_database(struct database *parent, struct branch_line *line, struct databa
     return status;
 }
 
-static t4_status
-note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
-/* Without its registry, only their folders show that a branch has children (I8). */
-static t4_status
-check_no_folders(struct database *d, struct error *error)
-{
-    char prefix[BRANCH_FOLDER_BYTES];
-    struct database root;
-    bool found = false;
-    t4_status status;
-
-    branch_folder_key(prefix, (struct branch_folder){object_folder(d->store).id, 1});
-    strchr(prefix, '-')[1] = '\0';
-    database_at(d->options, (struct branch_folder){0, 0}, &root);
-    status = objectlog_list(root.log, prefix, "", note_any, &found, error);
-    database_close(&root);
-    return found ? branch_registry_lost(d, error) : status;
-}
-
 /* A branch that has lost its lock or manifest cannot be marked, nor can it start. */
 static t4_status
 remove_damaged(struct database *parent, struct database *d, struct error *error)
@@ -371,7 +346,7 @@ remove_damaged(struct database *parent, struct database *d, struct error *error)
         return error_hint(error, "unfork them first");
     }
     if (status == T4_OK && r->counter == 0)
-        status = check_no_folders(d, error);
+        status = database_check_no_folders(d, error);
     if (status == T4_OK)
         status = checkpoint_erase(&gc, error);
     return status == T4_OK ? objectlog_edit_registry(parent->log, drop_line, &id, error)
