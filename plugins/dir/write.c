@@ -331,11 +331,12 @@ dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     st = fill(s, call, put, fd); /* (1) */
     if (st == T4_OK)
         st = publish(s, call, put, fd, temporary, path);
-    if (st == T4_OK) {
+    /* A writer that repeats a put takes its own object for stored, so a refusal syncs too. */
+    if (st == T4_OK || st == T4_E_PRECONDITION) {
         number = sync_folders(s->fd, path);
         if (number != 0) {
-            dir_fail(s, call, number, T4_E_UNKNOWN, "sync the folder of", put->key);
-            st = T4_E_UNKNOWN;
+            st = st == T4_OK ? T4_E_UNKNOWN : T4_E_UNAVAILABLE;
+            dir_fail(s, call, number, st, "sync the folder of", put->key);
         }
     }
     if (st == T4_OK)

@@ -12,6 +12,7 @@
  *   eio                      fdatasync, fsync and writes through O_DSYNC fail with EIO
  *   once                     only the first of those fails. Later ones succeed, although
  *                            the kernel has lost the data of the first
+ *   folders                  only the syncs of folders fail
  *   hang                     a sync on a thread that reads a socket creates CONTROL.hung, and waits
  *   engine                   so does a sync on the engine thread
  *   copy                     so does a sync on the thread that copies a peer's data
@@ -61,6 +62,7 @@ enum fault {
     FAULT_ENGINE,
     FAULT_SLOW,
     FAULT_COPY,
+    FAULT_FOLDERS,
     FAULT_RENAME,
     FAULT_ZEROS,
     FAULT_KILL,
@@ -71,11 +73,13 @@ enum fault {
 static const struct {
     const char *word;
     enum fault fault;
-} words[] = {
-    {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
-    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
-    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS},       {"engine", FAULT_ENGINE},
-    {"kill", FAULT_KILL},   {"copy", FAULT_COPY},         {"slow", FAULT_SLOW}};
+} words[] = {{"eio", FAULT_EIO},           {"once", FAULT_ONCE},
+             {"hang", FAULT_HANG},         {"write", FAULT_WRITE},
+             {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
+             {"read", FAULT_READ},         {"zeros", FAULT_ZEROS},
+             {"engine", FAULT_ENGINE},     {"kill", FAULT_KILL},
+             {"copy", FAULT_COPY},         {"slow", FAULT_SLOW},
+             {"folders", FAULT_FOLDERS}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -308,12 +312,15 @@ hang_if_polling(void)
 static int
 sync_call(int fd, int (*call)(int))
 {
+    struct stat st;
     int64_t left;
     bool fails;
 
     hang_if_polling();
     pthread_mutex_lock(&lock);
-    fails = ours(fd) && sync_fails(fault(&left));
+    fails = ours(fd) &&
+            (fault(&left) == FAULT_FOLDERS ? fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)
+                                           : sync_fails(fault(&left)));
     pthread_mutex_unlock(&lock);
     if (!fails)
         return call(fd);

@@ -16,6 +16,7 @@ import urllib.request
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+import storetest  # noqa: E402
 import t4test  # noqa: E402
 from diskfault import (FULL, NEARLY_FULL, Disk, error_of, lost, put_until_refused,  # noqa: E402
                        start_with_whole_reserve, wait_for_reserve)
@@ -87,12 +88,30 @@ def failing_disk():
         client.close()
 
 
+def failing_store():
+    """The repeated put finds its own file, whose name a power failure could still undo."""
+    import etcdclient
+    with storetest.DirStore() as store, storetest.server(store) as server:
+        disk = Disk(server, folder=store.path)
+        client = etcdclient.Client(server.start().address)
+        client.put(b"first")
+        disk.says("folders")
+        seen = len(store.requests())
+        put = client.begin("KV/Put", etcdclient.api.PutRequest(key=b"k"))
+        until(lambda: put.done() or sum(line.startswith("put wal/") for line in store.requests()[seen:]) >= 3)
+        TAP.ok(not put.done(), "no write is acknowledged while a directory store cannot sync its folders", store.requests()[seen:])
+        disk.good()
+        TAP.equal(put.exception(), None, "it is once the store can")
+        client.close()
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     full_disk(start_with_whole_reserve, 10)
     full_disk(t4test.T4.start, 0)  # a reserve that cannot grow raises the alarm sooner
     failing_disk()
+    failing_store()
     TAP.done()
 
 
