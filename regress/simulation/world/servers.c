@@ -83,6 +83,10 @@ had_to_stop(const struct life *life)
          trouble_since(TROUBLE_MISS, life->began)) &&
         strstr(log, " INFO ready ") == NULL && life->process->exit_status == 1)
         return true;
+    /* So does the winner of an election, if the bucket was set back. */
+    if (trouble_since(TROUBLE_BUCKET, asked_at) &&
+        strstr(why, "is older than this data directory remembers") != NULL)
+        return true;
     return s->is_damaged ||
            (trouble_during(TROUBLE_LISTING, life->began, sim_now()) > 0 &&
             strstr(why, "no archive below log/") != NULL) ||
