@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -146,6 +147,21 @@ def sleeper(cluster):
     wait_for("the key", lambda: server.rest("red").get("/keys/a").status == 200)
 
 
+def sleepers_history(cluster):
+    """a wake does not take lost history for whole"""
+    server = cluster.add("--fleet", *SCRUB, OFTEN, "--sleep-after=1s", kind=FleetMember)
+    server.start(wait=False)
+    cluster.settle()
+    folder = server.create("red", no_auth=True)["url"].split("file://")[1]
+    wait_for("checkpoints", lambda: server.rest("red").put("/keys/a", b"1").status < 300 and
+             len(list(Path(folder).glob("checkpoint+/*/*/*"))) > 2)
+    server.wait_state("red", "asleep")
+    objects(folder, "checkpoint")[0].unlink()
+    wait_for("the finding", lambda: "lost data of a sleeping database" in server.log())
+    wait_for("the end of the loss", lambda: server.rest("red").get("/keys/a") and "complete again" in server.log())
+    assert re.search("rebuilt|gave up", server.log().split("complete again")[0])
+
+
 def deposed(cluster):
     """a late repair does not overwrite the next leader's fence"""
     old = single(cluster, *SCRUB, "--log-level=debug").start()
@@ -164,4 +180,4 @@ def deposed(cluster):
     survives(cluster, new)
 
 
-run_cases([(case,) for case in (archive, built_in, branch, restored, sleeper, deposed)])
+run_cases([(case,) for case in (archive, built_in, branch, restored, sleeper, sleepers_history, deposed)])

@@ -28,6 +28,7 @@ new_scrub(struct scrubbing *s)
         .spent_until_ns = &o->watch->spent_until_ns,
         .is_hosted = o->hand_over != NULL,
         .is_tenant = o->may_take_lock != NULL,
+        .lacks_history = s->core->loss.level == LOSS_OF_HISTORY,
         .end_slot = &s->end_slot,
         .newest = leads ? leadership_manifest(s->core->leadership) : NULL,
         .repair = leads ? s->repair : NULL,

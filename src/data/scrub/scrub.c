@@ -420,9 +420,11 @@ describe(const struct scrub *s, struct scrub_view *out)
     const struct fault *f = faults_of(s, &n);
     char more[48] = "";
 
-    out->is_certain = s->has_checked && s->retry_pause_ns == 0;
+    out->is_certain = s->has_checked && s->retry_pause_ns == 0 &&
+                      (!s->options.lacks_history || s->all.due_ns != 0);
     for (size_t i = 0; i < n; i++) {
-        out->is_certain &= f[i].strikes >= STRIKES || !f[i].damage.is_needed;
+        out->is_certain &= f[i].strikes >= STRIKES ||
+                           (!f[i].damage.is_needed && !s->options.lacks_history);
         if (f[i].strikes < STRIKES)
             continue;
         if (lost++ == 0) /* needed ones come first */
@@ -453,6 +455,7 @@ scrub_step(struct scrub *s, struct scrub_view *out)
         out->status = work(s, now);
     object_work_in_background(false);
     describe(s, out);
+    s->options.lacks_history &= !out->is_certain;
     out->finished_ms = s->finished_ms;
     out->bytes = s->bytes;
     now = env_now_ns(s->options.env);
@@ -485,7 +488,7 @@ scrub_new(const struct scrub_options *options)
     struct scrub *s = mem_zalloc(sizeof *s);
 
     s->options = *options;
-    s->all.due_ns = UINT64_MAX;
+    s->all.due_ns = options->lacks_history ? 0 : UINT64_MAX;
     s->saved_ns = env_now_ns(options->env);
     return s;
 }

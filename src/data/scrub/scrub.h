@@ -30,6 +30,8 @@ struct scrub_options {
     bool is_hosted; /* so other scrubs read the files of its ancestors */
     bool is_tenant; /* of a fleet */
     bool
+        lacks_history; /* an earlier scrub has found that, so only a check of all can end it */
+    bool
         is_brief; /* it checks only that a recovery finds its objects, and writes nothing */
 
     _Atomic uint64_t *end_slot; /* or NULL; the chain has all slots below this one */
