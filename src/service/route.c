@@ -400,7 +400,9 @@ was_sent_to(const struct router *t, const struct service_request *r, uint64_t pe
 static bool
 is_stranded(const struct router *t, const struct service_request *r, uint64_t now)
 {
-    return (r->op == SERVICE_LEASE_KEEPALIVE || operation_is(r, OP_KEYS_ONLY)) &&
+    return (r->op == SERVICE_LEASE_KEEPALIVE || r->op == SERVICE_LEASE_TIME_TO_LIVE ||
+            r->op == SERVICE_LEASE_LEASES || operation_is(r, OP_KEYS_ONLY) ||
+            operation_is(r, OP_SIZE_LIMIT)) &&
            now - t->changed_ns >= 2 * t->peers.election_ns;
 }
 
