@@ -254,9 +254,11 @@ open_root(struct t4_store *s, struct t4_call *call)
             number = errno;
         if (fd >= 0)
             close(fd);
-        if (number != 0)
+        if (number != 0) {
+            rmdir(s->path); /* or the next start would take it for durable */
             return dir_fail(s, call, number, T4_E_IO, "sync the folder above it",
                             (struct t4_slice){0});
+        }
     } else if (errno == ENOENT)
         return s->host->fail(call, T4_E_NOTFOUND, s->path,
                              "the folder above it is missing",

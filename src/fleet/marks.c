@@ -65,6 +65,8 @@ mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error)
                 f->env->sync_dir(f->env->state, f->options.set->place.data_dir, error);
         if (status == T4_OK)
             status = env_replace_file(f->env, folder, file, fill, &text, error);
+    } else { /* its writer may have been killed before this sync */
+        status = f->env->sync_dir(f->env->state, folder, error);
     }
     mem_free(folder);
     return status;
