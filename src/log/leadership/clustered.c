@@ -176,7 +176,8 @@ glance_at_lock(struct leadership *l, struct error *error)
     if (status == T4_OK && lock.counter > 0 && !lock.released &&
         lock_is_hosted(&lock) != (l->options.hand_over != NULL))
         status = T4_E_PRECONDITION;
-    if (status == T4_OK && lock_is_repaired(&lock) && !lock_suits_cluster(&lock))
+    if (status == T4_OK && !lock_suits_cluster(&lock) &&
+        (lock_is_repaired(&lock) || lock_is_half_taken(&lock)))
         status = T4_E_PRECONDITION;
     if (status == T4_OK && lock.counter > 0 && must_read_chain(l))
         status = T4_E_PRECONDITION;

@@ -215,9 +215,11 @@ join_verify_place(struct leadership *l, struct error *error)
     enum finding finding;
     t4_status status;
 
-    if (l->wal == NULL || l->found != OBJECTLOG_COMPLETE || l->place_is_proven ||
-        !remembers_database(l) || l->memory.place.next_slot == 0 ||
-        l->memory.place.next_slot < known->next_slot || l->memory.place.term == m->term)
+    /* A winner looks again: a leader in between may have uploaded a lost end into other slots. */
+    if (l->wal == NULL || l->found != OBJECTLOG_COMPLETE ||
+        (l->place_is_proven && !l->is_elected) || !remembers_database(l) ||
+        l->memory.place.next_slot == 0 || l->memory.place.next_slot < known->next_slot ||
+        l->memory.place.term == m->term)
         return T4_OK;
     status = look_back(l, known, &finding, error);
     if (status != T4_OK)

@@ -412,12 +412,18 @@ has_entries_to(const struct leadership *l, uint64_t index)
            (index <= covered || wal_has(l->wal, covered + 1));
 }
 
-/* Our predecessor is dead, so it cannot be writing beyond the slot that we will fence. */
+/*
+ * Our predecessor must not be writing beyond the slot that we will fence.  A single server knows
+ * that it is dead.  A cluster's winner may be a copy, but members then compare their logs.
+ */
 static bool
 may_upload_again(const struct leadership *l, uint64_t index)
 {
+    const struct lock_object *lock = objectlog_lock(l->chain);
+
     return led_last(l) && l->log_is_whole && has_entries_to(l, index) &&
-           (l->options.built_in || l->is_clustered || turn_is_ours(l));
+           (l->is_clustered ? lock->n_members > 0
+                            : l->options.built_in || turn_is_ours(l));
 }
 
 /* Two logs with the same entry agree on all earlier ones. */
@@ -570,15 +576,20 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
     t4_status status = T4_OK;
 
     while (status == T4_OK && f.lost_to > 0) {
-        if (f.n_behind == f.n_fences && f.free >= newest->place.next_slot &&
-            f.tail.next_slot == f.free && may_upload_again(l, f.known_index)) {
+        bool may_upload = f.n_behind == f.n_fences && f.free >= newest->place.next_slot &&
+                          f.tail.next_slot == f.free &&
+                          may_upload_again(l, f.known_index);
+
+        /* Followers remember the lost segment, so a cluster prefers to rebuild the same one. */
+        status = may_upload && !l->is_clustered ? T4_E_NOTFOUND : pass_gap(l, &f, error);
+        if (status == T4_E_NOTFOUND && may_upload) {
             if (l->memory.place.next_slot > f.free)
                 objectlog_place(l->chain, &l->memory.place);
             accept_loss(l, &f, (struct chain_floor){0});
             l->log_is_short &= !l->is_clustered; /* members go on to compare their logs */
+            status = T4_OK;
             break;
         }
-        status = pass_gap(l, &f, error);
         if (status == T4_E_NOTFOUND)
             return refuse(l, &f, error);
         if (status == T4_OK)
