@@ -18,6 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import storetest  # noqa: E402
 import t4test  # noqa: E402
+from clustertest import Cluster, retry  # noqa: E402
 from diskfault import (FULL, NEARLY_FULL, Disk, error_of, lost, put_until_refused,  # noqa: E402
                        start_with_whole_reserve, wait_for_reserve)
 from storetest import metric, until  # noqa: E402
@@ -88,6 +89,32 @@ def failing_disk():
         client.close()
 
 
+def fails_when_quiet(server, disk):
+    """After a quiet second, a server syncs a mark of its log's end. Returns whether a failure of that ends it."""
+    def syncs():
+        return metric(server, "t4_wal_fsync_seconds_count")
+
+    while server.running():
+        before = syncs()
+        retry(server.client.put, b"k")
+        retry(server.client.range, b"k")
+        disk.says("eio")
+        if not until(lambda n=before: not server.running() or syncs() >= n + 2, 60):
+            return False
+        disk.good()  # if it still runs, the mark came before the fault
+    return server.wait() == 1 and "Input/output error" in server.log()
+
+
+def failing_mark():
+    with Cluster("--election-timeout=3000") as cluster:
+        disks = {server: Disk(server, os.path.join(server.data_dir, "wal")) for server in (cluster.add(), cluster.add())}
+        for server in disks:
+            server.start(wait=False)
+        leader, follower = cluster.settle()
+        for name, server in ("follower", follower), ("leader", leader):
+            TAP.ok(fails_when_quiet(server, disks[server]), "an idle %s exits when a sync fails" % name, server.log_tail())
+
+
 def failing_store():
     """The repeated put finds its own file, whose name a power failure could still undo."""
     import etcdclient
@@ -111,6 +138,7 @@ def main():
     full_disk(start_with_whole_reserve, 10)
     full_disk(t4test.T4.start, 0)  # a reserve that cannot grow raises the alarm sooner
     failing_disk()
+    failing_mark()
     failing_store()
     TAP.done()
 
