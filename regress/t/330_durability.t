@@ -13,6 +13,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import sys
 import threading
@@ -25,6 +26,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
 import storetest  # noqa: E402
+from clocktest import Clock  # noqa: E402
 from storetest import DirStore, GcsStore, Load, S3Store, metric, server, until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -173,6 +175,34 @@ def fencing(store):
         TAP.ok(until(lambda: "deposed" in old.log()), "%s: so does its log" % store.name)
         client.close()
         old_client.close()
+
+
+def unused_lease(store):
+    """Without a lease in use, a start need not wait for a claim, which would take 250 s."""
+    def lock():
+        with open(os.path.join(store.path, "leader-lock"), "rb") as file:
+            return file.read()
+
+    def is_idle(clock):
+        clock.advance(61)
+        return b"\nlease-ms 0\n" in lock()
+
+    clocks = Clock(), Clock()
+    with server(store, "--leadership-lease=500ms") as old, server(store, "--leadership-lease=500ms") as new:
+        old.environment, new.environment = (clock.environment for clock in clocks)
+        client, other = api().Client(old.start().address), api().Client(new.address)
+        put(client, b"before")
+        TAP.ok(until(lambda: is_idle(clocks[0])), "an idle server gives up its lease", lock())
+        new.start(wait=False)
+        TAP.ok(until(lambda: readyz(new)[0] == 200, 60), "a second server then takes the lock at once", new.log_tail())
+        TAP.equal(len(get(other, b"before").kvs), 1, "... and has every write")
+        assert until(lambda: is_idle(clocks[1]))
+        TAP.equal(status_of(lambda: get(client, b"before"))[0], "UNAVAILABLE", "the first one answers no read without a lease")
+        assert until(lambda: re.search(rb"\nclaimant 0*[1-9a-f]", lock()) or "restarting" in old.log())
+        TAP.equal((status_of(lambda: put(other, b"after"))[0], "restarting" in old.log()), ("OK", False),
+                  "... and only claims the lock of its idle successor")
+        client.close()
+        other.close()
 
 
 # ---- outages ------------------------------------------------------------------------------------------
@@ -561,6 +591,30 @@ def own_disk(store):
         client.close()
 
 
+def long_tail(store):
+    """Async: a start and a stop upload more segments than the window holds."""
+    with server(store, "--wal-sync-upload=false", "--upload-max-age=1h", "--upload-segment-size=64KiB") as instance:
+        client = api().Client(instance.start().address)
+        keys = []
+        for name in "start", "stop":
+            store.control("hold put wal/")
+            for _ in range(4 * store.window):
+                keys.append(b"key%d" % len(keys))
+                put(client, keys[-1], bytes(70000))
+            if name == "start":
+                instance.kill()
+                store.control()
+                instance.start()
+            else:
+                store.control("latency 20")
+                TAP.equal(instance.stop(), 0, "async: a clean stop with a backlog of many segments")
+        shutil.rmtree(instance.data_dir)
+        store.control()
+        instance.start()
+        TAP.equal([key for key in keys if not get(client, key).kvs], [], "async: a start and a stop upload all of it")
+        client.close()
+
+
 def copied_disk(store):
     with server(store) as instance, server(store) as copy:
         instance.start()
@@ -650,7 +704,7 @@ def main():
     only = os.environ.get("T4_DURABILITY_ONLY", "").split()
     for part in (outage_sync, outage_async, refusals_in_between, restart_in_outage,
                  uploads_for_a_reason, old_disk, failed_take_over, own_disk, copied_disk,
-                 other_stores, per_request, compacted_before_outage):
+                 other_stores, per_request, compacted_before_outage, long_tail, unused_lease):
         if only and part.__name__ not in only:
             continue
         with DirStore() as store:
