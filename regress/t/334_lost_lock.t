@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -16,7 +17,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clustertest import retry, wait_for
 from etcdclient import api
 from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
-from storetest import metric
+from storetest import Store, metric
+from t4test import T4
 
 LOCK, MANIFEST = "leader-lock", "manifest/latest"
 SHORT_LEASE = "--leadership-lease=2s"
@@ -221,6 +223,54 @@ def restored_prefix(cluster, state):
     retry(new.client.put, b"restored")
 
 
+def repair(cluster, store=None):
+    """Returns the command's words. The store, if any, adds faults."""
+    place = store.options() if store else ["--object-store=" + cluster.store.plain_url]
+    return ["store", "repair", "--leadership-lease=500ms", *place]
+
+
+def unfinished_repair(cluster):
+    """no command or server takes a lock that a repair has not released; then a deposed server does"""
+    deposed, last = single(cluster, SHORT_LEASE), single(cluster, "--take-over-now", "--leadership-lease=10m")
+    deposed.start()
+    last.start().client.put(b"before")
+    last.client.put(b"later")
+    wait_for("the news", lambda: "deposed" in deposed.log())
+    last.kill()
+    with deposed.frozen(), Store(cluster.store.plain_url) as slow:
+        path(cluster, LOCK).unlink()
+        slow.control("hold-answer put " + LOCK)
+        with subprocess.Popen([T4.binary, *repair(cluster, slow)], stdout=subprocess.DEVNULL) as command:
+            try:
+                wait_for("a new lock", path(cluster, LOCK).exists)
+            finally:
+                command.kill()
+        lock, seen = path(cluster, LOCK).read_bytes(), len(deposed.store.requests())
+    restore = [T4.binary, "restore", "--to-revision=2", "--in-place", "--object-store=" + cluster.store.plain_url]
+    done = subprocess.run(restore, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and "is in use" in done.stderr, done
+    refuses(single(cluster), "may be on that disk only")
+    wait_for("looks that outlast the lease", lambda: deposed.store.requests()[seen:].count(f"get {LOCK} OK") >= 4)
+    assert path(cluster, LOCK).read_bytes() == lock and "restarting" not in deposed.log()
+    t4(*repair(cluster))
+    assert retry(deposed.client.range, b"later").kvs
+
+
+def member_awaits_repair(cluster):
+    """a member that started without the lock leads after a repair, although another server led last"""
+    member = cluster.start(1)[0]
+    durable_put(member, b"first").result()
+    member.stop()
+    last = single(cluster)
+    last.start().client.put(b"before")
+    last.stop()
+    path(cluster, LOCK).unlink()
+    member.start(wait=False)
+    retry(member.client.range, b"first", serializable=True)
+    t4(*repair(cluster))
+    assert wait_for("a leader", lambda: member.client.range(b"before"), 60).kvs
+
+
 def outage(cluster):
     """in an outage, a cluster's leader is degraded, but has lost nothing"""
     leader = cluster.start(2)[0]
@@ -231,7 +281,7 @@ def outage(cluster):
     write.result()
 
 
-CASES = [(restored_prefix, "running"), (restored_prefix, "stopped"),
+CASES = [(restored_prefix, "running"), (restored_prefix, "stopped"), (unfinished_repair,), (member_awaits_repair,),
          *((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),
          (old_lock,), (prefix_set_back,), (snapshot_without_store,), (deleted_prefix,), (old_lock_in_cluster,),
