@@ -210,6 +210,33 @@ def accepted_loss():
                    name + ": after --accept-loss, an old disk blames itself, not the store")
 
 
+def restarted_member():
+    """A member usually starts without reading the chain. It would then take the lock before it notices."""
+    def is_refused(words, name):
+        lock, seen = (site.path / "leader-lock").read_bytes(), len(member.log())
+        said = refusal(member)
+        TAP.ok(words in said and "listening" not in member.log()[seen:] and (site.path / "leader-lock").read_bytes() == lock,
+               "a member neither serves nor takes the lock " + name, said)
+
+    with Site(1) as site:
+        member, manifest = site.add(), site.path / MANIFEST
+        session(member, "k=old")
+        older, copy = manifest.read_bytes(), shutil.copytree(site.path, site.path.parent / "copy")
+        checkpoint(site, member)
+        session(member, "paid=1")
+        newer = manifest.read_bytes()
+        manifest.write_bytes(older)
+        is_refused("older", "under an older manifest")
+        manifest.write_bytes(newer)
+        counter = int(site.line(MANIFEST, "counter"))
+        shutil.rmtree(site.path)
+        copy.rename(site.path)
+        while int(site.line(MANIFEST, "counter")) < counter:
+            session(site.first, "k=other")
+        checkpoint(site, site.first)
+        is_refused("acknowledged writes", "of a prefix that was set back and used again")
+
+
 def replaced_tail():
     with Site(1, "--wal-sync-upload=false", "--take-over-now") as site:
         first, second = site.first, single(site, "--upload-max-age=10ms")
@@ -324,8 +351,8 @@ def newer_standby():
 
 
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
-             replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore, slow_successor,
-             old_disk_as_standby, newer_standby):
+             restarted_member, replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore,
+             slow_successor, old_disk_as_standby, newer_standby):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()
