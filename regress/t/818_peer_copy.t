@@ -65,9 +65,11 @@ def behind():
             put(a, b"not uploaded")
             retry(a.client.compact, put(a, b"but in the engine"), True)
             disks[c].says("copy")
+            c.store.control("fail get * 1000000 before")  # a bucket that answers, but delivers nothing, is no better
             c.start(wait=False)
             wait_for("a copy", Path(disks[c].path + ".hung").exists)
             c.kill()
+            c.store.control("outage")
             for name in "incoming", "incoming", "store-memory", "wal", "data.mdb":
                 disks[c].says("rename /" + name)
                 put(a, b"before " + name.encode())
