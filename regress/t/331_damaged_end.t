@@ -49,11 +49,11 @@ def check_restored(site, former):
     check_copies(site)
 
 
-def check_refusal(site):
+def check_refusal(site, reason="its end is damaged"):
     before = site.copy()
     site.start()
     server = site.servers[0]
-    assert server.wait(120) == 1 and "its end is damaged" in server.log_tail(3) and "--accept-loss" in server.log_tail(3)
+    assert server.wait(120) == 1 and reason in server.log_tail(3) and "--accept-loss" in server.log_tail(3)
     assert all(body == before.get(key) for key, body in site.copy().items() if key != LOCK and "probe/" not in key)
 
 
@@ -148,6 +148,25 @@ def unproven(site):
     site.check_bucket()
 
 
+def remembered(site):
+    """a disk needs no jump if it remembers the place after the damage, but does if that is just before it"""
+    site.launch()
+    for end in site.stop, site.kill:
+        site.put()
+        end()
+        damage(site, 1)
+        forget_slots(site)
+        site.start()
+        site.check_writes()
+        site.put()
+        assert (site.revision > JUMP) == (end == site.kill)
+        if end == site.stop:
+            wait_for("the repair", lambda: "was written again" in site.servers[0].log())
+            site.stop()
+            site.start()
+    site.check_bucket()
+
+
 def whole_files(site):
     """the files of a directory store may have lost their trailers, too"""
     site.launch()
@@ -237,6 +256,54 @@ def deposed(site):
     check_copies(site)
 
 
+def amid_damage(site):
+    """the disk of an earlier leader is refused, too, if the damage surrounds the place that it remembers"""
+    site.launch()
+    site.put(2)
+    site.stop()
+    forget_slots(site)
+    old, n = site.servers.pop(), len(site.objects.list("wal/"))
+    site.launch()
+    site.put()
+    site.stop()
+    site.servers.pop().close()
+    site.servers.append(old)
+    for before in 0, 1:
+        damage(site, len(site.objects.list("wal/")) - n + before)
+        check_refusal(site)
+
+
+def lost_jump(site):
+    """the lock reveals a vanished end and its jump, even to a disk that remembers a longer log of another database"""
+    with t4test.T4([*ASYNC, "--object-store=" + site.url + "-other"]) as other:
+        client = Client(other.start().address)
+        for _ in range(10):
+            client.put(b"k")
+        client.close()
+        other.stop()
+        memory = Path(other.data_dir, "store-memory").read_bytes()
+    site.launch(*ASYNC)
+    site.put(3)
+    kept, n = dict(site.written[None]), len(site.objects.list("wal/"))
+    site.kill()
+    site.lose_disks()
+    site.start("--take-over-now")
+    site.put()
+    site.stop()
+    for key in site.objects.list("wal/")[n:]:
+        site.objects.delete(key)
+    site.lose_disks()
+    os.mkdir(site.servers[0].data_dir, 0o700)
+    Path(site.servers[0].data_dir, "store-memory").write_bytes(memory)
+    check_refusal(site, "leader-lock says")
+    site.lose_disks()
+    site.written[None], issued = kept, site.revision
+    site.start("--accept-loss")
+    site.put()
+    site.check_writes()
+    assert site.revision > issued + JUMP > 2 * JUMP
+
+
 def no_disk(site):
     """an empty disk is refused, and --accept-loss also gives up intact segments after the damage"""
     site.launch()
@@ -285,7 +352,7 @@ def full_disk():
 
 
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
-                           unproven, whole_files, old_disk, deposed, no_disk)
+                           unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):
