@@ -1144,6 +1144,155 @@ test_a_walk_outlasts_a_step_without_memory(void **unused)
     mem_free(m);
 }
 
+/* --- compaction and damage ---------------------------------------------------------- */
+
+#define COMPACT_TO 4
+
+static const struct sample {
+    const char *ikey;
+    int64_t revision;
+    bool is_tombstone;
+    bool decides; /* a delete depends on it */
+} samples[] = {
+    {"ka", 5},
+    {"ka", 3, .decides = true}, /* supersedes the next two */
+    {"ka", 2, .decides = true},
+    {"ka", 1, .decides = true},
+    {"kb", 3, .decides = true, .is_tombstone = true},
+    {"kb", 2, .decides = true},
+    {"kc", 5, .decides = true}, /* shows that kb has no older version */
+    {"kc", 1},
+    {"kd", 2},
+};
+#define SAMPLES (sizeof samples / sizeof *samples)
+#define SAMPLES_KEPT 5
+
+/* The engine returns this record with one wrong bit. */
+static struct {
+    struct buffer key, copy;
+    bool is_in_key;
+    unsigned reports;
+} rot;
+
+static t4_status
+rotten(t4_status status, struct t4_slice *key, struct t4_slice *value)
+{
+    struct t4_slice *part = rot.is_in_key ? key : value;
+
+    if (status == T4_OK && slice_equal(*key, buffer_slice(&rot.key))) {
+        buffer_clear(&rot.copy);
+        buffer_append_slice(&rot.copy, *part);
+        /* In a key, that is the terminator before the stamp. */
+        rot.copy.data[part->len - (rot.is_in_key ? 9 : 1)] ^= 2;
+        *part = buffer_slice(&rot.copy);
+    }
+    return status;
+}
+
+static t4_status
+rotten_seek(struct t4_iter *it, struct t4_slice from, struct t4_slice *key,
+            struct t4_slice *value)
+{
+    return rotten(seeks.seek(it, from, key, value), key, value);
+}
+
+static t4_status
+rotten_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
+{
+    return rotten(real_next(it, key, value), key, value);
+}
+
+static void
+count_report(void *unused)
+{
+    (void)unused;
+    rot.reports++;
+}
+
+static void
+flush_samples(struct mvcc *mvcc, size_t value_bytes)
+{
+    static const uint8_t value[3000];
+
+    for (int64_t revision = 1; revision <= COMPACT_TO + 1; revision++) {
+        for (const struct sample *s = samples; s < samples + SAMPLES; s++) {
+            struct version v = {.stamp = (uint64_t)revision, .flags = VERSION_TOMBSTONE};
+
+            if (!s->is_tombstone)
+                v = (struct version){.stamp = v.stamp,
+                                     .create_revision = 1,
+                                     .value = slice_of(value, value_bytes)};
+            if (s->revision == revision)
+                mvcc_insert(mvcc, slice_str(s->ikey), &v);
+        }
+        mvcc_entry_done(mvcc, (uint64_t)revision, revision, 0);
+        mvcc_publish(mvcc, (uint64_t)revision, -1);
+    }
+    mvcc_freeze(mvcc);
+}
+
+/* True if the compaction has stopped at the damage. */
+static bool
+compact_with_rot(const struct sample *victim, size_t value_bytes, bool is_second)
+{
+    struct model *m = mem_zalloc(sizeof *m);
+    struct mvcc_options o = {
+        .memtable_bytes = 60000, .flush_slice = SLICE, .damaged = count_report};
+    struct mvcc_state state;
+    struct error error;
+    t4_status status;
+    uint64_t pause;
+
+    bed_init(&m->bed, "memory", NULL);
+    seeks.seek = m->bed.ops.seek;
+    m->bed.ops.seek = rotten_seek;
+    real_next = m->bed.ops.next;
+    m->bed.ops.next = rotten_next;
+    bed_open(&m->bed);
+    o.engine = m->bed.engine;
+    assert_int_equal(mvcc_open(&o, &m->mvcc, &state, &error), T4_OK);
+    flush_samples(m->mvcc, value_bytes);
+    work(m, 1000);
+    if (is_second) { /* only the first compaction walks the whole engine */
+        mvcc_compact(m->mvcc, 1);
+        work(m, 1000);
+    }
+    rot.reports = 0;
+    record_key_encode(&rot.key, slice_str(victim->ikey), (uint64_t)victim->revision);
+    mvcc_compact(m->mvcc, COMPACT_TO);
+    do
+        status = mvcc_work(m->mvcc, &pause, &error);
+    while (status == T4_OK && mvcc_compacted_physically(m->mvcc) < COMPACT_TO);
+    buffer_free(&rot.key);
+    buffer_free(&rot.copy);
+    assert_int_equal(status, rot.reports > 0 ? T4_E_CORRUPT : T4_OK);
+    assert_int_equal(records_in_engine(m), rot.reports > 0 ? SAMPLES : SAMPLES_KEPT);
+    mvcc_free(m->mvcc);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+    return rot.reports > 0;
+}
+
+/* Values of these three sizes are verified at once, only if needed, and in batches. */
+static void
+test_no_delete_rests_on_a_damaged_record(void **unused)
+{
+    static const size_t sizes[] = {10, 1000, 3000};
+
+    (void)unused;
+    for (const struct sample *s = samples; s < samples + SAMPLES; s++)
+        for (unsigned i = 0; i < 3 * 2 * 2; i++) {
+            bool is_second = i & 1;
+
+            rot.is_in_key = i & 2;
+            if (!compact_with_rot(s, sizes[i / 4], is_second) &&
+                (s->decides || rot.is_in_key))
+                fail_msg("variant %u of damage to %s at %d is not noticed", i, s->ikey,
+                         (int)s->revision);
+        }
+}
+
 int
 main(void)
 {
@@ -1158,6 +1307,7 @@ main(void)
         cmocka_unit_test(test_compaction_visits_written_keys),
         cmocka_unit_test(test_compaction_keeps_up_with_small_writes),
         cmocka_unit_test(test_a_walk_outlasts_a_step_without_memory),
+        cmocka_unit_test(test_no_delete_rests_on_a_damaged_record),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_scans_race_memory),
