@@ -925,6 +925,93 @@ test_an_unused_registry_may_be_lost(void **unused)
     log_model_free(&model);
 }
 
+#define CHILD BRANCHES_PREFIX "0000000000000000-0000000000000007/"
+
+/* `line` may be NULL. */
+static void
+put_registry(struct lead *l, uint64_t counter, struct branch_line *line)
+{
+    struct buffer text = {0};
+
+    registry_encode(&text, &(struct registry){counter, .line = line, .n = line != NULL});
+    overwrite(l->store, REGISTRY_KEY, buffer_slice(&text));
+    buffer_free(&text);
+}
+
+/* A counter of 0 stands for a damaged lock. */
+static void
+put_child(struct lead *l, uint64_t counter, enum move_state move)
+{
+    struct lock_object lock = {.data_format = DATA_FORMAT_STANDBY,
+                               .counter = counter,
+                               .rule = RULE_OBJECT,
+                               .move = move};
+    struct buffer text = {0};
+
+    if (move != MOVE_NONE)
+        strcpy(lock.moved, "file:///elsewhere");
+    lock_encode(&text, &lock);
+    overwrite(l->store, CHILD LOCK_KEY,
+              counter > 0 ? buffer_slice(&text) : slice_str("?"));
+    overwrite(l->store, CHILD CLUSTER_KEY, slice_str("any"));
+    buffer_free(&text);
+}
+
+/* Runs a round, and says whether the child's objects are still there. */
+static bool
+child_survives(struct lead *l, bool thorough, int paused)
+{
+    struct collector *g = &l->checkpointer->collector;
+
+    assert_int_equal(collect(g, thorough, &(struct error){0}), T4_OK);
+    assert_int_equal(g->result.paused, paused);
+    return count_objects(l->store, CHILD CLUSTER_KEY) > 0;
+}
+
+/* A folder that the registry lacks is a leftover, or shows that the registry was set back. */
+static void
+test_folders_of_unknown_branches(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct branch_line making = {.id = 7, .state = BRANCH_MAKING};
+    struct chance c = {test_seed()};
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "folders", NULL, &model, 5);
+    take(&l);
+    some_history(&l, &c, 1);
+    put_registry(&l, 2, &making);
+    put_child(&l, 1, MOVE_NONE);
+    assert_true(child_survives(&l, true, GC_HELD));
+
+    /* Listings cost money, so an ordinary round does without this one. */
+    put_registry(&l, 3, NULL);
+    lead_control(&l, "fail list branches/ 100 denied\n");
+    assert_true(child_survives(&l, false, GC_RUNS));
+    lead_control(&l, "");
+
+    l.checkpointer->collector.is_standby = true;
+    assert_true(child_survives(&l, true, GC_RUNS));
+    l.checkpointer->collector.is_standby = false;
+    put_registry(&l, 2, NULL);
+    assert_true(child_survives(&l, false, GC_REGISTRY_LOST));
+    put_registry(&l, 3, NULL);
+    assert_false(child_survives(&l, false, GC_RUNS)); /* no server has led it */
+
+    for (uint64_t counter = 0; counter <= 2; counter += 2) {
+        put_child(&l, counter, MOVE_NONE);
+        assert_true(child_survives(&l, true, GC_REGISTRY_LOST));
+        assert_true(child_survives(&l, false, GC_REGISTRY_LOST));
+    }
+    for (int i = 0; i < 2; i++) {
+        put_child(&l, 2, i == 0 ? MOVE_REMOVED : MOVE_STANDBY);
+        assert_false(child_survives(&l, true, GC_RUNS));
+    }
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 /* Nothing is removed if a listing fails or we cannot read what is still needed (I8). */
 static void
 test_nothing_goes_on_half_an_answer(void **unused)
@@ -1302,6 +1389,7 @@ main(void)
         cmocka_unit_test(test_leftovers_stay),
         cmocka_unit_test(test_pins_count),
         cmocka_unit_test(test_an_unused_registry_may_be_lost),
+        cmocka_unit_test(test_folders_of_unknown_branches),
         cmocka_unit_test(test_nothing_goes_on_half_an_answer),
         cmocka_unit_test(test_a_stalled_round_is_harmless),
         cmocka_unit_test(test_by_hand),
