@@ -167,19 +167,16 @@ before_followers_put(void *scene, struct error *error)
     return status;
 }
 
-/* Each interruption loses the follower, so the next one must find its place in the target. */
-static void
-follow_with_interruptions(struct scene *s, uint64_t last)
+/* The caller closes the result's site. */
+static struct follower_options
+make_standby(struct scene *s)
 {
     struct follower_options o = {env_posix(), s->source->store,
                                  .target = s->target->store};
     struct site_object none = {0},
                        site = {.role = SITE_STANDBY, .other = "file:///primary"};
-    struct follower_progress progress;
-    struct follower *f;
     struct buffer text = {0};
     struct error error = {0};
-    t4_status status;
 
     o.site = objectlog_new(&(struct objectlog_options){.env = o.env, .store = o.target});
     assert_int_equal(site_swap(o.site, &none, &site, &error), T4_OK);
@@ -188,6 +185,20 @@ follow_with_interruptions(struct scene *s, uint64_t last)
     strcpy(s->target->leader.moved, site.other);
     lock_encode(&text, &s->target->leader);
     stock_put(s->target, LOCK_KEY, buffer_slice(&text));
+    buffer_free(&text);
+    return o;
+}
+
+/* Each interruption loses the follower, so the next one must find its place in the target. */
+static void
+follow_with_interruptions(struct scene *s, uint64_t last)
+{
+    struct follower_options o = make_standby(s);
+    struct follower_progress progress;
+    struct follower *f;
+    struct error error = {0};
+    t4_status status;
+
     object_guard_puts(o.target, before_followers_put, s);
     do {
         f = follower_new(&o);
@@ -204,7 +215,6 @@ follow_with_interruptions(struct scene *s, uint64_t last)
     assert_int_equal(progress.revision, s->source->entry[last - 1].head.revision);
     follower_free(f);
     assert_int_equal(s->problems, 0);
-    buffer_free(&text);
     objectlog_close(o.site);
     stock_free(s->source);
     stock_free(s->target);
@@ -245,12 +255,92 @@ test_follower(void **state)
     mutex_destroy(&one_check);
 }
 
+static t4_status
+follow_once(const struct follower_options *o, struct error *error)
+{
+    struct follower *f = follower_new(o);
+    struct follower_progress progress;
+    t4_status status = follower_round(f, false, &progress, error);
+
+    follower_free(f);
+    return status;
+}
+
+/*
+ * The source has deleted the slot at which the target ends, so no hash links the two.  A source
+ * that cannot be read is not reported as another history, which would call for a new standby.
+ */
+static void
+test_a_follower_skips_only_within_its_history(void **state)
+{
+    static const struct {
+        uint64_t cluster_id, lineage, counter, term, generation; /* added at the target */
+        bool is_unreadable;
+        t4_status status;
+        const char *words;
+    } cases[] = {
+        {.cluster_id = 1, .status = T4_E_PRECONDITION, "does not continue"},
+        {.lineage = 1, .status = T4_E_PRECONDITION, "does not continue"},
+        {.counter = 1, .status = T4_E_PRECONDITION, "does not continue"},
+        {.term = 1, .status = T4_E_PRECONDITION, "does not continue"},
+        {.generation = 1, .status = T4_E_PRECONDITION, "nothing shows"},
+        {.generation = 1, .is_unreadable = true, T4_E_CORRUPT, CLUSTER_KEY},
+        {.is_unreadable = true, T4_E_CORRUPT, CLUSTER_KEY},
+    };
+    struct scene s = scene_new();
+    struct follower_options o = make_standby(&s);
+    struct manifest_object *m = &s.target->manifest, original = *m;
+    struct buffer cluster = {0}, before = {0}, after = {0};
+    struct error error = {0};
+    char key[SLOT_KEY_BYTES];
+
+    (void)state;
+    s.source->manifest.archive = s.source->place[9];
+    stock_put_manifest(s.source);
+    stock_get(s.source, CLUSTER_KEY, &cluster);
+    for (size_t i = 0; i < 3; i++) { /* they would contradict another identity */
+        slot_key(key, i);
+        stock_remove(s.target, key);
+    }
+    original.floor = original.archive = s.target->place[3];
+    stock_keys(s.target, &before);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        t4_status status;
+
+        *m = original;
+        m->cluster_id += cases[i].cluster_id;
+        m->lineage += cases[i].lineage;
+        m->counter += cases[i].counter;
+        m->term += cases[i].term;
+        m->generation += cases[i].generation;
+        stock_put_manifest(s.target);
+        stock_put(s.source, CLUSTER_KEY,
+                  cases[i].is_unreadable ? slice_str("junk") : buffer_slice(&cluster));
+        status = follow_once(&o, &error);
+        if (status != cases[i].status || strstr(error.message, cases[i].words) == NULL)
+            fail_msg("case %zu: %s: %s", i, status_text(status), error.message);
+        stock_keys(s.target, &after);
+        assert_true(slice_equal(buffer_slice(&before), buffer_slice(&after)));
+    }
+    stock_put(s.source, CLUSTER_KEY, buffer_slice(&cluster));
+    assert_int_equal(follow_once(&o, &error), T4_OK);
+    assert_int_equal(verify_target(&s, true), s.source->n_entries);
+    assert_int_equal(s.problems, 0);
+    buffer_free(&cluster);
+    buffer_free(&before);
+    buffer_free(&after);
+    objectlog_close(o.site);
+    stock_free(s.source);
+    stock_free(s.target);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_valid_after_every_request),
-                                       cmocka_unit_test(test_broken_chain),
-                                       cmocka_unit_test(test_follower)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_valid_after_every_request),
+        cmocka_unit_test(test_broken_chain), cmocka_unit_test(test_follower),
+        cmocka_unit_test(test_a_follower_skips_only_within_its_history)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
