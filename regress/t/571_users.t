@@ -27,6 +27,7 @@ import t4test
 from authtest import (BAD_LOGIN, BAD_TOKEN, DENIED, FAST, NO_USER, OK, READWRITE,
                       WRITE, add_user, auth, enable, log_in, outcome, request)
 from etcdclient import Client, api
+from resttest import Rest
 from storetest import metric, until
 
 TAP = t4test.Tap()
@@ -289,7 +290,10 @@ def trial():
                   [("Range", "2", DENIED), ("Watch", "1", DENIED), ("LeaseRevoke", "1", DENIED),
                    ("Authenticate", "1", BAD_LOGIN)], "it lists what it would refuse")
         TAP.ok(until(lambda: "x0a" in server.log()), "the log has the key, escaped")
+        assert Rest(server).put("/quotas/users/ann", {"leases": 1}).status < 300
+        TAP.equal([outcome(ann, "Lease/LeaseGrant", TTL=1000) for _ in range(2)], [OK] * 2, "a user's quota does not apply yet")
         enable(server)
+        TAP.equal([outcome(ann, "Lease/LeaseGrant", TTL=1000) == OK for _ in range(2)], [True, False], "but after auth enable")
         TAP.equal((reads(ann), reads(ann, b"other"), page(server.address, "/auth/trial")[0]),
                   (OK, DENIED, 404), "auth enable ends the trial, and keeps its tokens")
 

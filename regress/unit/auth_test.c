@@ -165,6 +165,95 @@ many_logins_end_only_their_own_sessions(void **state)
     tokens_free(t);
 }
 
+static struct tokens *
+wake_guest(struct tokens *host, const char *name)
+{
+    struct tokens *t = start_server(name);
+
+    tokens_make_guest(t, host, name);
+    return t;
+}
+
+static void
+sessions_outlast_the_sleep_of_a_guest(void **state)
+{
+    struct tokens *host = start_server("catalog"), *t = wake_guest(host, "blue");
+    struct accounts *a = accounts_with_ann();
+    struct buffer used = {0}, idle = {0};
+
+    (void)state;
+    tokens_issue(t, a, ANN, &idle);
+    assert_true(works(t, a, &idle, true));
+    now_ms += 1;
+    tokens_issue(t, a, ANN, &used);
+    for (int i = 0; i < 3; i++) {
+        now_ms += 999;
+        assert_true(works(t, a, &used, true));
+        tokens_free(t);
+        t = wake_guest(host, "red");
+        assert_false(works(t, a, &used, true));
+        tokens_free(t);
+        t = wake_guest(host, "blue");
+        assert_false(works(t, a, &idle, true));
+    }
+    now_ms += 1000;
+    assert_false(works(t, a, &used, true));
+    buffer_free(&idle);
+    buffer_free(&used);
+    accounts_unref(a);
+    tokens_free(t);
+    tokens_free(host);
+}
+
+static int numbers_left = -1; /* the allocation for a BIGNUM after this many fails */
+
+static void *
+scarce_malloc(size_t bytes, const char *file, int line)
+{
+    (void)line;
+    if (numbers_left >= 0 && strstr(file, "bn_lib.c") != NULL && numbers_left-- == 0)
+        return NULL;
+    return malloc(bytes);
+}
+
+/* OpenSSL allows this only before its first allocation, which another constructor causes. */
+__attribute__((constructor(101))) static void
+replace_malloc(void)
+{
+    MUST(CRYPTO_set_mem_functions(scarce_malloc, NULL, NULL));
+}
+
+/* Each half of an ECDSA signature takes two allocations. */
+static void
+a_signature_without_memory_is_refused(void **state)
+{
+    char path[] = "/tmp/t4-auth-test-XXXXXX";
+    FILE *file = fdopen(mkstemp(path), "w");
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    struct buffer signature = {0};
+    struct signer *s;
+
+    (void)state;
+    assert_true(PEM_write_PrivateKey(file, key, NULL, NULL, 0, NULL, NULL));
+    fclose(file);
+    assert_int_equal(signer_open("ES256", path, NULL, &s, NULL), T4_OK);
+    unlink(path);
+    assert_true(signer_sign(s, ANN, &signature));
+    for (int i = 0; i < 4; i++) {
+        bool good;
+
+        numbers_left = i;
+        good = signer_verify(s, ANN, buffer_slice(&signature));
+        /* OpenSSL can be built without the names of its files, and then nothing fails. */
+        assert_int_equal(good, numbers_left >= 0);
+        numbers_left = -1;
+        assert_true(signer_verify(s, ANN, buffer_slice(&signature)));
+    }
+    buffer_free(&signature);
+    signer_free(s);
+    EVP_PKEY_free(key);
+}
+
 static void
 tokens_may_be_any_bytes(void **state)
 {
@@ -225,6 +314,68 @@ rbac_agrees_with_a_linear_search(void **state)
                 covered |= covers(&p[i], key);
             assert_int_equal(ops.authorize(rights, T4_ACCESS_READ, key, slice_str("")),
                              covered ? T4_OK : T4_E_DENIED);
+        }
+        ops.rights_close(rights);
+    }
+    assert_int_equal(plugin_unload(rbac), 0);
+}
+
+/* The letters cut the keys from "a" on into this many parts. */
+#define BEYOND 9
+
+static struct t4_slice
+letter(size_t i)
+{
+    return slice_of(&"abcdefghi"[i], 1); /* BEYOND gives "\0": no end */
+}
+
+/* A range needs every key in it, but they may come from several permissions. */
+static void
+rbac_joins_ranges_of_the_same_access(void **state)
+{
+    struct t4_permission p[4];
+    struct t4_auth_ops ops;
+    struct plugin *rbac;
+    struct error error;
+
+    (void)state;
+    assert_int_equal(plugin_load(NULL, "rbac", NULL, 0, &rbac, &error), T4_OK);
+    plugin_role(rbac, T4_ROLE_AUTH, "rbac", &ops, sizeof ops, &error);
+    for (int round = 0; round < 500; round++) {
+        bool is_root = round % 50 == 0;
+        struct t4_slice roles[] = {slice_str(is_root ? "root" : "roots"), ANN};
+        struct t4_user user = {sizeof user, .roles = roles, .n_roles = 2,
+                               .permissions = p, .n_permissions = chance(5)};
+        unsigned readable = is_root ? ~0u : 0, writable = readable;
+        struct t4_rights *rights;
+
+        for (size_t i = 0; i < user.n_permissions; i++) {
+            size_t from = chance(BEYOND), to = from + 1 + chance(BEYOND - from);
+            uint32_t access = (chance(3) > 0 ? T4_ACCESS_READ : 0) |
+                              (chance(3) > 0 ? T4_ACCESS_WRITE : 0);
+
+            p[i] = (struct t4_permission){access, 0, letter(from), letter(to)};
+            readable |= access & T4_ACCESS_READ ? (1u << to) - (1u << from) : 0;
+            writable |= access & T4_ACCESS_WRITE ? (1u << to) - (1u << from) : 0;
+        }
+        assert_int_equal(ops.rights_open(plugin_state(rbac), NULL, &user, &rights),
+                         T4_OK);
+        for (size_t n = 0; n < 2 * BEYOND; n++) {
+            uint32_t access = n < BEYOND ? T4_ACCESS_READ : T4_ACCESS_WRITE;
+            unsigned permitted = n < BEYOND ? readable : writable;
+            size_t from = n % BEYOND, end = from;
+
+            while (end < BEYOND && permitted >> end & 1)
+                end++;
+            for (size_t to = from + 1; to <= BEYOND; to++)
+                assert_int_equal(ops.authorize(rights, access, letter(from), letter(to)),
+                                 to <= end ? T4_OK : T4_E_DENIED);
+            assert_true(
+                end == from ||
+                slice_equal(ops.extent(rights, access, letter(from)), letter(end)));
+            assert_int_equal(
+                ops.authorize(rights, T4_ACCESS_ADMIN, letter(from), slice_str("")),
+                is_root ? T4_OK : T4_E_DENIED);
         }
         ops.rights_close(rights);
     }
@@ -311,8 +462,11 @@ main(void)
         cmocka_unit_test(a_token_cannot_be_renamed),
         cmocka_unit_test(a_full_cache_keeps_the_tokens_in_use),
         cmocka_unit_test(many_logins_end_only_their_own_sessions),
+        cmocka_unit_test(sessions_outlast_the_sleep_of_a_guest),
+        cmocka_unit_test(a_signature_without_memory_is_refused),
         cmocka_unit_test(tokens_may_be_any_bytes),
         cmocka_unit_test(rbac_agrees_with_a_linear_search),
+        cmocka_unit_test(rbac_joins_ranges_of_the_same_access),
         cmocka_unit_test(a_guesser_delays_others_by_one_turn),
     };
 
