@@ -15,6 +15,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
+from buckettest import LOCK, Directory
 from clustertest import retry, wait_for
 from fleettest import Fleet, FleetCluster
 from hostedtest import Hosted
@@ -142,15 +143,56 @@ def deletions(fleet):
         wait_for("the drop", lambda name=name: fleet.admin.delete("/databases/" + name).status == 200)
     TAP.ok(said("deleted a dropped database", "shop"), "a prefix that does not answer delays no other deletion")
     TAP.ok(said("has not finished", "a-stuck"), "and the log names it")
+    TAP.ok(not re.search("cannot delete.*name=shop", fleet.log().partition("deleted a dropped database name=shop")[2]),
+           "a deletion that has succeeded is not reported as failed")
     TAP.equal(files(shop), foreign | {"leader-lock"}, "a deletion leaves the objects of others")
     TAP.ok("objects=7" in said("kept objects", "shop"), "and logs them")
     TAP.equal(verdict(0), "deleted", "a deletion that can still mark the lock never promises to keep the data")
+    marked = lock_counter(begun)
     catalog.delete("/keys/deleted/" + begun["id"])
     catalog.put(key, deleting)
     TAP.equal(verdict(1), "deleted", "one that was interrupted after the mark finishes")
+    TAP.equal(lock_counter(begun), marked, "without another write, which a full bucket would refuse")
     fleet.store.control()
     said("deleted a dropped database", "a-stuck")
     TAP.equal(files(stuck), {"leader-lock", "branches+/%s/leader-lock" % branch}, "the delayed one finishes, with its branch")
+
+
+def claims(fleet):
+    """What a deletion makes of the lock and the claim, if they are not as the drop has left them."""
+    foreign, damaged, own = b"file:///another/fleet", b"x" * 100000, "own"
+    cases = {  # the lock, the claim (None: missing), and whether the data goes
+        "idle-foreign": ("idle", foreign, False), "idle-missing": ("idle", None, True), "idle-damaged": ("idle", damaged, True),
+        "held-foreign": ("held", foreign, False), "held-missing": ("held", None, True), "held-damaged": ("held", damaged, True),
+        "held-own": ("held", own, True), "used-own": ("used", own, False), "lost-own": ("lost", own, True)}
+    restart(fleet, "--drop-retention=1h")
+    catalog, stores, records = fleet.rest("catalog"), {}, {}
+    for name, (state, text, _) in cases.items():
+        created = fleet.create(name, no_auth=True)
+        store = stores[name] = Directory(created["url"])
+        fleet.rest(name).put("/keys/a", b"1")
+        held, text = store.get(LOCK), store.get("fleet") if text is own else text
+        wait_for("the sleep", lambda name=name: fleet.act(name, "sleep").get("run_state") == "asleep")
+        if state == "held":
+            store.put(LOCK, held)
+            store.put("fleet", damaged)  # so that the drop cannot wake it and release the lock
+        elif state == "lost":
+            store.delete(LOCK)
+        wait_for("the drop", lambda name=name: fleet.admin.delete("/databases/" + name, force="true").status == 200)
+        if state == "used":
+            store.put(LOCK, held)
+        if text is None:
+            store.delete("fleet")
+        else:
+            store.put("fleet", text)
+        key = "/keys/dropped/%s.%s" % (name, created["id"])
+        records[key] = json.loads(catalog.get(key)["value"])
+    for key, dropped in records.items():
+        catalog.put(key, json.dumps(dropped | {"delete_after": 1, "retention_ms": 0}).encode())
+    restart(fleet, "--drop-retention=1s")  # it looks for due records more often
+    wait_for("the decisions", lambda: all("problem" in row for row in fleet.admin.items("/databases", dropped=1) if row["name"] in cases), 60)
+    for name, (_, _, goes) in cases.items():
+        TAP.equal("cluster" in stores[name].list(), not goes, "%s is %s" % (name, "deleted" if goes else "kept"))
 
 
 def restored_creation(fleet):
@@ -205,6 +247,7 @@ with Fleet("--bcrypt-cost=4") as FLEET:
     changed_flags(FLEET)
     namesakes(FLEET)
     deletions(FLEET)
+    claims(FLEET)
     restored_creation(FLEET)
 with FleetCluster() as CLUSTER:
     restored_catalog(CLUSTER)
