@@ -15,6 +15,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
+from authtest import request
 from clustertest import retry, wait_for
 from etcdclient import Client, api
 from fleettest import Fleet, FleetMember
@@ -110,6 +111,24 @@ def keeps_log(cluster):
         assert first.exists() and not held.done()
     held.result()
     wait_for("a shorter log", lambda: not first.exists(), 60)
+
+
+def old_manifest(cluster):
+    """under an old manifest, a read of the history does not pass an earlier state for the present"""
+    server = single(cluster, "--checkpoint-interval=300ms", "--wal-keep-bytes=0").start()
+    checkpoint(server)
+    manifest, n_slots = path(cluster, "manifest/latest"), len(objects(cluster.store.path, "wal+/*"))
+    old, first = manifest.read_bytes(), min(objects(server.data_dir, "wal/0*"))
+    for _ in range(4):
+        revision = server.client.put(b"large", bytes(700000)).header.revision
+    checkpoint(server)
+    wait_for("a shorter log", lambda: not first.exists(), 60)
+    server.store.control("fail put manifest/ 1000000 denied")
+    write(manifest, old)
+    path(cluster, "wal/%020d" % (n_slots + 1)).unlink(missing_ok=True)
+    path(cluster, "wal/%020d" % n_slots).unlink(missing_ok=True)
+    read = server.client.begin("Branch/Read", request("Branch/Read", key=b"large", keys_only=True))
+    assert "is missing" in read.exception().details() if read.exception() else read.result().at.revision >= revision
 
 
 def restart(cluster):
@@ -282,4 +301,4 @@ def built_in(_):
 
 
 run_cases([(sealed_fleet,), (built_in,), (eviction,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
-           *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])
+           (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

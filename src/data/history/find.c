@@ -209,8 +209,6 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     const struct manifest_object *m = objectlog_manifest(o->log);
     const struct checkpoint_name *restore;
     uint64_t known_end = m->newest.place.next_slot;
-    /* Without a local log, all that the caller knows as committed must be in the store. */
-    uint64_t known_index = o->wal == NULL ? o->committed : 0;
     struct objectlog_tail tail = {0};
     t4_status status = T4_OK;
 
@@ -231,9 +229,12 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
                   r->moment->revision, restore->revision);
         return point_to_list(error);
     }
+    /* What the caller knows as committed must be in the store, or follow in the local log. */
+    if (status == T4_OK && o->wal_dir == NULL && read_running(o, r, &status, error))
+        return status;
     if (status == T4_OK && (restore != NULL || o->wal_dir == NULL))
         status = check_end(r, tail.next_slot, known_end,
-                           restore == NULL ? known_index : 0, error);
+                           restore == NULL ? o->committed : 0, error);
     if (status == T4_OK && restore != NULL)
         r->passed = true;
     else if (status == T4_OK && o->wal_dir != NULL)
