@@ -64,6 +64,16 @@ def sanitizer_reports(scratch):
         TAP.ok(status != 0 and any(scratch.glob(f"sanitizer-reports/{name}*")), f"a report fails the run, and is kept: {name}", output)
 
 
+def costs(scratch):
+    cheap = [f"cheap{n}" for n in range(10)]
+    for name in cheap:
+        (scratch / name).write_text("echo 1..1; echo ok")
+    (scratch / "dear").write_text(f"{sys.executable} -c 'import time\nwhile time.process_time() < 0.3: pass'; echo 1..1; echo ok")
+    output = run("prove", "--harness=T4::Harness", "--exec=sh", *cheap[:5], "dear", *cheap[5:], folder=scratch, PERL5LIB=LIB)[1]
+    rows = re.findall(r"^ +([\d.]+) +[\d.]+  (\w+)$", output, re.M)
+    TAP.ok(len(rows) == 10 and rows[0][1] == "dear" and float(rows[0][0]) >= 0.3, "a run ends with its ten most expensive files", output)
+
+
 def chosen_by_name():
     def plan(names):
         return run("make", "-n", "check", "T=" + names, folder=t4test.BUILD_DIR)
@@ -107,6 +117,7 @@ def all_targets(scratch):
 with tempfile.TemporaryDirectory() as folder:
     failed_check(Path(folder))
     sanitizer_reports(Path(folder))
+    costs(Path(folder))
     chosen_by_name()
     all_targets(Path(folder))
 TAP.done()
