@@ -455,7 +455,8 @@ scrub_step(struct scrub *s, struct scrub_view *out)
         out->status = work(s, now);
     object_work_in_background(false);
     describe(s, out);
-    s->options.lacks_history &= !out->is_certain;
+    /* Clients wait for the end of a worse loss, so that must not wait for the history. */
+    s->options.lacks_history &= !out->is_certain && out->loss.level != LOSS_OF_RECOVERY;
     out->finished_ms = s->finished_ms;
     out->bytes = s->bytes;
     now = env_now_ns(s->options.env);
