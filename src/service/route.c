@@ -400,10 +400,14 @@ was_sent_to(const struct router *t, const struct service_request *r, uint64_t pe
 static bool
 is_stranded(const struct router *t, const struct service_request *r, uint64_t now)
 {
-    return (r->op == SERVICE_LEASE_KEEPALIVE || r->op == SERVICE_LEASE_TIME_TO_LIVE ||
-            r->op == SERVICE_LEASE_LEASES || operation_is(r, OP_KEYS_ONLY) ||
-            operation_is(r, OP_SIZE_LIMIT)) &&
-           now - t->changed_ns >= 2 * t->peers.election_ns;
+    bool is_brief =
+        r->op == SERVICE_COMPACT
+            ? !r->node.compact.physical
+            : r->op == SERVICE_LEASE_KEEPALIVE || r->op == SERVICE_BARRIER ||
+                  r->op == SERVICE_LEASE_TIME_TO_LIVE || r->op == SERVICE_LEASE_LEASES ||
+                  operation_is(r, OP_KEYS_ONLY) || operation_is(r, OP_SIZE_LIMIT);
+
+    return is_brief && now - t->changed_ns >= 2 * t->peers.election_ns;
 }
 
 /* A frozen leader keeps its connections open. A closed connection is left to
