@@ -263,6 +263,22 @@ def killed_promotion():
         TAP.ok(done.returncode == 0, "the killed promotion can be repeated", done)
 
 
+def killed_leader():
+    with storetest.DirStore() as store, storetest.server(store, *QUICK, "--wal-sync-upload=false").start() as main:
+        parent = fork(main, "parent")
+        lock = pathlib.Path(store.path, "branches+", f"{parent['id']}-{fork(main, 'parent/child')['id']}+", "leader-lock")
+        must(main, "put k kept --branch=parent/child")
+        main.stop()
+        store.control(f"hold put branches/{0:016}-{parent['id']}/")
+        promotion = Running([t4test.T4.binary, "branch", "promote", "parent/child", "--leadership-lease=1s", *store.options()], CLEAN)
+        assert eventually(lambda: b"rule object" in lock.read_bytes())
+        promotion.stop(signal.SIGKILL)
+        store.control()
+        main.start()
+        TAP.ok(eventually(lambda: value(main, "k", "--branch=parent/child") == "kept"),
+               "a host takes an asynchronous branch back after the lease of a command that was killed while it led", main.log_tail())
+
+
 def asynchronous():
     yields(["--wal-sync-upload=false"], [f"--peer-listen=127.0.0.1:{t4test.free_port()}"])
 
@@ -372,8 +388,8 @@ def other_servers():
         TAP.equal(value(etcd, "k"), "", "it has none")
 
 
-for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, asynchronous, in_a_cluster, in_a_fleet,
-             leases, emptied_store, unknown_names, other_servers):
+for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, killed_leader, asynchronous, in_a_cluster,
+             in_a_fleet, leases, emptied_store, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

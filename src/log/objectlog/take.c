@@ -704,7 +704,8 @@ objectlog_change_rule(struct objectlog *c, enum commit_rule rule, struct error *
     struct lock_object next = c->leader;
 
     next.rule = rule;
-    set_lease(&next, next.lease_ms);
+    /* As after a take-over.  Without a lease, others wait minutes for a holder that has died. */
+    set_lease(&next, c->options.lease_ms);
     return change(c, &next, error);
 }
 
