@@ -5,7 +5,6 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -148,18 +147,19 @@ def sleeper(cluster):
 
 
 def sleepers_history(cluster):
-    """a wake does not take lost history for whole"""
-    server = cluster.add("--fleet", *SCRUB, OFTEN, "--sleep-after=1s", kind=FleetMember)
+    """one short wake repairs lost history, and does not take it for whole before"""
+    server = cluster.add("--fleet", *SCRUB, OFTEN, "--sleep-after=200ms", kind=FleetMember)
     server.start(wait=False)
     cluster.settle()
     folder = server.create("red", no_auth=True)["url"].split("file://")[1]
     wait_for("checkpoints", lambda: server.rest("red").put("/keys/a", b"1").status < 300 and
              len(list(Path(folder).glob("checkpoint+/*/*/*"))) > 2)
     server.wait_state("red", "asleep")
-    objects(folder, "checkpoint")[0].unlink()
+    flip(objects(folder, "wal")[1])
     wait_for("the finding", lambda: "lost data of a sleeping database" in server.log())
-    wait_for("the end of the loss", lambda: server.rest("red").get("/keys/a") and "complete again" in server.log())
-    assert re.search("rebuilt|gave up", server.log().split("complete again")[0])
+    assert server.rest("red").get("/keys/a").status == 200
+    wait_for("the end of the loss", lambda: "complete again" in server.log())
+    assert "written again" in server.log().split("complete again")[0]
 
 
 def deposed(cluster):

@@ -352,7 +352,7 @@ awaits_repair(struct node *n)
     struct node_status status;
 
     node_status(n, &status);
-    return status.checkpoint.lacks_data && !status.checkpoint.failing;
+    return status.checkpoint.repairs;
 }
 
 /* A start gives each lease its time again, so sleep would keep leases alive. */

@@ -60,6 +60,7 @@ turn(void *scrubbing)
         if (c->leading && s->end_slot == 0 && c->member == NULL)
             store_loss_set(c, &(struct store_loss){0});
         s->wishes |= SCRUB_CHECK;
+        s->is_confirming = false;
         return ns > 0 && ns < HOUR ? ns : HOUR;
     }
     if (s->scrub == NULL)
@@ -67,6 +68,8 @@ turn(void *scrubbing)
     if (wishes != 0)
         scrub_hurry(s->scrub, (wishes & SCRUB_PASS) != 0);
     ns = scrub_step(s->scrub, &view);
+    if (view.is_certain || view.status != T4_OK)
+        s->is_confirming = false;
     metric_add(&c->metrics, METRIC_SCRUB_BYTES, (int64_t)view.bytes);
     metric_add(&c->metrics, METRIC_SCRUB_FAILURES, view.status != T4_OK);
     metric_set(&c->metrics, METRIC_SCRUB_FINISHED, (int64_t)(view.finished_ms / 1000));
@@ -99,6 +102,7 @@ scrubbing_begin_term(struct scrubbing *s, uint64_t end_slot)
     uint64_t ns = s->core->options.scrub.interval_ns;
 
     s->end_slot = end_slot;
+    s->is_confirming = s->core->loss.level == LOSS_OF_HISTORY;
     s->wishes |= SCRUB_ANEW;
     if (s->core->loss.level != LOSS_NONE)
         scrubbing_ask(s, SCRUB_CHECK);

@@ -20,7 +20,8 @@ struct scrubbing {
     struct timer delay; /* so that a short term starts no thread */
     _Atomic uint64_t end_slot;
     _Atomic unsigned wishes;
-    struct scrub *scrub; /* [thread] */
+    _Atomic bool is_confirming; /* a known loss of history, before it asks for a repair */
+    struct scrub *scrub;        /* [thread] */
 };
 
 /* Set the first three members before. */

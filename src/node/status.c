@@ -184,6 +184,7 @@ node_status(struct node *n, struct node_status *out)
         mvcc_unpin(n->core.mvcc);
     }
     look_at_checkpoints(&n->lead, &out->checkpoint);
+    out->checkpoint.repairs |= n->core.leading && n->lead.scrubbing.is_confirming;
 }
 
 bool

@@ -164,6 +164,8 @@ checkpointer_look(struct checkpointer *c, struct checkpoint_view *out)
 {
     mutex_lock(&c->lock);
     *out = c->view;
+    out->repairs = !out->repair_fails &&
+                   (c->repair.why[0] != '\0' || c->repair.due_ns != UINT64_MAX);
     if (c->repair.why[0] != '\0' && !out->failing) {
         out->lacks_data = true;
         memcpy(out->why, c->repair.why, sizeof out->why);
@@ -696,6 +698,7 @@ note_failure(struct checkpointer *c, unsigned kind, t4_status status,
     mutex_lock(&c->lock);
     c->view.failing = true;
     c->view.lacks_data = status == T4_E_CORRUPT || kind == WORK_REPAIR;
+    c->view.repair_fails |= kind == WORK_REPAIR;
     c->lag.built = 0;
     lag_update(c);
     snprintf(c->view.why, sizeof c->view.why, "%s", error->message);
@@ -715,7 +718,7 @@ note_success(struct checkpointer *c)
         return;
     c->failures = 0;
     mutex_lock(&c->lock);
-    c->view.failing = c->view.lacks_data = false;
+    c->view.failing = c->view.lacks_data = c->view.repair_fails = false;
     c->view.why[0] = '\0';
     mutex_unlock(&c->lock);
 }

@@ -204,7 +204,9 @@ struct checkpoint_view {
     bool paces;                    /* writers are asked to slow down */
     bool failing;
     bool lacks_data; /* it fails because something that it needs is damaged or missing */
-    char why[512];   /* the newest failure, until the next success */
+    bool repair_fails;
+    bool repairs;  /* a repair is due, or waits before it gives up lost history */
+    char why[512]; /* the newest failure, until the next success */
 };
 void checkpointer_look(struct checkpointer *c, struct checkpoint_view *out);
 /*
