@@ -118,6 +118,17 @@ deposes(const struct cluster *c, const struct cluster_lock *l)
     return l->term > c->term || votes_are_over(l, c->electors.epoch);
 }
 
+/*
+ * Only we change the members in our term.  A lock with others has been set back, and a claim has
+ * hidden that from its counter.  Our next swap corrects it.
+ */
+static void
+keep_members(struct cluster *c)
+{
+    if (!c->by_votes && c->lock.epoch == 0)
+        c->lock.set = c->set;
+}
+
 /* The swap has taken effect, or never will. */
 static void
 settle(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
@@ -140,7 +151,9 @@ settle(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
             step_action(c, ACT_LEFT);
     } else {
         voters_on_swap(c);
-        leader_rule(c, c->by_votes ? &c->electors.set : &l->set);
+        if (!cluster_set_equal(&l->set, &c->swap.want.set))
+            keep_members(c);
+        leader_rule(c, c->by_votes ? &c->electors.set : &c->lock.set);
     }
 }
 
@@ -335,6 +348,8 @@ lock_on_read(struct cluster *c, const struct cluster_event *ev)
         step_follow(c, 0, CLUSTER_MAX);
     } else if (ev->lock->term == c->term) {
         c->lock_proof = ev->id;
+        if (!c->swap.open)
+            keep_members(c);
         if (!c->swap.open && c->lock.claimed)
             answer_claim(c);
         leader_progress(c);
