@@ -167,6 +167,16 @@ def loading():
             c.start(wait=False)
             wait_for("a copy", lambda: SWITCHED in c.log())
             yield agree(a, c), "a server that was still loading a checkpoint gets the rest from a peer"
+        retry(a.client.compact, put(a, b"compacted"))
+        checkpoint(cluster, put(a, b"later"))
+        empty_disk(c, key_of=a)
+        c.options.append("--call-key-prefix=/_call/")  # which its start reads
+        c.store.control("fail get wal/ 1000000 before")
+        c.start(wait=False)
+        wait_for("the checkpoint", lambda: "beginning from a checkpoint" in c.log().rpartition("INFO starting")[2])
+        c.store.control("fail head * 1000000 before", "fail get wal/ 1000000 before")
+        wait_for("the new server", c.is_ready)
+        yield agree(a, c), "so does one that loses the bucket between a compacted checkpoint and the log"
 
 
 def broken_off():

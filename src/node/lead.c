@@ -938,13 +938,15 @@ lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
     if (status == T4_OK)
         status = leadership_prepare(c->leadership, id->format, is_voter, out, error);
     c->awaits_copy = status == T4_E_UNAVAILABLE && c->options.wants_majority;
-    if (status != T4_OK)
+    if (status != T4_OK && !c->awaits_copy)
         return status;
-    atomic_store(&l->reports, true);
-    e = role_take(l->role); /* it may have started from a checkpoint */
+    atomic_store(&l->reports, status == T4_OK);
+    /* It may have started from a checkpoint, and reads wait until that is published. */
+    e = role_take(l->role);
     publication_stage(l->publication, e->now.index, e->accounts);
     publication_advance(l->publication, e->now);
-    status = set_generation(c, out->generation, error);
+    if (status == T4_OK)
+        status = set_generation(c, out->generation, error);
     role_leave(l->role);
     return status == T4_E_NOSPACE ? T4_OK : status; /* the log has the generation too */
 }
