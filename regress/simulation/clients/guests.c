@@ -193,7 +193,9 @@ ask_guest(struct guest *g, struct call *c, const char *method, const void *reque
     if (is_by_name && response != NULL && has_been_gone(g, began))
         sim_fail("served-when-gone", "%s succeeds after %s was dropped or detached",
                  c->name, name.key);
+    /* A re-seed says that it gives up the point to which a branch resets. */
     if (c->code == CODE_NOT_FOUND && !call_says(c, "lease not found") &&
+        !(call_says(c, "the state of its fork") && trouble_since(TROUBLE_BUCKET, 0)) &&
         guest_has_been(g, SERVED, began))
         sim_fail("lost-database", "%s: %s", c->name, c->message);
     if (response != NULL)
