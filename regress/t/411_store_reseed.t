@@ -916,7 +916,13 @@ def late_segments(cluster):
     for path, content in late.items():
         path.write_bytes(content)
     t4("verify", "--deep", "--object-store=" + cluster.store.plain_url)
-    assert len(late) == 8 and state(from_store_alone(cluster)) == before
+    # A repair gives the lock back to the writer with the highest term, and that must not be an attempt.
+    revision = durable_put(server.start(), b"b")
+    server.kill()
+    t4("store", "repair", "--force", "--leadership-lease=500ms", "--object-store=" + cluster.store.plain_url)
+    assert durable_put(server.start(), b"c") == revision + 1
+    server.stop()
+    assert len(late) == 8 and state(from_store_alone(cluster))[:len(before)] == before
 
 
 def branches(cluster):

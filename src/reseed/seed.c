@@ -27,6 +27,7 @@
 #define SKIPPED_TERMS 1000000u
 #define RANDOM_EPOCHS 4096u
 #define TERMS_PER_EPOCH 256u
+#define ATTEMPTS_MAX 256u /* so many still leave a term within ten digits */
 #define TERM_MAX UINT64_C(9000000000)
 #define SEGMENT_BYTES (4u << 20)
 
@@ -361,6 +362,10 @@ begin(struct seed *z, struct subject *s, struct error *error)
         q->jump_above > INT64_MAX / 2 || (q->keeps_leading && s->node == NULL))
         return error_set(error, T4_E_INVALID, "the request does not fit this copy");
     z->term = q->term + SKIPPED_TERMS;
+    /* A repair would take a late segment with a higher term for the last leader's. */
+    if (z->found.epoch > q->epoch &&
+        z->found.epoch - q->epoch < ATTEMPTS_MAX * RANDOM_EPOCHS)
+        z->term += (z->found.epoch - q->epoch) * TERMS_PER_EPOCH;
     z->start = epoch_start((q->epoch > z->found.epoch ? q->epoch : z->found.epoch) + 1);
     z->checkpoint = (struct checkpoint_object){.cluster_id = s->identity.cluster_id,
                                                .lineage = s->identity.lineage,
