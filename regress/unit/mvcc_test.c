@@ -1154,15 +1154,15 @@ static const struct sample {
     bool is_tombstone;
     bool decides; /* a delete depends on it */
 } samples[] = {
-    {"ka", 5},
+    {"ka", 5, false, false},
     {"ka", 3, .decides = true}, /* supersedes the next two */
     {"ka", 2, .decides = true},
     {"ka", 1, .decides = true},
     {"kb", 3, .decides = true, .is_tombstone = true},
     {"kb", 2, .decides = true},
     {"kc", 5, .decides = true}, /* shows that kb has no older version */
-    {"kc", 1},
-    {"kd", 2},
+    {"kc", 1, false, false},
+    {"kd", 2, false, false},
 };
 #define SAMPLES (sizeof samples / sizeof *samples)
 #define SAMPLES_KEPT 5
