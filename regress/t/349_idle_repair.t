@@ -158,8 +158,9 @@ def sleepers_history(cluster):
     flip(objects(folder, "wal")[1])
     wait_for("the finding", lambda: "lost data of a sleeping database" in server.log())
     assert server.rest("red").get("/keys/a").status == 200
-    wait_for("the end of the loss", lambda: "complete again" in server.log())
-    assert "written again" in server.log().split("complete again")[0]
+    wait_for("the repair", lambda: "written again" in server.log())
+    assert "complete again" not in server.log().partition("written again")[0]
+    wait_for("the end of the report", lambda: server.page("/readyz")[1].strip() == "ok")
 
 
 def deposed(cluster):
