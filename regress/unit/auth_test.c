@@ -10,10 +10,12 @@
 
 #include <cmocka.h>
 #include <semaphore.h>
+#include <sys/stat.h>
 
 #include "../fuzz/token_fuzz.c"
 #include "auth/password_queue.h"
 #include "plugin/plugin.h"
+#include "scratch.h"
 
 /* --- tokens ------------------------------------------------------------------------- */
 
@@ -227,17 +229,21 @@ replace_malloc(void)
 static void
 a_signature_without_memory_is_refused(void **state)
 {
-    char path[] = "/tmp/t4-auth-test-XXXXXX";
-    FILE *file = fdopen(mkstemp(path), "w");
+    char folder[256], path[300];
+    FILE *file;
     EVP_PKEY *key = EVP_EC_gen("P-256");
     struct buffer signature = {0};
     struct signer *s;
 
     (void)state;
+    scratch_make(folder, sizeof folder, "t4-auth-test");
+    snprintf(path, sizeof path, "%s/key", folder);
+    assert_non_null(file = fopen(path, "w"));
+    assert_int_equal(fchmod(fileno(file), 0600), 0);
     assert_true(PEM_write_PrivateKey(file, key, NULL, NULL, 0, NULL, NULL));
     fclose(file);
     assert_int_equal(signer_open("ES256", path, NULL, &s, NULL), T4_OK);
-    unlink(path);
+    scratch_remove(folder);
     assert_true(signer_sign(s, ANN, &signature));
     for (int i = 0; i < 4; i++) {
         bool good;
