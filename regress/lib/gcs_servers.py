@@ -243,7 +243,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         google = self.server.google
         self.parts = urllib.parse.urlsplit(self.path)
         self.query = dict(urllib.parse.parse_qsl(self.parts.query, keep_blank_values=True))
-        self.body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        self.body = t4test.request_body(self)
         with google.lock:
             google.requests.append(types.SimpleNamespace(  # copied, because the handler is reused
                 command=self.command, path=self.path, query=self.query, headers=self.headers,

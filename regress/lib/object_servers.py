@@ -191,7 +191,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         amazon = self.server.amazon
         self.query = dict(urllib.parse.parse_qsl(self.path.partition("?")[2],
                                                  keep_blank_values=True))
-        self.body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        self.body = t4test.request_body(self)
         with amazon.lock:
             amazon.requests.append(types.SimpleNamespace(
                 command=self.command, path=self.path, query=self.query, headers=self.headers,

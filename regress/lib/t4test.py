@@ -289,6 +289,15 @@ def polls(seconds):
         time.sleep(min(0.01 + waited / 20, 0.15))
 
 
+def request_body(handler):
+    """For a mock of an object store. Like the real ones, it drops a request whose client died before the last byte."""
+    length = int(handler.headers.get("Content-Length") or 0)
+    body = handler.rfile.read(length)
+    if len(body) < length:
+        raise ConnectionAbortedError("the request ended early")
+    return body
+
+
 class StartError(Exception):
     """The server exited or did not respond in time.  The text ends with the tail of its log."""
 
