@@ -14,6 +14,7 @@
 #include "os/store.h"
 
 #define SST_FORMAT_FROM_END 16 /* bytes; see formats.md */
+#define VOTER_RAISE_NS (5 * SECOND)
 
 static unsigned raised; /* the last raise that was seen to finish */
 static unsigned locked; /* 0: the lock is sealed, or in a built-in store */
@@ -71,11 +72,22 @@ format_of(const struct server *s)
     return format;
 }
 
+/* A voter leads before it swaps the lock, and only that swap raises the format. */
+static bool
+may_still_raise(uint64_t *since)
+{
+    if (*since == 0 || trouble_since(TROUBLE_ANY, *since))
+        *since = sim_now();
+    return world.may_have_votes &&
+           sim_now() < *since + VOTER_RAISE_NS + 20 * usual_latency();
+}
+
 /* Each server restarts with the flag, and some crash while they raise the format. */
 bool
 raise_format(void)
 {
     unsigned first = (unsigned)sim_below(world.n_servers), wanted;
+    uint64_t behind_since = 0;
 
     if (raised == DATA_FORMAT_NEWEST)
         return false;
@@ -101,11 +113,12 @@ raise_format(void)
         if (world.clone != NULL || !clients_are_served_by(s) || world.keeper != NULL ||
             s->is_busy)
             continue;
-        if (format_of(s) < wanted || (locked != 0 && locked < wanted))
+        if (format_of(s) >= wanted && (locked == 0 || locked >= wanted))
+            raised = MAX(raised, wanted);
+        else if (!may_still_raise(&behind_since))
             sim_fail("wrong-format",
                      "%s serves format %u, and the lock has %u, after a raise to %u",
                      s->name, format_of(s), locked, wanted);
-        raised = MAX(raised, wanted);
     }
     return raised >= wanted;
 }
