@@ -221,7 +221,9 @@ struct spare {
 struct machine *spare_machine(struct spare *s, const char *name);
 /* Starts it in /data/DIR.  False: it has not become ready, and has been stopped. */
 bool spare_start(struct spare *s, const char *dir, const char *store, const char *flag);
-/* A server with an empty disk must not start there. */
+/* Starts a server with an empty disk there, and stops it.  True: it has become ready. */
+bool spare_serves_empty(const char *store);
+/* Such a server must not start there. */
 void spare_expect_refusal(const char *store);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */

@@ -63,15 +63,24 @@ spare_start(struct spare *s, const char *dir, const char *store, const char *fla
     return false;
 }
 
-void
-spare_expect_refusal(const char *store)
+bool
+spare_serves_empty(const char *store)
 {
     static struct spare stray = {.is_for_guest = true, .may_be_refused = true};
     struct machine *m = spare_machine(&stray, "stray");
+    bool has_served = spare_start(&stray, "stray", store, NULL);
 
-    if (spare_start(&stray, "stray", store, NULL))
-        sim_fail("served-when-gone", "a server with an empty disk serves %s", store);
+    if (has_served)
+        server_end(stray.server, SIGTERM);
     disk_remove(m->disk, "/data/stray");
+    return has_served;
+}
+
+void
+spare_expect_refusal(const char *store)
+{
+    if (spare_serves_empty(store))
+        sim_fail("served-when-gone", "a server with an empty disk serves %s", store);
 }
 
 struct call

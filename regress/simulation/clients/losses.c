@@ -296,6 +296,20 @@ set_trouble(const struct loss *l, void (*begin_or_end)(enum trouble kind))
         begin_or_end(TROUBLE_LOCK);
 }
 
+/*
+ * No new server may take an older lock.  But a single server may replace that lock first, and if
+ * it uploads before it answers, any server may then take over.
+ */
+static void
+meet_new_server(const struct loss *l)
+{
+    if (spare_serves_empty(l->database) &&
+        (!world.commits_by_upload ||
+         store_first_writer(l->object) != world.keeper->machine))
+        sim_fail("served-when-gone", "a server with an empty disk serves %s",
+                 l->database);
+}
+
 static bool
 heal(struct loss *l)
 {
@@ -305,7 +319,7 @@ heal(struct loss *l)
     set_trouble(l, trouble_begin);
     faults_pause(l->is_alone);
     if (l->meets_new_server)
-        spare_expect_refusal(l->database);
+        meet_new_server(l);
     if (!l->stops_elections && sim_percent(30))
         delay_repair(l);
     if (l->is_alone && !l->is_rollback &&

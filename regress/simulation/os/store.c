@@ -25,6 +25,7 @@ struct object {
     struct buffer body;
     struct t4_object_info info;
     uint64_t written_at;
+    const struct machine *first_writer; /* since it was created or set back */
 };
 
 struct t4_store {
@@ -166,7 +167,7 @@ remove_object(struct object *o)
 static t4_status
 replace(struct write *w)
 {
-    const struct object *o = object_at(w->request.key);
+    struct object *o = object_at(w->request.key);
 
     if (o != NULL && store_settings.one_write_a_second &&
         sim_now() < o->written_at + SECOND)
@@ -178,6 +179,8 @@ replace(struct write *w)
                                    slice_of(o->info.tag, o->info.tag_length))))
         return T4_E_PRECONDITION;
     o = set_object(w->request.key, &w->body, sim_now());
+    if (o->first_writer == NULL)
+        o->first_writer = w->request.machine;
     w->info = info_of(o);
     if (store_observer != NULL)
         store_observer(o->key, buffer_slice(&o->body));
@@ -316,6 +319,14 @@ store_written_at(const char *url)
     const struct object *o = object_at(key_of(url));
 
     return o != NULL ? o->written_at : 0;
+}
+
+const struct machine *
+store_first_writer(const char *url)
+{
+    const struct object *o = object_at(key_of(url));
+
+    return o != NULL ? o->first_writer : NULL;
 }
 
 /* --- faults ------------------------------------------------------------------------- */
