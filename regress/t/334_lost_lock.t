@@ -230,7 +230,7 @@ def repair(cluster, store=None):
 
 
 def unfinished_repair(cluster):
-    """no command or server takes a lock that a repair has not released; then a deposed server does"""
+    """no command or server takes a lock that a repair has not released; then a deposed server does, even if it meets another repair"""
     deposed, last = single(cluster, SHORT_LEASE), single(cluster, "--take-over-now", "--leadership-lease=10m")
     deposed.start()
     last.start().client.put(b"before")
@@ -252,6 +252,15 @@ def unfinished_repair(cluster):
     refuses(single(cluster), "may be on that disk only")
     wait_for("looks that outlast the lease", lambda: deposed.store.requests()[seen:].count(f"get {LOCK} OK") >= 4)
     assert path(cluster, LOCK).read_bytes() == lock and "restarting" not in deposed.log()
+    deposed.store.control("hold put probe/")
+    t4(*repair(cluster))
+    wait_for("its return", lambda: "restarting" in deposed.log(), 30)
+    with Store(cluster.store.plain_url) as failing:
+        failing.control(f"fail put {LOCK} 100 denied")
+        assert subprocess.run([T4.binary, *repair(cluster, failing), "--force"], capture_output=True, timeout=60, check=False).returncode
+    seen = len(deposed.log())
+    deposed.store.control()
+    wait_for("a look at the unfinished repair", lambda: "replaced by an older version" in deposed.log()[seen:], 30)
     t4(*repair(cluster))
     assert retry(deposed.client.range, b"later").kvs
 

@@ -433,6 +433,18 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
                              : status; /* a local disk error: do not retry */
 }
 
+/*
+ * A repair writes the manifest before the lock.  A deposed server waits for the rest in
+ * turn_comes_back(), and so it must if the repair begins while it reopens the database.
+ */
+static bool
+meets_unfinished_repair(const struct leadership *l)
+{
+    return l->options.returns && !l->options.yields && l->options.vacant != NULL &&
+           !l->options.built_in && l->chain != NULL && l->found == OBJECTLOG_COMPLETE &&
+           objectlog_manifest(l->chain)->term > objectlog_lock(l->chain)->term;
+}
+
 t4_status
 acquire(struct leadership *l, struct leadership_acquired *out, struct error *error)
 {
@@ -448,6 +460,8 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
         /* A 404 may be wrong.  If it lasts, the next attempt refuses the store. */
         if (status == T4_E_NOTFOUND && error->cause == CAUSE_STORE &&
             !l->options.built_in)
+            status = error->status = T4_E_UNAVAILABLE;
+        if (status == T4_E_CORRUPT && meets_unfinished_repair(l))
             status = error->status = T4_E_UNAVAILABLE;
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
