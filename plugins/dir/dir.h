@@ -84,8 +84,10 @@ t4_status dir_head(struct t4_store *s, struct t4_call *call, struct t4_slice key
 
 /* --- write.c ------------------------------------------------------------------------ */
 
-/* Creates the folder for temporary files, and removes what dead writers left in it. */
+/* Creates the folder for temporary files, and sweeps it. */
 t4_status dir_clean(struct t4_store *s, struct t4_call *call);
+/* Removes the temporary files of dead writers, and makes the objects they created durable. */
+t4_status dir_sweep(struct t4_store *s, struct t4_call *call);
 t4_status dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
                   struct t4_object_info *info);
 t4_status dir_remove(struct t4_store *s, struct t4_call *call,

@@ -267,6 +267,8 @@ dir_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
 
     if (st == T4_OK)
         st = dir_check_root(s, call);
+    if (st == T4_OK) /* our caller may be taking over from a writer that has died */
+        st = dir_sweep(s, call);
     if (st != T4_OK)
         return st;
     w = s->host->alloc(s->host, sizeof *w);

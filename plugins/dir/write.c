@@ -7,10 +7,12 @@
  * file has its name certainly means no effect; a later error means UNKNOWN.
  *
  * A temporary file is locked as long as its writer lives, so any process may remove one
- * that is not locked.  Empty folders are removed without a lock: a writer whose folder
+ * that is not locked.  If link() has given it a name, its writer may have died before the
+ * sync of the folders.  A copier would take that object for stored, so whoever removes the
+ * file syncs them first.  Empty folders are removed without a lock: a writer whose folder
  * disappears creates it again.
  *
- * Entry points: dir_put(), dir_remove(), dir_clean().  Runs on: any thread.
+ * Entry points: dir_put(), dir_remove(), dir_clean(), dir_sweep().  Runs on: any thread.
  *
  * Invariants:
  *  (1) a file is complete and synced before it gets its name
@@ -31,35 +33,75 @@
 #include "dir.h"
 
 #define TEMPORARY ".tmp"
+#define NAME_MOST 255
+#define TEMPORARY_BYTES (sizeof TEMPORARY "/" + NAME_MOST)
+#define SLASH ',' /* in a temporary file's name; no key's path has it */
 #define PIECE ((size_t)1 << 20)
 #define TRIES 100
 
 static const struct t4_slice no_key;
 
+static int sync_folders(int root, const char *path);
+
 /* --- temporary files ---------------------------------------------------------------- */
 
 static void
-remove_if_dead(int folder, const char *name)
+replace_all(char *text, char from, char to)
+{
+    while ((text = strchr(text, from)) != NULL)
+        *text++ = to;
+}
+
+/* A temporary file's name ends with the folders of its object. */
+static int
+sync_destination(int root, const char *name)
+{
+    const char *slash = strchr(name, SLASH);
+    char path[NAME_MOST + 1];
+
+    if (slash == NULL)
+        return 0;
+    snprintf(path, sizeof path, ".%s", slash);
+    replace_all(path, SLASH, '/');
+    return sync_folders(root, path + 2);
+}
+
+/* Returns 0, or the errno of a sync. */
+static int
+remove_if_dead(int root, int folder, const char *name)
 {
     int fd = openat(folder, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    int number = 0;
+    struct stat st;
 
     if (fd < 0)
-        return;
-    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
-        unlinkat(folder, name, 0); /* while holding the lock: see open_temporary() */
+        return 0;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0) {
+        if (fstat(fd, &st) != 0 || st.st_nlink > 1)
+            number = sync_destination(root, name);
+        if (number == 0)
+            unlinkat(folder, name, 0); /* while holding the lock: see open_temporary() */
+    }
     close(fd);
+    return number;
 }
 
 t4_status
 dir_clean(struct t4_store *s, struct t4_call *call)
 {
-    struct dirent *entry;
-    DIR *dir;
-    int fd;
-
     if (mkdirat(s->fd, TEMPORARY, 0700) != 0 && errno != EEXIST && errno != EROFS &&
         errno != EACCES) /* a read-only store is allowed */
         return dir_fail(s, call, errno, T4_E_IO, "create the folder " TEMPORARY, no_key);
+    return dir_sweep(s, call);
+}
+
+t4_status
+dir_sweep(struct t4_store *s, struct t4_call *call)
+{
+    struct dirent *entry;
+    DIR *dir;
+    int fd, number = 0;
+
     fd = openat(s->fd, TEMPORARY, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0 && errno == ENOENT)
         return T4_OK;
@@ -72,11 +114,26 @@ dir_clean(struct t4_store *s, struct t4_call *call)
             close(fd);
         return st;
     }
-    while ((entry = readdir(dir)) != NULL)
+    while (number == 0 && (entry = readdir(dir)) != NULL)
         if (entry->d_name[0] != '.')
-            remove_if_dead(fd, entry->d_name);
+            number = remove_if_dead(s->fd, fd, entry->d_name);
     closedir(dir);
+    if (number != 0)
+        return dir_fail(s, call, number, T4_E_IO, "sync the folder of an unfinished put",
+                        no_key);
     return T4_OK;
+}
+
+/* Up to the last slash that fits into a name, after its 25 other bytes. */
+static int
+folders_length(const char *path)
+{
+    int length = 0;
+
+    for (int i = 0; path[i] != '\0' && i < NAME_MOST - 25; i++)
+        if (path[i] == '/')
+            length = i + 1;
+    return length;
 }
 
 /*
@@ -84,7 +141,7 @@ dir_clean(struct t4_store *s, struct t4_call *call)
  * below the root.
  */
 static int
-open_temporary(struct t4_store *s, char name[64])
+open_temporary(struct t4_store *s, const char *path, char name[TEMPORARY_BYTES])
 {
     for (int i = 0; i < TRIES; i++) {
         uint8_t random[12];
@@ -93,16 +150,18 @@ open_temporary(struct t4_store *s, char name[64])
         int fd;
 
         s->host->random(random, sizeof random);
-        n = (size_t)snprintf(name, 64, TEMPORARY "/");
+        n = (size_t)snprintf(name, TEMPORARY_BYTES, TEMPORARY "/");
         for (size_t k = 0; k < sizeof random; k++)
-            n += (size_t)snprintf(name + n, 64 - n, "%02x", random[k]);
+            n += (size_t)snprintf(name + n, TEMPORARY_BYTES - n, "%02x", random[k]);
+        snprintf(name + n, TEMPORARY_BYTES - n, "/%.*s", folders_length(path), path);
+        replace_all(name + n, '/', SLASH);
         fd = openat(s->fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
         if (fd < 0 && errno == ENOENT && mkdirat(s->fd, TEMPORARY, 0700) == 0)
             continue; /* the folder had been removed */
         if (fd < 0)
             return -1;
         /*
-         * dir_clean() of another process may have removed the file before it was locked.
+         * dir_sweep() of another thread may have removed the file before it was locked.
          */
         if (flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &st) == 0 && st.st_nlink > 0)
             return fd;
@@ -310,7 +369,7 @@ t4_status
 dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         struct t4_object_info *info)
 {
-    char path[DIR_MAX_NAME], temporary[64];
+    char path[DIR_MAX_NAME], temporary[TEMPORARY_BYTES];
     t4_status st = dir_check_call(s, call);
     int fd, number;
 
@@ -320,7 +379,7 @@ dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         return s->host->fail(call, T4_E_INVALID, "a key has 1 to 1024 bytes", NULL, NULL);
     if (put->condition > T4_PUT_IF_MATCH)
         return s->host->fail(call, T4_E_UNSUPPORTED, "unknown condition", NULL, NULL);
-    fd = open_temporary(s, temporary);
+    fd = open_temporary(s, path, temporary);
     if (fd < 0) {
         number = errno;
         st = dir_check_root(s, call);

@@ -18,6 +18,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -514,6 +515,61 @@ test_temporary_files(void **state)
     object_close(s);
 }
 
+static bool dies_at_folder;
+static _Atomic unsigned folder_syncs;
+
+/* The plugin calls this one too. */
+__attribute__((visibility("default"))) int
+fsync(int fd)
+{
+    struct stat st;
+
+    if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
+        if (dies_at_folder)
+            raise(SIGKILL);
+        folder_syncs++;
+    }
+    return (int)syscall(SYS_fsync, fd);
+}
+
+static void
+die_before_folder_sync(struct object_store *s, const char *key)
+{
+    pid_t child = fork();
+    int status;
+
+    if (child == 0) {
+        dies_at_folder = true;
+        put(s, key, "x", T4_PUT_IF_ABSENT, NULL, NULL, &(struct error){0});
+        _exit(1);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_true(WIFSIGNALED(status));
+    folder_syncs = 0;
+}
+
+/* A copier does not write again what it finds, so that must survive a power failure. */
+static void
+test_a_dead_writers_object_is_synced(void **state)
+{
+    const char *url = new_url("");
+    struct object_store *s = opened(url, NULL, NULL);
+    unsigned n = 0;
+
+    (void)state;
+    die_before_folder_sync(s, "a/b/1");
+    object_close(opened(url, NULL, NULL));
+    assert_int_equal(folder_syncs, 3);
+    die_before_folder_sync(s, "a/2");
+    for (unsigned i = 0; i < 2; i++) {
+        assert_int_equal(object_list(s, slice_str(""), slice_str(""), 10, 0, count, &n,
+                                     &(struct error){0}),
+                         T4_OK);
+        assert_int_equal(folder_syncs, 2);
+    }
+    object_close(s);
+}
+
 static void
 test_foreign_and_damaged_files(void **state)
 {
@@ -774,6 +830,7 @@ main(void)
         cmocka_unit_test(test_probe_leaves_nothing),
         cmocka_unit_test(test_modes),
         cmocka_unit_test(test_temporary_files),
+        cmocka_unit_test(test_a_dead_writers_object_is_synced),
         cmocka_unit_test(test_foreign_and_damaged_files),
         cmocka_unit_test(test_directory_that_is_gone),
         cmocka_unit_test(test_processes_that_die),
