@@ -32,6 +32,10 @@ def first_kept_slot(cluster):
     return int(found[1]) if found else 0
 
 
+def manifest_term(cluster):
+    return int(re.search(rb"^term (\d+)", Path(cluster.store.path, "manifest+", "latest").read_bytes(), re.M)[1])
+
+
 def checkpointed(server, *keys):
     for key in keys:
         revision = retry(server.client.put, key, key).header.revision
@@ -230,10 +234,19 @@ def lost_last_segment(cluster):
     follower.kill()
     leader.kill()
     objects(cluster, "wal")[-1].unlink()
-    logged(leader.start(wait=False), "no write is missing here")
+    leader.store.control("hold put wal/")
+    for _ in range(2):
+        term = manifest_term(cluster)
+        leader.start(wait=False)
+        wait_for("the swap before the fence", lambda term=term: manifest_term(cluster) > term, 20)
+        leader.kill()
+    leader.store.control()
+    times = leader.log().count("no write is missing here")
+    logged(leader.start(wait=False), "no write is missing here", times + 1)
     follower.start(wait=False)
     leader = cluster.settle()[0]
-    TAP.equal(contents(leader), expected, "after a crash of all members, the last leader uploads a lost last segment again")
+    TAP.equal(contents(leader), expected,
+              "after a crash of all members, the last leader uploads a lost last segment again, even if it is interrupted")
     TAP.ok(retry(leader.client.put, b"c").header.revision < 10, "without a jump")
     check_store(cluster, leader, "a lost last segment")
 
@@ -267,7 +280,7 @@ def run_part(part, *options):
 PARTS = ((long_gap,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
          (old_files, "--history-retention=0"), (failover, RARELY, "--election-timeout=2000"), (killed, RARELY),
          (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,),
-         (lost_last_segment, RARELY), (futile_elections, RARELY, "--election-timeout=500"))
+         (lost_last_segment, RARELY, "--election-timeout=500"), (futile_elections, RARELY, "--election-timeout=500"))
 for row in PARTS:
     run_part(*row)
 TAP.done()

@@ -399,6 +399,7 @@ led_last(const struct leadership *l)
 
     return l->memory.incarnation == l->options.incarnation && l->memory.led_term > 0 &&
            (l->memory.led_term >= term || term_is_repair_of(term, l->memory.led_term) ||
+            objectlog_manifest_is_signed(l->chain, l->memory.led_term) ||
             (l->memory.joining && l->memory.taken.was_ours && turn_is_ours(l)));
 }
 
@@ -587,6 +588,9 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
                 objectlog_place(l->chain, &l->memory.place);
             accept_loss(l, &f, (struct chain_floor){0});
             l->log_is_short &= !l->is_clustered; /* members go on to compare their logs */
+            /* A member notes its term only after the fence, which it may not reach. */
+            if (l->is_clustered)
+                l->loss.led_term = l->memory.led_term;
             status = T4_OK;
             break;
         }

@@ -146,8 +146,12 @@ struct objectlog_loss {
     /* The chain ends before damaged_from, and a take-over gives up the rest (damage.h). */
     bool has_damaged_end;
     uint64_t damaged_from;
+    /* If not 0: no other directory has written to the chain since this one led that term. */
+    uint64_t led_term;
 };
 void objectlog_accept_loss(struct objectlog *c, const struct objectlog_loss *loss);
+/* True if a take-over of this directory, with that led_term, was the last to write the manifest. */
+bool objectlog_manifest_is_signed(const struct objectlog *c, uint64_t led_term);
 /*
  * The chain, as this leader knows it, has come to this entry.  From now on, every write
  * of the lock says so, and a later start notices if a log is shorter.

@@ -18,6 +18,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "log/objectlog/hosted.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -95,6 +96,28 @@ objectlog_swap_lock(struct objectlog *c, const struct lock_object *next,
     return status;
 }
 
+#define SIGNATURE_AT (PUT_ID_BYTES - 4)
+
+/* The rest of the put id stays random. */
+static uint32_t
+signature(const struct objectlog *c, const uint8_t id[PUT_ID_BYTES], uint64_t led_term)
+{
+    uint8_t signer[16];
+
+    put_u64le(signer, c->options.incarnation);
+    put_u64le(signer + 8, led_term);
+    return crc32c(crc32c(0, id, SIGNATURE_AT), signer, sizeof signer);
+}
+
+bool
+objectlog_manifest_is_signed(const struct objectlog *c, uint64_t led_term)
+{
+    const uint8_t *id = c->manifest.put_id;
+
+    ASSERT(led_term != 0);
+    return get_u32le(id + SIGNATURE_AT) == signature(c, id, led_term);
+}
+
 static t4_status
 swap_manifest(struct objectlog *c, const struct manifest_object *next,
               struct error *error)
@@ -109,6 +132,8 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
     CHECK(m.term >= c->manifest.term && m.floor.next_slot >= c->manifest.floor.next_slot);
     m.counter = (m.counter > c->manifest.counter ? m.counter : c->manifest.counter) + 1;
     objectlog_new_put_id(c, m.put_id);
+    if (c->loss.led_term != 0)
+        put_u32le(m.put_id + SIGNATURE_AT, signature(c, m.put_id, c->loss.led_term));
     manifest_encode(&c->scratch, &m);
     status =
         objectlog_put(c, MANIFEST_KEY, buffer_slice(&c->scratch), &c->manifest_tag,
@@ -236,6 +261,8 @@ freeze_manifest(struct objectlog *c, uint64_t *slot, struct error *error)
         if (status != T4_E_PRECONDITION)
             return status;
         status = T4_OK; /* an older leader was faster, so start from its version */
+        if (c->loss.led_term != 0 && !objectlog_manifest_is_signed(c, c->loss.led_term))
+            c->loss.led_term = 0;
     }
     return status;
 }
@@ -398,6 +425,7 @@ objectlog_fence(struct objectlog *c, uint64_t term, struct error *error)
     status = freeze_manifest(c, &slot, error);
     if (status == T4_OK)
         status = put_fence(c, slot, error);
+    c->loss.led_term = 0;
     if (status == T4_OK &&
         (c->options.overlaps_reads || object_folder(c->options.store).id != 0))
         prefetch_fence(c);
