@@ -347,8 +347,7 @@ static void
 repair_after_failures(struct site *s)
 {
     repair_fails(s, "denied\n");
-    if (!begins(s->harmed, "run/")) /* a server would go on to write a new base */
-        repair_fails(s, "readonly\n");
+    repair_fails(s, "readonly\n");
     succeeds(repair(s));
     assert_repaired(s);
     assert_int_equal(manifest(s)->n_checkpoints, 4);
@@ -444,6 +443,43 @@ test_a_suspicion_is_enough(void **state)
         harm(&s, key, FLIPPED, &body);
         repair_suspect(s.lead.checkpointer, cases[i].work);
         repair_after_failures(&s);
+    }
+    buffer_free(&body);
+    site_close(&s);
+}
+
+/* CORRUPT means that the repair wants a new base, which these tests cannot write. */
+static void
+test_a_failed_request_is_no_reason_for_a_new_base(void **state)
+{
+    static const char *const prefixes[] = {"sst/", "run/"};
+    static const char *const control = "fail get wal/ 1000 denied\n";
+    char key[SCRUB_KEY_BYTES];
+    struct buffer body = {0};
+    struct site s;
+
+    (void)state;
+    site_open(&s, 0);
+    write_segments(&s, 0, WORK_CHECKPOINT);
+    for (size_t i = 0; i < 2; i++) {
+        const struct checkpoint_run *run = &manifest(&s)->newest.run[0];
+        uint8_t hash[SHA256_BYTES];
+        uint64_t term, index = 0;
+
+        for (unsigned n = 0; index != run->index; n++) {
+            assert_true(nth_key(&s, prefixes[i], n, key));
+            assert_true(sst_key_parse(slice_str(key), hash, &term, &index) ||
+                        run_key_parse(slice_str(key), hash, &term, &index));
+        }
+        harm(&s, key, REMOVED, &body);
+        scrub_all(&s);
+        lead_control(&s.lead, control);
+        assert_int_equal(repair(&s), T4_E_DENIED);
+        skipped_ns += WAIT_NS; /* unless the request never succeeds */
+        assert_int_equal(repair(&s), T4_E_CORRUPT);
+        lead_control(&s.lead, "");
+        succeeds(repair(&s));
+        assert_repaired(&s);
     }
     buffer_free(&body);
     site_close(&s);
@@ -565,6 +601,7 @@ main(void)
         cmocka_unit_test(test_each_object_is_put_back),
         cmocka_unit_test(test_a_broken_seal_is_one_loss),
         cmocka_unit_test(test_a_suspicion_is_enough),
+        cmocka_unit_test(test_a_failed_request_is_no_reason_for_a_new_base),
         cmocka_unit_test(test_only_a_lasting_loss_costs_history),
         cmocka_unit_test(test_the_present_is_never_given_up),
         cmocka_unit_test(test_a_deposed_leader_repairs_nothing),

@@ -349,6 +349,8 @@ struct repair_state {
     struct chain_floor gap;   /* follows the log's last gap; zeros: none */
     struct file_set hopeless; /* files and run indexes that could not be rebuilt */
     unsigned blocked;         /* the kinds of work that wait for the repair */
+    /* When failed requests no longer put off a new base; 0: none has failed. */
+    uint64_t patient_until_ns;
 };
 
 #define KNOWN_SLOTS 512u /* an archive that is further behind hashes the segments again */

@@ -292,6 +292,8 @@ run_pass(struct repair_pass *p, struct error *error)
         status = repair_newest_checkpoint(p, error);
         if (status == T4_E_CORRUPT)
             status = checkpoint_anew(c, true, error);
+        if (status == T4_OK)
+            c->repair.patient_until_ns = 0;
     }
     p->next = *m;
     if (status == T4_OK && p->reports.checkpoints)

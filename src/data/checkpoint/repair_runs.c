@@ -11,6 +11,28 @@
 #include "data/checkpoint/checkpoint_int.h"
 
 #define TURN_NS (30 * SECOND) /* then other work goes before more repairs of history */
+#define PATIENCE_NS                                                                      \
+    MINUTE /* with failed requests, before a new base replaces a rebuild */
+
+/*
+ * A request of a rebuild has failed, so the next pass tries again.  But one source may be out of
+ * reach for good, and then the present state must not wait for it.  History does (I8).
+ */
+static t4_status
+put_off(struct repair_pass *p, t4_status status, const struct error *why,
+        struct error *error)
+{
+    struct repair_state *r = &p->c->repair;
+    uint64_t now = checkpointer_now(p->c);
+
+    ASSERT(rebuild_may_succeed_later(status));
+    if (!p->in_history && r->patient_until_ns == 0)
+        r->patient_until_ns = now + PATIENCE_NS;
+    if (!p->in_history && now >= r->patient_until_ns)
+        return T4_E_CORRUPT;
+    *error = *why;
+    return error->status = status;
+}
 
 /* --- files -------------------------------------------------------------------------- */
 
@@ -60,16 +82,19 @@ repair_file(struct repair_pass *p, const struct run_index *run, size_t which,
     struct checkpointer *c = p->c;
     const struct run_sst *f = &run->sst[which];
     t4_status status = read_file(p, f, error);
+    struct error why = {0};
 
     if (status != T4_E_CORRUPT ||
         file_set_has(&c->repair.hopeless, f->info.sha256, f->term, f->index))
         return status;
     if (!rebuild_from_copy(c->log, c->options.copy, run, which, &p->object) &&
-        rebuild_file(c->log, run, which, &p->object, &(struct error){0}) != T4_OK) {
-        file_set_insert(&c->repair.hopeless, f->info.sha256, f->term, f->index);
+        (status = rebuild_file(c->log, run, which, &p->object, &why)) != T4_OK) {
         mutex_lock(&c->lock);
         file_set_insert(&c->repair.suspects, f->info.sha256, f->term, f->index);
         mutex_unlock(&c->lock);
+        if (rebuild_may_succeed_later(status))
+            return put_off(p, status, &why, error);
+        file_set_insert(&c->repair.hopeless, f->info.sha256, f->term, f->index);
         return T4_E_CORRUPT;
     }
     status = read_file(p, f, error);
@@ -97,17 +122,17 @@ read_hashed(struct repair_pass *p, const char *key, size_t limit,
  * Repeats the work that may have written run `which` of `o`: the checkpoint with its index, or
  * the fold that began just below.  Other results than the lost one are orphans.
  */
-static void
+static t4_status
 write_run_again(struct checkpointer *c, const struct checkpoint_object *o, uint32_t which,
-                bool as_fold)
+                bool as_fold, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
     const struct checkpoint_run *run = &o->run[which];
     struct run_target target = checkpointer_target(c, c->log, run->index);
     struct checkpoint_object from = {0}, to;
     struct run_list list = {0};
-    struct error error = {0};
     struct builder b;
+    t4_status status = T4_OK;
     uint32_t i = 0, below = o->n_runs - which - 1;
 
     target.term = run->term;
@@ -115,23 +140,26 @@ write_run_again(struct checkpointer *c, const struct checkpoint_object *o, uint3
     target.arg = c;
     while (i < m->n_checkpoints && m->checkpoint[i].index >= run->index)
         i++;
-    if (i < m->n_checkpoints &&
-        objectlog_fetch_checkpoint(c->log, &m->checkpoint[i], &from, &error) != T4_OK)
-        return;
+    if (i < m->n_checkpoints)
+        status = objectlog_fetch_checkpoint(c->log, &m->checkpoint[i], &from, error);
+    if (status != T4_OK)
+        return status;
     if (as_fold && from.index + 1 == run->index && from.n_runs > below) {
         list.n = from.n_runs;
         memcpy(list.run, from.run, sizeof list.run);
-        fold_list(&target, &list, list.n - below, &error);
+        status = fold_list(&target, &list, list.n - below, error);
     } else if (!as_fold && i > 0 && m->checkpoint[i - 1].index == run->index &&
-               objectlog_fetch_checkpoint(c->log, &m->checkpoint[i - 1], &to, &error) ==
-                   T4_OK) {
+               (status = objectlog_fetch_checkpoint(c->log, &m->checkpoint[i - 1], &to,
+                                                    error)) == T4_OK) {
         builder_begin(&b, &target, &list, from.index, to.index, to.compacted,
                       c->options.build_bytes);
-        if (log_read(c->log, c->options.wal, &from.place, from.index, to.index,
-                     builder_entry, &b, &error) == T4_OK)
-            builder_end(&b, &error);
+        status = log_read(c->log, c->options.wal, &from.place, from.index, to.index,
+                          builder_entry, &b, error);
+        if (status == T4_OK)
+            status = builder_end(&b, error);
         builder_free(&b);
     }
+    return status;
 }
 
 /* Leaves the index in p->object. */
@@ -142,7 +170,8 @@ repair_index(struct repair_pass *p, const struct checkpoint_object *o, uint32_t 
     struct file_set *hopeless = &p->c->repair.hopeless;
     const struct checkpoint_run *run = &o->run[which];
     char key[SST_KEY_BYTES];
-    t4_status status;
+    struct error why = {0};
+    t4_status status, written = T4_OK;
 
     run_key(key, run->sha256, run->term, run->index);
     status = read_hashed(p, key, RUN_OBJECT_MAX, run->sha256, error);
@@ -150,12 +179,20 @@ repair_index(struct repair_pass *p, const struct checkpoint_object *o, uint32_t 
         file_set_has(hopeless, run->sha256, run->term, run->index))
         return status;
     for (int as_fold = 0; as_fold < 2 && status == T4_E_CORRUPT; as_fold++) {
-        write_run_again(p->c, o, which, as_fold);
+        struct error last = {0};
+        t4_status result = write_run_again(p->c, o, which, as_fold, &last);
+
+        if (rebuild_may_succeed_later(result)) {
+            written = result;
+            why = last;
+        }
         status = read_hashed(p, key, RUN_OBJECT_MAX, run->sha256, error);
     }
     if (status == T4_OK)
         LOG_WARN("a run index was missing or damaged, and was rebuilt", "object", key,
                  NULL);
+    else if (status == T4_E_CORRUPT && rebuild_may_succeed_later(written))
+        status = put_off(p, written, &why, error);
     else if (status == T4_E_CORRUPT)
         file_set_insert(hopeless, run->sha256, run->term, run->index);
     return status;

@@ -213,7 +213,9 @@ t4_status history_rebuild(const struct rebuild_options *options,
 /* The same with an open log, whose place it changes. */
 t4_status rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
                        struct buffer *object, struct error *error);
-/* The same from a copy of the data.  False: it does not give those bytes. */
+/* True if such an error is a failed request, which says nothing about the sources. */
+bool rebuild_may_succeed_later(t4_status status);
+/* Like rebuild_file(), from a copy of the data.  False: it does not give those bytes. */
 bool rebuild_from_copy(struct objectlog *log, struct record_copy copy,
                        const struct run_index *run, size_t which, struct buffer *object);
 

@@ -152,13 +152,25 @@ try_from(struct rebuild *r, const struct checkpoint_object *o, struct buffer *ob
     return status == T4_OK ? make_file(r, object, error) : status;
 }
 
-/* Tries all possible starts, the nearest first.  The error is that of the last one. */
+bool
+rebuild_may_succeed_later(t4_status status)
+{
+    return status == T4_E_UNAVAILABLE || status == T4_E_TIMEOUT ||
+           status == T4_E_UNKNOWN || status == T4_E_BUSY || status == T4_E_IO ||
+           status == T4_E_DENIED || status == T4_E_NOSPACE || status == T4_E_CANCELLED;
+}
+
+/*
+ * Tries all possible starts, the nearest first.  The error is that of the last one, unless a
+ * request has failed: that start may still work.
+ */
 static t4_status
 try_all(struct rebuild *r, struct buffer *object, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(r->log);
     uint64_t highest = r->run->is_base ? r->run->last_index : r->run->first_index;
     t4_status status = T4_E_CORRUPT;
+    struct error passing = {0};
 
     for (uint32_t i = 0; i < m->n_checkpoints && status != T4_OK; i++) {
         struct checkpoint_object *o;
@@ -172,8 +184,17 @@ try_all(struct rebuild *r, struct buffer *object, struct error *error)
         mem_free(o);
         if (status == T4_E_CANCELLED)
             return status;
+        if (rebuild_may_succeed_later(status)) {
+            passing = *error;
+            passing.status = status;
+        }
     }
-    return status == T4_OK ? status : try_from(r, NULL, object, error);
+    if (status != T4_OK)
+        status = try_from(r, NULL, object, error);
+    if (status == T4_OK || passing.status == T4_OK)
+        return status;
+    *error = passing;
+    return passing.status;
 }
 
 /* An inherited file goes to the ancestor that wrote it, because readers look there. */
