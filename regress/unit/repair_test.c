@@ -193,13 +193,6 @@ site_close(struct site *s)
 
 enum harm { REMOVED, FLIPPED, UNREADABLE, SEAL_BROKEN };
 
-/* A directory store lists an unreadable file only if it is a slot. */
-static unsigned
-count_harms(const char *prefix)
-{
-    return begins(prefix, "wal/") ? 3 : 2;
-}
-
 static void
 put(struct site *s, const char *key, const struct buffer *body)
 {
@@ -398,7 +391,7 @@ test_each_object_is_put_back(void **state)
     site_open(&s, WITH_LOCAL_LOG);
     assert_repaired(&s);
     for (size_t i = 0; i < sizeof objects / sizeof objects[0]; i++)
-        for (enum harm how = 0; how < count_harms(objects[i].prefix); how++) {
+        for (enum harm how = 0; how <= UNREADABLE; how++) {
             assert_true(nth_key(&s, objects[i].prefix, objects[i].n, key));
             lose_and_repair(&s, key, how, objects[i].level);
         }
@@ -548,7 +541,8 @@ test_only_a_lasting_loss_costs_history(void **state)
 {
     (void)state;
     for (size_t i = 0; i < sizeof hopeless / sizeof hopeless[0]; i++)
-        give_up(&hopeless[i], (enum harm)(i % count_harms(hopeless[i].prefix)));
+        give_up(&hopeless[i], (enum harm)(i % (UNREADABLE + 1)));
+    give_up(&hopeless[0], UNREADABLE);
 }
 
 /* This leader has no engine to make a checkpoint from, like the command. */

@@ -507,6 +507,7 @@ struct repair_pass {
     struct buffer object;
 
     struct file_set listed;        /* the files in the store */
+    bool listing_has_failed;       /* at a damaged file, so `listed` ends there */
     struct file_set whole, broken; /* the runs that were checked */
     struct error broken_why;
     uint64_t inherited; /* ancestry_inherited() */

@@ -478,7 +478,7 @@ find_all_slots(struct collector *g, struct doomed *d, struct error *error)
     t4_status status = objectlog_walk(g->log, "wal/", NULL, take_slot, &s, error);
 
     if (status == T4_OK && s.n > 0)
-        status = objectlog_walk(g->log, "log/", NULL, take_archive, &s, error);
+        status = objectlog_walk_archives(g->log, take_archive, &s, error);
     key = (const char *)s.archives.data;
     end = key + s.archives.len;
     for (; status == T4_OK && key < end; key += strlen(key) + 1) {
@@ -536,7 +536,9 @@ sweep(struct collector *g, struct sweep *s, struct error *error)
     if (g->only_checkpoints)
         n = 1;
     for (size_t i = 0; i < n && status == T4_OK; i++)
-        status = objectlog_walk(g->log, prefix[i], NULL, look_at, s, error);
+        status = strcmp(prefix[i], "log/") == 0
+                     ? objectlog_walk_archives(g->log, look_at, s, error)
+                     : objectlog_walk(g->log, prefix[i], NULL, look_at, s, error);
     return status;
 }
 

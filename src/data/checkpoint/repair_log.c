@@ -467,7 +467,7 @@ repair_archives(struct repair_pass *p, struct chain_floor *end, struct error *er
 {
     const struct manifest_object *m = objectlog_manifest(p->c->log);
     struct archives a = {.p = p};
-    t4_status status = objectlog_walk(p->c->log, "log/", NULL, note_archive, &a, error);
+    t4_status status = objectlog_walk_archives(p->c->log, note_archive, &a, error);
 
     *end = m->floor;
     for (size_t i = a.n; status == T4_OK && end->next_slot > m->archive.next_slot;) {

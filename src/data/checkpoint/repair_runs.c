@@ -48,6 +48,16 @@ note_file(void *listed, struct t4_slice key, const struct t4_object_info *info)
 }
 
 static bool
+is_listed(struct repair_pass *p, const struct run_sst *f)
+{
+    char key[SST_KEY_BYTES];
+
+    sst_key(key, f->info.sha256, f->term, f->index);
+    return file_set_has(&p->listed, f->info.sha256, f->term, f->index) ||
+           (p->listing_has_failed && objectlog_would_list(p->c->log, key));
+}
+
+static bool
 is_suspect(struct repair_pass *p, const struct run_sst *f)
 {
     struct repair_state *r = &p->c->repair;
@@ -57,8 +67,7 @@ is_suspect(struct repair_pass *p, const struct run_sst *f)
     is_reported = file_set_has(&r->suspects, f->info.sha256, f->term, f->index);
     mutex_unlock(&p->c->lock);
     return is_reported || p->is_manual || (!p->in_history && p->reports.newest_files) ||
-           (f->term > p->inherited &&
-            !file_set_has(&p->listed, f->info.sha256, f->term, f->index));
+           (f->term > p->inherited && !is_listed(p, f));
 }
 
 static t4_status
@@ -282,9 +291,11 @@ repair_newest_checkpoint(struct repair_pass *p, struct error *error)
     const struct ancestry *ancestry;
     t4_status status = objectlog_ancestry(p->c->log, &ancestry, error);
 
-    if (status == T4_OK)
+    if (status == T4_OK) {
         status = objectlog_walk(p->c->log, "sst/", NULL, note_file, &p->listed, error);
-    if (status != T4_OK) /* a new base would not help */
+        p->listing_has_failed = status == T4_E_CORRUPT;
+    }
+    if (status != T4_OK && !p->listing_has_failed) /* a new base would not help */
         return error->status = status == T4_E_CORRUPT ? T4_E_UNAVAILABLE : status;
     file_set_sort(&p->listed);
     p->inherited = ancestry_inherited(ancestry);

@@ -423,6 +423,23 @@ add_checkpoint(struct inventory *v, const struct checkpoint_name *name,
     }
 }
 
+/* One truncated file fails a directory store's listing.  We then ask for each file. */
+static void
+list_files(struct inventory *v, struct objectlog *owner)
+{
+    if (v->status != T4_OK)
+        return;
+    walk(v, owner, "sst/", "", note_listed, v);
+    if (v->status != T4_E_CORRUPT)
+        return;
+    v->status = T4_OK;
+    for (struct item *item = v->item; item < v->item + v->n; item++) {
+        ASSERT(item->kind == DAMAGED_FILE);
+        v->requests += !item->is_listed;
+        item->is_listed = item->is_listed || objectlog_would_list(v->log, item->key);
+    }
+}
+
 static void
 add_checkpoints(struct inventory *v, const struct ancestry *a)
 {
@@ -440,7 +457,7 @@ add_checkpoints(struct inventory *v, const struct ancestry *a)
         struct objectlog *owner = scrub_open_folder(
             v->options, ancestry_owner(a, i < a->n ? a->step[i].term : UINT64_MAX));
 
-        walk(v, owner, "sst/", "", note_listed, v);
+        list_files(v, owner);
         scrub_close_folder(owner);
     }
 }
@@ -474,12 +491,12 @@ note_gap(struct coverage *c, uint64_t end)
 static t4_status
 note_archive(void *coverage, struct t4_slice key, const struct t4_object_info *info)
 {
-    struct item item = {.kind = DAMAGED_ARCHIVE, .is_listed = true};
+    /* A check must read an archive that the store has refused to list. */
+    struct item item = {.kind = DAMAGED_ARCHIVE, .is_listed = info->length > 0};
     struct coverage *c = coverage;
     struct inventory *v = c->inventory;
     uint64_t first, last, floor = v->manifest.floor.next_slot;
 
-    (void)info;
     if (!archive_key_parse(key, &first, &last) || last < c->next || first >= floor ||
         c->next >= floor)
         return T4_OK;
@@ -501,7 +518,9 @@ add_archives(struct inventory *v)
         c.next = m->newest.place.next_slot;
     if (c.next >= m->floor.next_slot)
         return;
-    walk(v, v->log, "log/", "", note_archive, &c);
+    v->requests++;
+    if (v->status == T4_OK)
+        v->status = objectlog_walk_archives(v->log, note_archive, &c, &v->error);
     note_gap(&c, m->floor.next_slot);
 }
 

@@ -119,6 +119,90 @@ find(struct objectlog *c, uint64_t slot, struct found *f, struct error *error)
     return status == T4_OK && !f->any ? none_holds(c, slot, error) : status;
 }
 
+/* --- listing past damage ------------------------------------------------------------ */
+
+struct archive_walk {
+    t4_list_fn *fn;
+    void *arg;
+    char last[ARCHIVE_KEY_BYTES]; /* the last archive that was passed on */
+};
+
+static t4_status
+pass_on(void *walk, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct archive_walk *w = walk;
+    uint64_t first, last;
+
+    if (archive_key_parse(key, &first, &last))
+        archive_key(w->last, first, last);
+    return w->fn(w->arg, key, info);
+}
+
+static t4_status
+note_any(void *is_listed, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)key, (void)info;
+    *(bool *)is_listed = true;
+    return T4_OK;
+}
+
+/*
+ * A listing has failed at the next object after `after`.  No other record has its name, so we
+ * find that digit by digit: the lowest prefix that is not empty fails too.  CORRUPT: it is no
+ * archive.
+ */
+static t4_status
+name_damaged(struct objectlog *c, const char *after, char key[ARCHIVE_KEY_BYTES],
+             struct error *error)
+{
+    archive_key(key, 0, 0);
+    for (size_t i = strlen("log/"); key[i] != '\0'; i++) {
+        char prefix[ARCHIVE_KEY_BYTES] = "";
+        struct error why = {0};
+        bool is_listed = false;
+        t4_status status;
+
+        if (key[i] == '-')
+            continue;
+        do {
+            memcpy(prefix, key, i + 1);
+            /* Once only, because objectlog_list() would pause after each failure. */
+            status = object_list(c->options.store, slice_str(prefix), slice_str(after), 1,
+                                 c->options.timeout_ns, note_any, &is_listed, &why);
+        } while (status == T4_OK && !is_listed && key[i]++ < '9');
+        if (status == T4_OK || is_listed)
+            return T4_E_CORRUPT;
+        if (status != T4_E_CORRUPT)
+            return *error = why, status;
+    }
+    return T4_OK;
+}
+
+t4_status
+objectlog_walk_archives(struct objectlog *c, t4_list_fn *fn, void *arg,
+                        struct error *error)
+{
+    struct archive_walk w = {fn, arg, ""};
+    char key[ARCHIVE_KEY_BYTES];
+    t4_status status;
+
+    while ((status = objectlog_walk(c, "log/", w.last, pass_on, &w, error)) ==
+           T4_E_CORRUPT) {
+        struct t4_object_info info = {.size = sizeof info};
+
+        status = name_damaged(c, w.last, key, error);
+        if (status != T4_OK)
+            break;
+        if (strcmp(key, w.last) <= 0) /* the store is changing */
+            return T4_E_CORRUPT;
+        memcpy(w.last, key, sizeof key);
+        status = fn(arg, slice_str(key), &info);
+        if (status != T4_OK)
+            break;
+    }
+    return status;
+}
+
 /* --- reading ------------------------------------------------------------------------ */
 
 static t4_status

@@ -348,6 +348,11 @@ t4_status objectlog_exchange(struct objectlog *c, const char *key, struct t4_sli
                              struct t4_slice body, struct error *error);
 t4_status objectlog_walk(struct objectlog *c, const char *prefix, const char *after,
                          t4_list_fn *fn, void *arg, struct error *error);
+/* Walks log/.  It also names the archives that a directory store finds too damaged to list. */
+t4_status objectlog_walk_archives(struct objectlog *c, t4_list_fn *fn, void *arg,
+                                  struct error *error);
+/* For an object that a listing has not reached because of damage.  Does the store vouch for it? */
+bool objectlog_would_list(struct objectlog *c, const char *key);
 t4_status objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
                            struct error *error);
 

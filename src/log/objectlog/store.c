@@ -552,6 +552,15 @@ objectlog_walk(struct objectlog *c, const char *prefix, const char *after, t4_li
     return status;
 }
 
+bool
+objectlog_would_list(struct objectlog *c, const char *key)
+{
+    struct t4_object_info info = {.size = sizeof info};
+
+    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
+                       &(struct error){0}) == T4_OK;
+}
+
 t4_status
 objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
                  struct error *error)
