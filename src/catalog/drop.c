@@ -15,6 +15,7 @@
 
 #include "catalog/catalog_int.h"
 #include "catalog/stored.h"
+#include "log/objectlog/damage.h"
 #include "plugin/object/guest.h"
 
 #define MARK "a dropped database" /* tells our mark from that of t4 branch unfork */
@@ -110,9 +111,14 @@ has_lost_data(const struct record *r, const struct family *f)
 {
     bool has = json_object_get(r->json, "lost") != NULL;
 
-    for (size_t i = 0; i < f->n && !has; i++)
-        has =
-            objectlog_refresh_manifest(f->at[i].log, &(struct error){0}) == T4_E_CORRUPT;
+    for (size_t i = 0; i < f->n && !has; i++) {
+        t4_status status = objectlog_refresh_manifest(f->at[i].log, &(struct error){0});
+        struct chain_end end = {0};
+
+        if (status == T4_OK)
+            objectlog_survey_end(f->at[i].log, UINT64_MAX, &end, &(struct error){0});
+        has = status == T4_E_CORRUPT || end.n_damaged > 0;
+    }
     return has;
 }
 
