@@ -62,7 +62,7 @@ nav:
                  guide/single-server.md]
       - Switch to t4: [guide/kubernetes.md, guide/integrations.md, guide/move-from-go.md]
       - Secure: [guide/users.md, guide/openid.md, guide/seal.md, guide/audit.md]
-      - Keep it running: [guide/monitoring.md, guide/tracing.md, guide/space.md, guide/limits.md, guide/recovery.md, guide/bucket.md, guide/standby.md,
+      - Keep it running: [guide/monitoring.md, guide/tracing.md, guide/space.md, guide/limits.md, guide/lost.md, guide/recovery.md, guide/bucket.md, guide/standby.md,
                           guide/upgrade.md]
       - Write a plugin: [guide/*-plugin.md]
   - Reference:

@@ -623,7 +623,7 @@ def copied_disk(store):
         client.close()
         instance.kill()
         shutil.copytree(instance.data_dir, copy.data_dir)
-        good, *details = fails_to_start(copy, "is a copy", "--moved")
+        good, *details = fails_to_start(copy, "is a copy", "t4 recover")
         TAP.ok(good, "a copied directory is refused", *details)
         instance.start()
         client = api().Client(instance.address)

@@ -123,7 +123,9 @@ def finding_the_server():
         code, out, err = command("get", "there", T4_ENDPOINTS=f'"{CLOSED_PORT}, %s"\r' % instance.address)
         TAP.ok(code == 0 and "there" in out, "a variable from a Docker env file, with a space in the list",
                out, err)
-        for words in (("gc", "--keep=3"), ("recover",), ("store", "move", "--to=file:///nowhere/t4")):
+        code, out, err = command("recover", **first)
+        TAP.ok(code == 0 and instance.data_dir in out, "t4 recover: looks at the server that answers", out, err)
+        for words in (("gc", "--keep=3"), ("recover", "--alone"), ("store", "move", "--to=file:///nowhere/t4")):
             code, out, err = command(*words, **first)
             TAP.ok(code == 2 and "--data-dir=" + instance.data_dir + "\n" in err,
                    "t4 %s: says where the running server has its store" % words[0], code, err)

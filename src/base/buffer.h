@@ -181,4 +181,9 @@ reader_varint(struct byte_reader *r)
     return reader_left(r) > 0 && *r->next < 0x80 ? *r->next++ : reader_long_varint(r);
 }
 
+/* Loops over a buffer that holds an array. */
+#define EACH(p, buffer)                                                                  \
+    for ((p) = (void *)(buffer).data;                                                    \
+         (p) != NULL && (const uint8_t *)(p) < (buffer).data + (buffer).len; (p)++)
+
 #endif

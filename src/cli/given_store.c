@@ -69,6 +69,23 @@ given_settings(const struct invocation *v, const char *other_store,
     return T4_OK;
 }
 
+struct invocation
+given_with_setting(const struct invocation *v, const char *name, const char *value)
+{
+    const struct setting *setting = setting_find(SETTINGS_SERVER, name, strlen(name));
+    struct invocation copy = *v;
+
+    if (value == NULL)
+        return copy;
+    copy.setting = pool_alloc(v->pool, (v->n_settings + 1) * sizeof *copy.setting);
+    copy.n_settings = 0;
+    for (size_t i = 0; i < v->n_settings; i++)
+        if (v->setting[i].setting != setting)
+            copy.setting[copy.n_settings++] = v->setting[i];
+    copy.setting[copy.n_settings++] = (struct given_setting){setting, value};
+    return copy;
+}
+
 t4_status
 given_store_flags(const struct invocation *v, const char **url, struct error *error)
 {

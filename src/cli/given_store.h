@@ -16,6 +16,10 @@
 t4_status given_settings(const struct invocation *v, const char *other_store,
                          struct run_options *out, struct error *error);
 
+/* Returns a copy in which this setting has that value, unless it is NULL. */
+struct invocation given_with_setting(const struct invocation *v, const char *name,
+                                     const char *value);
+
 /* What a command does with the store; returns the exit status. */
 typedef int use_store_fn(const struct invocation *v, const struct run_options *o,
                          struct object_store *store);

@@ -1,5 +1,5 @@
 /*
- * recover_command.c - t4 recover.
+ * recover_command.c - t4 recover: shows or carries out a plan, or frees a lock.
  *
  * Threads: the main thread.
  *
@@ -9,17 +9,25 @@
 #include <unistd.h>
 
 #include "base/env/when.h"
+#include "base/json_writer.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/named_branch.h"
 #include "cli/output.h"
+#include "cli/recover_command.h"
 #include "cli/target.h"
+#include "cli/words.h"
 #include "log/leadership/recovery.h"
 #include "server/progress.h"
 #include "server/run.h"
 
-struct recover_flags {
-    bool alone;
-};
+/* What the lock and the log of one store say.  Scripts of 0.5.0 read that. */
+static struct store_report {
+    const char *url; /* NULL: there is none */
+    struct recovery found;
+} report;
+
+/* --- one store ---------------------------------------------------------------------- */
 
 static void
 wait_second(unsigned seconds_left)
@@ -88,6 +96,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
                                        .timeout_ns = set->timeout_ns,
                                        .is_alone = flags->alone,
                                        .accept_loss = set->accept_loss,
+                                       .gives_up_lost_end = !flags->alone,
                                        .wait_second =
                                            set->take_over_now ? NULL : wait_second};
     struct error error = {0};
@@ -106,13 +115,9 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
-    PRINT_FACTS(TEXT_FACT("store", object_url(store)), BOOL_FACT("needed", r.is_needed),
-                BOOL_FACT("alone", flags->alone),
-                BOOL_FACT("loss_accepted", r.is_needed && set->accept_loss),
-                TEXT_FACT("last_leader", r.lock.address),
-                NUMBER_FACT("kept_revision", r.revision),
-                NUMBER_FACT("kept_time_ms", r.time_ms),
-                NUMBER_FACT("new_revision", r.new_revision));
+    report = (struct store_report){pool_printf(v->pool, "%s", object_url(store)), r};
+    if (!flags->alone && !set->accept_loss && !for_pipes())
+        return EXIT_OK;
     if (flags->alone && r.lock.n_members > 0)
         print_alone(&target, &r);
     else if (r.is_needed)
@@ -125,29 +130,293 @@ recover_store(const struct invocation *v, const struct run_options *o,
     return EXIT_OK;
 }
 
+static void
+write_report(const struct invocation *v, bool is_accepted, struct buffer *json)
+{
+    const struct recovery *r = &report.found;
+
+    if (report.url == NULL)
+        return;
+    jw_text(json, "store", report.url);
+    jw_bool(json, "needed", r->is_needed);
+    jw_bool(json, "alone", ((const struct recover_flags *)v->flags)->alone);
+    jw_bool(json, "loss_accepted", r->is_needed && is_accepted);
+    jw_text(json, "last_leader", r->lock.address);
+    jw_number(json, "kept_revision", r->revision);
+    jw_unsigned(json, "kept_time_ms", r->time_ms);
+    jw_number(json, "new_revision", r->new_revision);
+}
+
+/* True if the command has none of the arguments and flags that only a plan needs. */
+static bool
+names_one_store(const struct invocation *v)
+{
+    const struct recover_flags *f = v->flags;
+
+    return v->n == 0 && f->data_dir.n <= 1 && f->backup.n == 0 && f->keep == NULL &&
+           f->to == NULL && f->apply == NULL && !client_flag_typed(v, "endpoints");
+}
+
+static int
+use_one_store(const struct invocation *given)
+{
+    const struct recover_flags *f = given->flags;
+    struct invocation v = given_with_setting(
+        given, "data-dir", f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
+
+    v = given_with_setting(&v, "branch",
+                           client_flag_typed(given, "branch") ? v.client.branch : NULL);
+    return use_given_store(&v, false, recover_store);
+}
+
+static int
+free_lock(struct invocation *v)
+{
+    struct buffer json = {0};
+    int status;
+
+    if (!names_one_store(v))
+        return misused(v, "name it with --object-store, and nothing else",
+                       "--alone and --accept-loss work on one store");
+    status = use_one_store(v);
+    if (status == EXIT_OK && output_is_json()) {
+        jw_object(&json, NULL);
+        write_report(v, !((const struct recover_flags *)v->flags)->alone, &json);
+        jw_object_end(&json);
+        print_json(&json);
+    }
+    return status;
+}
+
+/* --- a plan ------------------------------------------------------------------------- */
+
+static t4_status
+find_kept(const struct inventory *i, const char *name, const struct found_copy **out,
+          struct error *error)
+{
+    char address[LOCATION_BYTES];
+
+    url_address(name, false, address);
+    EACH_COPY (c, i) {
+        if (strcmp(c->name, name) != 0 &&
+            (c->endpoint == NULL || strcmp(c->endpoint, name) != 0) &&
+            (c->kind == KIND_DIRECTORY || strcmp(c->address, address) != 0))
+            continue;
+        *out = c;
+        EACH_DATABASE (d, c)
+            if (d->has_state)
+                return T4_OK;
+        return error_set(error, T4_E_INVALID, "--keep: %s has no data that can be read",
+                         c->name);
+    }
+    error_set(error, T4_E_INVALID, "--keep: %.*s is not among the copies",
+              (int)strcspn(name, "?"), name);
+    return error_hint(
+        error, "name it as an argument too, and spell it as the list of copies does");
+}
+
+static bool
+accepts_loss(const struct invocation *v)
+{
+    const char *word = setting_word(v, "accept-loss");
+    int64_t is_on;
+
+    /* Reading the settings reports a wrong value. */
+    return word != NULL && (!value_parse_bool(word, &is_on) || is_on);
+}
+
+static int
+run_step(struct invocation *v, const struct plan_step *s)
+{
+    const char **words = recover_step_words(v, s, true);
+    char **argv;
+    int n = 0, status;
+
+    printf("Running: t4");
+    for (const char **word = recover_step_words(v, s, false); *word != NULL; word++)
+        printf(" %s", shell_word(v, *word));
+    putchar('\n');
+    fflush(stdout);
+    for (n = 0; words[n] != NULL;)
+        n++;
+    argv = pool_alloc(v->pool, ((size_t)n + 2) * sizeof *argv);
+    for (int k = 0; k < n; k++) /* a command wipes the secrets among its words */
+        argv[k] = pool_printf(v->pool, "%s", words[k]);
+    if (output_is_json())
+        argv[n++] = pool_printf(v->pool, "--json");
+    output_end();
+    status = command_run(&program, n, argv, v->environment);
+    output_begin(v);
+    return status;
+}
+
+static int
+apply(struct invocation *v, const struct recovery_plan *p, const char *id)
+{
+    size_t n = recover_count_runnable(p);
+    struct error error = {0};
+
+    if (accepts_loss(v) || named_branch(v) != NULL)
+        return misused(v, "remove it from the variables and from the settings file",
+                       "the setting %s would change what the plan's commands do",
+                       accepts_loss(v) ? "accept-loss" : "branch");
+    if (n == 0 || strcmp(id, p->id) != 0) {
+        error_set(&error, T4_E_PRECONDITION,
+                  "nothing was done, because %s is not the plan for these copies as they "
+                  "are now",
+                  id);
+        error_hint(&error, "run the command without --apply, and read the new plan");
+        return complain(v, &error, EXIT_FAILED);
+    }
+    for (size_t k = 0; k < n; k++)
+        if (run_step(v, ((struct plan_step *const *)(const void *)p->steps.data)[k]) !=
+            EXIT_OK) {
+            error_set(&error, T4_E_IO,
+                      "step %zu has failed or left a problem, so the plan ends here",
+                      k + 1);
+            error_hint(&error,
+                       "run the command without --apply to see what is needed now");
+            return complain(v, &error, EXIT_FAILED);
+        }
+    printf("\nDone.%s\n",
+           n * sizeof(void *) < p->steps.len ? " The other steps are yours:" : "");
+    recover_print_steps(v, p, n);
+    return EXIT_OK;
+}
+
+/* For one store, 0.5.0's lines, members and exit status come first. */
+static int
+report_one_store(const struct invocation *v, const struct inventory *i)
+{
+    const struct found_copy *store = NULL;
+    const struct found_database *own;
+    struct invocation looking;
+    int status;
+
+    EACH_COPY (c, i)
+        if (store == NULL && c->kind == KIND_STORE)
+            store = c;
+    if (store == NULL || !names_one_store(v))
+        return EXIT_OK;
+    if (setting_word(v, "object-store") == NULL && setting_word(v, "s3-bucket") == NULL &&
+        setting_word(v, "gcs-bucket") == NULL && !store->is_built_in)
+        return EXIT_OK;
+    own = copy_find(store, "");
+    if (own->state != STATE_SOUND)
+        return EXIT_FAILED;
+    if (store->is_fleet && !store->was_named_within)
+        return EXIT_OK;
+    looking = given_with_setting(v, "accept-loss", accepts_loss(v) ? "false" : NULL);
+    status = use_one_store(&looking);
+    if (for_pipes() && status == EXIT_OK)
+        putchar('\n');
+    return status;
+}
+
+static int
+show(const struct invocation *v, const struct recovery_plan *p)
+{
+    int status = report_one_store(v, p->inventory);
+    struct buffer json = {0};
+
+    if (!output_is_json()) {
+        recover_print(v, p);
+        return status;
+    }
+    jw_object(&json, NULL);
+    write_report(v, false, &json);
+    recover_write_json(v, p, &json);
+    jw_object_end(&json);
+    print_json(&json);
+    return status;
+}
+
+static int
+look(struct invocation *v)
+{
+    const struct recover_flags *f = v->flags;
+    struct gathering g = {.v = v};
+    struct recovery_plan plan = {.inventory = &g.inventory, .to = f->to};
+    const struct found_copy *keep = NULL;
+    struct error error = {0};
+    int status;
+
+    if (f->to != NULL && !backends_is_url(f->to))
+        return misused(v, "write --to=s3://bucket/prefix, for example",
+                       "--to is not a URL of at most 1000 bytes");
+    progress_begin("recover", "nothing was changed", NULL);
+    status = recover_gather(&g);
+    if (status == EXIT_OK && f->keep != NULL &&
+        find_kept(&g.inventory, f->keep, &keep, &error) != T4_OK)
+        status = complain(v, &error, EXIT_USAGE);
+    if (status == EXIT_OK)
+        plan_make(&plan, keep);
+    progress_end();
+    if (status == EXIT_OK)
+        status = f->apply != NULL ? apply(v, &plan, f->apply) : show(v, &plan);
+    plan_discard(&plan);
+    recover_gather_free(&g);
+    return status;
+}
+
+/* A server's settings may still have the flag from one start, and must not make a look destroy data. */
 static int
 run(struct invocation *v)
 {
-    return use_given_store(v, false, recover_store);
+    const struct recover_flags *f = v->flags;
+    bool is_meant = flag_typed(v, "accept-loss") || flag_typed(v, "object-store");
+
+    report.url = NULL;
+    if (f->alone || (accepts_loss(v) && is_meant))
+        return free_lock(v);
+    if (accepts_loss(v))
+        command_warn(
+            v, "ignoring the setting accept-loss; to give up writes, type --accept-loss");
+    return look(v);
 }
 
 static const struct flag recover_flags[] = {
-    SHOWN_SETTING("object-store", "URL", "the store"),
+    SHOWN_SETTING("object-store", "URL", "a store, like an argument"),
+    FLAG(recover_flags, data_dir, "data-dir", LIST, "DIR",
+         "a data directory, like an argument"),
+    FLAG(recover_flags, backup, "backup", LIST, "URL",
+         "a copy that t4 restore --into has made; repeat it for each"),
+    FLAG(recover_flags, keep, "keep", NAME, "COPY",
+         "go on with this copy's history, and give up the others"),
+    FLAG(recover_flags, to, "to", TEXT, "URL",
+         "an empty prefix, if the plan needs a new store"),
+    FLAG(recover_flags, apply, "apply", NAME, "PLAN",
+         "carry out the commands of this plan, unless something has changed"),
     SWITCH(recover_flags, alone, "alone",
            "let the survivors continue without a majority, or with damaged logs"),
     SHOWN_SETTING("accept-loss", NULL, "give up the writes that the store lacks"),
     SHOWN_SETTING("take-over-now", NULL,
                   "skip the 75-second check that no leader is alive"),
+    SHOWN_SETTING("standby-of", "URL",
+                  "the other site's store, if its URL has parameters"),
+    SHOWN_SETTING("standby-plugin-option", "PLUGIN.NAME=VALUE",
+                  "a setting for that store"),
+    SHOWN_SETTING("database-key-dir", "DIR", "the seal keys of a fleet's databases"),
+    FLAG(recover_flags, tmp, "tmp", PATH, "DIR", "directory for temporary files",
+         .default_text = "/tmp", .variable = "TMPDIR"),
     FLAGS_END,
 };
 
 const struct command recover_command = {
     .name = "recover",
-    .what = "continue after a cluster has lost its members or its majority",
-    .usage = "--object-store=URL [--alone | --accept-loss] [--FLAG=VALUE]...",
-    .text = "Without --alone or --accept-loss, it only prints what would be lost.\n",
+    .what =
+        "after any loss: show what is left, what each way out costs, and what to type",
+    .usage =
+        "[COPY]... [--endpoints=SERVER,...] [--keep=COPY] [--to=URL] [--apply=PLAN]\n"
+        "--object-store=URL --alone | --accept-loss [--FLAG=VALUE]...",
+    .text =
+        "A COPY is a store's URL, a data directory, a fleet's backup or a snapshot. Name "
+        "all\n"
+        "that you have. Without --apply, --alone or --accept-loss, nothing is changed.\n",
     .flags = recover_flags,
     .flags_bytes = sizeof(struct recover_flags),
-    .takes = TAKES_SETTINGS | GIVES_ADVICE,
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS | HAS_OWN_FORMS | GIVES_ADVICE,
+    .settings = "storage-engine",
+    .most = COPIES_MAX,
     .run = run,
 };

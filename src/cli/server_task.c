@@ -8,9 +8,11 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "format/wire/etcd_error.h"
 #include "server/progress.h"
 
-#define ASK_NS SECOND /* the end of the command may wait this long */
+#define ASK_NS SECOND   /* the end of the command may wait this long */
+#define LOGIN_TRIES 12u /* each waits in the server */
 
 /* After any failure, the line shows the command's own text. */
 static void
@@ -56,4 +58,24 @@ server_task_free(struct server_task *t)
         return;
     client_free(t->client);
     client_queue_free(t->queue);
+}
+
+/* A server takes logins again only when it has missed its leader for a few elections. */
+int
+server_reseed_step(struct client *c, const T4__V1__ReseedRequest *q, uint64_t timeout_ns,
+                   T4__V1__ReseedResponse **out, struct error *error)
+{
+    for (unsigned tries = 1;; tries++) {
+        int code =
+            client_ask(c, "/t4.v1.Store/Reseed", q, &t4__v1__reseed_response__descriptor,
+                       timeout_ns, out, error);
+
+        if (code == 0 || !etcd_error_in(error->message, ETCD_NO_LEADER))
+            return code;
+        error_hint(error,
+                   "without a leader, that also stands for a wrong password or a user "
+                   "other than root");
+        if (tries == LOGIN_TRIES)
+            return code;
+    }
 }

@@ -19,12 +19,12 @@
 #include "server/progress.h"
 #include "server/run.h"
 
-#define LOGIN_TRIES 12u /* each waits in the server */
 #define INTERRUPTED "run the same command again to resume"
 
 struct reseed_flags {
     const char *to;
     struct text_list data_dir, promoted;
+    int64_t above_revision;
     bool accept_loss, none_promoted;
 };
 
@@ -39,26 +39,6 @@ struct donors {
     struct backends backends;
 };
 
-/* A server takes logins again only when it has missed its leader for a few elections. */
-static int
-call(struct client *c, const T4__V1__ReseedRequest *q, T4__V1__ReseedResponse **out,
-     struct error *error)
-{
-    for (unsigned tries = 1;; tries++) {
-        int code =
-            client_ask(c, "/t4.v1.Store/Reseed", q, &t4__v1__reseed_response__descriptor,
-                       CLIENT_FOREVER, out, error);
-
-        if (code == 0 || !etcd_error_in(error->message, ETCD_NO_LEADER))
-            return code;
-        error_hint(error,
-                   "without a leader, that also stands for a wrong password or a user "
-                   "other than root");
-        if (tries == LOGIN_TRIES)
-            return code;
-    }
-}
-
 static t4_status
 ask_server(struct donors *d, struct client *c, const T4__V1__ReseedRequest *q,
            T4__V1__ReseedResponse **out, struct error *error)
@@ -68,7 +48,7 @@ ask_server(struct donors *d, struct client *c, const T4__V1__ReseedRequest *q,
 
     if (q->step == STEP(SEED))
         server_task_follow(&task, d->session->v, c, "Reseed");
-    code = call(c, q, out, error);
+    code = server_reseed_step(c, q, CLIENT_FOREVER, out, error);
     if (q->step == STEP(SEED)) { /* its thread uses the task */
         progress_end();
         server_task_free(&task);
@@ -124,20 +104,10 @@ add_name(void *arg, const char *name)
 static t4_status
 read_settings(struct donors *d, const char *to, struct error *error)
 {
-    const struct setting *store =
-        setting_find(SETTINGS_SERVER, "object-store", strlen("object-store"));
     const struct invocation *given = d->session->v;
-    struct invocation v = *given;
-    t4_status status;
+    struct invocation v = given_with_setting(given, "object-store", to);
+    t4_status status = given_settings(&v, NULL, &d->options, error);
 
-    v.setting = pool_alloc(v.pool, (v.n_settings + 1) * sizeof *v.setting);
-    v.n_settings = 0;
-    for (size_t i = 0; i < given->n_settings; i++)
-        if (to == NULL || given->setting[i].setting != store)
-            v.setting[v.n_settings++] = given->setting[i];
-    if (to != NULL)
-        v.setting[v.n_settings++] = (struct given_setting){store, to};
-    status = given_settings(&v, NULL, &d->options, error);
     if (v.client.branch != NULL)
         d->options.set.place.branch = v.client.branch;
     if (status != T4_OK || d->options.backends.place.object_store != NULL)
@@ -211,9 +181,17 @@ reseed(struct client_session *s)
 
     umask(077);
     if (name_donors(&d, &error) == T4_OK) {
-        struct reseed_options options = {
-            d.n, d.name,           f->to,         f->accept_loss,  &d, ask,
-            say, f->promoted.text, f->promoted.n, f->none_promoted};
+        struct reseed_options options = {d.n,
+                                         d.name,
+                                         f->to,
+                                         f->accept_loss,
+                                         &d,
+                                         ask,
+                                         say,
+                                         f->promoted.text,
+                                         f->promoted.n,
+                                         f->none_promoted,
+                                         f->above_revision};
 
         progress_begin("store reseed", INTERRUPTED, NULL);
         result = open_donors(&d, &error) == T4_OK && reseed_run(&options, &error) == T4_OK
@@ -237,6 +215,9 @@ static const struct flag reseed_flags[] = {
          "the data directory of a stopped server; repeat it for each"),
     SWITCH(reseed_flags, accept_loss, "accept-loss",
            "go on without the databases and writes that cannot be saved"),
+    FLAG(reseed_flags, above_revision, "above-revision", NUMBER, "REVISION",
+         "continue above this revision too, which a copy that you give up has reached",
+         .valid = "1 to 1000000000000000000", .not_with = "endpoints"),
     FLAG(reseed_flags, promoted, "promoted", LIST, "BRANCH",
          "a branch that had replaced its parent; repeat it for each"),
     SWITCH(reseed_flags, none_promoted, "none-promoted",

@@ -54,6 +54,12 @@ leads_without_fence(struct node *n, struct lock_object *lock)
 }
 
 bool
+node_has_lost_store(struct node *n)
+{
+    return leadership_store_is_lost(n->core.leadership);
+}
+
+bool
 node_holds_term(struct node *n)
 {
     return leadership_state(n->core.leadership) == LEADERSHIP_LEADING ||

@@ -20,6 +20,8 @@ t4_status node_read_copy(struct node *n, struct mvcc_reader *reader,
                          struct node_copy *out, struct error *error);
 /* True if it has a term of its own, even if it cannot commit. */
 bool node_holds_term(struct node *n);
+/* True if it has found the lock or the manifest missing, damaged or older. */
+bool node_has_lost_store(struct node *n);
 /*
  * Stops uploads and checkpoints, and waits until all that was uploaded is published.  It may be
  * repeated, for the newest lock.  UNAVAILABLE: the node does not lead.

@@ -5,12 +5,42 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "log/objectlog/compare.h"
 #include "node/cluster.h"
 #include "node/eras.h"
 #include "reseed/donor_int.h"
+
+void
+subject_find_hosted(struct subject *s, uint64_t branch_id)
+{
+    const struct donor *d = s->donor;
+    char name[32];
+
+    snprintf(name, sizeof name, "db/%016" PRIx64, s->place.id ^ branch_id);
+    s->dir = env_path(d->options.data_dir, name);
+    if (node_directory_look(d->env, s->dir, &s->identity, &(struct error){0}) != T4_OK)
+        s->identity = (struct node_directory_view){0};
+    /* Another database may have got the name. */
+    if (s->node != NULL && strcmp(node_options_of(s->node)->data_dir, s->dir) != 0) {
+        fleet_leave(&s->use);
+        s->node = NULL;
+    }
+}
+
+void
+subject_leave(struct subject *s)
+{
+    if (s->node != NULL)
+        fleet_leave(&s->use);
+    if (s->is_held)
+        table_release(s->donor->options.fleet, s->request->name);
+    mem_free(s->dir);
+}
 
 t4_status
 copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take, void *arg,
@@ -50,6 +80,7 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     c->last_term = e.term;
     c->last_revision = e.revision;
     c->last_time_ms = e.time_ms;
+    c->has_time = true;
     return T4_OK;
 }
 
@@ -85,6 +116,7 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
     c->term = found.term > c->last_term ? found.term : c->last_term;
     if (s->identity.memory.place.term > c->term)
         c->term = s->identity.memory.place.term;
+    c->stored_index = found.object_frontier;
     if (found.generation > c->generation)
         c->generation = found.generation;
     return status;
@@ -190,7 +222,8 @@ copy_open(struct subject *s, bool applies_log, struct copy *out, struct error *e
     *out = (struct copy){0};
     if (s->identity.lineage == 0)
         return error_set(error, T4_E_NOTFOUND, "it has no copy");
-    if (has_diverged(s))
+    out->is_diverged = has_diverged(s);
+    if (out->is_diverged)
         return error_set(error, T4_E_CORRUPT, "its data differs from the other servers'");
     if (s->node != NULL)
         return open_node(s, out, error);

@@ -12,11 +12,11 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "format/epoch.h"
 #include "format/servers.h"
 #include "log/objectlog/site.h"
 #include "log/route/route.h"
 #include "node/cluster.h"
+#include "node/store_loss.h"
 #include "reseed/donor_int.h"
 
 #define GLANCES 5u
@@ -80,6 +80,9 @@ is_lost(const struct subject *own)
     struct env *env = own->donor->env;
     uint64_t until_ns = env_now_ns(env) + GLANCE_NS * 3 / 2;
 
+    /* Only the leader reads the lock often enough to know that it has gone back. */
+    if (node_store_loss(own->node, NULL) == LOSS_OF_RECOVERY)
+        return true;
     for (unsigned i = 0; i < GLANCES && env_now_ns(env) < until_ns; i++)
         if (target_is_usable(own, own->donor->options.backends->store))
             return false;
@@ -231,13 +234,9 @@ find_hosted(struct subject *s, struct branch_folder *folder, struct error *error
             status = open_tenant(s, d->target, &tenant, error);
         donor_set_store(d, &d->tenant, tenant);
     }
-    snprintf(name, sizeof name, "db/%016" PRIx64, s->place.id ^ folder->id);
-    s->dir = env_path(d->options.data_dir, name);
-    if (node_directory_look(d->env, s->dir, &s->identity, &(struct error){0}) != T4_OK)
-        s->identity = (struct node_directory_view){0};
+    subject_find_hosted(s, folder->id);
     /* A single server that waits for its store has to start over anyway. */
-    if (s->node != NULL && (strcmp(node_options_of(s->node)->data_dir, s->dir) != 0 ||
-                            (!node_is_clustered(s->node) && !node_holds_term(s->node)))) {
+    if (s->node != NULL && !node_is_clustered(s->node) && !node_holds_term(s->node)) {
         fleet_leave(&s->use);
         s->node = NULL;
     }
@@ -274,15 +273,11 @@ subject_open(struct subject *s, struct error *error)
 static void
 subject_close(struct subject *s)
 {
-    if (s->node != NULL)
-        fleet_leave(&s->use);
-    if (s->is_held)
-        table_release(s->donor->options.fleet, s->request->name);
+    subject_leave(s);
     objectlog_close(s->log);
     object_close(s->store);
     donor_set_store(s->donor, &s->donor->tenant, NULL);
     ancestry_free(&s->ancestry);
-    mem_free(s->dir);
 }
 
 /* --- the steps ---------------------------------------------------------------------- */
@@ -346,14 +341,10 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
 {
     T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
     const struct leadership_recollection *memory = &s->identity.memory;
-    uint64_t known = memory->place.next_slot > memory->lock_counter
-                         ? memory->place.next_slot
-                         : memory->lock_counter;
     const char *lack = "";
     struct buffer eras = {0};
     struct copy c;
     t4_status status = copy_open(s, false, &c, error), compared = T4_OK;
-    struct log_extent extent = extent_of(s, &c);
 
     if (status != T4_OK)
         r.defect = error->message;
@@ -365,26 +356,9 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     else if (found->last_index > c.last_index || found->term > c.term)
         lack = "the store shows that another server got further";
     r.lack = (char *)(uintptr_t)lack;
-    r.lineage = s->identity.lineage;
-    r.leads = c.leads && found->term <= c.term;
-    r.follows = s->node != NULL && !c.leads && node_cluster_leader(s->node) != 0;
-    r.is_copied = s->identity.copied;
+    describe_copy(s, &c, &eras, &r);
+    r.leads &= found->term <= c.term;
     r.term = c.term > found->term ? c.term : found->term;
-    r.epoch =
-        epoch_of(known > memory->manifest_counter ? known : memory->manifest_counter);
-    r.committed = c.base.index;
-    r.last_index = c.last_index;
-    r.last_term = c.last_term;
-    r.revision = c.last_revision;
-    r.seen_index = extent.index;
-    r.seen_term = extent.term;
-    r.seen_revision = extent.revision;
-    r.generation =
-        c.generation > s->identity.generation ? c.generation : s->identity.generation;
-    r.is_uncertain = extent.is_uncertain;
-    if (c.eras.n > 0)
-        eras_encode(&eras, &c.eras);
-    r.eras = (ProtobufCBinaryData){eras.len, eras.data};
     append_response(out, &r);
     buffer_free(&eras);
     copy_close(&c);
@@ -571,8 +545,12 @@ donor_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
 {
     T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
     struct subject s = {.donor = d, .request = q};
-    t4_status status = subject_open(&s, error);
+    t4_status status;
 
+    if (q->step == STEP(DESCRIBE))
+        return describe_directory(d, out, error);
+    CHECK(!d->options.only_describes);
+    status = subject_open(&s, error);
     if (status == T4_OK)
         status = carry_out(&s, &r, out, error);
     subject_close(&s);
@@ -609,7 +587,7 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
                                                          error) != T4_E_NOTFOUND;
     if (!d->is_fleet)
         d->own_dir[strlen(o->data_dir)] = '\0';
-    if (o->fleet != NULL)
+    if (o->fleet != NULL || o->only_describes)
         return T4_OK;
     status = node_directory_look(d->env, d->own_dir, &view, error);
     if (status == T4_OK)

@@ -28,7 +28,6 @@ enum donor_view {
     DONOR_VIEWS
 };
 
-/* An *address* is the URL of a server's store without wrappers, parameters and folders. */
 struct donor {
     struct donor_options options;
     struct object_options plugins;
@@ -77,9 +76,6 @@ struct moved {
     char from[LOCATION_BYTES], to[LOCATION_BYTES];
 };
 t4_status moved_decode(struct t4_slice text, struct moved *out);
-void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);
-/* Returns the URL with another address, or NULL if it does not lie at `from`.  Free it. */
-char *url_readdress(const char *url, const char *from, const char *to);
 bool url_is_directory(const char *url);
 t4_status moved_record(const struct donor *d, struct error *error);
 t4_status moved_record_online(const struct donor *d, struct error *error);
@@ -133,8 +129,14 @@ struct copy {
     int64_t last_revision;
     struct voters_record voters; /* the newest list, if there is one */
     struct era_list eras;
-    bool leads, is_damaged;
+    uint64_t stored_index; /* its store once had the entries up to here */
+    bool leads, is_damaged, is_diverged;
+    bool has_time; /* last_time_ms is that of an entry */
 };
+/* Sets the directory and the identity of a branch or a tenant, after `place` and `node`. */
+void subject_find_hosted(struct subject *s, uint64_t branch_id);
+/* Gives the database back to its server, and frees `dir`. */
+void subject_leave(struct subject *s);
 /* With `applies_log`, the reader of a closed database also shows the whole log.  Always close. */
 t4_status copy_open(struct subject *s, bool applies_log, struct copy *out,
                     struct error *error);
@@ -162,11 +164,22 @@ t4_status seed_retire_parent(struct subject *s, struct error *error);
 
 /* list.c */
 void append_response(struct buffer *out, const T4__V1__ReseedResponse *r);
+/* Only the name, the id and the state are of use if the settings name no store. */
+void list_locate(const struct settings *set, struct t4_slice record,
+                 struct catalog_place *out);
 typedef t4_status list_record_fn(void *arg, struct t4_slice record, struct error *error);
 t4_status list_records(struct subject *own, list_record_fn *fn, void *arg,
                        struct error *error);
 t4_status list_databases(struct subject *own, struct buffer *out, struct error *error);
+/* The record of the tenant that a listed database belongs to; NULL for a branch of the own one. */
+const ProtobufCBinaryData *list_record_of(const T4__V1__ReseedResponse *list,
+                                          const char *name);
 void list_servers(const struct subject *own, struct buffer *out);
+
+/* describe.c: also after copy_open() has failed.  r->eras points into *eras. */
+void describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
+                   T4__V1__ReseedResponse *r);
+t4_status describe_directory(struct donor *d, struct buffer *out, struct error *error);
 
 /* donor.c: replaces one of the stores that a stop cancels. */
 void donor_set_store(struct donor *d, struct object_store **slot,

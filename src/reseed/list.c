@@ -32,6 +32,14 @@ append_database(struct buffer *out, T4__V1__ReseedDatabase *database)
     append_response(out, &r);
 }
 
+void
+list_locate(const struct settings *set, struct t4_slice record, struct catalog_place *out)
+{
+    const char *url = set->place.object_store;
+
+    catalog_locate(set, url != NULL ? url : "file:///", record, out, &(struct error){0});
+}
+
 struct tenant_list {
     const struct settings *set;
     struct buffer *out;
@@ -44,7 +52,8 @@ append_tenant(void *list, struct t4_slice record, struct error *error)
     T4__V1__ReseedDatabase tenant = T4__V1__RESEED_DATABASE__INIT;
     struct catalog_place place;
 
-    catalog_locate(l->set, l->set->place.object_store, record, &place, error);
+    list_locate(l->set, record, &place);
+    (void)error;
     tenant.name = place.name;
     tenant.record = (ProtobufCBinaryData){record.len, (uint8_t *)(uintptr_t)record.data};
     tenant.is_unlisted = place.is_unlisted;
@@ -138,12 +147,26 @@ t4_status
 list_databases(struct subject *own, struct buffer *out, struct error *error)
 {
     struct tenant_list list = {own->donor->options.set, out};
-    t4_status status =
-        own->donor->is_fleet ? list_records(own, append_tenant, &list, error)
-        : object_folder(own->store).id != 0 ? list_own_branch(own, out, error)
-                                            : T4_OK;
+    t4_status status = own->donor->is_fleet
+                           ? list_records(own, append_tenant, &list, error)
+                       : own->store != NULL && object_folder(own->store).id != 0
+                           ? list_own_branch(own, out, error)
+                           : T4_OK;
 
     return status == T4_OK ? list_branches(own->donor, out, error) : status;
+}
+
+const ProtobufCBinaryData *
+list_record_of(const T4__V1__ReseedResponse *list, const char *name)
+{
+    for (size_t i = 0; i < list->n_databases; i++) {
+        const T4__V1__ReseedDatabase *t = list->databases[i];
+
+        if (t->id == 0 && !t->is_unlisted &&
+            slice_equal(slice_str(t->name), slice_of(name, strcspn(name, "/"))))
+            return &t->record;
+    }
+    return NULL;
 }
 
 void
@@ -153,12 +176,18 @@ list_servers(const struct subject *own, struct buffer *out)
     struct cluster_health *health = mem_zalloc(sizeof *health);
     struct server_list *list = mem_zalloc(sizeof *list);
     uint64_t members[SERVERS_MAX], reachable[SERVERS_MAX];
+    const struct listed_server *self;
+    char address[sizeof self->host + sizeof self->port];
     struct buffer text = {0};
 
     if (env_read_file(own->donor->env, own->dir, SERVERS_KEY, SERVERS_TEXT_MAX, &text,
                       NULL) != T4_OK ||
         servers_decode(buffer_slice(&text), list) != T4_OK)
         list->n = 0;
+    if ((self = servers_find(list, own->identity.member_id)) != NULL) {
+        snprintf(address, sizeof address, "%s:%s", self->host, self->port);
+        r.peer_address = address;
+    }
     for (uint32_t i = 0; i < list->n; i++)
         if (!list->server[i].is_replica)
             members[r.n_members++] = list->server[i].id;

@@ -675,7 +675,8 @@ highest_revision(const struct plan *p, size_t best)
             c->generation >= generation + hidden)
             hidden = c->generation - generation + 1;
     }
-    return jump_highest_known((struct jump){.known = highest, .hidden = hidden});
+    return jump_highest_known((struct jump){
+        .known = highest, .above = p->options->above_revision, .hidden = hidden});
 }
 
 static t4_status
@@ -690,8 +691,8 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
     q.keeps_leading = best == find_leader(p);
     q.last_index = p->copy[best]->last_index;
     /* A host cannot know whether its sleeping branch has since had a server of its own. */
-    jumps = !q.keeps_leading &&
-            (is_hosted_branch || known_lack(p, best) != NULL || !has_seen_all_members(p));
+    jumps = !q.keeps_leading && (is_hosted_branch || p->options->above_revision > 0 ||
+                                 known_lack(p, best) != NULL || !has_seen_all_members(p));
     for (size_t i = 0; i < p->options->n_donors; i++) {
         const report *c = p->copy[i];
 

@@ -13,6 +13,8 @@
 #include "pb/t4pb/store.pb-c.h"
 #include "plugin/backends/backends.h"
 
+#define RESEED_MARK_PREFIX                                                               \
+    PROBE_PREFIX "reseed-" /* and the epoch that an attempt has begun */
 #define STEP(name) T4__V1__RESEED_REQUEST__STEP__##name
 
 struct donor;
@@ -29,6 +31,7 @@ struct donor_options {
     /* Of a running server: the other site has marked the store that a re-seed has replaced. */
     void (*saw_former_lock)(void *arg, const struct lock_object *lock);
     void *arg;
+    bool only_describes; /* it takes no lock, so a server may have the directory open */
 };
 
 /*
@@ -73,10 +76,15 @@ struct reseed_options {
     const char *const *promoted;
     size_t n_promoted;
     bool none_promoted;
+    int64_t above_revision; /* that a copy which is not named has reached; 0: none */
 };
 
 t4_status reseed_run(const struct reseed_options *o, struct error *error);
 
+/* An *address* is the URL of a server's store without wrappers, parameters and folders. */
+void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);
+/* Returns the URL with another address, or NULL if it does not lie at `from`.  Free it. */
+char *url_readdress(const char *url, const char *from, const char *to);
 /* True for a directory store whose folder is missing.  Opening it would create that. */
 bool url_lacks_folder(struct env *env, const char *url);
 

@@ -61,20 +61,6 @@ list_hosted(struct reseeder *r)
     buffer_free(&list);
 }
 
-/* Returns NULL for a branch of the own database. */
-static const ProtobufCBinaryData *
-record_of(const struct reseeder *r, const char *name)
-{
-    for (size_t i = 0; i < r->hosted->n_databases; i++) {
-        const T4__V1__ReseedDatabase *t = r->hosted->databases[i];
-
-        if (t->id == 0 && !t->is_unlisted &&
-            slice_equal(slice_str(t->name), slice_of(name, strcspn(name, "/"))))
-            return &t->record;
-    }
-    return NULL;
-}
-
 static struct object_store *
 open_tenant(struct donor *d, const ProtobufCBinaryData *record, const char *address,
             struct object_store *beside, struct object_store **slot)
@@ -97,7 +83,7 @@ static void
 fence_hosted(struct reseeder *r, const T4__V1__ReseedDatabase *h, const char *from,
              const char *to)
 {
-    const ProtobufCBinaryData *record = record_of(r, h->name);
+    const ProtobufCBinaryData *record = list_record_of(r->hosted, h->name);
     struct donor *d = r->donor;
     struct object_store *old = r->old, *current = d->options.backends->store;
     struct branch_folder folder = {h->parent, h->id};

@@ -11,7 +11,6 @@
 #include "format/servers.h"
 #include "reseed/donor_int.h"
 
-#define EPOCH_PREFIX PROBE_PREFIX "reseed-"
 #define EPOCH_DIGITS 10
 #define REPAIR_HINT                                                                      \
     "t4 store repair keeps what is left; or move the objects away, or add --to with an " \
@@ -102,6 +101,10 @@ examine_slots(const struct subject *s, struct target_state *out, struct error *e
         out->epoch = epoch_of(last);
     slot_key(key, last);
     status = fetch(s, key, &object, error);
+    if (status == T4_E_CORRUPT) { /* a seal returns no damaged bytes */
+        buffer_clear(&object);
+        status = T4_OK;
+    }
     /* Those without a writer come from an interrupted attempt. */
     if (status == T4_OK && segment_decode(buffer_slice(&object), &newest) == T4_OK &&
         newest.writer != 0) {
@@ -120,9 +123,9 @@ note_epoch(void *highest, struct t4_slice key, const struct t4_object_info *info
     uint64_t epoch;
 
     (void)info;
-    if (key.len != strlen(EPOCH_PREFIX) + EPOCH_DIGITS)
+    if (key.len != strlen(RESEED_MARK_PREFIX) + EPOCH_DIGITS)
         return T4_OK;
-    memcpy(digits, (const char *)key.data + strlen(EPOCH_PREFIX), EPOCH_DIGITS);
+    memcpy(digits, (const char *)key.data + strlen(RESEED_MARK_PREFIX), EPOCH_DIGITS);
     epoch = strtoull(digits, NULL, 10);
     if (epoch <= EPOCH_MAX && epoch > *(uint64_t *)highest)
         *(uint64_t *)highest = epoch;
@@ -132,10 +135,10 @@ note_epoch(void *highest, struct t4_slice key, const struct t4_object_info *info
 t4_status
 target_announce_epoch(const struct subject *s, uint64_t start, struct error *error)
 {
-    char key[sizeof EPOCH_PREFIX + EPOCH_DIGITS];
+    char key[sizeof RESEED_MARK_PREFIX + EPOCH_DIGITS];
     t4_status status;
 
-    snprintf(key, sizeof key, EPOCH_PREFIX "%0*" PRIu32, EPOCH_DIGITS,
+    snprintf(key, sizeof key, RESEED_MARK_PREFIX "%0*" PRIu32, EPOCH_DIGITS,
              (uint32_t)epoch_of(start));
     status = objectlog_create(s->log, key, slice_str(key), error);
     return status == T4_E_EXISTS ? T4_OK : status;
@@ -200,7 +203,8 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
     buffer_free(&text);
     if (status != T4_OK || out->is_stored)
         return status;
-    status = objectlog_walk(s->log, EPOCH_PREFIX, "", note_epoch, &out->epoch, error);
+    status =
+        objectlog_walk(s->log, RESEED_MARK_PREFIX, "", note_epoch, &out->epoch, error);
     return status == T4_OK ? examine_slots(s, out, error) : status;
 }
 

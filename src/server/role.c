@@ -11,12 +11,14 @@
 
 #include "base/env/file.h"
 #include "base/env/lazy.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "catalog/catalog.h"
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
+#include "plugin/object/redirect.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
 #include "standby/standby.h"
@@ -403,23 +405,48 @@ follow_own_store(struct site_watch *w)
     mutex_unlock(&w->lock);
 }
 
-/* A refusal leaves the prefix empty, so that a sealed standby can use it. */
+/* A primary that has lost its store and its disk would become the standby of its own standby. */
+static t4_status
+check_is_no_circle(const struct site_watch *w, struct error *error)
+{
+    const char *source = w->options->set.standby.source;
+    struct site_object ours = {0}, theirs = {0};
+    struct object_store *other;
+
+    if (role_open_other(w->options, source, &other, &(struct error){0}) == T4_OK) {
+        struct objectlog *root = sites_handle(&w->sites, other);
+
+        site_read(root, &theirs, &(struct error){0});
+        objectlog_close(root);
+        object_close(other);
+    }
+    site_set_other(&ours, w->url);
+    if (theirs.role != SITE_STANDBY ||
+        strcmp(object_url_inner(theirs.other), object_url_inner(ours.other)) != 0)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "the store %s is empty, but %.*s is still its standby",
+              ours.other, (int)strcspn(source, "?"), source);
+    return error_hint(error, RECOVER_HINT);
+}
+
+/* A refusal leaves the prefix empty, for a sealed standby or for a recovery. */
 static t4_status
 create_standby(struct site_watch *w, struct objectlog *root, struct site_object *out,
                struct error *error)
 {
     const struct settings *set = &w->options->set;
     struct t4_object_info info = {.size = sizeof info};
-    struct error refusal = {0};
-    t4_status status;
+    t4_status status = site_read(root, out, error);
 
-    if (standby_check_seal(set, set->standby.source, w->url, &refusal) == T4_OK)
-        return site_create(root, set->standby.source, out, error);
-    status = site_read(root, out, error);
     if (status == T4_OK && out->counter == 0)
         status = object_head(w->sites.own, slice_str(CLUSTER_KEY), w->sites.timeout_ns,
                              &info, error);
-    return status == T4_E_NOTFOUND ? (*error = refusal).status : status;
+    if (status != T4_E_NOTFOUND)
+        return status;
+    status = standby_check_seal(set, set->standby.source, w->url, error);
+    if (status == T4_OK)
+        status = check_is_no_circle(w, error);
+    return status == T4_OK ? site_create(root, set->standby.source, out, error) : status;
 }
 
 static t4_status

@@ -458,6 +458,12 @@ database_is(const struct service_request *r, enum operation_flag flag)
     return flag == (r->database.writes ? OP_NEEDS_CALLER : OP_READ_ONLY);
 }
 
+static bool
+reseed_is(const struct service_request *r, enum operation_flag flag)
+{
+    return flag == OP_READ_ONLY && !r->database.writes;
+}
+
 /* Only the client's server knows its socket for a hosted database, whose leader has no newer list. */
 static bool
 member_list_is(const struct service_request *r, enum operation_flag flag)
@@ -523,7 +529,7 @@ static const struct operation_rule rules[] = {
     ROW(TRAVEL, "Branch", service_travel, LOCAL, 0, .is = travel_is),
     ROW(MIRROR, "Mirror", service_former_mirror, CONTROL, 0, .is = mirror_is),
     ROW(DATABASE, "Database", service_database, LOCAL, OP_LOCAL, .is = database_is),
-    ROW(RESEED, "Reseed", service_reseed, LOCAL, OP_LOCAL | OP_IF_DIVERGED),
+    ROW(RESEED, "Reseed", service_reseed, LOCAL, OP_LOCAL | OP_IF_DIVERGED, .is = reseed_is),
     ROW(HASH, "Hash", service_hash, LOCAL, ABOUT_SERVER),
     ROW(HASH_KV, "HashKV", service_hash, LOCAL, ABOUT_SERVER),
 

@@ -22,6 +22,9 @@ store_reseed_call(struct call *c, const ProtobufCMessage *m)
         return;
     }
     c->request.database = (struct service_database){
-        .action = step->name, .name = q->name, .writes = true, .message = m};
+        .action = step->name,
+        .name = q->name,
+        .writes = q->step != T4__V1__RESEED_REQUEST__STEP__DESCRIBE,
+        .message = m};
     call_submit(c, SERVICE_RESEED);
 }

@@ -302,6 +302,7 @@ struct leadership_recollection {
     bool all_in_store;
     uint64_t lock_counter, manifest_counter; /* highest seen */
     struct chain_floor place;                /* the chain has been this long */
+    uint64_t term;                           /* the last that it has asked for */
     uint32_t rule; /* enum commit_rule of its own newest term; 0: it never led */
 };
 /* CORRUPT: the memory is damaged. */

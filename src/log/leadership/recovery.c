@@ -146,18 +146,33 @@ survey_end(struct objectlog *chain, struct chain_end *end, struct error *error)
     return status;
 }
 
+/* The lock, or a segment after a missing one, shows that the log went further. */
+static bool
+has_hole(const struct chain_end *end, const struct recovery *r)
+{
+    return end->known_index > r->index || r->lock.released_revision > r->revision;
+}
+
 static t4_status
 accept_loss(const struct recovery_options *o, struct objectlog *chain,
             const struct chain_end *end, struct recovery *r, struct error *error)
 {
-    struct jump jump = chain_end_is_lost(end) ? objectlog_end_jump(chain, end)
-                                              : (struct jump){.cause = JUMP_LOST_TAIL};
-    t4_status status = o->wait_second != NULL && r->lock.n_members > 0
+    bool loses_end = chain_end_is_lost(end) || has_hole(end, r);
+    struct jump jump = loses_end ? objectlog_end_jump(chain, end)
+                                 : (struct jump){.cause = JUMP_LOST_TAIL};
+    t4_status status = o->wait_second != NULL &&
+                               (r->lock.n_members > 0 || (loses_end && !r->lock.released))
                            ? check_is_dead(o, chain, error)
                            : T4_OK;
     uint64_t term = 0;
 
     jump.had_voters = may_have_had_votes(&r->lock);
+    jump.above =
+        jump.known > r->lock.released_revision ? jump.known : r->lock.released_revision;
+    if (loses_end && !chain_end_is_lost(end))
+        objectlog_accept_loss(chain, &(struct objectlog_loss){.last_slot = end->last,
+                                                              .index = end->known_index,
+                                                              .revision = jump.above});
     if (status == T4_OK)
         status = objectlog_take_from_members(chain, &term, error);
     if (status == T4_OK) /* a late upload may have arrived before the fence */
@@ -211,7 +226,8 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     if (status == T4_OK && o->is_alone && out->lock.n_members > 0 &&
         !lock_has_former_voters(&out->lock))
         status = end_votes(o, chain, error);
-    if (status == T4_OK && out->is_needed && !o->is_alone && !chain_end_is_lost(&end) &&
+    if (status == T4_OK && out->is_needed && !o->is_alone &&
+        !(o->gives_up_lost_end && o->accept_loss) && !chain_end_is_lost(&end) &&
         out->revision < out->lock.released_revision)
         status = error_set(error, T4_E_CORRUPT,
                            "the store %s has lost a part of the log; restore the missing "

@@ -105,6 +105,7 @@ leadership_recall(struct env *env, const char *data_dir,
     /* See finish() in upload.c and look_at_past() in built_in.c. */
     out->all_in_store = out->built_in && m.lock_counter > 0 && m.led_term == 0;
     out->rule = m.rule;
+    out->term = m.term;
     out->place = m.place;
     out->lock_counter = m.lock_counter;
     out->manifest_counter = m.manifest_counter;

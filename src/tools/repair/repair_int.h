@@ -18,11 +18,6 @@
 #include "log/objectlog/site.h"
 #include "tools/repair/repair.h"
 
-/* Loops over a buffer that holds an array. */
-#define EACH(p, buffer)                                                                  \
-    for ((p) = (void *)(buffer).data;                                                    \
-         (p) != NULL && (const uint8_t *)(p) < (buffer).data + (buffer).len; (p)++)
-
 #define RESEED_HINT                                                                      \
     "for a standby, restart its servers; for a primary, run t4 store reseed if a data "  \
     "directory is left, or restore a backup"

@@ -1,0 +1,149 @@
+/*
+ * abandon.c - keeps what was replaced or given up from ever serving again.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "recover/recover_int.h"
+
+static void
+name_lost_writes(struct recovery_plan *p, struct plan_step *s, const struct found_copy *c,
+                 const struct found_database *only)
+{
+    EACH_DATABASE (d, c) {
+        const struct found_database *best =
+            d->has_state ? standing_best(p->inventory, d) : NULL;
+
+        if (!d->has_state || (only != NULL && d != only) || database_contains(best, d))
+            continue;
+        step_loses(
+            s, d->name,
+            inventory_text(p->inventory,
+                           "the writes to %s that only %s has, up to revision %" PRId64,
+                           database_label(d), c->name, d->revision));
+    }
+}
+
+void
+stop_abandoned(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (d->standing != STANDING_KEPT)
+                step_stop(p, c);
+}
+
+static void
+set_aside(struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_copy *c = d->copy;
+    bool is_whole = d->name[0] == '\0' || c->is_branch_server;
+    struct plan_step *s =
+        is_whole
+            ? step_add(
+                  p, ACTION_SET_ASIDE, c,
+                  "Move the data directory%s %s away, and leave it out from now on. t4 "
+                  "inspect and t4 wal export can still read it.",
+                  c->path != NULL ? "" : " of", c->name)
+            : step_add(
+                  p, ACTION_SET_ASIDE, c,
+                  "Move the folder %s of %s away. It holds that server's copy of %s.",
+                  d->place, c->name, d->name);
+
+    s->place = is_whole ? c->path : d->place;
+    name_lost_writes(p, s, c, is_whole ? NULL : d);
+}
+
+/* Unless a mark makes it refuse every server, or the plan leaves such a mark. */
+static bool
+must_be_cleared(const struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_database *directory = best_directory(p, "");
+    enum store_role role = copy_role(p->inventory, d->copy);
+
+    if (role == STORE_IS_FENCED || role == STORE_IS_MOVED || d->state == STATE_SILENT)
+        return false;
+    EACH_COPY (c, p->inventory)
+        if (copy_is_kept(c) && d->standing == STANDING_REPLACED &&
+            (strcmp(c->moved_from, d->copy->address) == 0 ||
+             (c->site.must_fence && c->other_site == d->copy && d->state == STATE_SOUND)))
+            return false;
+    return d->name[0] != '\0' || directory == NULL || directory->lineage != d->lineage ||
+           d->copy != p->primary ||
+           strcmp(directory->copy->address, d->copy->address) != 0;
+}
+
+void
+remove_abandoned(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c) {
+            if (d->standing == STANDING_KEPT ||
+                (d->name[0] != '\0' && !c->is_branch_server && !copy_is_kept(c)))
+                continue;
+            if (c->kind == KIND_DIRECTORY)
+                set_aside(p, d);
+            else if (must_be_cleared(p, d))
+                name_lost_writes(p,
+                                 step_clear(p, d, "so that no server can use them again"),
+                                 c, d->name[0] != '\0' ? d : NULL);
+            else if (d->standing == STANDING_GIVEN_UP && p->replacing != NULL)
+                name_lost_writes(p, p->replacing, c, NULL);
+        }
+}
+
+/* Returns the store of a site that a promotion has replaced, if it needs a step. */
+static struct found_copy *
+find_old_site(const struct recovery_plan *p)
+{
+    struct found_copy *old = p->primary->other_site;
+
+    if (old == NULL || p->primary->site.jump == 0 || old == p->standby)
+        return NULL;
+    if (p->primary->site.must_fence ||
+        (p->standby == NULL && copy_role(p->inventory, old) == STORE_IS_FENCED &&
+         !database_contains(own_database(p->primary), own_database(old))))
+        return old;
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_DIRECTORY && !copy_is_kept(c) && c->path != NULL &&
+            strcmp(c->address, old->address) == 0 &&
+            copy_role(p->inventory, old) == STORE_IS_FENCED)
+            return old;
+    return NULL;
+}
+
+void
+settle_old_site(struct recovery_plan *p)
+{
+    struct found_copy *old = find_old_site(p);
+    const struct found_database *own = own_database(old);
+    struct plan_step *s;
+
+    if (old == NULL)
+        return;
+    if (own->state != STATE_SOUND || own->lineage != own_database(p->primary)->lineage ||
+        (p->standby != NULL && copy_role(p->inventory, old) == STORE_IS_FENCED &&
+         p->primary->site.must_fence)) {
+        if (!p->primary->site.must_fence)
+            return;
+        s = step_command(
+            p, ACTION_TYPE, p->primary, "standby promote",
+            "The servers keep trying to shut the old primary out, so that it accepts no "
+            "writes if it comes back. If it is gone for good, tell them to stop.");
+        step_word(p, s, "--object-store=%s", p->primary->url);
+        step_word(p, s, "--force");
+        step_word(p, s, "--no-fence");
+        return;
+    }
+    s = step_command(
+        p, ACTION_RUN, old, "standby rejoin",
+        "Fence the old primary, and save the writes that only it has to files in the "
+        "current folder.");
+    step_word(p, s, "--object-store=%s", old->url);
+    step_word(p, s, "--standby-of=%s", p->primary->url);
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_DIRECTORY && c->path != NULL &&
+            strcmp(c->address, old->address) == 0)
+            step_word(p, s, "--data-dir=%s", c->path);
+}

@@ -1,0 +1,307 @@
+/*
+ * lead.c - decides what a lock needs before one of the copies may lead.
+ *
+ * It follows the rules by which the servers take a lock (log/leadership/turn.c, log/replication),
+ * and names the servers on whose absence its verdict rests.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "log/replication/replication.h"
+#include "recover/recover_int.h"
+
+enum lead_need {
+    NEEDS_NOTHING,     /* a server leads, or may do so once it starts */
+    NEEDS_ALONE,       /* t4 recover --alone */
+    NEEDS_NEW_MEMBERS, /* t4 recover --accept-loss */
+    NEEDS_TAKE_OVER    /* a start with --take-over-now */
+};
+
+struct lead_verdict {
+    enum lead_need need;
+    bool has_leader;
+    bool lacks_members; /* it may go on without some of those that the lock names */
+};
+
+/* The copy of a stored database in a directory that could serve it, or NULL. */
+static struct found_database *
+servable(const struct recovery_plan *p, const struct found_copy *c,
+         const struct found_database *stored)
+{
+    struct found_database *d = copy_find(c, stored->name);
+
+    return (is_primary_directory(p, c) || c->is_branch_server) && d != NULL &&
+                   d->lineage == stored->lineage && d->standing == STANDING_KEPT
+               ? d
+               : NULL;
+}
+
+/* The directory has been put back to a time before its last term. */
+static bool
+is_set_back(const struct found_database *d, const struct lock_object *lock)
+{
+    return lock->term > d->asked_term && !lock_is_repaired(lock);
+}
+
+static struct found_database *
+find_holder(const struct recovery_plan *p, const struct found_database *stored)
+{
+    struct found_database *holder = NULL;
+
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        if (d != NULL && !d->is_copied && !is_set_back(d, &stored->lock) &&
+            cluster_same_directory(d->incarnation, stored->lock.holder) &&
+            (holder == NULL || database_beats(d, holder)))
+            holder = d;
+    }
+    return holder;
+}
+
+static struct found_database *
+find_member(const struct recovery_plan *p, const struct found_database *stored,
+            const struct lock_member *m)
+{
+    const struct lock_object *lock = &stored->lock;
+    bool takes_any_directory =
+        lock_has_former_voters(lock) || (lock_is_repaired(lock) && !lock_has_votes(lock));
+    struct found_database *member = NULL;
+
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        if (d != NULL && c->member_id == m->id && !d->is_diverged &&
+            (takes_any_directory ||
+             (!d->is_copied && cluster_same_directory(d->incarnation, m->incarnation))) &&
+            (member == NULL || database_beats(d, member)))
+            member = d;
+    }
+    return member;
+}
+
+static bool
+is_seen(const struct inventory *i, uint64_t member_id)
+{
+    EACH_COPY (c, i)
+        if (c->kind == KIND_DIRECTORY && c->member_id == member_id)
+            return true;
+    return false;
+}
+
+static bool
+sees_all_servers(const struct recovery_plan *p)
+{
+    for (uint32_t k = 0; k < p->primary->n_servers; k++)
+        if (!is_seen(p->inventory, p->primary->server_id[k]))
+            return false;
+    return true;
+}
+
+void
+lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
+                        uint64_t id)
+{
+    const char *name = NULL;
+
+    for (uint32_t k = 0; k < list->n_servers; k++)
+        if (list->server_id[k] == id)
+            name = list->server_name[k];
+    if (!is_seen(p->inventory, id))
+        plan_note_unseen(p, inventory_text(p->inventory, "the member %" PRIx64 "%s%s", id,
+                                           name != NULL ? ", " : "",
+                                           name != NULL ? name : ""));
+}
+
+static void
+judge_members(struct recovery_plan *p, const struct found_database *stored,
+              struct lead_verdict *v)
+{
+    const struct lock_object *lock = &stored->lock;
+    uint32_t present = 0, intact = 0;
+
+    for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
+         m++) {
+        struct found_database *d = find_member(p, stored, m);
+
+        present += d != NULL;
+        /* One that has started without some of its entries also knows that from the store. */
+        intact += d != NULL && d->has_state && !d->is_uncertain && !d->is_damaged &&
+                  database_contains(d, stored);
+        if (d != NULL)
+            d->is_in_lock = true;
+        else
+            lead_note_unseen_member(p, stored->copy, m->id);
+    }
+    v->lacks_members = intact < lock->n_members;
+    if (present == 0)
+        v->need = NEEDS_NEW_MEMBERS;
+    else if (lock_has_votes(lock)
+                 ? 2 * intact <= lock->n_members && present < lock->n_members
+                 : intact == 0 && present < lock->n_members &&
+                       !lock_has_former_voters(lock))
+        v->need = NEEDS_ALONE;
+}
+
+static struct lead_verdict
+lead_judge(struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct lock_object *lock = &stored->lock;
+    struct found_database *holder = find_holder(p, stored);
+    struct lead_verdict v = {.need = NEEDS_NOTHING};
+
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        v.has_leader |= d != NULL && (d->leads || d->follows);
+    }
+    if (v.has_leader || lock->released || lock->move != MOVE_NONE)
+        return v;
+    if (lock->n_members > 0) {
+        judge_members(p, stored, &v);
+        return v;
+    }
+    if (holder == NULL && lock->holder != 0 && !lock_is_repaired(lock))
+        plan_note_unseen(
+            p, inventory_text(p->inventory, "the last leader, %s", lock->address));
+    /* A log that is damaged beyond the store's end may stop a start. */
+    if (holder != NULL && holder->is_damaged && database_contains(holder, stored))
+        holder = NULL;
+    if (holder == NULL && lock->rule == RULE_LOCAL && !lock_is_half_taken(lock))
+        v.need = NEEDS_TAKE_OVER;
+    if (holder != NULL)
+        holder->is_in_lock = true;
+    return v;
+}
+
+/* Can the directories upload the lost end of this log again? */
+static bool
+lead_can_restore_end(const struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct lock_object *lock = &stored->lock;
+    const struct found_database *best = find_holder(p, stored);
+    uint64_t needed = stored->summary.last_index + stored->damaged_entries;
+
+    for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
+         m++) {
+        struct found_database *d = find_member(p, stored, m);
+
+        if (d != NULL && (best == NULL || database_beats(d, best)))
+            best = d;
+    }
+    /* No disk has the fence of a repair. */
+    return !lock_is_repaired(lock) && database_contains(best, stored) &&
+           best->summary.last_index >= needed &&
+           best->summary.last_index >= stored->stored_index;
+}
+
+/* --- the steps ---------------------------------------------------------------------- */
+
+static void
+free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_need need,
+          bool is_checked)
+{
+    const struct found_database *best = best_directory(p, d->name);
+    struct plan_step *s = step_command(
+        p, ACTION_RUN, p->primary, "recover",
+        inventory_text(
+            p->inventory,
+            need == NEEDS_ALONE
+                ? "Let the surviving servers go on with %s, without the others.%s"
+                : "Let new servers go on with %s from the store.%s",
+            database_label(d),
+            is_checked || p->inventory->set->lead.take_over_now
+                ? ""
+                : " The command first waits 75 seconds for a sign of a leader."));
+
+    step_word(p, s, "--object-store=%s", d->place);
+    step_word(p, s, need == NEEDS_ALONE ? "--alone" : "--accept-loss");
+    if (is_checked && !p->inventory->set->lead.take_over_now)
+        step_word(p, s, "--take-over-now");
+    if (d->key_file != NULL)
+        step_word(p, s, "--object-store-encryption-key-file=%s", d->key_file);
+    s->has_own_key = d->key_file != NULL;
+    step_loses_after(p, s, need == NEEDS_ALONE && database_contains(best, d) ? best : d,
+                     "that only the lost servers had");
+}
+
+/* A directory that the lock does not name, but that has more than the store. */
+static bool
+has_stranded_writes(const struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name);
+
+    return database_contains(best, stored) && best->revision > stored->revision &&
+           best_directory(p, "") != NULL &&
+           (database_is_tenant(stored) || directories_contain(p, stored->copy));
+}
+
+/* A server would keep trying to open its damaged copy of a branch or a tenant. */
+static void
+give_up_damaged_folders(struct recovery_plan *p, const struct found_database *stored)
+{
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        if (d != NULL && (!d->has_state || d->is_damaged)) {
+            d->standing = STANDING_GIVEN_UP;
+            step_stop(p, c);
+        }
+    }
+}
+
+/* Returns false if the plan must re-seed instead. */
+static bool
+plan_lock(struct recovery_plan *p, const struct found_database *d, struct start *start)
+{
+    struct lead_verdict v = lead_judge(p, d);
+    bool is_own = d->name[0] == '\0';
+    const struct found_database *best = best_directory(p, d->name);
+    bool has_own_servers = !is_own && !d->lock.released && !lock_is_hosted(&d->lock);
+    bool loses_end = d->has_lost_end && !v.has_leader && !lead_can_restore_end(p, d);
+
+    if ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER) &&
+        has_stranded_writes(p, d)) {
+        start->stranded = d;
+        return false;
+    }
+    /* Nothing says that such servers are lost, if none of them was named. */
+    if (has_own_servers && !loses_end &&
+        (best == NULL || !best->copy->is_branch_server || v.need == NEEDS_TAKE_OVER))
+        return true;
+    /* A server's --accept-loss covers only its own database. */
+    if (loses_end && !is_own)
+        v.need = NEEDS_NEW_MEMBERS;
+    else if (loses_end && v.need == NEEDS_NOTHING && lock_has_votes(&d->lock))
+        v.need = NEEDS_ALONE;
+    if (v.need == NEEDS_ALONE || v.need == NEEDS_NEW_MEMBERS)
+        free_lock(p, d, v.need, start->knows_all_leaders && !has_own_servers);
+    start->accept_loss |= loses_end && v.need != NEEDS_NEW_MEMBERS;
+    if (loses_end && v.need != NEEDS_NEW_MEMBERS)
+        step_loses_after(p, &start->losses, d, "that the log has lost");
+    else if (v.need == NEEDS_TAKE_OVER)
+        step_loses_after(p, &start->losses, d, "that the last leader had not uploaded");
+    else if (v.lacks_members && v.need == NEEDS_NOTHING && best != NULL)
+        step_loses_after(p, &start->losses, best, "that only the other members have");
+    if (v.need == NEEDS_TAKE_OVER && !is_own)
+        give_up_damaged_folders(p, d);
+    start->will_upload |= d->has_lost_end && !loses_end;
+    start->take_over_now |= v.need == NEEDS_TAKE_OVER;
+    if (is_own) {
+        start->has_leader = v.has_leader;
+        start->knows_all_leaders = v.need == NEEDS_ALONE || v.need == NEEDS_NEW_MEMBERS ||
+                                   (v.has_leader && sees_all_servers(p));
+    }
+    return true;
+}
+
+bool
+plan_locks(struct recovery_plan *p, struct start *start)
+{
+    EACH_DATABASE (d, p->primary)
+        if (d->state == STATE_SOUND && d->standing == STANDING_KEPT &&
+            !plan_lock(p, d, start))
+            return false;
+    return true;
+}

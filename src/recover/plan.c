@@ -1,0 +1,296 @@
+/*
+ * plan.c - puts the steps for both sites in order.
+ *
+ * Servers stop first, then the stores are mended, then what was given up is set aside, and the
+ * servers start last.  So the commands can still see everything that the plan was made from.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/assert.h"
+#include "format/transit.h"
+#include "recover/recover_int.h"
+
+/* --- the two sites ------------------------------------------------------------------ */
+
+static struct found_copy *
+latest_place(struct found_copy *store)
+{
+    for (size_t hops = 0;
+         store != NULL && store->successor != NULL && hops < COPIES_MAX &&
+         own_database(store)->lock.move == MOVE_DONE;
+         hops++)
+        store = store->successor;
+    return store;
+}
+
+/* Also an emptied prefix, if a standby's directory names it. */
+static bool
+is_standby_store(const struct inventory *i, const struct found_copy *store)
+{
+    if (store->kind != KIND_STORE || own_database(store)->lock.counter > 0 ||
+        store->site.counter > 0)
+        return store->kind == KIND_STORE && copy_role(i, store) == STORE_IS_STANDBY;
+    EACH_COPY (c, i)
+        if (c->kind == KIND_DIRECTORY && strcmp(c->address, store->address) == 0)
+            return site_follows(&c->site);
+    EACH_COPY (c, i)
+        if (c->other_site == store && copy_role(i, c) == STORE_IS_PRIMARY)
+            return !c->site.must_fence;
+    return store->is_standby_of;
+}
+
+static struct found_copy *
+find_standby(const struct inventory *i)
+{
+    struct found_copy *found = NULL;
+
+    EACH_COPY (c, i)
+        if (is_standby_store(i, c) && (!c->is_linked || own_database(c)->lineage != 0) &&
+            (found == NULL ||
+             (!database_counts(own_database(found)) &&
+              database_counts(own_database(c))) ||
+             (database_counts(own_database(c)) &&
+              database_beats(own_database(c), own_database(found)))))
+            found = c;
+    return found;
+}
+
+static struct found_copy *
+find_primary(const struct recovery_plan *p)
+{
+    const struct inventory *i = p->inventory;
+    const struct found_database *directory = best_directory(p, "");
+    struct found_copy *found = NULL;
+
+    EACH_COPY (c, i)
+        if (c->kind == KIND_STORE && copy_is_kept(c) && !is_standby_store(i, c) &&
+            (own_database(c)->state == STATE_SOUND ||
+             own_database(c)->state == STATE_DAMAGED) &&
+            (p->best == NULL || own_database(c)->lineage == p->best->lineage))
+            return c;
+    if (directory != NULL)
+        found = latest_place(inventory_store_at(i, directory->copy->address));
+    if (found == NULL && p->standby != NULL)
+        found = latest_place(p->standby->other_site);
+    EACH_COPY (c, i)
+        if (found == NULL && c->kind == KIND_STORE && copy_is_kept(c) &&
+            !is_standby_store(i, c))
+            found = c;
+    return found != NULL && found->kind == KIND_STORE && found != p->standby &&
+                   (own_database(found)->lock.counter == 0 || !is_standby_store(i, found))
+               ? found
+               : NULL;
+}
+
+/* --- what cannot be planned --------------------------------------------------------- */
+
+/* Without its endpoint, a server that leads looks like one that waits for help. */
+static bool
+is_blocked(struct recovery_plan *p, const struct found_copy *keep)
+{
+    EACH_COPY (c, p->inventory)
+        if (c->blocks)
+            step_add(p, ACTION_OTHER, c, "Make %s readable, or leave it out: %s.",
+                     c->name, c->problem);
+        else if (c->is_denied && !c->is_linked && keep == NULL)
+            step_add(p, ACTION_OTHER, c,
+                     "Check the credentials and the seal key for %s. If you have lost "
+                     "them for "
+                     "good, choose another copy with --keep.",
+                     c->name);
+        else if (c->is_running && c->endpoint == NULL)
+            step_add(
+                p, ACTION_STOP, c,
+                "A server is using %s. Name it with --endpoints; if it does not answer "
+                "there, stop it.",
+                c->path);
+    return p->steps.len > 0;
+}
+
+static bool
+finish_move(struct recovery_plan *p)
+{
+    const struct found_database *own = own_database(p->primary);
+    struct error why = {0};
+    struct plan_step *s;
+
+    if (own == NULL || own->standing != STANDING_KEPT ||
+        (own->lock.move != MOVE_BEGUN && own->lock.move != MOVE_PROMOTING))
+        return false;
+    if (own->lock.move == MOVE_BEGUN && !transit_has_mark(&own->lock) &&
+        p->primary->successor != NULL) {
+        s = step_command(p, ACTION_RUN, p->primary, "store move",
+                         "Finish the move of the store.");
+        step_word(p, s, "--object-store=%s", p->primary->url);
+        step_word(p, s, "--to=%s", p->store_url = p->primary->successor->url);
+        return true;
+    }
+    store_role_check(&(struct role_facts){.url = p->primary->name, .lock = &own->lock},
+                     USE_WRITE, &why);
+    step_add(p, ACTION_OTHER, p->primary, "A command is unfinished: %s; %s.", why.message,
+             why.hint);
+    return true;
+}
+
+/* The servers of both sites finish a switchover, or undo it. */
+static bool
+finish_switchover(struct recovery_plan *p)
+{
+    struct found_copy *changing = NULL, *other;
+
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_STORE && copy_is_kept(c) && c->site.role != SITE_PRIMARY &&
+            c->site.role != SITE_STANDBY)
+            changing = c;
+    other = changing != NULL ? changing->other_site : NULL;
+    if (changing == NULL || own_database(changing)->state != STATE_SOUND ||
+        (site_follows(&changing->site) &&
+         (other == NULL || !copy_is_kept(other) ||
+          own_database(other)->state != STATE_SOUND || other->site.role == SITE_PRIMARY)))
+        return false;
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_DIRECTORY && copy_is_kept(c) && !c->is_running &&
+            c->url != NULL) {
+            struct plan_step *s =
+                step_add(p, ACTION_START, c, "Start the server on %s.", c->name);
+
+            step_word(p, s, "--object-store=%s", c->url);
+        }
+    step_word(p,
+              step_add(p, ACTION_START, NULL,
+                       "A change of roles is unfinished. If %s has no server, start one "
+                       "with an empty data directory.",
+                       changing->name),
+              "--object-store=%s", changing->url);
+    step_add(
+        p, ACTION_WAIT, changing,
+        "Wait until the servers have finished or undone it, which takes up to a minute.");
+    return true;
+}
+
+/* --- the whole ---------------------------------------------------------------------- */
+
+static bool
+changes_store(const struct recovery_plan *p)
+{
+    struct plan_step **s;
+
+    EACH (s, p->steps)
+        if ((*s)->action == ACTION_RUN || (*s)->action == ACTION_TYPE)
+            return true;
+    return false;
+}
+
+/* Reading all objects takes long, so it waits until nothing more urgent is left. */
+static bool
+check_objects(struct recovery_plan *p)
+{
+    const struct found_database *copied = own_database(p->standby);
+
+    return !changes_store(p) &&
+           (refill_objects(p) || (database_counts(copied) &&
+                                  copied->state == STATE_SOUND && refill_standby(p)));
+}
+
+/* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
+static void
+note_doubts(struct recovery_plan *p)
+{
+    const struct found_database *branch = unlisted_branch(p);
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *own = own_database(c);
+
+        if (c->check.has_failed)
+            step_add(p, ACTION_OTHER, c,
+                     "Not all objects of %s could be read. Try again.", c->name);
+        if ((c->kind == KIND_SNAPSHOT || c->kind == KIND_FLEET_BACKUP) && own != NULL &&
+            p->best != NULL && own->revision > p->best->revision)
+            step_add(
+                p, ACTION_OTHER, c,
+                "Check %s, which has a higher revision than the database. If it is this "
+                "database's, choose it with --keep. Otherwise leave it out.",
+                c->name);
+    }
+    if (branch != NULL && own_database(branch->copy)->leads)
+        step_add(p, ACTION_OTHER, branch->copy,
+                 "Check the branch %s, which the store does not list. Unless you have "
+                 "just removed "
+                 "it, the store was set back: stop the servers, and fill a new one with "
+                 "t4 store "
+                 "reseed --data-dir.",
+                 branch->name);
+}
+
+static void
+note_waits(struct recovery_plan *p, const struct start *start)
+{
+    if (!start->has_leader && p->steps.len == 0)
+        step_add(
+            p, ACTION_WAIT, p->primary,
+            "Wait for the servers to elect a leader; /readyz says what they wait for. If "
+            "their --member-wait is long and a member is lost, restart them with a short "
+            "one.");
+    if (start->has_leader && (start->will_upload || p->primary->check.problems > 0))
+        refill_by_leader(p);
+    else if (start->will_upload)
+        step_add(p, ACTION_WAIT, p->primary,
+                 "Wait for the leader to upload the lost writes again.");
+    if (p->standby != NULL &&
+        (p->standby->copier_problem != NULL || p->standby->check.problems > 0) &&
+        p->steps.len == 0)
+        step_add(p, ACTION_WAIT, p->standby,
+                 "Wait for the standby to copy again. If it does not, stop its servers, "
+                 "and start "
+                 "them with empty data directories and an empty prefix.");
+}
+
+static void
+plan_steps(struct recovery_plan *p, const struct found_copy *keep)
+{
+    struct start start = {0};
+    bool is_sound;
+
+    stop_abandoned(p);
+    if (finish_move(p) || finish_switchover(p))
+        return;
+    is_sound = !refill_primary(p, keep) && !refill_hosted(p);
+    if (is_sound && !plan_locks(p, &start)) {
+        refill_from_directories(p, start.stranded);
+        is_sound = false;
+    }
+    if (is_sound && !start.accept_loss && check_objects(p))
+        is_sound = false;
+    if (is_sound)
+        settle_old_site(p);
+    if (is_sound || p->can_start || keep != NULL)
+        remove_abandoned(p);
+    if (!is_sound && best_directory(p, "") != NULL)
+        start.has_leader = best_directory(p, "")->leads;
+    if (is_sound || p->can_start) {
+        start_primary(p, &start);
+    }
+    if (is_sound || (p->can_start && p->restored == NULL))
+        start_standby(p);
+    if (is_sound) {
+        refill_lost_hosted(p);
+        note_waits(p, &start);
+        note_doubts(p);
+    }
+    buffer_free(&start.losses.losses);
+}
+
+void
+plan_make(struct recovery_plan *p, const struct found_copy *keep)
+{
+    if (!is_blocked(p, keep))
+        standing_judge(p, keep);
+    if (p->steps.len == 0 && p->choices.len == 0) {
+        p->standby = find_standby(p->inventory);
+        p->primary = find_primary(p);
+        p->store_url = p->primary != NULL ? p->primary->url : NULL;
+        plan_steps(p, keep);
+    }
+    CHECK(p->steps.len == 0 || p->choices.len == 0);
+    plan_set_id(p);
+}

@@ -1,0 +1,123 @@
+/*
+ * recover_int.h - what the files of this folder share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef RECOVER_RECOVER_INT_H
+#define RECOVER_RECOVER_INT_H
+
+#include <stdarg.h>
+
+#include "recover/plan.h"
+
+static inline struct found_database *
+own_database(const struct found_copy *c)
+{
+    return c != NULL ? copy_find(c, "") : NULL;
+}
+
+static inline bool
+database_is_tenant(const struct found_database *d)
+{
+    return d->copy->is_fleet && d->name[0] != '\0' && strchr(d->name, '/') == NULL;
+}
+
+/* inventory.c */
+const char *inventory_vtext(struct inventory *i, const char *format, va_list args)
+    __attribute__((format(printf, 2, 0)));
+
+/* store.c: the first reads only what names other stores. */
+void store_read_links(struct inventory *i, struct found_copy *c);
+void store_read_databases(struct inventory *i, struct found_copy *c);
+void backup_read(struct inventory *i, struct found_copy *c);
+
+/* standing.c */
+/* Sets every standing, and p->choices if a fork remains.  `keep` may be NULL. */
+void standing_judge(struct recovery_plan *p, const struct found_copy *keep);
+/* A store's or a directory's, with a state, that nothing has replaced.  Accepts NULL. */
+bool database_counts(const struct found_database *d);
+bool copy_is_kept(const struct found_copy *c);
+/* A kept directory of the primary's site. */
+bool is_primary_directory(const struct recovery_plan *p, const struct found_copy *c);
+/* True if `d` has more, or the same and is the better source. */
+bool database_beats(const struct found_database *d, const struct found_database *other);
+/* The copy of this database that contains all others that count; NULL at a fork. */
+const struct found_database *standing_best(const struct inventory *i,
+                                           const struct found_database *d);
+/* The best one in the primary's directories, or NULL. */
+const struct found_database *best_directory(const struct recovery_plan *p,
+                                            const char *name);
+/* False if that store has a tenant, or writes, that the directories lack. */
+bool directories_contain(const struct recovery_plan *p, const struct found_copy *store);
+
+/* steps.c */
+/* Its name, or words for the own database. */
+const char *database_label(const struct found_database *d);
+struct plan_step *step_add(struct recovery_plan *p, enum step_action action,
+                           const struct found_copy *copy, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* Adds a word of the command, or a flag of the start. */
+void step_word(struct recovery_plan *p, struct plan_step *s, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* `command` has one or two words.  `store` may be NULL. */
+struct plan_step *step_command(struct recovery_plan *p, enum step_action action,
+                               const struct found_copy *store, const char *command,
+                               const char *text);
+void step_loses(struct plan_step *s, const char *database, const char *text);
+/* The writes after the newest one of `kept`.  `which` narrows them down, or is empty. */
+void step_loses_after(struct recovery_plan *p, struct plan_step *s,
+                      const struct found_database *kept, const char *which);
+bool plan_stops(const struct recovery_plan *p, const struct found_copy *server);
+/* Adds nothing for a server that is not running. */
+void step_stop(struct recovery_plan *p, const struct found_copy *server);
+struct plan_step *step_clear(struct recovery_plan *p, const struct found_database *d,
+                             const char *why);
+void plan_note_unseen(struct recovery_plan *p, const char *text);
+/* The URL of --to, or a placeholder. */
+const char *plan_new_store(struct recovery_plan *p);
+void plan_set_id(struct recovery_plan *p);
+
+/* lead.c */
+/* What the primary's servers must be started with. */
+struct start {
+    bool take_over_now, accept_loss, has_leader;
+    bool will_upload; /* the lost end of a log */
+    bool
+        knows_all_leaders; /* no server that was not seen can lead a branch or a tenant */
+    const struct found_database
+        *stranded;           /* a directory has writes to it, but may not lead */
+    struct plan_step losses; /* for the first start */
+};
+/* Frees the locks that none of the copies can take.  False: the plan must re-seed instead. */
+bool plan_locks(struct recovery_plan *p, struct start *start);
+/* Adds nothing for a member that the inventory has.  `list` has the members' names. */
+void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
+                             uint64_t id);
+
+/* refill.c: those that return a bool return true if they have added steps. */
+bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);
+bool refill_hosted(struct recovery_plan *p);
+/* For the branches and tenants of which no store or directory has a copy. */
+void refill_lost_hosted(struct recovery_plan *p);
+/* These read all objects of the primary's store, and of the standby's. */
+bool refill_objects(struct recovery_plan *p);
+bool refill_standby(struct recovery_plan *p);
+/* A branch of the best directory that the store does not list, or NULL. */
+const struct found_database *unlisted_branch(const struct recovery_plan *p);
+/* For a store that lacks objects under a running leader. */
+void refill_by_leader(struct recovery_plan *p);
+/* Replaces a stored database by the directories' copy. */
+void refill_from_directories(struct recovery_plan *p,
+                             const struct found_database *stored);
+
+/* abandon.c */
+void stop_abandoned(struct recovery_plan *p);
+/* Fences the site that a promotion has replaced, and saves its writes. */
+void settle_old_site(struct recovery_plan *p);
+void remove_abandoned(struct recovery_plan *p);
+
+/* start.c */
+void start_primary(struct recovery_plan *p, struct start *start);
+void start_standby(struct recovery_plan *p);
+
+#endif

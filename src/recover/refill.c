@@ -1,0 +1,665 @@
+/*
+ * refill.c - decides how a damaged or lost store is filled again.
+ *
+ * The sources, from the best to the worst: the store's own objects, the standby's, the data
+ * directories, a backup.  Only the first two keep the history.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "recover/recover_int.h"
+
+#define HISTORY_LOSS "time travel to before the loss"
+
+static struct plan_step *
+repair(struct recovery_plan *p, const struct found_copy *store,
+       const struct found_copy *from, bool force, const char *text)
+{
+    struct plan_step *s;
+
+    EACH_COPY (
+        c, p->inventory) /* the repair of a built-in store needs its directory's lock */
+        if (store->is_built_in && strcmp(c->address, store->address) == 0)
+            step_stop(p, c);
+    s = step_command(p, ACTION_RUN, store, "store repair", text);
+    step_word(p, s, "--object-store=%s", store->url);
+    if (from != NULL)
+        step_word(p, s, "--from-copy=%s", from->url);
+    if (force)
+        step_word(p, s, "--force");
+    return s;
+}
+
+/* --- from the directories ----------------------------------------------------------- */
+
+/* The highest revision that a copy has given to writes which `kept` lacks, or 0. */
+static int64_t
+highest_abandoned(const struct inventory *i, const struct found_database *kept)
+{
+    int64_t highest = 0;
+
+    EACH_COPY (c, i)
+        EACH_DATABASE (d, c)
+            if (copy_is_live(c) && d->has_state && d->revision > highest &&
+                (kept == NULL || (d->standing != STANDING_KEPT &&
+                                  !database_contains(copy_find(kept->copy, d->name), d))))
+                highest = d->revision;
+    return highest;
+}
+
+/* Among the copies that are kept. */
+static bool
+is_first_of_its_name(const struct recovery_plan *p, const struct found_database *d)
+{
+    EACH_COPY (c, p->inventory)
+        if (copy_is_kept(c) && copy_find(c, d->name) != NULL)
+            return copy_find(c, d->name) == d;
+    return false;
+}
+
+/* Mirrors what t4 store reseed says of one database.  Returns true if that needs --accept-loss. */
+static bool
+name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
+                 bool is_in_place)
+{
+    const struct found_database *best = best_directory(p, name),
+                                *stored = p->primary != NULL ? copy_find(p->primary, name)
+                                                             : NULL;
+    bool must_accept =
+        stored != NULL && stored->state != STATE_EMPTY && stored->state != STATE_SILENT;
+
+    if (is_in_place && stored != NULL && stored->lock.counter > 0)
+        return false;
+    if (best == NULL) {
+        step_loses(
+            s, name,
+            inventory_text(p->inventory, "all of %s, which no directory has", name));
+        return true;
+    }
+    if (!best->leads)
+        step_loses_after(p, s, best, "that a disk which is not named here has");
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, name);
+
+        must_accept |= d != NULL && d->lineage != 0 && c->kind == KIND_DIRECTORY &&
+                       (d->is_uncertain || !d->has_state);
+        if (database_counts(d) && d->lineage == best->lineage &&
+            !database_contains(best, d))
+            step_loses_after(p, s, best,
+                             inventory_text(p->inventory,
+                                            "that %s has, up to revision %" PRId64,
+                                            c->name, d->revision));
+    }
+    return must_accept;
+}
+
+static bool
+name_reseed_losses(struct recovery_plan *p, struct plan_step *s, bool is_in_place)
+{
+    bool must_accept = false;
+
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (is_first_of_its_name(p, d))
+                must_accept |= name_reseed_loss(p, s, d->name, is_in_place);
+    return must_accept;
+}
+
+static void
+name_donors(struct recovery_plan *p, struct plan_step *s)
+{
+    struct buffer endpoints = {0};
+
+    EACH_COPY (c, p->inventory) {
+        if (!is_primary_directory(p, c) || own_database(c)->lineage != p->best->lineage)
+            continue;
+        if (c->is_running && !plan_stops(p, c))
+            buffer_printf(&endpoints, "%s%s", endpoints.len > 0 ? "," : "", c->endpoint);
+        else if (c->path != NULL)
+            step_word(p, s, "--data-dir=%s", c->path);
+    }
+    if (endpoints.len > 0)
+        s->endpoints =
+            inventory_text(p->inventory, "%.*s", SLICE_ARGS(buffer_slice(&endpoints)));
+    buffer_free(&endpoints);
+}
+
+/* A running server fills only a store that is lost, and a single one only while it leads. */
+static bool
+stop_donors(struct recovery_plan *p, bool stops_all)
+{
+    bool has_all_paths = true;
+
+    EACH_COPY (c, p->inventory) {
+        if (!is_primary_directory(p, c) || !c->is_running ||
+            (!stops_all && !c->is_built_in &&
+             (c->n_servers > 0 || own_database(c)->leads)))
+            continue;
+        step_stop(p, c);
+        has_all_paths &= c->path != NULL;
+    }
+    if (!has_all_paths)
+        step_add(
+            p, ACTION_OTHER, NULL,
+            "Make the data directories of those servers readable here, and name them.");
+    return has_all_paths;
+}
+
+/* Without a URL, they go to a new store.  Returns false if there is none. */
+static bool
+reseed_branch_servers(struct recovery_plan *p, const char *url)
+{
+    size_t before = p->steps.len;
+
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c) {
+            struct plan_step *s;
+
+            if (!c->is_branch_server || d != best_directory(p, d->name) ||
+                c->path == NULL)
+                continue;
+            step_stop(p, c);
+            s = step_command(p, ACTION_TYPE, p->primary, "store reseed",
+                             "Save a branch that has a server of its own. Check its "
+                             "name, and add --promoted with that name if it had replaced "
+                             "its parent, or else --none-promoted.");
+            step_word(p, s, "--data-dir=%s", c->path);
+            step_word(p, s, "--branch=%s", d->name);
+            step_word(p, s, "--to=%s",
+                      p->store_url = url != NULL ? url : plan_new_store(p));
+            step_loses_after(p, s, d, "that a disk which is not named here has");
+        }
+    return p->steps.len > before;
+}
+
+static void
+refill_by_reseed(struct recovery_plan *p, bool is_in_place)
+{
+    const struct found_database *own = best_directory(p, ""),
+                                *old = own_database(p->primary);
+    int64_t above = highest_abandoned(p->inventory, own);
+    bool is_lost =
+        old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
+    struct plan_step *s;
+
+    CHECK(own != NULL && (old != NULL || !is_in_place));
+    if (!stop_donors(p, !is_lost || above > 0))
+        return;
+    p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
+    if (old == NULL || old->state != STATE_SOUND || !is_in_place)
+        reseed_branch_servers(p, p->store_url);
+    s = step_command(p, ACTION_RUN, p->primary, "store reseed",
+                     is_in_place ? "Fill the store again from the data directories."
+                     : is_lost
+                         ? "Fill a new store from the data directories."
+                         : "Fill a new store from the data directories. The old one "
+                           "keeps its objects, but is marked so that no server uses it.");
+    p->replacing = s;
+    name_donors(p, s);
+    s->needs_no_settings = s->words.len == 2 * sizeof(char *);
+    step_word(p, s, "--to=%s", p->store_url);
+    if (above > 0)
+        step_word(p, s, "--above-revision=%" PRId64, above);
+    if (name_reseed_losses(p, s, is_in_place))
+        step_word(p, s, "--accept-loss");
+    step_loses(s, NULL, HISTORY_LOSS);
+    for (uint32_t k = 0; k < own->copy->n_servers && !own->leads; k++)
+        lead_note_unseen_member(p, own->copy, own->copy->server_id[k]);
+    p->can_start = true;
+}
+
+/* A tenant has a prefix of its own, so the rest of its fleet need not stop. */
+void
+refill_from_directories(struct recovery_plan *p, const struct found_database *stored)
+{
+    if (database_is_tenant(stored))
+        step_loses(step_clear(p, stored,
+                              "so that it can be filled again from the data directories"),
+                   NULL, HISTORY_LOSS);
+    else
+        refill_by_reseed(p, false);
+}
+
+/* --- from a backup ------------------------------------------------------------------ */
+
+/* A store that a promotion or a move has replaced is the last resort too. */
+static const struct found_copy *
+newest_backup(const struct inventory *i)
+{
+    const struct found_copy *newest = NULL;
+
+    EACH_COPY (c, i) {
+        const struct found_database *d = own_database(c);
+
+        if (d != NULL && d->has_state &&
+            (!copy_is_live(c) || (c->kind == KIND_STORE && !c->is_fleet &&
+                                  d->standing == STANDING_REPLACED)) &&
+            (newest == NULL ||
+             (c->kind == KIND_SNAPSHOT && newest->kind == KIND_SNAPSHOT
+                  ? d->revision > own_database(newest)
+                                      ->revision /* copying a file changes its time */
+                  : d->time_ms > own_database(newest)->time_ms)))
+            newest = c;
+    }
+    return newest;
+}
+
+/* Remains that cannot be repaired, and a store that does not answer, take no new database. */
+static const char *
+empty_store(struct recovery_plan *p)
+{
+    const struct found_database *old = own_database(p->primary);
+
+    if (old != NULL && old->state == STATE_UNFINISHED) {
+        step_clear(p, old, "because the command that began to fill it has not finished");
+        return p->primary->url;
+    }
+    /* Servers mark an emptied prefix, so that nothing new is created there. */
+    return old != NULL && old->state == STATE_EMPTY && old->lineage == 0 &&
+                   old->standing == STANDING_KEPT && !p->primary->is_built_in
+               ? p->primary->url
+               : plan_new_store(p);
+}
+
+static void
+restore_backup(struct recovery_plan *p, const struct found_copy *backup)
+{
+    struct env *env = p->inventory->env;
+    const struct found_database *own = own_database(backup);
+    int64_t highest = highest_abandoned(p->inventory, NULL),
+            clock = (int64_t)(env->wall_ns(env->state) / 1000);
+    struct plan_step *s;
+
+    p->store_url = empty_store(p);
+    p->restored = backup;
+    if (own->lock.move == MOVE_DONE)
+        step_add(p, ACTION_CLEAR, backup,
+                 "Delete the object " LOCK_KEY " of %s, which marks that store as moved.",
+                 backup->name)
+            ->place = inventory_text(p->inventory, "%s/" LOCK_KEY, backup->name);
+    if (backup->kind == KIND_SNAPSHOT) {
+        s = step_add(p, ACTION_START, NULL,
+                     "Start one server with an empty data directory and without "
+                     "--standby-of, and wait until it serves.");
+        step_word(p, s, "--object-store=%s", p->store_url);
+        step_word(p, s, "--from-snapshot=%s", backup->path);
+        step_word(p, s, "--above-revision=%" PRId64, highest > clock ? highest : clock);
+    } else if (backup->kind == KIND_FLEET_BACKUP) {
+        s = step_command(p, ACTION_RUN, p->primary, "backup restore",
+                         "Restore the newest backup.");
+        step_word(p, s, "%s", backup->url);
+        step_word(p, s, "--number=%" PRIu64, backup->backup_number);
+        step_word(p, s, "--object-store=%s", p->store_url);
+        if (highest > 0)
+            step_word(p, s, "--above-revision=%" PRId64, highest);
+    } else {
+        s = step_command(p, ACTION_RUN, p->primary, "restore",
+                         "Copy it into an empty store.");
+        step_word(p, s, "--from=%s", backup->url);
+        step_word(p, s, "--into=%s", p->store_url);
+    }
+    EACH_DATABASE (d, backup)
+        if (d->has_state && (backup->is_fleet || d == own))
+            step_loses_after(p, s, d, "");
+    step_loses(s, NULL,
+               backup->is_fleet ? "the databases and branches that the backup lacks"
+                                : "the branches and the history");
+    p->can_start = true;
+}
+
+/* --- the primary's own database ----------------------------------------------------- */
+
+static void
+promote(struct recovery_plan *p)
+{
+    struct plan_step *s = step_command(
+        p, ACTION_TYPE, p->standby, "standby promote",
+        "Make the standby the primary. Keep clients away from the old site.");
+
+    p->replacing = s;
+    step_word(p, s, "--object-store=%s", p->standby->url);
+    step_word(p, s, "--force");
+    EACH_DATABASE (d, p->standby)
+        if (d->has_state)
+            step_loses_after(p, s, d, "");
+    if (p->standby->is_fleet || p->standby->databases.len > sizeof(void *))
+        step_loses(s, NULL, "the databases and branches that the standby has not copied");
+    p->store_url = p->standby->url;
+}
+
+/* A directory that only its site's role keeps from being used. */
+static bool
+free_last_directory(struct recovery_plan *p)
+{
+    const struct found_database *last = p->best;
+
+    EACH_COPY (c, p->inventory)
+        if (p->best == NULL && c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
+            own_database(c)->has_state &&
+            own_database(c)->standing == STANDING_REPLACED &&
+            (last == NULL || database_beats(own_database(c), last)))
+            last = own_database(c);
+    if (last == NULL || last->copy->kind != KIND_DIRECTORY ||
+        last->copy->site.role == SITE_PRIMARY)
+        return false;
+    step_stop(p, last->copy);
+    step_add(p, ACTION_CLEAR, last->copy,
+             "Delete the file " SITE_KEY
+             " in the data directory of %s. It is the best copy, but "
+             "that file says that another site is the primary.",
+             last->copy->name)
+        ->place = inventory_text(p->inventory, "%s/" SITE_KEY,
+                                 last->copy->path != NULL ? last->copy->path : "");
+    return true;
+}
+
+/* The store has nothing that can be used. */
+static void
+replace_store(struct recovery_plan *p, const struct found_copy *keep)
+{
+    const struct found_database *old = own_database(p->primary),
+                                *directory = best_directory(p, ""),
+                                *copied = own_database(p->standby);
+    const struct found_copy *backup =
+        keep != NULL && !copy_is_kept(keep) && !keep->is_branch_server
+            ? keep
+            : newest_backup(p->inventory);
+    bool is_empty =
+        old != NULL && old->standing == STANDING_KEPT && !p->primary->is_built_in &&
+        (old->state == STATE_EMPTY || old->state == STATE_ROOTLESS) &&
+        (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
+    bool has_standby = database_counts(copied) && copied->state == STATE_SOUND;
+
+    if (old != NULL && old->state == STATE_SILENT)
+        plan_note_unseen(
+            p, inventory_text(p->inventory,
+                              "the store %s; if this is only an outage, just wait",
+                              p->primary->name));
+    if (directory == NULL && (old == NULL || old->standing == STANDING_KEPT))
+        plan_note_unseen(p, "the primary's servers and their data directories");
+    if (has_standby && is_empty && !old->has_reseed_mark &&
+        database_contains(directory, copied) &&
+        copied->summary.last_index >= directory->stored_index)
+        repair(p, p->primary, p->standby, false,
+               "Copy the objects back from the standby. The data directories have the "
+               "rest.");
+    else if (has_standby && !directories_contain(p, p->standby))
+        promote(p);
+    else if (directory != NULL && database_contains(directory, p->best))
+        refill_by_reseed(p, is_empty);
+    else if (database_counts(copied) && p->best == copied)
+        promote(p);
+    else if ((p->best != NULL || backup == NULL) && free_last_directory(p))
+        return;
+    else if (keep == NULL && reseed_branch_servers(p, is_empty ? p->primary->url : NULL))
+        return;
+    else if (backup != NULL && backup->kind != KIND_DIRECTORY)
+        restore_backup(p, backup);
+    else
+        step_add(
+            p, ACTION_OTHER, NULL,
+            "No usable copy was found. Name more data directories, the standby's store, "
+            "or a backup.");
+}
+
+/* Returns a copy that has seen a later state of this stored database, or NULL. */
+static const struct found_database *
+find_witness(const struct recovery_plan *p, const struct found_database *stored)
+{
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, stored->name);
+
+        if (d == NULL || d->standing != STANDING_KEPT || d->lineage != stored->lineage)
+            continue;
+        if (c == p->standby
+                ? !database_contains(stored, d) && d->has_state && !stored->has_lost_end
+                : c->kind == KIND_DIRECTORY && c->moved_from[0] == '\0' &&
+                      strcmp(c->address, stored->copy->address) == 0 &&
+                      (d->has_lost_store || d->lock_counter > stored->lock_counter ||
+                       d->manifest_counter > stored->manifest_counter))
+            return d;
+    }
+    return NULL;
+}
+
+/* How far the directories know the store's log to have come. */
+static uint64_t
+remembered_end(const struct recovery_plan *p, const struct found_database *stored)
+{
+    uint64_t end = 0;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, stored->name);
+
+        if (is_primary_directory(p, c) && database_counts(d) &&
+            d->lineage == stored->lineage &&
+            strcmp(c->address, stored->copy->address) == 0 && d->stored_index > end &&
+            database_contains(d, stored))
+            end = d->stored_index;
+    }
+    return end;
+}
+
+const struct found_database *
+unlisted_branch(const struct recovery_plan *p)
+{
+    const struct found_database *own = best_directory(p, "");
+
+    if (own == NULL || !database_contains(own, own_database(p->primary)) ||
+        own->copy->is_fleet)
+        return NULL;
+    EACH_DATABASE (d, own->copy)
+        if (database_counts(d) && copy_find(p->primary, d->name) == NULL)
+            return d;
+    return NULL;
+}
+
+/* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
+static bool
+refill_set_back(struct recovery_plan *p, struct found_database *stored)
+{
+    const struct found_database *directory = best_directory(p, stored->name),
+                                *copied = p->standby != NULL
+                                              ? copy_find(p->standby, stored->name)
+                                              : NULL;
+
+    if (find_witness(p, stored) == NULL)
+        return false;
+    stored->problem = "it was set back to an earlier state";
+    p->is_set_back = stored->name[0] == '\0';
+    if (database_counts(copied) && !database_contains(stored, copied) &&
+        !stored->has_lost_end && copied->summary.last_index >= remembered_end(p, stored))
+        repair(p, p->primary, p->standby, true,
+               "Bring the store up to date from the standby.");
+    else if ((remembered_end(p, stored) <= stored->summary.last_index &&
+              unlisted_branch(p) == NULL) ||
+             directory == NULL || best_directory(p, "") == NULL)
+        repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew.");
+    else
+        refill_from_directories(p, stored);
+    return true;
+}
+
+bool
+refill_primary(struct recovery_plan *p, const struct found_copy *keep)
+{
+    struct found_database *own = own_database(p->primary);
+    const struct found_database *copied = own_database(p->standby);
+    bool is_ours =
+        own != NULL && own->standing == STANDING_KEPT &&
+        (p->best == NULL || own->lineage == 0 || own->lineage == p->best->lineage);
+    /* A repair would take an unfinished re-seed for the database, without its jump. */
+    bool is_repairable =
+        is_ours &&
+        (own->state == STATE_DAMAGED ||
+         (own->state == STATE_ROOTLESS &&
+          !(own->has_reseed_mark && best_directory(p, "") != NULL) &&
+          inventory_check_store(p->inventory, p->primary, NULL)->problems == 0 &&
+          !p->primary->check.has_failed));
+
+    if (is_repairable)
+        repair(p, p->primary, NULL, false,
+               "Make the lost objects anew from the rest of the store.");
+    else if (!is_ours || own->state != STATE_SOUND)
+        replace_store(p, keep);
+    else if (own->has_lost_end && database_counts(copied) &&
+             !database_contains(own, copied) &&
+             inventory_check_store(p->inventory, p->primary, p->standby)->repairs > 0)
+        repair(p, p->primary, p->standby, false,
+               "Copy the end of the log back from the standby.");
+    else if (!refill_set_back(p, own)) {
+        if (remembered_end(p, own) > own->stored_index) {
+            own->stored_index = remembered_end(p, own);
+            own->has_lost_end = true;
+            own->problem = "the end of its log is lost";
+        }
+        return false;
+    }
+    return true;
+}
+
+/* --- branches, tenants and other objects -------------------------------------------- */
+
+static void
+give_up_hosted(struct recovery_plan *p, const struct found_database *d)
+{
+    struct plan_step *s;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *saved = copy_find(c, d->name);
+
+        if (c->kind != KIND_FLEET_BACKUP || saved == NULL || !saved->has_state)
+            continue;
+        s = step_command(
+            p, ACTION_TYPE, p->primary, "backup restore",
+            inventory_text(p->inventory, "Restore %s into the running fleet.", d->name));
+        step_word(p, s, "%s", c->url);
+        step_word(p, s, "--only=%s", d->name);
+        s->endpoints = "";
+        step_loses_after(p, s, saved, "");
+        return;
+    }
+    s = step_add(
+        p, ACTION_OTHER, NULL,
+        "No copy of %s was found. Name a backup or more data directories, or remove it "
+        "with %s.",
+        d->name,
+        database_is_tenant(d) ? "t4 database drop --force" : "t4 branch unfork --force");
+    s->place = d->name;
+    step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
+}
+
+static bool
+is_gone(const struct found_database *d)
+{
+    return d->name[0] != '\0' && (d->state == STATE_EMPTY || d->state == STATE_ROOTLESS);
+}
+
+bool
+refill_hosted(struct recovery_plan *p)
+{
+    bool needs_repair = false, needs_reseed = false;
+
+    EACH_DATABASE (d, p->primary) {
+        if (d->name[0] != '\0' && d->state == STATE_SOUND && refill_set_back(p, d))
+            return true;
+        needs_repair |= d->state != STATE_SOUND && d->state != STATE_SILENT;
+        needs_reseed |= is_gone(d) && best_directory(p, d->name) != NULL;
+    }
+    if (needs_repair && refill_objects(p))
+        return true;
+    if (needs_reseed && best_directory(p, "") != NULL)
+        refill_by_reseed(p, true);
+    p->can_start = false;
+    return needs_reseed;
+}
+
+void
+refill_lost_hosted(struct recovery_plan *p)
+{
+    const struct found_database **dropped;
+
+    EACH (dropped, p->primary->dropped) {
+        struct plan_step *s =
+            step_command(p, ACTION_TYPE, NULL, "database drop",
+                         inventory_text(p->inventory,
+                                        "Let backups and standbys leave out %s, which "
+                                        "was dropped and is damaged.",
+                                        (*dropped)->name));
+
+        step_word(p, s, "%s", (*dropped)->name);
+        step_word(p, s, "--id=%016" PRIx64, (*dropped)->dropped_id);
+        step_word(p, s, "--force");
+        s->endpoints = "";
+        s->needs_no_settings = true;
+    }
+    EACH_DATABASE (d, p->primary)
+        if (is_gone(d))
+            give_up_hosted(p, d);
+        else if (d->state == STATE_SILENT)
+            step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",
+                     d->name, d->problem);
+}
+
+bool
+refill_objects(struct recovery_plan *p)
+{
+    const struct found_database *copied = own_database(p->standby);
+    const struct store_check *check =
+        inventory_check_store(p->inventory, p->primary, NULL);
+
+    if (check->problems + p->primary->dropped.len > 0 && database_counts(copied) &&
+        copied->state == STATE_SOUND &&
+        inventory_check_store(p->inventory, p->primary, p->standby)->repairs >
+            check->repairs)
+        repair(p, p->primary, p->standby, false,
+               "Copy the lost objects from the standby.");
+    else if (check->repairs > 0)
+        repair(p, p->primary, NULL, false,
+               "Make the lost objects anew from the rest of the store.");
+    else if (check->problems > 0 && own_database(p->primary)->lock.released &&
+             best_directory(p, "") == NULL)
+        step_loses(
+            repair(p, p->primary, NULL, false,
+                   "Rebuild the lost objects from the rest of the store. If a problem "
+                   "is left, choose a backup with --keep."),
+            NULL, "the history that needs an object which cannot be rebuilt");
+    else
+        return false;
+    return true;
+}
+
+bool
+refill_standby(struct recovery_plan *p)
+{
+    if (inventory_check_store(p->inventory, p->standby, p->primary)->repairs == 0)
+        return false;
+    repair(p, p->standby, p->primary, false,
+           "Copy the standby's lost objects from the primary.");
+    return true;
+}
+
+void
+refill_by_leader(struct recovery_plan *p)
+{
+    bool lacks_present = false;
+    struct plan_step *s;
+
+    EACH_DATABASE (d, p->primary)
+        lacks_present |= d->has_lost_end;
+    if (lacks_present) {
+        step_add(p, ACTION_WAIT, p->primary,
+                 "Keep the servers running. The leader puts the lost writes back within "
+                 "an hour.");
+        return;
+    }
+    s = step_command(
+        p, ACTION_WAIT, p->primary, "store repair",
+        "Keep the servers running. The leader rebuilds lost objects once its scrub "
+        "has found them. If you cannot wait, rebuild them from the store alone:");
+    step_word(p, s, "--object-store=%s", p->primary->url);
+    step_word(p, s, "--force");
+    step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");
+}

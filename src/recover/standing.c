@@ -1,0 +1,369 @@
+/*
+ * standing.c - finds the copies that a promotion or a move has replaced, and the forks.
+ *
+ * A promotion and a move are decisions that the operator has made already.  Any other fork needs
+ * a new one, even if one side went on deliberately: it did so without knowing of the other.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/assert.h"
+#include "base/env/when.h"
+#include "format/epoch.h"
+#include "recover/recover_int.h"
+
+bool
+database_counts(const struct found_database *d)
+{
+    return d != NULL && d->has_state && d->standing == STANDING_KEPT &&
+           copy_is_live(d->copy);
+}
+
+bool
+copy_is_kept(const struct found_copy *c)
+{
+    const struct found_database *own = own_database(c);
+
+    return own != NULL && own->standing == STANDING_KEPT && copy_is_live(c);
+}
+
+bool
+is_primary_directory(const struct recovery_plan *p, const struct found_copy *c)
+{
+    return c->kind == KIND_DIRECTORY && copy_is_kept(c) &&
+           copy_role(p->inventory, c) != STORE_IS_STANDBY;
+}
+
+static void
+set_standing(struct found_copy *c, enum standing standing)
+{
+    EACH_DATABASE (d, c)
+        d->standing = standing;
+}
+
+/* --- decisions that are stored ------------------------------------------------------ */
+
+/* A re-seed fences the old store last, and cannot do it during an outage. */
+static bool
+awaits_fence_of_reseed(const struct inventory *i, const struct found_copy *store)
+{
+    const struct found_database *old = own_database(store);
+
+    EACH_COPY (c, i) {
+        const struct found_database *next =
+            own_database(inventory_store_at(i, c->address));
+
+        if (strcmp(c->moved_from, store->address) == 0 && next != NULL &&
+            next->lineage == old->lineage &&
+            epoch_of(next->lock.counter) > epoch_of(old->lock.counter))
+            return true;
+    }
+    return false;
+}
+
+static bool
+is_retired(const struct inventory *i, const struct found_copy *c)
+{
+    enum store_role role = copy_role(i, c);
+
+    return role == STORE_IS_FENCED || role == STORE_IS_MOVED ||
+           (c->kind == KIND_STORE && awaits_fence_of_reseed(i, c));
+}
+
+static bool
+was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
+                  const struct found_copy *old)
+{
+    const struct found_database *ours = own_database(old),
+                                *theirs = own_database(promoted);
+    bool is_standby = copy_role(i, old) == STORE_IS_STANDBY;
+    struct kinship k;
+
+    if (!database_counts(theirs) || ours->lineage != theirs->lineage)
+        return false;
+    /* Older formats have only this. */
+    if (promoted->site.must_fence && promoted->other_site != NULL && !is_standby &&
+        !old->site.must_fence && strcmp(promoted->other_site->address, old->address) == 0)
+        return true;
+    if (!ours->has_state || !(k = databases_compare(ours, theirs)).other_was_promoted)
+        return false;
+    if (k.relation == COPY_FORKED)
+        return !is_standby || old->kind == KIND_DIRECTORY;
+    return !is_standby && strcmp(old->address, promoted->address) != 0;
+}
+
+static void
+apply_promotions(const struct inventory *i, const struct found_copy *keep)
+{
+    EACH_COPY (old, i)
+        EACH_COPY (promoted, i)
+            if (old != keep && copy_is_kept(old) && was_promoted_over(i, promoted, old))
+                set_standing(old, STANDING_REPLACED);
+}
+
+/* --- the operator's choice ---------------------------------------------------------- */
+
+static bool
+is_writable_store(const struct inventory *i, const struct found_copy *c)
+{
+    return c->kind == KIND_STORE && copy_is_kept(c) &&
+           own_database(c)->lock.counter > 0 && copy_role(i, c) == STORE_IS_PRIMARY;
+}
+
+static bool
+is_compatible(const struct found_database *d, const struct found_database *kept)
+{
+    if (d->lineage != 0 && d->lineage != kept->lineage)
+        return d->name[0] != '\0'; /* another branch or tenant has had that name */
+    return !d->has_state || database_contains(d, kept) || database_contains(kept, d);
+}
+
+static void
+give_up_other_primaries(const struct inventory *i, const struct found_copy *keep)
+{
+    const struct found_copy *own = inventory_store_at(i, keep->address);
+
+    if (own == NULL || !is_writable_store(i, own))
+        return;
+    EACH_COPY (store, i)
+        if (store != own && is_writable_store(i, store))
+            EACH_COPY (c, i)
+                if (copy_is_kept(c) && strcmp(c->address, store->address) == 0)
+                    set_standing(c, STANDING_GIVEN_UP);
+}
+
+static void
+apply_choice(const struct inventory *i, const struct found_copy *keep)
+{
+    /* Whatever is restored from a backup is a new database. */
+    bool restores = !keep->is_branch_server && !copy_is_kept(keep);
+
+    EACH_COPY (c, i)
+        EACH_DATABASE (d, c) {
+            const struct found_database *kept = copy_find(keep, d->name);
+
+            if (!copy_is_live(c) || d->standing != STANDING_KEPT ||
+                (restores ? d->lineage == 0
+                          : !database_counts(kept) || is_compatible(d, kept)))
+                continue;
+            if (d->name[0] == '\0')
+                set_standing(c, STANDING_GIVEN_UP);
+            d->standing = STANDING_GIVEN_UP;
+        }
+    give_up_other_primaries(i, keep);
+}
+
+/* --- forks -------------------------------------------------------------------------- */
+
+/* Among equal copies. */
+static int
+rank_of(const struct found_database *d)
+{
+    const struct found_copy *c = d->copy;
+
+    if (c->kind == KIND_STORE)
+        return site_follows(&c->site) ? 2 : 8;
+    return d->leads ? 7
+                    : (c->site.role == SITE_PRIMARY ? 4 : 0) + !d->is_uncertain +
+                          !d->is_copied;
+}
+
+bool
+database_beats(const struct found_database *d, const struct found_database *other)
+{
+    if (d == other || !database_contains(d, other))
+        return false;
+    if (!database_contains(other, d))
+        return true;
+    return rank_of(d) != rank_of(other) ? rank_of(d) > rank_of(other)
+                                        : d->copy->number < other->copy->number;
+}
+
+static bool
+is_head(const struct inventory *i, const struct found_database *d)
+{
+    if (!database_counts(d))
+        return false;
+    EACH_COPY (c, i) {
+        const struct found_database *other = copy_find(c, d->name);
+
+        if (database_counts(other) && database_beats(other, d))
+            return false;
+    }
+    return true;
+}
+
+const struct found_database *
+standing_best(const struct inventory *i, const struct found_database *d)
+{
+    const struct found_database *best = NULL;
+
+    EACH_COPY (c, i) {
+        const struct found_database *other = copy_find(c, d->name);
+
+        if (is_head(i, other) && (d->name[0] == '\0' || other->lineage == d->lineage)) {
+            if (best != NULL)
+                return NULL;
+            best = other;
+        }
+    }
+    return best;
+}
+
+const struct found_database *
+best_directory(const struct recovery_plan *p, const char *name)
+{
+    const struct found_database *best = NULL;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, name);
+
+        if ((is_primary_directory(p, c) || c->is_branch_server) && database_counts(d) &&
+            (best == NULL || database_beats(d, best)))
+            best = d;
+    }
+    return best;
+}
+
+bool
+directories_contain(const struct recovery_plan *p, const struct found_copy *store)
+{
+    EACH_DATABASE (d, store) {
+        const struct found_database *best = best_directory(p, d->name);
+        bool is_branch = d->name[0] != '\0' && !database_is_tenant(d);
+
+        /* A branch that no server has is usually one that nobody has written to. */
+        if (database_counts(d) && (best != NULL || !is_branch) &&
+            !database_contains(best, d))
+            return false;
+    }
+    return true;
+}
+
+static void
+add_choice(struct recovery_plan *p, const struct found_database *d)
+{
+    buffer_append(&p->choices, &d, sizeof(struct found_database *));
+}
+
+/* Even if one store has all writes of the other, both would accept more. */
+static void
+find_choices(struct recovery_plan *p)
+{
+    const struct inventory *i = p->inventory;
+    size_t n_writable = 0;
+
+    EACH_COPY (c, i) {
+        n_writable += is_writable_store(i, c);
+        if (is_head(i, own_database(c)) &&
+            (p->best = standing_best(i, own_database(c))) == NULL)
+            add_choice(p, own_database(c));
+    }
+    if (p->choices.len > 0)
+        return;
+    EACH_COPY (c, i)
+        if (n_writable > 1 && is_writable_store(i, c))
+            add_choice(p, own_database(c));
+    if (p->choices.len > 0)
+        return;
+    EACH_COPY (c, i)
+        EACH_DATABASE (d, c)
+            if (d->name[0] != '\0' && is_head(i, d) && standing_best(i, d) == NULL)
+                add_choice(p, d);
+}
+
+void
+standing_judge(struct recovery_plan *p, const struct found_copy *keep)
+{
+    const struct inventory *i = p->inventory;
+
+    CHECK(p->choices.len == 0 && p->best == NULL);
+    EACH_COPY (c, i)
+        if (copy_is_live(c) && own_database(c) != NULL && is_retired(i, c))
+            set_standing(c, STANDING_REPLACED);
+    if (keep != NULL)
+        apply_choice(i, keep);
+    apply_promotions(i, keep);
+    find_choices(p);
+}
+
+/* --- in words ----------------------------------------------------------------------- */
+
+static const char *
+fork_text(struct inventory *i, const struct found_database *d,
+          const struct found_database *other)
+{
+    struct kinship k = databases_compare(d, other);
+    const struct era *era = k.next.cause != 0 ? &k.next : &k.other_next;
+    char time[WHEN_BYTES];
+
+    if (d->lineage != other->lineage)
+        return inventory_text(i, "another database than %s", other->copy->name);
+    if (k.relation == COPY_UNKNOWN)
+        return inventory_text(i, "cannot be compared with %s", other->copy->name);
+    if (era->cause == 0)
+        return inventory_text(i, "has forked from %s", other->copy->name);
+    return inventory_text(i, "has forked from %s: %s went on after %s, at %s",
+                          other->copy->name, era == &k.next ? "this copy" : "that one",
+                          era_cause_text(era->cause), when_format(era->time_ms, time));
+}
+
+const char *
+plan_relation_text(const struct recovery_plan *p, const struct found_database *d,
+                   const char **relation)
+{
+    struct inventory *i = p->inventory;
+    const struct found_database *best = d->has_state ? standing_best(i, d) : NULL;
+    bool is_at_fork = best == NULL;
+
+    *relation = "unknown";
+    if (!d->has_state)
+        return "nothing to compare";
+    if (!copy_is_live(d->copy))
+        return *relation = "backup";
+    EACH_COPY (c, i) {
+        const struct found_database *other = copy_find(c, d->name);
+
+        /* At a fork: a head that contains it, or else any other head. */
+        if (is_at_fork && other != d && is_head(i, other) &&
+            (best == NULL || database_contains(other, d)))
+            best = other;
+    }
+    if (best == NULL)
+        return "nothing else is left to compare";
+    if (best == d) {
+        *relation = "best";
+        return "has all writes that were found";
+    }
+    if (database_contains(best, d)) {
+        bool is_same = database_contains(d, best);
+
+        *relation = is_same ? "same" : "behind";
+        return inventory_text(i, "%s %s", is_same ? "the same as" : "behind",
+                              best->copy->name);
+    }
+    if (database_contains(d, best)) {
+        *relation = "ahead";
+        return inventory_text(i, "ahead of %s", best->copy->name);
+    }
+    if (d->lineage != best->lineage)
+        *relation = "foreign";
+    else if (databases_compare(d, best).relation == COPY_FORKED)
+        *relation = "forked";
+    return fork_text(i, d, best);
+}
+
+uint64_t
+plan_own_entries(const struct recovery_plan *p, const struct found_database *choice)
+{
+    const struct found_database **other;
+    uint64_t common = 0;
+
+    EACH (other, p->choices)
+        if (*other != choice && (*other)->has_state && choice->has_state &&
+            strcmp((*other)->name, choice->name) == 0) {
+            struct kinship k = databases_compare(choice, *other);
+
+            common = k.common > common ? k.common : common;
+        }
+    return choice->summary.last_index > common ? choice->summary.last_index - common : 0;
+}

@@ -1,0 +1,271 @@
+/*
+ * start.c - decides which servers start, on which directories, and with which flags.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "recover/recover_int.h"
+
+static bool
+is_listed(const struct found_copy *store, uint64_t member_id)
+{
+    const struct lock_object *lock = &own_database(store)->lock;
+
+    for (uint32_t k = 0; k < store->n_servers; k++)
+        if (store->server_id[k] == member_id)
+            return true;
+    for (uint32_t k = 0; k < lock->n_members; k++)
+        if (lock->member[k].id == member_id)
+            return true;
+    return store->n_servers == 0;
+}
+
+static bool
+is_replica(const struct found_copy *c)
+{
+    bool is_member =
+        c->n_servers == 0 || c->kind != KIND_DIRECTORY || c->peer_address[0] == '\0';
+
+    for (uint32_t k = 0; k < c->n_servers; k++)
+        is_member |= c->server_id[k] == c->member_id;
+    return !is_member;
+}
+
+/* The branch that has replaced main, or NULL. */
+static const char *
+successor_name(const struct recovery_plan *p)
+{
+    const struct found_database *stored = own_database(p->primary);
+
+    return stored != NULL && p->store_url == p->primary->url &&
+                   stored->lock.move == MOVE_PROMOTED
+               ? stored->lock.moved
+               : NULL;
+}
+
+static bool
+is_of_site(const struct recovery_plan *p, const struct found_copy *c, bool is_standby)
+{
+    if (is_replica(c))
+        return false;
+    if (!is_standby)
+        return is_primary_directory(p, c) && p->restored == NULL &&
+               successor_name(p) == NULL;
+    return c->kind == KIND_DIRECTORY && copy_is_kept(c) && p->standby != NULL &&
+           strcmp(c->address, p->standby->address) == 0;
+}
+
+static bool
+keeps_running(const struct recovery_plan *p, const struct found_copy *c)
+{
+    return c->is_running && !plan_stops(p, c);
+}
+
+/* Only one of two such directories can be in use. */
+static bool
+share_seat(const struct found_copy *a, const struct found_copy *b, bool is_cluster)
+{
+    return a->member_id == b->member_id ||
+           (strcmp(a->peer_address, b->peer_address) == 0 &&
+            (a->peer_address[0] != '\0' || !is_cluster));
+}
+
+/* A lock without a leader waits for the directories that it names. */
+static int
+claim_of(const struct recovery_plan *p, const struct found_copy *c, bool is_standby)
+{
+    const struct found_copy *store = is_standby ? p->standby : p->primary;
+    const struct found_database *own = own_database(c);
+
+    if (!is_of_site(p, c, is_standby))
+        return 0;
+    if (own->is_in_lock)
+        return 3;
+    if (keeps_running(p, c))
+        return 2;
+    return store == NULL || store->n_servers == 0
+               ? c->n_servers > 0 || (own->has_state && !own->is_damaged)
+               : is_listed(store, c->member_id);
+}
+
+static bool
+has_seat(const struct recovery_plan *p, const struct found_copy *c, bool is_standby)
+{
+    const struct found_database *own = own_database(c);
+    const struct found_copy *store = is_standby ? p->standby : p->primary;
+    int claim = claim_of(p, c, is_standby);
+
+    EACH_COPY (other, p->inventory) {
+        int theirs = other != c && claim > 0 ? claim_of(p, other, is_standby) : 0;
+
+        if (theirs > 0 && share_seat(c, other, store != NULL && store->n_servers > 0) &&
+            (theirs > claim ||
+             (theirs == 1 && claim == 1 && own_database(other)->has_state &&
+              (!own->has_state || database_beats(own_database(other), own)))))
+            return false;
+    }
+    return claim > 0;
+}
+
+static void
+add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *start,
+                bool is_standby, const char *url)
+{
+    const struct found_database *own = own_database(s->copy);
+
+    s->is_standby = is_standby;
+    if (s->copy != NULL && s->copy->path != NULL)
+        step_word(p, s, "--data-dir=%s", s->copy->path);
+    if (!is_standby && (p->primary == NULL || url != p->primary->url))
+        s->text = inventory_text(p->inventory, "%s Keep the new store in its settings.",
+                                 s->text);
+    if (start->take_over_now || start->accept_loss)
+        s->text = inventory_text(p->inventory,
+                                 "%s Leave the last flag out of later starts.", s->text);
+    if (p->primary == NULL || !p->primary->is_built_in || url != p->primary->url)
+        step_word(p, s, "--object-store=%s", url);
+    if (is_standby)
+        step_word(p, s, "--standby-of=%s", p->store_url);
+    if (successor_name(p) != NULL)
+        step_word(p, s, "--branch=%s", successor_name(p));
+    if (own != NULL && own->is_copied)
+        step_word(p, s, "--moved");
+    if (own != NULL && own->is_diverged)
+        step_word(p, s, "--discard-divergent-tail");
+    if (start->take_over_now)
+        step_word(p, s, "--take-over-now");
+    if (start->accept_loss)
+        step_word(p, s, "--accept-loss");
+    s->losses = start->losses.losses;
+    start->losses.losses = (struct buffer){0};
+}
+
+static void
+start_site(struct recovery_plan *p, struct start *start, bool is_standby, const char *url)
+{
+    const char *site = is_standby ? "standby" : "primary";
+    uint32_t n = 0, wanted = 1;
+    bool has_abandoned = false;
+
+    EACH_COPY (c, p->inventory)
+        if (is_of_site(p, c, is_standby) &&
+            (start->take_over_now || start->accept_loss || !has_seat(p, c, is_standby) ||
+             (own_database(c)->is_diverged && start->has_leader)))
+            step_stop(p, c);
+    EACH_COPY (c, p->inventory) {
+        bool starts = has_seat(p, c, is_standby) && !keeps_running(p, c);
+
+        if (starts)
+            add_start_flags(
+                p,
+                step_add(p, ACTION_START, c, "Start the %s's server on %s%s.", site,
+                         c->path != NULL ? "" : "the data directory of ", c->name),
+                start, is_standby, url);
+        n += starts || (is_of_site(p, c, is_standby) && keeps_running(p, c));
+        has_abandoned |= c->kind == KIND_DIRECTORY && !copy_is_kept(c);
+        if (is_of_site(p, c, is_standby) && c->n_servers > wanted)
+            wanted = c->n_servers;
+    }
+    if (n == 0 && is_standby && own_database(p->standby)->state == STATE_SOUND)
+        plan_note_unseen(p, "the standby's servers");
+    if (n == 0 || (n < wanted && (!start->has_leader || has_abandoned)))
+        add_start_flags(
+            p,
+            step_add(p, ACTION_START, NULL,
+                     n == 0 ? "Start the %s's servers with empty data directories."
+                            : "Start each of the %s's servers whose disk is lost with an "
+                              "empty data directory.",
+                     site),
+            start, is_standby, url);
+}
+
+void
+start_primary(struct recovery_plan *p, struct start *start)
+{
+    const struct found_database *successor =
+        successor_name(p) != NULL ? best_directory(p, successor_name(p)) : NULL;
+
+    if (successor != NULL && successor->copy->is_branch_server)
+        start->has_leader = successor->leads || successor->follows;
+    else
+        start_site(p, start, false, p->store_url);
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (c->is_branch_server && !keeps_running(p, c) &&
+                d == best_directory(p, d->name)) {
+                struct plan_step *s = step_add(p, ACTION_START, c,
+                                               "Start the server of the branch %s on %s.",
+                                               d->name, c->name);
+
+                step_word(p, s, "--object-store=%s", p->store_url);
+                step_word(p, s, "--branch=%s", d->name);
+            }
+}
+
+/* --- the standby -------------------------------------------------------------------- */
+
+static void
+stop_standby(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_of_site(p, c, true))
+            step_stop(p, c);
+}
+
+/* A standby that was replaced or promoted leaves no store to start its servers on. */
+static bool
+had_standby(const struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (c->is_standby_of ? c != p->primary
+                             : c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
+                                   own_database(c)->standing == STANDING_REPLACED)
+            return true;
+    return false;
+}
+
+/* A first copy that is still under way has a lock, but not yet the other small objects. */
+static bool
+must_copy_anew(struct recovery_plan *p)
+{
+    const struct found_database *own = own_database(p->standby);
+
+    if (own->standing != STANDING_KEPT || own->state == STATE_EMPTY)
+        return false;
+    if (own->state == STATE_SOUND)
+        return own->has_lost_end
+                   ? !refill_standby(p)
+                   : p->standby->check.problems > 0 && p->primary->check.problems == 0;
+    return own->has_cluster;
+}
+
+void
+start_standby(struct recovery_plan *p)
+{
+    struct found_copy *store = p->standby;
+    const struct found_database *own = own_database(store);
+
+    if (store == NULL && had_standby(p))
+        step_add(
+            p, ACTION_OTHER, NULL,
+            "The database has no standby now. To get one, start servers with empty data "
+            "directories, an empty prefix, and --standby-of=%.*s.",
+            (int)strcspn(p->store_url, "?"), p->store_url)
+            ->is_standby = true;
+    if (store == NULL)
+        return;
+    if (own->state == STATE_SILENT) {
+        step_add(
+            p, ACTION_WAIT, store,
+            "Wait for the standby's store. If it is lost, start its servers with empty "
+            "data directories and another prefix.");
+        return;
+    }
+    if (must_copy_anew(p)) {
+        stop_standby(p);
+        step_clear(p, own, "so that the standby's servers copy everything again");
+    } else if (store->site.counter == 0 ||
+               (store->other_site != NULL && store->other_site->url != p->store_url)) {
+        stop_standby(p);
+    }
+    start_site(p, &(struct start){.has_leader = true}, true, store->url);
+}

@@ -1,0 +1,747 @@
+/*
+ * store.c - reads a store with its branches and tenants, a backup or a snapshot.
+ *
+ * It reads the small objects and the log since the newest checkpoint.  Only
+ * inventory_check_store() reads everything.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/memory.h"
+#include "base/units.h"
+#include "base/usage/workers.h"
+#include "catalog/catalog.h"
+#include "catalog/stored.h"
+#include "data/snapshot/restore.h"
+#include "format/epoch.h"
+#include "log/leadership/recovery.h"
+#include "log/objectlog/compare.h"
+#include "log/objectlog/damage.h"
+#include "log/objectlog/site.h"
+#include "recover/recover_int.h"
+#include "standby/standby.h"
+#include "tools/backup/backup.h"
+#include "tools/repair/repair.h"
+
+#define READERS 16u
+#define PATIENCE_NS                                                                      \
+    (10 * SECOND) /* for one request; a lost store must not hold up the rest */
+#define SEAL_MAGIC "t4seal"
+
+static struct object_options
+options_for(const struct inventory *i, const struct found_copy *c)
+{
+    return c->is_other_site ? *i->other_site : backends_object_options(i->stores);
+}
+
+static struct objectlog_options
+reader_options(const struct inventory *i, struct object_store *store)
+{
+    uint64_t timeout_ns = i->set->lead.timeout_ns;
+
+    return (struct objectlog_options){
+        .env = i->env,
+        .store = store,
+        .address = "",
+        .timeout_ns = timeout_ns < PATIENCE_NS ? timeout_ns : PATIENCE_NS,
+        .use = USE_EXAMINE};
+}
+
+/* Opening a directory store would create its folder.  *out stays NULL then. */
+static t4_status
+open_existing(const struct inventory *i, const struct found_copy *c, const char *url,
+              struct object_store **out, struct error *error)
+{
+    const struct object_options options = options_for(i, c);
+
+    *out = NULL;
+    return url_lacks_folder(i->env, url) ? T4_OK : object_open(url, &options, out, error);
+}
+
+/* The store of the copy's own database. */
+static t4_status
+open_own(struct inventory *i, const struct found_copy *c, struct object_store **out,
+         struct error *error)
+{
+    char *url =
+        c->is_fleet ? catalog_url_below(c->url, FLEET_CATALOG) : mem_strdup(c->url);
+    t4_status status = open_existing(i, c, url, out, error);
+
+    mem_free(url);
+    return status;
+}
+
+/* Wrong settings and newer formats are no losses, and must not lead to a plan for one. */
+static void
+note_failure(struct inventory *i, struct found_database *d, const struct error *error)
+{
+    bool blocks = error->status == T4_E_INVALID || error->status == T4_E_UNSUPPORTED ||
+                  error->status == T4_E_NOMEM;
+
+    d->state = STATE_SILENT;
+    d->has_state = false;
+    d->problem = inventory_text(i, "%s%s%s", error->message,
+                                blocks && error->hint[0] != '\0' ? "; " : "",
+                                blocks ? error->hint : "");
+    mutex_lock(&i->lock);
+    d->copy->is_denied |= error->status == T4_E_DENIED && d->name[0] == '\0';
+    if (blocks) {
+        d->copy->problem = d->problem;
+        d->copy->blocks = true;
+    }
+    mutex_unlock(&i->lock);
+}
+
+/* --- the small objects -------------------------------------------------------------- */
+
+struct roots {
+    struct objectlog *log;
+    struct buffer text;
+    struct cluster_object cluster;
+    struct manifest_object manifest;
+    bool has_cluster, has_manifest, has_other, is_claimed;
+    const char *lost; /* the key of one that is */
+};
+
+/* Leaves r->text empty if the object is missing, or if the store cannot return it. */
+static t4_status
+fetch_small(struct roots *r, const char *key, struct error *error)
+{
+    t4_status status = objectlog_fetch(r->log, key, OBJECT_TEXT_MAX, &r->text, error);
+
+    if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
+        buffer_clear(&r->text);
+    if (slice_has_prefix(buffer_slice(&r->text), slice_str(SEAL_MAGIC))) {
+        error_set(error, T4_E_INVALID, "the store is sealed");
+        return error_hint(error, "write seal+ before its URL, and add "
+                                 "--object-store-encryption-key-file");
+    }
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+static t4_status
+take_verdict(struct roots *r, const char *key, t4_status decoded, bool *has,
+             struct error *error)
+{
+    *has = decoded == T4_OK;
+    if (!*has)
+        r->lost = key;
+    return decoded == T4_E_UNSUPPORTED
+               ? error_set(error, decoded,
+                           "the object %s was written by a newer version of t4", key)
+               : T4_OK;
+}
+
+static t4_status
+note_key(void *roots, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct roots *r = roots;
+
+    (void)info;
+    r->is_claimed |= slice_equal(key, slice_str(MOVING_KEY)) ||
+                     slice_equal(key, slice_str(RESTORING_KEY));
+    r->has_other |= slice_has_prefix(key, slice_str("checkpoint/")) ||
+                    slice_has_prefix(key, slice_str("wal/")) ||
+                    slice_equal(key, slice_str(LOCK_KEY)) ||
+                    slice_equal(key, slice_str(MANIFEST_KEY));
+    return T4_OK;
+}
+
+static t4_status
+note_any_key(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)key, (void)info;
+    *(bool *)found = true;
+    return T4_OK;
+}
+
+static t4_status
+list_remains(struct roots *r, struct found_database *d, struct error *error)
+{
+    static const char *const prefixes[] = {"checkpoint/", "wal/",     LOCK_KEY,
+                                           MANIFEST_KEY,  MOVING_KEY, RESTORING_KEY};
+    t4_status status = objectlog_list(r->log, RESEED_MARK_PREFIX, "", note_any_key,
+                                      &d->has_reseed_mark, error);
+
+    for (size_t k = 0; k < sizeof prefixes / sizeof prefixes[0] &&
+                       (status == T4_OK || status == T4_E_CORRUPT);
+         k++) {
+        status = objectlog_list(r->log, prefixes[k], "", note_key, r, error);
+        r->has_other |= status == T4_E_CORRUPT; /* a truncated file */
+    }
+    return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+/* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
+static t4_status
+read_roots(struct inventory *i, struct roots *r, struct found_database *d,
+           struct error *error)
+{
+    t4_status status = fetch_small(r, CLUSTER_KEY, error);
+    bool has_lock = false;
+
+    if (status == T4_OK)
+        status = take_verdict(r, CLUSTER_KEY,
+                              cluster_decode(buffer_slice(&r->text), &r->cluster),
+                              &r->has_cluster, error);
+    if (status == T4_OK && (status = fetch_small(r, MANIFEST_KEY, error)) == T4_OK)
+        status = take_verdict(r, MANIFEST_KEY,
+                              manifest_decode(buffer_slice(&r->text), &r->manifest),
+                              &r->has_manifest, error);
+    if (status == T4_OK && (status = fetch_small(r, LOCK_KEY, error)) == T4_OK)
+        status = take_verdict(r, LOCK_KEY, lock_decode(buffer_slice(&r->text), &d->lock),
+                              &has_lock, error);
+    if (!has_lock)
+        d->lock = (struct lock_object){0};
+    if (status == T4_OK && r->lost != NULL)
+        status = list_remains(r, d, error);
+    if (status != T4_OK)
+        return status;
+    /* A re-seed writes its manifest before the lock, and every leader raises the counter. */
+    r->has_manifest &= has_lock || !epoch_begins_at(r->manifest.counter);
+    d->lineage = has_lock          ? d->lock.lineage
+                 : r->has_manifest ? r->manifest.lineage
+                 : r->has_cluster  ? r->cluster.lineage
+                                   : 0;
+    d->has_cluster = r->has_cluster;
+    d->lock_counter = d->lock.counter;
+    d->manifest_counter = r->has_manifest ? r->manifest.counter : 0;
+    d->is_mixed = r->lost == NULL && d->lock.term < r->manifest.term;
+    d->state = r->is_claimed && !r->has_cluster  ? STATE_UNFINISHED
+               : r->lost == NULL && !d->is_mixed ? STATE_SOUND
+               : has_lock || r->has_manifest     ? STATE_DAMAGED
+               : r->has_other                    ? STATE_ROOTLESS
+                                                 : STATE_EMPTY;
+    if (d->state == STATE_UNFINISHED)
+        d->problem = "a restore or a move has begun to fill it";
+    else if (d->state == STATE_ROOTLESS)
+        d->problem = "its lock and its manifest are lost";
+    else if (d->is_mixed)
+        d->problem = "its lock was replaced by an older one";
+    else if (d->state == STATE_DAMAGED)
+        d->problem = inventory_text(i, "its object %s is missing or damaged", r->lost);
+    return T4_OK;
+}
+
+/* --- the log ------------------------------------------------------------------------ */
+
+/* Some pairs can be told apart only by the store's entry at the other copy's end. */
+static void
+compare_with_earlier(const struct inventory *i, struct objectlog *log,
+                     const struct found_database *stored)
+{
+    EACH_COPY (c, i) {
+        struct found_database *d = c != stored->copy ? copy_find(c, stored->name) : NULL;
+        enum copy_relation relation;
+        struct copy_summary summary;
+        struct era_list eras;
+
+        if (d == NULL || !d->has_state || d->lineage != stored->lineage ||
+            databases_compare(d, stored).relation != COPY_UNKNOWN)
+            continue;
+        summary = database_summary(d, &eras);
+        if (objectlog_compare(log, &summary, &relation, &(struct error){0}) == T4_OK)
+            d->relation_to[stored->copy->number] = (uint8_t)relation;
+    }
+}
+
+static void
+take_end(struct objectlog *log, const struct recovery *r, struct found_database *d)
+{
+    const struct manifest_object *m = objectlog_manifest(log);
+    struct chain_floor place;
+
+    objectlog_place(log, &place);
+    d->summary =
+        r->index == m->newest.index
+            ? copy_of_checkpoint(m)
+            : (struct copy_summary){.last_index = r->index,
+                                    .committed = r->index,
+                                    .last_term = r->eras.term,
+                                    .term = r->eras.term,
+                                    .sample = {r->index, r->revision, r->time_ms},
+                                    .generation = r->generation,
+                                    .slot = place.next_slot};
+    d->summary.eras = NULL;
+    if (r->eras.n > 0)
+        eras_encode(&d->eras, &r->eras);
+    d->revision = r->revision;
+    d->time_ms = r->time_ms;
+    d->has_state = true;
+}
+
+static void
+judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
+{
+    uint64_t index = d->summary.last_index;
+    /* Each term has a fence and perhaps a barrier.  Any other slot has at least one entry. */
+    uint64_t fences =
+        d->lock.term > end->intact.term ? 2 * (d->lock.term - end->intact.term) : 0;
+    /* A leader that dies leaves a gap among the segments that were on their way. */
+    bool has_gap = end->known_index > index && end->last - end->first >= WINDOW_MAX;
+
+    d->damaged_entries = end->n_damaged > fences ? end->n_damaged - fences : 0;
+    d->stored_index = has_gap || is_broken ? end->known_index : index;
+    if (d->lock.released_index > d->stored_index &&
+        d->lock.released_revision >= d->revision)
+        d->stored_index = d->lock.released_index;
+    d->has_damaged_end = chain_end_is_lost(end);
+    d->has_lost_end = d->has_damaged_end || is_broken || d->stored_index > index;
+    if (d->has_lost_end && d->problem == NULL)
+        d->problem = "the end of its log is lost or damaged";
+}
+
+static t4_status
+read_log(const struct inventory *i, struct object_store *store, struct found_database *d,
+         struct error *error)
+{
+    struct objectlog_options options = reader_options(i, store);
+    struct recovery *r = mem_zalloc(sizeof *r);
+    struct chain_end end = {0};
+    enum objectlog_found found;
+    struct objectlog *log;
+    t4_status status;
+
+    options.assumed_lock = &d->lock;
+    status = objectlog_open(&options, &log, &found, error);
+    if (status == T4_OK)
+        status = objectlog_survey_end(log, UINT64_MAX, &end, error);
+    if (status == T4_OK)
+        status = recovery_find_end(log, r, error);
+    if (log != NULL &&
+        (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_INVALID)) {
+        take_end(log, r, d);
+        judge_end(&end, status != T4_OK, d);
+        compare_with_earlier(i, log, d);
+        status = T4_OK;
+    }
+    objectlog_close(log);
+    mem_free(r);
+    return status;
+}
+
+/* --- databases ---------------------------------------------------------------------- */
+
+static void
+read_database(struct inventory *i, struct object_store *store, struct found_database *d,
+              bool with_log)
+{
+    const struct objectlog_options options = reader_options(i, store);
+    struct roots *r = mem_zalloc(sizeof *r);
+    struct error error = {0};
+    t4_status status;
+
+    r->log = objectlog_new(&options);
+    d->place = inventory_text(i, "%s%s", object_url(store),
+                              d->copy->url + strcspn(d->copy->url, "?"));
+    d->problem = NULL;
+    status = read_roots(i, r, d, &error);
+    if (status == T4_OK && with_log && r->has_manifest && d->state != STATE_UNFINISHED)
+        status = read_log(i, store, d, &error);
+    if (status != T4_OK)
+        note_failure(i, d, &error);
+    objectlog_close(r->log);
+    buffer_free(&r->text);
+    mem_free(r);
+}
+
+struct queued_branch {
+    struct branch_folder folder;
+    const char *name;
+};
+
+/* A registry that cannot be read is left to inventory_check_store(). */
+static void
+read_branches(struct inventory *i, struct found_copy *c, struct object_store *main,
+              const char *name, const char *key_file)
+{
+    struct queued_branch b = {.name = name};
+    struct buffer queue = {0};
+
+    buffer_append(&queue, &b, sizeof b);
+    for (size_t at = 0; at < queue.len; at += sizeof b) {
+        const struct registry *children;
+        struct objectlog_options options;
+        struct objectlog *log;
+
+        memcpy(&b, queue.data + at, sizeof b);
+        options = reader_options(i, object_view(main, b.folder));
+        log = objectlog_new(&options);
+        if (at > 0) {
+            struct found_database *d = copy_add(i, c, b.name);
+
+            d->key_file = key_file;
+            read_database(i, options.store, d, true);
+        }
+        if (objectlog_read_registry(log, &children, &(struct error){0}) != T4_OK)
+            children = &(struct registry){0};
+        for (size_t k = 0; k < children->n; k++) {
+            const struct branch_line *line = &children->line[k];
+            struct queued_branch child = {{b.folder.id, line->id},
+                                          inventory_text(i, "%s%s%s", b.name,
+                                                         b.name[0] != '\0' ? "/" : "",
+                                                         line->name)};
+
+            /* The name grows with the depth, so it also ends a circle of registries. */
+            if (branch_is_ready(line) && strlen(child.name) < FLEET_NAME_BYTES)
+                buffer_append(&queue, &child, sizeof child);
+        }
+        objectlog_close(log);
+        object_close(options.store);
+    }
+    buffer_free(&queue);
+}
+
+struct tenant_job {
+    struct job job;
+    struct inventory *inventory;
+    struct found_copy *copy;
+    struct object_store *catalog;
+    const struct record *record;
+};
+
+/* Backups and standbys copy a dropped database too, so its damage stops them. */
+static void
+note_dropped(struct inventory *i, struct found_database *d, uint64_t id)
+{
+    buffer_free(&d->eras);
+    if (d->state == STATE_SOUND ? !d->has_damaged_end : d->state == STATE_SILENT)
+        return;
+    d->dropped_id = id;
+    mutex_lock(&i->lock);
+    buffer_append(&d->copy->dropped, &d, sizeof(struct found_database *));
+    mutex_unlock(&i->lock);
+}
+
+static void
+read_tenant(struct job *job)
+{
+    struct tenant_job *t = container_of(job, struct tenant_job, job);
+    struct inventory *i = t->inventory;
+    bool is_ready = t->record->state == RECORD_READY;
+    struct found_database *d =
+        is_ready ? copy_add(i, t->copy, t->record->name) : inventory_alloc(i, sizeof *d);
+    const char *key = member_text(t->record->json, "seal_key");
+    char *url = catalog_url_of(t->copy->url, t->record);
+    struct object_store *store = NULL;
+    struct error error = {0};
+
+    d->copy = t->copy;
+    d->name = inventory_text(i, "%s", t->record->name);
+    d->place = inventory_text(i, "%s", url);
+    d->state = STATE_EMPTY;
+    if (key[0] != '\0' && i->set->fleet.key_dir != NULL)
+        d->key_file = inventory_text(i, "%s/%s", i->set->fleet.key_dir, key);
+    if (key[0] != '\0' && d->key_file == NULL) {
+        error_set(&error, T4_E_INVALID, "%s has a seal key of its own", d->name);
+        error_hint(&error, "add --database-key-dir");
+        note_failure(i, d, &error);
+    } else if (!url_lacks_folder(i->env, url) &&
+               stored_open_beside(i->set, t->catalog, t->record, &store, &error) != T4_OK)
+        note_failure(i, d, &error);
+    if (store != NULL)
+        read_database(i, store, d, true);
+    if (!is_ready)
+        note_dropped(i, d, t->record->tenant.id);
+    else if (store != NULL)
+        read_branches(i, t->copy, store, d->name, d->key_file);
+    object_close(store);
+    mem_free(url);
+}
+
+static void
+read_tenants(struct inventory *i, struct found_copy *c, struct object_store *catalog)
+{
+    struct workers *readers = workers_new("t4-recover", READERS);
+    struct stored_records records = {0};
+
+    /* A catalog that cannot be read is left to inventory_check_store(). */
+    stored_records_read(i->set, catalog, i->tmp, 0, &records, &(struct error){0});
+    for (const struct stored_record *r = records.at;
+         r != NULL && r < records.at + records.n; r++)
+        if (r->is_valid && stored_is_at_both_sites(&r->record)) {
+            struct tenant_job *t = inventory_alloc(i, sizeof *t);
+
+            *t = (struct tenant_job){{.run = read_tenant}, i, c, catalog, &r->record};
+            workers_submit(readers, &t->job);
+        }
+    workers_free(readers);
+    stored_records_free(&records);
+}
+
+void
+store_read_databases(struct inventory *i, struct found_copy *c)
+{
+    struct found_database *own = own_database(c);
+    struct object_store *store = NULL;
+    struct error error = {0};
+
+    if (own == NULL || own->state == STATE_SILENT)
+        return;
+    i->looking(c->name);
+    if (open_own(i, c, &store, &error) != T4_OK)
+        note_failure(i, own, &error);
+    if (store == NULL)
+        return;
+    read_database(i, store, own, true);
+    if (own->has_state) {
+        read_branches(i, c, store, c->is_fleet ? FLEET_CATALOG : "", NULL);
+        if (c->is_fleet)
+            read_tenants(i, c, store);
+    }
+    object_close(store);
+    copy_sort(c);
+}
+
+/* --- what a URL holds --------------------------------------------------------------- */
+
+static void
+read_site_and_servers(struct inventory *i, struct found_copy *c,
+                      struct object_store *store)
+{
+    const struct objectlog_options options = reader_options(i, store);
+    struct server_list *list = mem_zalloc(sizeof *list);
+    struct objectlog *log = objectlog_new(&options);
+    struct standby_report report;
+    struct error ignored = {0};
+    struct buffer text = {0};
+
+    if (site_read(log, &c->site, &ignored) != T4_OK) /* then the lock tells the role */
+        c->site = (struct site_object){0};
+    if (objectlog_fetch(log, SERVERS_KEY, SERVERS_TEXT_MAX, &text, &ignored) != T4_OK ||
+        servers_decode(buffer_slice(&text), list) != T4_OK)
+        list->n = 0;
+    for (const struct listed_server *s = list->server; s < list->server + list->n; s++)
+        if (!s->is_replica) {
+            c->server_id[c->n_servers] = s->id;
+            c->server_name[c->n_servers++] =
+                inventory_text(i, "%s at %s", s->name, s->client_urls);
+        }
+    if (site_follows(&c->site) &&
+        standby_read_report(i->env, store, options.timeout_ns, &report, &ignored) ==
+            T4_OK &&
+        report.problem[0] != '\0')
+        c->copier_problem = inventory_text(i, "%s", report.problem);
+    objectlog_close(log);
+    buffer_free(&text);
+    mem_free(list);
+}
+
+/* Returns false if the place has no trace of a database. */
+static bool
+read_own_roots(struct inventory *i, struct found_copy *c, struct found_database *own)
+{
+    struct object_store *store;
+    struct error error = {0};
+
+    own->state = STATE_EMPTY;
+    if (open_own(i, c, &store, &error) != T4_OK)
+        note_failure(i, own, &error);
+    if (store != NULL)
+        read_database(i, store, own, false);
+    if (store != NULL && own->state != STATE_SILENT)
+        read_site_and_servers(i, c, store);
+    object_close(store);
+    return own->state != STATE_EMPTY || own->lineage != 0 || c->site.counter > 0;
+}
+
+static bool
+has_backups(struct inventory *i, const struct found_copy *c)
+{
+    char *url = catalog_url_below(c->url, "index");
+    struct object_store *store;
+    bool has = false;
+
+    if (open_existing(i, c, url, &store, &(struct error){0}) == T4_OK && store != NULL)
+        object_list(store, slice_str("backups/"), slice_str(""), OBJECTLOG_PAGE,
+                    PATIENCE_NS, note_any_key, &has, &(struct error){0});
+    object_close(store);
+    mem_free(url);
+    return has;
+}
+
+/* A directory store without a parent is out of reach, not empty. */
+static bool
+is_unmounted(struct inventory *i, const char *url)
+{
+    return url_lacks_folder(
+        i->env, inventory_text(i, "%.*s", (int)(strrchr(url, '/') - url + 1), url));
+}
+
+void
+store_read_links(struct inventory *i, struct found_copy *c)
+{
+    struct found_database *own = copy_add(i, c, "");
+
+    i->looking(c->name);
+    own->place = c->url;
+    if (is_unmounted(i, c->url)) {
+        own->problem = "the folder above it does not exist";
+        return;
+    }
+    if (read_own_roots(i, c, own))
+        return;
+    c->is_fleet = !c->is_fleet;
+    if (read_own_roots(i, c, own))
+        return;
+    c->is_fleet = !c->is_fleet;
+    own->place = c->url;
+    if (has_backups(i, c))
+        c->kind = KIND_FLEET_BACKUP;
+}
+
+/* --- backups ------------------------------------------------------------------------ */
+
+struct backup_reading {
+    struct inventory *inventory;
+    struct found_copy *copy;
+    uint64_t newest;
+    bool takes_entries;
+};
+
+static void
+take_index(void *reading, const struct backup_index *x)
+{
+    struct backup_reading *r = reading;
+    struct found_database *own = own_database(r->copy);
+
+    r->newest = x->number;
+    for (const struct backup_entry *e = x->at; r->takes_entries && e < x->at + x->n;
+         e++) {
+        struct found_database *d;
+
+        if (e->saved_in == 0 || e->is_dropped)
+            continue;
+        d = e == x->at ? own : copy_add(r->inventory, r->copy, e->name);
+        d->has_state = true;
+        d->revision = e->revision;
+        d->time_ms = e->saved_in == x->number ? x->time_ms : 0;
+    }
+}
+
+static void
+ignore_damaged_index(void *arg, const char *database, const struct error *what)
+{
+    (void)arg, (void)database, (void)what;
+}
+
+/* Only the newest backup whose index can be read counts. */
+static t4_status
+read_fleet_backup(struct inventory *i, struct found_copy *c, struct error *error)
+{
+    struct backup_reading reading = {.inventory = i, .copy = c};
+    t4_status status = T4_OK;
+
+    for (int pass = 0; pass < 2 && status == T4_OK; pass++) {
+        struct backup *b;
+
+        reading.takes_entries = pass == 1;
+        status = backup_open(&(struct backup_options){.set = i->set,
+                                                      .url = c->url,
+                                                      .objects = options_for(i, c),
+                                                      .number = reading.newest,
+                                                      .tell = ignore_damaged_index,
+                                                      .arg = &reading},
+                             &b, error);
+        if (status == T4_OK)
+            status = backup_list(b, take_index, error);
+        backup_close(b, &(struct backup_result){0});
+    }
+    c->is_fleet = true;
+    c->backup_number = reading.newest;
+    return status;
+}
+
+static t4_status
+read_snapshot(struct inventory *i, struct found_copy *c, struct error *error)
+{
+    struct found_database *d = copy_add(i, c, "");
+    struct snapshot_file *file = NULL;
+    struct snapshot_status facts;
+    t4_status status = snapshot_open(i->env, c->path, false, &file, error);
+
+    if (status == T4_OK)
+        status = snapshot_status(file, i->tmp, &facts, error);
+    if (status == T4_OK)
+        status = snapshot_check(file, error);
+    snapshot_close(file);
+    d->has_state = status == T4_OK;
+    if (d->has_state) {
+        d->revision = facts.revision;
+        d->time_ms = c->modified_ms;
+    }
+    return status;
+}
+
+void
+backup_read(struct inventory *i, struct found_copy *c)
+{
+    struct error error = {0};
+
+    i->looking(c->name);
+    if (c->kind == KIND_RESTORED_COPY)
+        store_read_databases(i, c);
+    else if ((c->kind == KIND_SNAPSHOT ? read_snapshot
+                                       : read_fleet_backup)(i, c, &error) != T4_OK)
+        c->problem = inventory_text(i, "%s", error.message);
+    copy_sort(c);
+}
+
+/* --- all objects -------------------------------------------------------------------- */
+
+struct checking {
+    struct inventory *inventory;
+    struct store_check *check;
+};
+
+static void
+note_news(void *checking, const char *database, enum repair_news kind, const char *text)
+{
+    struct checking *c = checking;
+
+    if (kind != REPAIR_NOTE && c->check->first == NULL)
+        c->check->first = inventory_text(c->inventory, "%s: %s", database, text);
+}
+
+const struct store_check *
+inventory_check_store(struct inventory *i, struct found_copy *c,
+                      const struct found_copy *standby)
+{
+    const struct object_options objects = options_for(i, c),
+                                other = options_for(i, standby != NULL ? standby : c);
+    bool is_standby = site_follows(&c->site); /* it is checked only against its primary */
+    struct checking checking = {i, standby != NULL && !is_standby ? &c->check_with_standby
+                                                                  : &c->check};
+    struct store_check *check = checking.check;
+    struct repair_result result = {0};
+    struct object_store *store;
+    struct error error = {0};
+    t4_status status;
+
+    if (check->is_done)
+        return check;
+    i->looking(inventory_text(i, "all objects of %s", c->name));
+    status = open_existing(i, c, c->url, &store, &error);
+    if (status == T4_OK && store != NULL)
+        status = repair_store(
+            &(struct repair_options){.env = i->env,
+                                     .set = i->set,
+                                     .objects = &objects,
+                                     .url = c->url,
+                                     .tmp = i->tmp,
+                                     .copy_url = standby != NULL ? standby->url : NULL,
+                                     .copy_objects = &other,
+                                     .dry_run = true,
+                                     .arg = &checking,
+                                     .tell = note_news},
+            store, &result, &error);
+    object_close(store);
+    check->is_done = true;
+    check->repairs = result.changes;
+    check->problems = result.losses;
+    check->has_failed = status != T4_OK;
+    if (status != T4_OK)
+        check->first = inventory_text(i, "%s", error.message);
+    return check;
+}
