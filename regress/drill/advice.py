@@ -1,0 +1,270 @@
+"""advice.py - the operator who does what t4 recover prints, and the fifth check.
+
+He reads only the JSON form, and knows only what a person would: the URLs, the machines, and the
+disks and backups that he can find.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import time
+from typing import TYPE_CHECKING
+
+import t4test
+from sites import Disk, Site, Violation, path_of
+
+if TYPE_CHECKING:
+    from drill import Drill
+
+ROUNDS = 8
+
+
+def listing(folder: str) -> dict:
+    """Opening a directory store makes its gate and clears its scratch files, and a reader registers with LMDB."""
+    return {os.path.join(root, name): (stat.st_size, stat.st_mtime_ns)
+            for root, _, names in os.walk(folder) if ".tmp" not in root for name in names
+            if name != ".lock" and "lock" not in name[-8:].replace("leader-lock", "")
+            for stat in [os.lstat(os.path.join(root, name))]}
+
+
+class Operator:
+    def __init__(self, drill: "Drill") -> None:
+        self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
+        self.finds_old_disks = self.rng.random() < 0.5
+        self.waits = []
+        self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
+
+    # --- looking ---
+
+    def disks(self) -> list[Disk]:
+        found = [machine.disk for machine in self.world.machines()] + self.world.shelf * self.finds_old_disks
+        return [disk for disk in found if disk.is_used and not disk.machine.site.is_down]
+
+    def arguments(self, keep: str | None) -> list[str]:
+        world = self.world
+        reachable = next((site for site in (world.primary, world.other) if not site.is_cut_off), world.primary)
+        words = ["recover", world.primary.store, *(disk.path for disk in self.disks()), *world.seal_flags,
+                 "--to=" + world.url(os.path.join(reachable.folder, f"store{world.names + 1}"))]
+        if world.other is not world.primary:
+            words.append("--standby-of=" + world.other.store)
+        words += ["--backup=" + backup.name for backup in self.drill.backups]
+        if world.running():
+            words += ["--endpoints=" + ",".join(machine.address for machine in world.running()), *world.login]
+        return words + self.drill.skip_wait() + (["--keep=" + keep] if keep else [])
+
+    def look(self, words: list[str]) -> dict:
+        world = self.world
+        before = None if world.running() else listing(world.folder)
+        done = world.finish(world.spawn(*words, "--json", program=world.advisor), quiet=True)
+        if done.returncode != 0:
+            raise Violation("5: t4 recover has failed: " + done.stderr)
+        if before is not None and before != (after := listing(world.folder)):
+            raise Violation(f"5: looking has changed {sorted(set(before.items()) ^ set(after.items()))[:4]}")
+        plan = json.loads(done.stdout)
+        for copy in plan["copies"]:
+            world.say("    " + " ".join(str(copy[name]) for name in ("name", "role", "state", "revision", "relation", "problem") if name in copy)
+                      + "".join(f" [{d['name']} {d['state']} {d.get('revision')} {d['relation']} {d.get('problem', '')}]" for d in copy["databases"]))
+        for step in plan["steps"]:
+            world.say(f"    -> {step['action']}: {step['text']} {' '.join(step['words'])}")
+        return plan
+
+    def choose(self, plan: dict) -> str | None:
+        """He recognizes an empty database, but between two forks he may take either."""
+        real = [copy for copy in plan["copies"] if copy.get("revision", 0) > 1]
+        live = [copy for copy in real if copy["role"] != "backup"]
+        if plan["choices"]:
+            return self.rng.choice([copy["name"] for copy in live if copy["name"] in plan["choices"]] or plan["choices"])
+        doubted = [step.get("copy") for step in plan["steps"] if step["action"] == "other"]
+        if real and not live and (self.ledger.met_new_database or real[-1]["name"] in doubted):
+            return real[-1]["name"]
+        return None
+
+    # --- doing ---
+
+    def site_of(self, url: str, is_standby: bool) -> Site:
+        world = self.world
+        idle = [site for site in world.sites if not site.running()]
+        fitting = [site for site in world.sites if site.store == url] + \
+            [site for site in idle if os.path.dirname(path_of(url)) == site.folder]
+        return next(iter(fitting), world.other if is_standby else world.primary)
+
+    def note_losses(self, step: dict) -> None:
+        for loss in step["gives_up"]:
+            if "after_revision" in loss:
+                self.ledger.excuse("the plan", lambda write: write.revision > loss["after_revision"], loss["database"])
+            elif "database" in loss and (step["action"] == "run" or step["action"] == "other" and "copy" not in step):
+                self.ledger.excuse("the plan", database=loss["database"])
+
+    def note_choice(self, plan: dict, keep: str) -> None:
+        """All that the chosen copy has must stay."""
+        kept = next(copy for copy in plan["copies"] if copy["name"] == keep)
+        revisions = {"": kept.get("revision")} | {d["name"]: d.get("revision") for d in kept["databases"]}
+        for name, book in self.ledger.books.items():
+            state = book.writes[book.meaning[revisions[name]]].state if revisions.get(name) in book.meaning else ()
+            self.ledger.excuse("the choice", lambda write: self.ledger.revisions_may_recur or write.key not in state, name)
+
+    def start(self, step: dict) -> None:
+        flags = dict(word.partition("=")[::2] for word in step["words"])
+        flags.pop("--data-dir", None)
+        url, source = flags.pop("--object-store"), flags.pop("--standby-of", None)
+        disk = next((disk for disk in self.disks() if disk.path == step.get("copy")), None)
+        site = disk.machine.site if disk else self.site_of(url, step["standby"])
+        if site.store != url:
+            site.stop()
+        site.store = url
+        if source:
+            site.standby_of = source
+        for machine in [disk.machine] if disk else site.machines[:1] if "--from-snapshot" in flags else site.machines:
+            if not machine.runs:
+                if machine.disk is not disk:
+                    machine.swap_disk(disk)
+                    if not disk:
+                        self.forget(lambda old: old.machine is machine)
+                machine.start(*(name + "=" * bool(value) + value for name, value in flags.items()),
+                              names_other_site=step["standby"] or (bool(disk) and "--from-snapshot" not in flags))
+        if "--from-snapshot" in flags:
+            self.drill.settle()
+
+    def forget(self, is_gone) -> None:
+        self.world.shelf[:] = [disk for disk in self.world.shelf if not is_gone(disk)]
+
+    def run(self, words: list[str]) -> bool:
+        world = self.world
+        if world.program != world.advisor:  # 0.5.0 lacks that flag
+            words = [word for word in words if words[0] != "store" or not word.startswith("--above-revision")]
+        return world.t4(*(word + ":secret" * (word == "--user=root") for word in words)).returncode == 0
+
+    def do(self, step: dict) -> bool:
+        """Returns False if the rest of the plan makes no sense."""
+        world, action, place = self.world, step["action"], step.get("place", "")
+        machine = next((m for m in world.machines() if step.get("copy") in (m.disk.path, m.address)), None)
+        self.note_losses(step)
+        if action in ("run", "type"):
+            return self.run(step["words"])
+        if action == "start":
+            self.start(step)
+        elif action == "stop":
+            machine.stop()
+        elif action == "set aside" and place != step["copy"]:
+            os.rename(place, world.new_name("aside"))
+        elif action == "set aside":
+            if machine:
+                machine.swap_disk()
+            self.forget(lambda disk: disk.path == place)
+        elif action == "clear" and os.path.exists(path_of(place) or place):
+            os.rename(path_of(place) or place, aside := world.new_name("aside"))
+            if os.path.isdir(aside):
+                os.mkdir(path_of(place))
+        elif action == "wait":
+            self.wait(step)
+        elif action == "other" and step["standby"] and world.other is not world.primary:
+            self.set_up_standby()
+        elif action == "other" and place:
+            self.drill.replace_hosted(place)
+        return True
+
+    def wait(self, step: dict) -> None:
+        """The second time, he does what the step offers instead."""
+        is_standby = step.get("copy") == self.world.other.store != self.world.primary.store
+        self.waits.append(step["text"])
+        if self.world.other.is_cut_off:
+            self.world.other.reconnect()
+        elif self.waits.count(step["text"]) > 1 and step["words"]:
+            self.run(step["words"])
+        elif self.waits.count(step["text"]) > 2 and is_standby:
+            self.set_up_standby()
+
+    def set_up_standby(self) -> None:
+        site = self.world.other
+        site.reconnect()
+        for machine in site.machines:
+            machine.swap_disk()
+        self.forget(lambda disk: disk.machine.site is site)
+        site.store, site.standby_of = site.new_store(), self.world.primary.store
+        site.start()
+
+    def follow_plan(self) -> bool:
+        """One round. Returns False if there was nothing to do."""
+        world = self.world
+        if world.program != world.advisor:  # its servers cannot describe themselves
+            for site in world.sites:
+                site.stop()
+        words = self.arguments(None)
+        plan = self.look(words)
+        if keep := self.choose(plan):
+            words = self.arguments(keep)
+            plan = self.look(words)
+            self.note_choice(plan, keep)
+            self.ledger.met_new_database = False
+        world.names += 1
+        steps, url = plan["steps"], plan.get("next_store")
+        if url and not any("promote" in step["words"] for step in steps):
+            owners = [site for site in world.sites if os.path.dirname(path_of(url)) == site.folder]
+            world.primary = owners[0] if keep and owners else self.site_of(url, False)
+        if plan.get("plan") and not self.types_commands:
+            while steps and steps[0]["action"] == "run":
+                self.note_losses(steps.pop(0))
+            done = world.t4(*words, "--apply=" + plan["plan"])
+            if done.returncode != 0:
+                return True
+        is_done = all(self.do(step) for step in steps)
+        if is_done and url and os.path.exists(path_of(url)):
+            if any("promote" in step["words"] for step in steps):
+                world.primary = self.site_of(url, False)
+            world.primary.store = url
+            self.ledger.doomed.discard(url)
+        self.replace_missing(plan)
+        return bool(keep or plan.get("plan") or any(step["action"] != "wait" for step in plan["steps"]))
+
+    def replace_missing(self, plan: dict) -> None:
+        """A backup has no branches."""
+        store = next((copy for copy in plan["copies"] if copy["name"] == plan.get("next_store")), None)
+        for name, book in self.ledger.books.items():
+            if name and store and "revision" in store and not book.promised and self.world.primary.running() and \
+                    all(d["name"] != name for d in store["databases"]):
+                self.drill.replace_hosted(name)
+
+    # --- the fifth check ---
+
+    def is_well(self, seconds: float) -> str | None:
+        """Returns what is not."""
+        world, ledger = self.world, self.ledger
+        for database in ledger.books:
+            state = None
+            for _ in t4test.polls(seconds):
+                state = next(filter(None, (ledger.write(m, database, True, 5) for m in world.primary.running())), None)
+                if state or not world.primary.running() or ledger.met_new_database:
+                    break
+                time.sleep(0.3)
+            if not state:
+                return f"'{database}' accepts no writes"
+            for _ in t4test.polls(seconds + 12 * bool(database)) if world.other is not world.primary else ():
+                if any((ledger.read(m, database) or set()) >= state for m in world.other.running()):
+                    break
+                if not world.other.running():
+                    return "the standby does not run"
+                time.sleep(0.3)
+            else:
+                if world.other is not world.primary:
+                    return f"the standby does not copy '{database}'"
+        for _ in t4test.polls(seconds):
+            if self.drill.take_backup():
+                return None
+            time.sleep(2)
+        return "no backup can be taken"
+
+    def recover(self) -> None:
+        """In the end all must work, and t4 recover must have nothing more to ask for."""
+        trouble = "no server runs"
+        for attempt in range(ROUNDS):
+            has_steps = self.follow_plan()
+            if not has_steps and trouble is None:
+                return
+            self.drill.settle()
+            self.ledger.check()
+            trouble = self.is_well(4 if has_steps and attempt < 3 else 12)
+            if trouble is None and (not has_steps or self.world.program != self.world.advisor):
+                return
+            self.world.say(f"not done yet: {trouble}")
+        raise Violation(f"5: after {ROUNDS} rounds of advice, {trouble or 'there is still more advice'}")

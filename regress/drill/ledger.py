@@ -1,0 +1,137 @@
+"""ledger.py - what the clients were told, and the first four checks. It knows nothing of the faults.
+
+Each write adds a new key, in a transaction that also returns all keys. So the ledger knows every
+state that an acknowledged write has produced.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import base64
+import dataclasses
+import itertools
+import signal
+import time
+from collections.abc import Callable
+
+from sites import Machine, Violation, World, encoded
+
+ALL_KEYS = {"key": encoded("/w/"), "range_end": encoded("/w0"), "keys_only": True}
+FENCE_SECONDS = 150  # voters read their store only every two minutes
+
+
+@dataclasses.dataclass
+class Write:
+    key: int
+    revision: int
+    state: frozenset
+    is_stored: bool = False  # the bucket had it when it was acknowledged, or a later one of its history
+    is_copied: bool = False  # the standby has shown it
+
+
+class Book:
+    """One database."""
+
+    def __init__(self) -> None:
+        self.writes = {}
+        self.states = {frozenset()}
+        self.doubtful = set()  # they got no answer
+        self.promised = set()  # every server that accepts writes must have these
+        self.meaning = {}
+
+
+class Ledger:
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.books = {name: Book() for name in world.setup.databases}
+        self.serial = itertools.count()
+        self.doomed = set()  # stores whose servers may acknowledge writes that are then lost (I17)
+        self.revisions_may_recur = False
+        self.may_split = False  # the two copies have no way to learn of each other
+        self.met_new_database = False
+
+    def excuse(self, why: str, is_lost: Callable[[Write], bool] = lambda write: True, database: str | None = None) -> None:
+        """These writes may now be gone."""
+        for name, book in self.books.items():
+            lost = {key for key in book.promised if database in (None, name) and is_lost(book.writes[key])}
+            book.promised -= lost
+            if lost:
+                self.world.say(f"  may be lost, because of {why}: {name} {sorted(lost)}")
+
+    def forget_uploads(self) -> None:
+        """The bucket no longer has what it had."""
+        for book in self.books.values():
+            for write in book.writes.values():
+                write.is_stored = False
+
+    def keys_of(self, book: Book, answer: dict) -> frozenset:
+        return frozenset(int(base64.b64decode(kv["key"])[3:]) for kv in answer.get("kvs", ())) - book.doubtful
+
+    def check_state(self, machine: Machine, database: str, state: frozenset) -> None:
+        if state not in self.books[database].states:
+            raise Violation(f"1: {machine.name} has a state of '{database}' that no writes produced: {sorted(state)}")
+
+    def read(self, machine: Machine, database: str) -> frozenset | None:
+        answer = machine.ask(database, "/v3/kv/range", ALL_KEYS | {"serializable": True}, seconds=1)
+        if answer is None:
+            return None
+        state = self.keys_of(self.books[database], answer)
+        self.check_state(machine, database, state)
+        machine.disk.served[database] = state
+        return state
+
+    def write(self, machine: Machine, database: str, durable: bool = False, seconds: float = 2) -> frozenset | None:
+        """Returns the new state, or None without an acknowledgement."""
+        book, key = self.books[database], next(self.serial)
+        answer = machine.ask(database, "/v3/kv/txn", {
+            # An empty database in a prefix that was emptied is another one (I16), and gets no writes.
+            "compare": [{"key": encoded("/founded"), "target": "VERSION", "result": "GREATER", "version": 0}],
+            "success": [{"request_put": {"key": encoded(f"/w/{key}")}}, {"request_range": ALL_KEYS}]}, seconds, durable)
+        if answer is None:
+            book.doubtful.add(key)
+            return None
+        if not answer.get("succeeded"):
+            self.met_new_database = True
+            return None
+        state, revision = self.keys_of(book, answer["responses"][1]["response_range"]), int(answer["header"]["revision"])
+        self.world.say(f"  {machine.name} acknowledges {database} {key} as revision {revision}")
+        self.check_state(machine, database, state - {key})
+        book.states.add(state)
+        book.writes[key] = Write(key, revision, state)
+        for earlier in state if durable or self.world.setup.shape == "single" else ():
+            book.writes[earlier].is_stored = True
+        if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur:
+            raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")
+        if machine.store not in self.doomed:
+            if book.promised - state:
+                raise Violation(f"2: {machine.name} accepts writes to '{database}' without {sorted(book.promised - state)}")
+            book.promised.add(key)
+        return state
+
+    def write_everywhere(self, database: str) -> tuple[list[Machine], bool]:
+        """Returns the servers that accept writes, and whether they are more than one copy."""
+        writers, last, is_split = [], frozenset(), False
+        for machine in self.world.running():
+            state = self.write(machine, database)
+            if state is not None:
+                is_split |= not last <= state
+                writers.append(machine)
+                last = state
+        return writers, is_split
+
+    def check(self) -> None:
+        for machine in self.world.machines():
+            status = machine.process and machine.process.poll()
+            if status is not None and status < 0 and status != -signal.SIGKILL and status != -signal.SIGTERM:
+                raise Violation(f"{machine.name} has crashed: {machine.last_log()[-400:]}")
+        for database, book in self.books.items():
+            for machine in self.world.running():
+                state = self.read(machine, database)
+                is_standby = machine.site is not self.world.primary and machine.store not in self.doomed and \
+                    "role=standby" in machine.last_log().rpartition("INFO ready")[2].partition("\n")[0]
+                for key in state if state and is_standby else ():
+                    book.writes[key].is_copied = True
+            began = time.monotonic()
+            while (found := self.write_everywhere(database))[1] and not self.may_split:
+                if time.monotonic() - began > FENCE_SECONDS:
+                    raise Violation(f"4: two copies of '{database}' accept writes: {[m.name for m in found[0]]}")
+                time.sleep(3)

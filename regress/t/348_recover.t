@@ -1,0 +1,235 @@
+#!/usr/bin/python3
+"""348_recover.t - t4 recover shows what is left, and its plans are safe to follow.
+
+It ends with a few sequences of the drill; `make check-drill` plays them all.
+Arguments choose cases by name.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import concurrent.futures
+import glob
+import json
+import os
+import shutil
+import sys
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+import t4test  # noqa: E402
+from advice import listing  # noqa: E402
+from drill import Drill, play  # noqa: E402
+from operations import empty  # noqa: E402
+from sites import Setup, copy_tree, path_of  # noqa: E402
+
+TAP = t4test.Tap()
+CASES = []
+
+
+def case(shape, standby=False, hosted="", seal=False, users=False):
+    def add(function):
+        CASES.append((function, Setup(shape, standby, hosted, seal, users)))
+    return add
+
+
+def look(d, *words):
+    return json.loads(d.world.t4("recover", *words, "--json").stdout)
+
+
+def commands(plan):
+    return [(step["action"], *step["words"][:2]) for step in plan["steps"] if step["action"] in ("run", "type")]
+
+
+def copies(plan, *members):
+    return {copy["name"]: tuple(copy.get(member) for member in members) for copy in plan["copies"]}
+
+
+def serves(d, machine, database=""):
+    """The ledger checks the answer."""
+    return any(d.ledger.write(machine, database, durable=True) for _ in t4test.polls(60))
+
+
+def zero(path):
+    with open(path, "r+b") as segment:
+        segment.write(bytes(os.path.getsize(path) - 32))
+
+
+@case("asynchronous")
+def one_server(d):
+    east = d.world.primary
+    machine, store, disk = east.machines[0], east.store, east.machines[0].disk.path
+    plan = look(d, "--endpoints=" + machine.address)
+    yield plan["steps"] == [] and store in copies(plan), "a server leads to its store, and needs nothing", plan
+    machine.kill()
+    last = max(d.ledger.books[""].meaning)
+    before = listing(d.world.folder)
+    plan = look(d, disk)
+    yield listing(d.world.folder) == before, "looking changes no file"
+    yield copies(plan, "revision", "relation") == {disk: (last, "best"), store: (last - 1, "behind")}, "the disk is ahead of the store", plan
+    yield [(step["words"], step["gives_up"]) for step in plan["steps"]] == [(["--data-dir=" + disk, "--object-store=" + store], [])], "with it, a start loses nothing", plan
+    plan = look(d, "--object-store=" + store)
+    step, = plan["steps"]
+    yield "--take-over-now" in step["words"] and step["gives_up"][0]["after_revision"] == last - 1 and machine.address in plan["unseen"][0], \
+        "without it, the plan names the loss and the server that was not seen", plan
+    yield plan["needed"] is False and plan["store"] == store, "0.5.0's members are still there", plan
+
+    d.world.environment |= {"T4_ACCEPT_LOSS": "true", "T4_OBJECT_STORE": store}
+    zero(sorted(glob.glob(path_of(store) + "/wal+/*"))[-1])
+    before = listing(path_of(store))
+    done = d.world.t4("recover", "--data-dir=" + disk, "--take-over-now")
+    yield listing(path_of(store)) == before and "ignoring" in done.stderr, "a variable does not turn a look into a loss", done
+    del d.world.environment["T4_ACCEPT_LOSS"], d.world.environment["T4_OBJECT_STORE"]
+    done = d.world.t4("recover", "file://me:hush@/path")
+    yield done.returncode == 2 and "hush" not in done.stdout + done.stderr, "a URL's password is not shown", done
+
+    shutil.rmtree(path_of(store))
+    plan = look(d, disk)
+    yield commands(plan) == [("run", "store", "reseed")] and not os.path.exists(path_of(store)), "a deleted store is not created by looking", plan
+    os.mkdir(path_of(store))
+    other = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + disk, "--to=" + other)
+    done = d.world.t4("recover", disk, "--apply=" + plan["plan"])
+    yield done.returncode == 1 and "nothing was done" in done.stderr, "a plan is refused once something has changed", done
+    yield copies(look(d, store), "role").get(other) == ("primary",), "a store leads to the place to which it has moved"
+
+
+@case("asynchronous")
+def fork(d):
+    east = d.world.primary
+    machine, old = east.machines[0], east.machines[0].disk
+    kept = d.ledger.read(machine, "")
+    machine.swap_disk()
+    d.ledger.excuse("the take-over")
+    machine.start("--take-over-now")
+    yield serves(d, machine), "a new disk goes on without the last write"
+    machine.stop()
+    both, target = (old.path, machine.disk.path), east.new_store()
+    plan = look(d, *both, "--to=" + target)
+    yield sorted(plan["choices"]) == sorted([old.path, east.store]) and not plan["steps"] and "plan" not in plan, "a fork gets no plan", plan
+    plan = look(d, *both, "--to=" + target, "--keep=" + old.path)
+    lost = [loss["text"] for step in plan["steps"] for loss in step["gives_up"]]
+    yield any(machine.disk.path in text for text in lost), "a choice names what it gives up", lost
+    highest = max(d.ledger.books[""].meaning)
+    d.world.t4("recover", *both, "--to=" + target, "--keep=" + old.path, "--apply=" + plan["plan"])
+    d.ledger.books[""].promised = set(kept)
+    machine.swap_disk(old)
+    east.store = target
+    machine.start()
+    yield serves(d, machine) and max(d.ledger.books[""].meaning) > highest + (1 << 38), "the chosen history goes on above the other's revisions"
+
+
+@case("single", standby=True, seal=True, users=True)
+def standby(d):
+    east, west = d.world.sites
+    key, endpoint = d.world.seal_flags, "--endpoints=" + west.machines[0].address
+    plan = look(d, endpoint, *d.world.login, *key)
+    yield copies(plan, "role") == {west.machines[0].address: ("standby",), west.store: ("standby",), east.store: ("primary",)}, \
+        "a standby's server leads to both stores", plan
+    plan = look(d, endpoint, *key)
+    yield [step["action"] for step in plan["steps"]] == ["other"], "without a login it describes nothing, and is not taken for lost", plan
+    plan = look(d, east.store.removeprefix("seal+"))
+    yield "sealed" in plan["steps"][0]["text"] and not commands(plan), "nor is a sealed store without its key", plan
+
+    east.kill()
+    empty(path_of(east.store))
+    east.standby_of = west.store
+    east.machines[0].swap_disk()
+    east.start()
+    yield east.machines[0].process.wait(60) == 1 and "is still its standby" in east.machines[0].last_log(), \
+        "a primary that has lost everything does not become the standby of its standby", east.machines[0].last_log()
+    words = (west.store, *key)
+    plan = look(d, *words)
+    yield commands(plan) == [("type", "standby", "promote")] and "plan" not in plan, "a promotion is only proposed", plan
+    yield "the primary's servers and their data directories" in plan["unseen"], "and the primary's disks are missed", plan
+
+
+@case("asynchronous", hosted="branch")
+def branch(d):
+    east = d.world.primary
+    machine, copy = east.machines[0], d.world.new_name("copy")
+    d.admin("branch", "fork", "unused")
+    d.ledger.write(machine, "")
+    machine.kill()
+    copy_tree(machine.disk.path, copy)
+    plan = look(d, east.store, copy, "--to=" + east.new_store())
+    yield commands(plan) == [("run", "store", "reseed")] and any("all of unused" in loss["text"] for loss in plan["steps"][0]["gives_up"]), \
+        "a re-seed from a copied directory names the branch that only the store has", plan
+
+
+@case("majority", users=True)
+def voters(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    yield look(d, "--endpoints=" + second.address, *d.world.login)["steps"] == [], "one voter of a running majority needs nothing"
+    yield not commands(look(d, second.disk.path)), "nor does its directory lead to a command while it runs"
+    empty(path_of(east.store))
+    text = d.world.t4("recover", "--endpoints=" + ",".join(m.address for m in east.machines), *d.world.login).stdout
+    yield "--user=root" in text and "secret" not in text, "a step has the flags that it needs, but no password", text
+    d.operator.follow_plan()
+    yield serves(d, third), "running servers fill their store again"
+    east.kill()
+    yield not commands(look(d, first.disk.path, second.disk.path)), "two stopped voters only have to start"
+    plan = look(d, first.disk.path)
+    yield "--alone" in plan["steps"][0]["words"] and len(plan["unseen"]) == 2 and third.address in str(plan["unseen"]), \
+        "one alone is told of the other two", plan
+
+
+@case("single", hosted="fleet")
+def fleet(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    d.create_hosted("old")
+    d.admin("database", "drop", "old")
+    zero(sorted(glob.glob(f"{path_of(east.store)}/db/old.*/wal+/*"))[-1])
+    for _ in range(5):
+        d.ledger.write(machine, "blue")
+    machine.swap_disk()
+    os.unlink(sorted(glob.glob(f"{path_of(east.store)}/db/blue.*/wal+/*"))[-5])
+    book = d.ledger.books["blue"]
+    book.promised -= set(sorted(book.promised)[-5:])
+    plan = look(d, east.store, "--take-over-now")
+    yield commands(plan)[0][:2] == ("run", "recover") and plan["steps"][0]["gives_up"][0]["database"] == "blue", "one tenant's log has a hole", plan
+    d.world.t4("recover", east.store, "--apply=" + plan["plan"], "--take-over-now")
+    machine.start()
+    yield serves(d, machine, "blue"), "it goes on without that end"
+    yield not d.take_backup(), "a damaged database that was dropped stops the backup"
+    d.world.shelf.clear()
+    d.operator.follow_plan()
+    yield d.take_backup(), "until the plan leaves it out"
+
+
+SEQUENCES = ((3, "lose-all-disks,return-old-disks"), (2, "empty-bucket,lose-small-objects"), (4, "rejoin,reseed"),
+             (5, "set-back-bucket,crash"))
+
+
+def run_case(function, setup):
+    d = Drill(0, [], t4test.T4.binary, setup)
+    results = []
+    try:
+        d.set_up()
+        results += [(is_ok, f"{function.__name__}: {what}", *map(str, more)) for is_ok, what, *more in function(d)]
+    finally:
+        d.world.close(keep=False)
+        if not results or not all(result[0] for result in results):
+            print("\n".join(d.world.story), file=sys.stderr)
+    return results
+
+
+def run_sequence(seed, names):
+    title, failure = play(seed, names.split(","))
+    return [(failure is None, "the drill: " + title, str(failure))]
+
+
+def main():
+    jobs = [(run_case, *row) for row in CASES if row[0].__name__ in sys.argv[1:] or not sys.argv[1:]]
+    jobs += [(run_sequence, *row) for row in SEQUENCES if "drill" in sys.argv[1:] or not sys.argv[1:]]
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        for results in pool.map(lambda job: job[0](*job[1:]), jobs):
+            for result in results:
+                TAP.ok(*result)
+    TAP.done()
+
+
+main()
