@@ -26,7 +26,8 @@ export function diskLoss(d) {
   if (d.store_lost)
     return [
       h("b.bad", {}, d.mode === "cluster" ? "It could not be replaced." : "Up to everything."),
-      " No server can start from the bucket. Keep the disks, and run t4 store repair or t4 store reseed.",
+      " No server can start from the bucket. Keep all data directories, and run t4 recover with the store and each" +
+        " directory or server.",
     ];
   if (d.same_disk)
     return [

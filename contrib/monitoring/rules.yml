@@ -126,7 +126,7 @@ groups:
         expr: t4_store_lost{job=~".*t4.*"} == 1 or increase(t4_store_losses_total{job=~".*t4.*"}[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The bucket of {{ $labels.instance }} has lost objects. Until they are back, a lost disk may lose data: see t4 status."
+          summary: "The bucket of {{ $labels.instance }} has lost objects. Until they are back, a lost disk may lose data. Keep all data directories, and run t4 recover."
 
       - alert: T4StoreHistoryLost
         expr: t4_store_history_lost{job=~".*t4.*"} == 1
@@ -139,7 +139,7 @@ groups:
         expr: t4_store_damaged_databases{job=~".*t4.*"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} databases or branches of {{ $labels.instance }} have lost objects. A lost disk may lose their data."
+          summary: "{{ $value }} databases or branches of {{ $labels.instance }} have lost objects. A lost disk may lose their data. Keep all data directories, and run t4 recover."
 
       - alert: T4StoreErrors
         expr: |

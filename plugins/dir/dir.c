@@ -93,8 +93,10 @@ dir_check_root(const struct t4_store *s, struct t4_call *call)
                         (struct t4_slice){0});
     if (st.st_nlink > 0)
         return T4_OK;
-    return s->host->fail(call, T4_E_UNAVAILABLE, s->path, "the directory was removed",
-                         "run t4 store reseed; or restore it, then restart the server");
+    return s->host->fail(
+        call, T4_E_UNAVAILABLE, s->path, "the directory was removed",
+        "put it back and restart the server; otherwise keep all data directories, and "
+        "run t4 recover with the store and each directory or server");
 }
 
 int64_t

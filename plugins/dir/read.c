@@ -68,10 +68,10 @@ dir_read_info(const struct t4_store *s, struct t4_call *call, int fd, struct t4_
             return s->host->fail(
                 call, T4_E_CORRUPT, message, "it is a folder, not an object",
                 "check the URL: the folder may hold another database, or a fleet's");
-        return s->host->fail(call, T4_E_CORRUPT, message,
-                             "it is damaged, or not an object",
-                             "if it belongs to t4, keep it and run t4 store repair, or "
-                             "restore it from a backup");
+        return s->host->fail(
+            call, T4_E_CORRUPT, message, "it is damaged, or not an object",
+            "if it belongs to t4, leave it there, keep all data directories, and run t4 "
+            "recover with the store and each directory or server");
     }
     info->length = body;
     info->modified_ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;

@@ -213,7 +213,8 @@ static t4_status
 damaged(struct reader *r)
 {
     return refuse(r, T4_E_CORRUPT, "it is damaged: it was changed, truncated or renamed",
-                  "run t4 store repair");
+                  "keep all data directories, and run t4 recover with the store and each "
+                  "directory or server");
 }
 
 static t4_status

@@ -52,10 +52,11 @@ has_hash(struct t4_slice name, size_t n)
 static t4_status
 key_is_lost(struct t4_store *s, struct t4_call *call)
 {
-    return s->host->fail(call, T4_E_UNAVAILABLE,
-                         NAMES_OBJECT " is missing, damaged or from another store", NULL,
-                         "restore it from an older version or a backup; for t4 store "
-                         "reseed, empty the prefix again");
+    return s->host->fail(
+        call, T4_E_UNAVAILABLE, NAMES_OBJECT " is missing, damaged or from another store",
+        NULL,
+        "restore it from an older version or a backup; otherwise keep all data "
+        "directories, and run t4 recover with the store and each directory or server");
 }
 
 static t4_status

@@ -153,7 +153,7 @@ def only_copy():
         identity = (blue / "identity").read_bytes()
         (blue / "identity").write_text("damaged")
         fleet.start()
-        TAP.ok("--take-over-now" in refusal(fleet, "blue") and not aside(blue).exists(),
+        TAP.ok("t4 recover" in refusal(fleet, "blue") and not aside(blue).exists(),
                "a directory that may have the only copy of a write stays, and the error says what to do", refusal(fleet, "blue"))
         (blue / "identity").write_bytes(identity)
         TAP.equal(wait_for("blue", lambda: value(fleet, "blue")), "only here", "a repair brings the write back")

@@ -77,7 +77,7 @@ def unservable():
         with t4test.T4(["--object-store=file://%s/killed" % servers.store.folder, "--wal-sync-upload=false"]).start() as killed:
             killed.kill()
         reply = server.act("killed", "attach", {"url": "fault+file://%s/killed" % servers.store.folder, "force": True})
-        TAP.ok("--take-over-now" in reply.get("detail", ""), "even a forced attach refuses a lock whose holder may have the only copy of a write", reply)
+        TAP.ok("t4 recover" in reply.get("detail", ""), "even a forced attach refuses a lock whose holder may have the only copy of a write", reply)
 
 
 def copies():

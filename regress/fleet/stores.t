@@ -5,7 +5,6 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -134,10 +133,10 @@ def older_prefix():
         shutil.rmtree(path)
         shutil.move(TOP.name + "/backup", path)
         TAP.equal(value(fleet, "blue"), None, "a prefix that was set back is not served")
-        named = re.search(r"must move (\S+/db/\w+) away", fleet.log_tail(20))
-        TAP.ok(named, "the log names only that database's directory", fleet.log_tail(5))
-        shutil.rmtree(named[1])
-        TAP.ok(wait_for("blue", lambda: value(fleet, "blue") == "blue", 60), "without it, the backup is served")
+        TAP.ok("administrator must keep all data directories, and run t4 recover" in fleet.log_tail(20),
+               "the log leads to t4 recover", fleet.log_tail(5))
+        shutil.rmtree(os.path.join(fleet.data_dir, "db", path.rpartition(".")[2]))
+        TAP.ok(wait_for("blue", lambda: value(fleet, "blue") == "blue", 60), "without its directory, the backup is served")
 
 
 def all_disks_lost():

@@ -158,7 +158,8 @@ func (r *round) switchoverStory(g *rand.Rand) {
 // mustStop waits until the servers exit, because they have found the fence.
 func (r *round) mustStop(s *site) {
 	together(s.nodes, func(x *node) {
-		if !x.wait(promotionGoal) || !strings.Contains(x.tail(10), "t4 standby rejoin") {
+		if !x.wait(promotionGoal) || !strings.Contains(x.tail(10), "is fenced: its standby") ||
+			!strings.Contains(x.tail(10), "t4 recover") {
 			r.fail("not-fenced", "%s: %s", x.name, x.tail(3))
 			x.end(syscall.SIGKILL)
 		}

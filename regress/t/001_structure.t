@@ -15,6 +15,7 @@
 #    A source that it does not name begins with "name.c - what it does".
 # 6. In those READMEs and in sql-like-docs/internals, `file.c: function, function` names functions
 #    that the file defines, and `function()` names one that appears in some source.
+# 7. Only t4 recover and its steps advise what can lose or fork data (src/base/hints.h).
 # Each rule is first tried on a small tree that breaks it.
 #
 # SPDX-License-Identifier: Apache-2.0
@@ -341,6 +342,27 @@ sub miscompiled_lines {
     } map { files_below("$root/$_", qr/\.[ch]$/) } grep { -d "$root/$_" } qw(src plugins contrib regress);
 }
 
+my $RISKY = qr/(?<!because[ ]of[ ])--(?:alone|accept-loss|take-over-now|discard-divergent-tail|moved|no-fence|member-wait=)
+    |store[ ](?:reseed|repair[ ]--force)|standby[ ]promote|drop[ ]--force/x;
+my $MAY_RISK = qr{^src/(?:recover/|reseed/|tools/(?:repair|backup)/|switchover/pass\.c|log/leadership/recovery\.h
+    |base/settings/|cli/(?:help\.tbl|recover_|(?:backup|standby|store_repair|store_reseed)_command))}x;
+
+sub risky_advice {
+    my ($root) = @_;
+    my $literal = qr/"(?:[^"\\\n]|\\.)*"/;
+    my @problems;
+    for my $path (map { files_below("$root/$_", qr/\.(?:[ch]|tbl)$/) } qw(src plugins)) {
+        my $name = substr $path, length "$root/";
+        next if $name =~ $MAY_RISK;
+        my $source = join '', slurp_lines($path);
+        while ($source =~ m{/\*.*?\*/|'(?:[^'\\]|\\.)'|($literal(?:[\s\\]*$literal)*)}gs) {
+            my $text = ($1 // next) =~ s/"[\s\\]*"//gr;
+            push @problems, "$name: use RECOVER_HINT in place of $text" if $text =~ $RISKY;
+        }
+    }
+    return @problems;
+}
+
 sub none {
     my ($what, @problems) = @_;
     ok(!@problems, $what) or diag(join "\n", map { s/\n+$//r } @problems);
@@ -427,11 +449,14 @@ subtest 'broken rules are detected' => sub {
         qr/size_t/, 'a header that needs another one before it');
     like(join('', miscompiled_lines(toy_tree('src/low/low.c' => "n = $_;\n"))), qr/low\.c/, "gcc 14 gets $_ wrong")
         for 'there ? old->n + 1 : 1', '(s->there ? old->n : 0) + 1';
+    is_deeply([ risky_advice(toy_tree('src/low/low.c' => qq{/* "--moved" */ f('"', "run t4 store "\n    "reseed");\n})) ],
+        ['src/low/low.c: use RECOVER_HINT in place of "run t4 store reseed"'], 'a hint that can fork the data');
 };
 
 none('the sources follow src/LAYERS', source_problems($src_dir));
 none('every folder has a README.md, and every source a description', readme_problems($src_dir));
 none('no expression is one that gcc 14 gets wrong', miscompiled_lines($src_dir));
+none('no hint advises what can lose or fork data', risky_advice($src_dir));
 none('the functions that pages name exist', function_problems($src_dir));
 
 my ($layers) = read_layers($src_dir);

@@ -156,7 +156,7 @@ def main():
         # a copy
         copy = os.path.join(server.directory, "copy")
         shutil.copytree(data, copy)
-        refusal(copy, "a copy", "the data directory " + copy + " is a copy", "--moved")
+        refusal(copy, "a copy", "the data directory " + copy + " is a copy", "t4 recover")
         TAP.equal(ids_of(copy), ids_of(data), "the refusal has written nothing")
         with server_on(copy) as moved:
             moved.options.append("--moved")

@@ -79,7 +79,7 @@ def volumes_come_back(place):
                id=XFS_AGAIN, **volume)
         copy = data + "-copy"
         shutil.copytree(data, copy)
-        refused(copy, name + ": a copy is refused", "is a copy", "--moved", id=XFS, **volume)
+        refused(copy, name + ": a copy is refused", "is a copy", "t4 recover", id=XFS, **volume)
         serves(copy, name + ": and serves with --moved", [2], ["--moved"], id=XFS, **volume)
         serves(copy, name + ": and afterwards without the flag", [3], id=XFS_AGAIN, **volume)
 

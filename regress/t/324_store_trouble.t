@@ -197,7 +197,7 @@ def gc_in_full_bucket():
         files = {key: amazon.objects.pop(key) for key in list(amazon.objects) if "/sst/" in key}
         rest = set(amazon.objects)
         code, *text = family.run("gc", "--retire", "--history-retention=0")
-        TAP.ok(code == 1 and "t4 store repair" in str(text) and rest <= set(amazon.objects),
+        TAP.ok(code == 1 and "t4 recover" in str(text) and rest <= set(amazon.objects),
                "t4 gc --retire keeps the history from which a lost file could be rebuilt", *text)
         amazon.objects.update(files)
         quota = used() - 2 * VALUE_BYTES

@@ -295,7 +295,7 @@ def outage_async(store):
         instance.kill()
         shutil.rmtree(instance.data_dir)
         good, *details = fails_to_start(
-            server(store, "--wal-sync-upload=false"), "asynchronous upload", "--take-over-now")
+            server(store, "--wal-sync-upload=false"), "asynchronous upload", "t4 recover")
         TAP.ok(good, "async: another disk must be told to take over", *details)
         instance.start()
         found = get(client, b"before", timeout=20)
@@ -514,7 +514,7 @@ def old_disk(store):
             TAP.equal(len(get(client, b"only-here").kvs), 0,
                       "what was not uploaded is lost with its disk")
             good, *details = fails_to_start(old, "1 acknowledged writes",
-                                            "--discard-divergent-tail")
+                                            "t4 recover")
             TAP.ok(good, "the old disk is refused: it holds acknowledged writes", *details)
             TAP.equal(status_of(lambda: put(client, b"still"))[0], "OK",
                       "and a start that is refused deposes nobody")

@@ -53,7 +53,7 @@ def check_refusal(site, reason="its end is damaged"):
     before = site.copy()
     site.start()
     server = site.servers[0]
-    assert server.wait(120) == 1 and reason in server.log_tail(3) and "--accept-loss" in server.log_tail(3)
+    assert server.wait(120) == 1 and reason in server.log_tail(3) and "t4 recover" in server.log_tail(3)
     assert all(body == before.get(key) for key, body in site.copy().items() if key != LOCK and "probe/" not in key)
 
 

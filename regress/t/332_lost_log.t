@@ -124,7 +124,7 @@ def disk_from_before_a_start(store):
         instance.kill()
         snapshot.restore()
         refused(instance, "a disk from before an earlier start is refused",
-                "went back to an earlier moment", "--take-over-now")
+                "went back to an earlier moment", "t4 recover")
         instance.options.append("--take-over-now")
         instance.start()
         TAP.ok(put(instance, b"d")[0] > GAP, "with the flag it continues above all issued revisions")
@@ -216,7 +216,7 @@ def newest_lost(store, count):
     TAP.ok(code == 1 and "leader-lock" in text, "%s: t4 verify finds it" % store.name, text)
     with server(store) as instance:
         refused(instance, "%s: without its newest %d segments a store is refused" % (store.name, count),
-                "has lost a part of the log", lost[0], "entry 4, revision 5", "--accept-loss")
+                "has lost a part of the log", lost[0], "entry 4, revision 5", "t4 recover")
         TAP.equal(objects(store), before, "%s: and nothing there changes" % store.name)
         instance.options.append("--accept-loss")
         instance.start()

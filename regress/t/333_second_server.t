@@ -152,7 +152,7 @@ def accepts_loss_once(store):
         second.stop()
         os.unlink(max(glob.glob(store.path + "/wal+/*")))
         first.resume()
-        TAP.ok(until(lambda: not first.running()) and "--accept-loss" in first.log_tail(2),
+        TAP.ok(until(lambda: not first.running()) and "t4 recover" in first.log_tail(2),
                "a server that returns does not accept a new loss", first.log_tail())
 
 
@@ -194,7 +194,7 @@ def cluster_object_is_missed(store):
         store.control("fail put checkpoint/ 1 denied")  # so the checkpointer reopens the store
         client.put(b"a", b"1")
         until(lambda: "cluster is missing" in first.log(), 20)
-        TAP.ok(ends(second, "do not delete anything"),
+        TAP.ok(ends(second, "if this lasts, keep all data directories"),
                "a start that misses the object cluster does not advise deleting the store",
                second.log_tail())
         os.rename(cluster + ".away", cluster)

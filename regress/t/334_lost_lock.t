@@ -114,7 +114,7 @@ def snapshot_without_store(cluster):
     """a synchronous server without its prefix gives a snapshot, and keeps a new database out"""
     server, _ = in_second_term(cluster, SHORT_LEASE)
     empty(cluster)
-    says(server, "t4 store reseed")
+    says(server, "t4 recover")
     t4("snapshot", "save", cluster.store.path + ".db", "--endpoints=" + server.address)
     refuses(single(cluster), "has cluster but no leader-lock")
 
@@ -157,7 +157,7 @@ def replaced_server(cluster, role):
     empty(cluster)
     servers[role == "follower"].kill()
     wait_for("the mark", path(cluster, "cluster").exists, 60)
-    refuses(cluster.add(), "t4 store reseed")
+    refuses(cluster.add(), "t4 recover")
     assert not path(cluster, LOCK).exists()
 
 

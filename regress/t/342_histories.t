@@ -128,7 +128,7 @@ def discard():
         with Site(1, *options) as site:
             old, new = left_out(site)
             want = session(old, "k=current", *("paid%d=1" % i for i in range(6)))
-            TAP.ok("--discard-divergent-tail" in refusal(new), name + ": a disk that a re-seed left out is refused")
+            TAP.ok("t4 recover" in refusal(new), name + ": a disk that a re-seed left out is refused")
             TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "... and with the flag has the store's keys")
             TAP.equal(session(new), want, "... also after a restart")
             saved = [t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")]

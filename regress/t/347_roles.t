@@ -111,8 +111,8 @@ def emptied_standby():
             path.rename(b.path / ("." + path.name))
         advice = wait_for("the doctor's finding", lambda: (
             (text := t4("doctor", "--endpoints=" + b.first.address).stdout) and "store_" in text and text))
-        TAP.ok("restart this standby's servers" in " ".join(advice.split()) and "reseed" not in advice,
-               "the doctor advises that too", advice)
+        TAP.ok("t4 recover" in " ".join(advice.split()) and "reseed" not in advice,
+               "the doctor advises no re-seed of a standby", advice)
 
 
 def reseeded_old_site():

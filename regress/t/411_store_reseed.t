@@ -786,7 +786,7 @@ def with_repairs(cluster):
             reseed(*directories([server]), target(cluster, "same"))
         else:
             os.unlink(cluster.store.path + "/leader-lock")
-            assert "t4 store repair" in reseed(*directories([server]), target(cluster, "same"), status=1)
+            assert "t4 recover" in reseed(*directories([server]), target(cluster, "same"), status=1)
             t4("store", "repair", "--object-store=" + cluster.store.plain_url)
         server.start()
     assert len(state(from_store_alone(cluster))) == 3

@@ -50,7 +50,7 @@ def built_in(site):
     assert site.repair() == 1 and "stop its server" in site.said
     site.kill()
     site.flip(LOCK, 40)
-    refuses(site, "t4 store repair")
+    refuses(site, "t4 recover")
     site.flip(MANIFEST, len("t4-manifest "), 4)  # it now seems to have a newer format
     site.objects.path("cluster").write_bytes(b"")
     before = site.copy()
@@ -138,7 +138,7 @@ def set_back(site, servers=1):
     site.stop()
     put_back(site, old)
     if servers == 1:
-        refuses(site, "t4 store repair --force")
+        refuses(site, "t4 recover")
     assert site.repair("--force") == 0
     site.start()
     if servers > 1:
@@ -183,7 +183,7 @@ def interrupted(site):
     site.objects.delete(MANIFEST)
     for key in MANIFEST, "wal/", LOCK:
         assert repair_with(f"fail put {key} 99 denied") == 1
-        refuses(site, "t4 store repair")
+        refuses(site, "t4 recover")
     assert site.repair() == 0
     site.lose_disks()
     site.start()
@@ -226,7 +226,7 @@ def gap(site):
     site.stop()
     for key in site.objects.list():
         site.objects.delete(key)
-    assert site.repair() == 1 and "t4 store reseed" in site.said and not site.objects.list()
+    assert site.repair() == 1 and "t4 recover" in site.said and not site.objects.list()
     assert not site.objects.path("catalog").exists()
 
 

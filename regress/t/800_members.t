@@ -124,7 +124,7 @@ def lose_all(cluster, a, b, c):
     start(a, "--take-over-now", clustered=False)
     tap.ok(a.wait() == 1 and "belongs to a cluster" in a.log(), "a single server refuses a lock with members")
     start(a, "--take-over-now", "--election-timeout=1000")
-    wait_for("the advice", lambda: "start one of them, or run t4 recover" in a.log())
+    wait_for("the advice", lambda: "start one of them; if their disks are lost, keep all" in a.log())
     said = t4("recover", store)
     tap.ok("up to revision %d " % (revision - 1) in said and not a.leads(),
            "an empty server waits, and t4 recover says what would be lost", said)
@@ -132,7 +132,7 @@ def lose_all(cluster, a, b, c):
     tap.ok(retry(a.client.put, b"stored").header.revision > revision + 2**36 and keys(a) == kept,
            "with --accept-loss it continues above every lost revision", said)
     start(c)
-    tap.ok(c.wait(120) == 1 and "--discard-divergent-tail" in c.log(),
+    tap.ok(c.wait(120) == 1 and "t4 recover" in c.log_tail(3),
            "a former member refuses to mix the two histories", c.log_tail())
     start(c, "--discard-divergent-tail")
     tap.equal(keys(c), kept, "it follows once it may discard the lost writes")

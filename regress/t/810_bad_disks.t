@@ -220,7 +220,7 @@ def damaged_survivor(cluster):
         before = len(b.log())
         start(b, "--member-wait=1s")
         # That line comes two seconds after the start of the comparison.
-        wait_for("its decision", lambda: re.search(ALONE + "|cannot serve.*t4 recover --alone", b.log()[before:]))
+        wait_for("its decision", lambda: re.search(ALONE + "|cannot serve.*log has lost entries.*t4 recover", b.log()[before:]))
         return a, b, c, expected
 
     a, b, c, expected = survivor_of(b"on two disks")

@@ -217,7 +217,7 @@ def members(cluster):
     for server in (c, leader, b):
         said = replica.etcdctl("member", "remove", "%x" % server.id())
         tap.ok("removed" in said and server.wait(60) == 0, "a removed server leaves and exits", said)
-    tap.ok(c.start(wait=False).wait(60) == 1 and "empty data directory" in c.log(), "it cannot return")
+    tap.ok(c.start(wait=False).wait(60) == 1 and "new data directory" in c.log(), "it cannot return")
     tap.ok("not enough" in outcome(replica.client, "Cluster/MemberRemove", ID=replica.id()),
            "the last server cannot be removed")
     revision = replica.client.put(b"k").header.revision

@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import functools
 import glob
 import os
+import re
 import shutil
 import struct
 import subprocess
@@ -145,10 +146,10 @@ def wrong_follower(cluster):
         wrong.spoil(leader)
         assert healed(cluster, wrong, times)
     wrong.spoil(leader)
-    wait_for("it to give up", lambda: "--discard-divergent-tail" in wrong.page("/status")[1])
+    wait_for("it to give up", lambda: re.search("DIVERGED.*t4 recover", wrong.page("/status")[1]))
     wrong.stop()
     wrong.start(wait=False)
-    tap.ok(wait_for("the alarm", lambda: "--discard-divergent-tail" in wrong.page("/status")[1]) and
+    tap.ok(wait_for("the alarm", lambda: re.search("DIVERGED.*t4 recover", wrong.page("/status")[1])) and
            not wrong.is_ready() and wrong.log().count(OVER) == 3,
            "after three rebuilds it waits for the operator, also across a restart")
     wrong.stop()

@@ -107,15 +107,15 @@ def cluster():
 
 def dead_ends(primary, copy):
     """The primary's bucket is gone. What a newcomer tries must lead to the right command."""
-    for line, wanted in (("recover --object-store=" + primary.url, "t4 store reseed"), ("standby status", "t4 status"),
+    for line, wanted in (("recover --object-store=" + primary.url, "Name more data directories"), ("standby status", "t4 status"),
                          ("standby status --endpoints=" + copy.first.address, "takes --object-store"),
-                         ("standby switchover --object-store=" + copy.url, "t4 standby promote"),
+                         ("standby switchover --object-store=" + copy.url, "t4 recover"),
                          ("failover", "t4 help standby"), ("undo last --endpoints=" + copy.first.address, "t4 log")):
         said = t4(*line.split()).stdout
         TAP.ok(wanted in said, "t4 %s leads on: %s" % (line.split("=")[0], wanted), said)
     put = ["put", "a", "b", "--command-timeout=1s", "--endpoints=" + primary.first.address]
     TAP.ok(wait_for("a timeout", lambda: "t4 doctor" in t4(*put).stdout), "a write that hangs leads to t4 doctor")
-    TAP.ok(wait_for("the advice", lambda: "t4 store reseed" in doctor(primary.first).stdout), "and that leads to t4 store reseed")
+    TAP.ok(wait_for("the advice", lambda: "t4 recover" in " ".join(doctor(primary.first).stdout.split())), "and that leads to t4 recover")
 
 
 def branch_server():

@@ -753,7 +753,7 @@ test_a_lost_log_is_noticed(void **unused)
     place_remove(&p, "/wal");
     assert_int_equal(node_open(&p.options, &p.node, &error), T4_E_CORRUPT);
     assert_non_null(strstr(error.message, "segments of the log are missing"));
-    assert_non_null(strstr(error.hint, "engine's folder"));
+    assert_non_null(strstr(error.hint, "t4 recover"));
     place_remove(&p, "/engine");
     place_open(&p);
     assert_int_equal(count_all(&p), 0);

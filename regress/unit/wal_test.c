@@ -383,7 +383,7 @@ missing_segments_are_named(void **state)
     remove_file(&w, WORLD_DIR "/0000000000000003.wal");
     assert_int_equal(reopen(&w, 0), T4_E_CORRUPT);
     assert_says(&w, WORLD_DIR "/0000000000000003.wal");
-    assert_non_null(strstr(w.error.hint, "do not delete"));
+    assert_non_null(strstr(w.error.hint, "delete no file"));
     assert_int_equal(reopen(&w, w.count), T4_E_CORRUPT);
 
     remove_file(&w, WORLD_DIR "/0000000000000002.wal");

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/hints.h"
 #include "catalog/catalog_int.h"
 #include "fleet/crashes.h"
 #include "format/entry.h"
@@ -159,10 +160,9 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
               "its newest writes may be only on the disks of its last servers (%s)",
               lock->address);
     return error_hint(
-        &w->error, "start them%s, and stop them cleanly; if their disks are lost, %s",
-        lock_has_votes(lock) ? " with --elections=lock" : "",
-        lock->n_members > 0 ? "run t4 recover"
-                            : "start t4 run --take-over-now once, and stop it");
+        &w->error,
+        "start them%s, and stop them cleanly; if their disks are lost, " RECOVER_HINT,
+        lock_has_votes(lock) ? " with --elections=lock" : "");
 }
 
 /* *claim: the result of place_check_claim(). */

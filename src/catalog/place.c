@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "catalog/catalog_int.h"
 #include "format/servers.h"
 #include "log/route/route.h"
@@ -406,7 +407,7 @@ place_judge_claim(void *catalog, struct object_store *store, struct t4_slice tex
               text.len > 0 ? "it has moved to another fleet" : "it has been detached");
     return error_hint(error,
                       "the fleet's administrator can detach it here, or attach it again; "
-                      "if its object " FLEET_KEY " was lost, run t4 store repair");
+                      "if its object " FLEET_KEY " was lost, " RECOVER_HINT);
 }
 
 t4_status

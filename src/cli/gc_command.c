@@ -15,6 +15,7 @@
 
 #include "base/env/env.h"
 #include "base/env/when.h"
+#include "base/hints.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
@@ -72,7 +73,7 @@ print_result(const struct gc_result *r, bool dry_run)
                r->paused == GC_HELD ? "another command is reading the store; if it was "
                                       "killed, add --drop-holds"
                                     : REGISTRY_KEY
-                   " is missing or out of date; run t4 store repair --force");
+                   " is missing or out of date; " RECOVER_HINT);
         return;
     }
     printf("%s %" PRIu64 " objects, %s\n", dry_run ? "would delete" : "deleted",

@@ -103,7 +103,7 @@ help_brief_program(FILE *out, const struct command *c)
           "  see what needs attention          t4 help doctor\n"
           "  undo a bad change                 t4 help undo\n"
           "  replace a dead server             t4 help member remove\n"
-          "  recover a deleted bucket          t4 help store reseed\n"
+          "  recover a lost disk or bucket     t4 help recover\n"
           "  switch to a standby               t4 help standby switchover\n"
           "\n"
           "More:\n"

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/env/when.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/report.h"
 #include "cli/commands.h"
@@ -187,12 +188,11 @@ next_step(const struct site_object *site)
                "--abort";
     case SITE_OPENING:
         return "this site is becoming the primary; start a server, or repeat the command";
-    case SITE_FENCED: return "the other site was promoted; run t4 standby rejoin";
+    case SITE_FENCED: return "the other site was promoted; " RECOVER_HINT;
     default:
         return site->must_fence
                    ? "the old primary is not fenced, and may accept writes; keep clients "
-                     "away from it; if it will never return, run t4 standby promote "
-                     "--force --no-fence"
+                     "away from it; if it will never return, " RECOVER_HINT
                    : NULL;
     }
 }
@@ -229,12 +229,14 @@ print_site(struct site_job *j)
 /* --- switchover --------------------------------------------------------------------- */
 
 static t4_status
-mention_promotion(struct error *error)
+mention_recovery(struct error *error)
 {
     const struct error before = *error;
 
-    return error_hint(error, "%s%sif the primary is lost, use t4 standby promote",
-                      before.hint, before.hint[0] != '\0' ? "; " : "");
+    if (before.status == T4_E_CORRUPT && before.hint[0] != '\0') /* it leads there too */
+        return before.status;
+    return error_hint(error, "%s%sif the primary is lost, " RECOVER_HINT, before.hint,
+                      before.hint[0] != '\0' ? "; " : "");
 }
 
 /* The commands change only the stores, and the servers notice that a little later. */
@@ -254,7 +256,7 @@ switch_over(struct site_job *j)
 
     if (status == T4_OK && site_follows(&j->site) && (status = need_other(j)) != T4_OK) {
         error_wrap(&j->error, "a switchover needs the primary's store");
-        return mention_promotion(&j->error);
+        return mention_recovery(&j->error);
     }
     if (status != T4_OK)
         return status;
@@ -269,7 +271,7 @@ switch_over(struct site_job *j)
     else if (status != T4_OK && !j->flags->abort && site_follows(&j->site) &&
              (status == T4_E_TIMEOUT || status == T4_E_CORRUPT ||
               j->error.cause == CAUSE_STORE))
-        return mention_promotion(&j->error);
+        return mention_recovery(&j->error);
     else if (status != T4_OK)
         return status;
     else if (j->flags->abort)
@@ -297,8 +299,7 @@ report_uncopied(const struct site_job *j, struct report *r)
     if (names.len > 0) {
         buffer_append_u8(&names, 0);
         report_text(r, NULL, "and all data of", (const char *)names.data);
-        report_text(r, NULL, "afterwards",
-                    "restore those databases, or run t4 database drop --force");
+        report_text(r, NULL, "afterwards", RECOVER_HINT);
     }
     buffer_free(&names);
 }
@@ -342,7 +343,7 @@ fence_or_forget(struct site_job *j)
         return status;
     }
     if (need_other(j) == T4_OK && promotion_fence(&j->sites, &j->error) == T4_OK)
-        puts("the old primary is fenced; t4 standby rejoin saves its extra writes");
+        puts("the old primary is fenced; to save its extra writes, " RECOVER_HINT);
     else
         printf("the old primary is not fenced, and may accept writes: %s\n"
                "this site's servers keep trying; keep clients away from the old one\n",

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/env/env.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/report.h"
 #include "cli/client_command.h"
@@ -126,8 +127,9 @@ damaged(const char *key, t4_status status, struct error *error)
     error_set(error, status, "the object %s %s", key,
               status == T4_E_UNSUPPORTED ? "was written by a newer version of t4"
                                          : "is damaged");
-    return error_hint(error,
-                      "restore it from an earlier object version or from a backup");
+    return error_hint(error, status == T4_E_UNSUPPORTED
+                                 ? "use that version, or a newer one"
+                                 : RECOVER_HINT);
 }
 
 /* --- the chain's end ------------------------------------------------------------------------ */
@@ -362,8 +364,7 @@ look(struct object_store *s, struct report *r, struct error *error)
         error_set(error, T4_E_CORRUPT, "the store %s holds objects but no leader-lock%s",
                   object_url(s),
                   l.objects[MOVING_KIND] > 0 ? ": a move to it is not finished" : "");
-        status =
-            error_hint(error, "check the prefix; if it is right, restore that object");
+        status = error_hint(error, "check the prefix; if it is right, " RECOVER_HINT);
     }
     if (status == T4_OK && (status = lock_decode(buffer_slice(&object), &lock)) != T4_OK)
         status = damaged("leader-lock", status, error);

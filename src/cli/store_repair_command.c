@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
@@ -89,9 +90,7 @@ print_result(const struct repair_result *r, bool dry_run)
            ", problems left: %" PRIu64 "\n",
            r->databases, dry_run ? "needed" : "made", r->changes, r->losses);
     if (r->losses > 0)
-        puts("keep all data directories: a server or t4 store reseed can put back what "
-             "they "
-             "hold");
+        puts("another copy may have what is missing, so " RECOVER_HINT);
     else if (r->changes == 0)
         puts("nothing to repair; if a server says that the store is older, add --force");
     if (dry_run)

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/env/env.h"
+#include "base/hints.h"
 #include "base/json_writer.h"
 #include "base/report.h"
 #include "cli/commands.h"
@@ -158,11 +159,10 @@ print_summary(const struct printing *p, const char *url, bool deep,
     report_array(&r, "problems", &p->problems);
     report_array(&r, "notes", &p->notes);
     if (x->bad > 0)
-        snprintf(
-            text, sizeof text,
-            "%" PRIu64
-            " problems: see the BAD lines above; delete nothing, and run t4 store repair",
-            x->bad);
+        snprintf(text, sizeof text,
+                 "%" PRIu64
+                 " problems: see the BAD lines above; delete nothing, " RECOVER_HINT,
+                 x->bad);
     report_line(&r, x->bad == 0 ? "no problems found" : text);
     output_report(&r);
     report_free(&r);

@@ -20,6 +20,7 @@
 
 #include "base/env/env.h"
 #include "base/error.h"
+#include "base/hints.h"
 #include "cli/commands.h"
 #include "cli/entry_lines.h"
 #include "cli/given_store.h"
@@ -298,9 +299,7 @@ print_entries(struct invocation *v)
     else if (x.shown == 0)
         nothing_there(&x);
     if (x.damaged > 0)
-        tell(&x,
-             "recover the entries from a copy of the data directory or from the object "
-             "store, and keep these files until you have done so",
+        tell(&x, "another copy may have them, so " RECOVER_HINT,
              "some entries could not be read; see above");
     return status == T4_OK && x.damaged == 0 ? EXIT_OK : EXIT_FAILED;
 }

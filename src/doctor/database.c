@@ -72,15 +72,6 @@ examine_space(struct exam *e)
     }
 }
 
-/* A re-seed would turn a standby into a second primary. */
-static void
-advise_standby(const struct exam *e, json_t *f, const char *advice)
-{
-    if (f != NULL && node_is_standby(service_node(e->service)) &&
-        !service_limits(e->service)->is_guest)
-        member_set_text(f, "advice", advice);
-}
-
 static void
 examine_store(struct exam *e, bool uses_store)
 {
@@ -96,23 +87,15 @@ examine_store(struct exam *e, bool uses_store)
     if (s->n_damaged_guests > 0) {
         f = finding_add(e, FOUND_HOSTED_DAMAGED, "",
                         "Hosted databases or branches have lost objects.");
-        finding_store_command(e, f, "store repair --dry-run");
+        finding_command(f, "t4 recover");
     }
     if (s->loss.level == LOSS_OF_RECOVERY) {
         f = finding_add(e, FOUND_STORE_LOST, s->loss.what,
                         "No server could start from the object store.");
-        advise_standby(
-            e, f,
-            "Run t4 store repair with --from-copy and the primary's URL. If the "
-            "prefix is empty, restart this standby's servers, which fill it again.");
-        finding_store_command(e, f, "store repair --dry-run");
+        finding_command(f, "t4 recover");
     } else if (uses_store && s->leadership.degraded) {
         f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,
                         "The object store is failing or slow.");
-        advise_standby(
-            e, f,
-            "Check the store and its credentials. If the bucket was deleted or "
-            "emptied, create it again, and restart this standby's servers.");
         finding_command(f, "t4 status");
     }
     if (s->checkpoint.failing) {

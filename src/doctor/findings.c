@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/encode.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "doctor/doctor_int.h"
 #include "service/conceal.h"

@@ -122,7 +122,7 @@ suggest_quota(json_t *f, const struct suspect *s)
 }
 
 static void
-suggest_for_tenant(const struct exam *e, json_t *f, const struct suspect *s)
+suggest_for_tenant(json_t *f, const struct suspect *s)
 {
     if (s->percent > 50)
         suggest_quota(f, s);
@@ -131,7 +131,7 @@ suggest_for_tenant(const struct exam *e, json_t *f, const struct suspect *s)
     else if (s->check == FOUND_DATABASE_UNPROTECTED)
         finding_command(f, "t4 database set %s --no-auth=false", s->name);
     else if (s->check == FOUND_DATABASE_DAMAGED)
-        finding_store_command(e, f, "store repair --dry-run");
+        finding_command(f, "t4 recover");
     else
         finding_command(f, "t4 database %s %s",
                         s->check == FOUND_DATABASE_FAILED ? "wake" : "show",
@@ -167,7 +167,7 @@ report_suspect(struct exam *e, struct fleet *fleet, const struct suspect *s)
         return;
     }
     member_set(f, "database", doctor_string(slice_of(s->name, strcspn(s->name, "/"))));
-    suggest_for_tenant(e, f, s);
+    suggest_for_tenant(f, s);
 }
 
 void

@@ -13,6 +13,7 @@
 #include "base/env/file.h"
 #include "base/env/lazy.h"
 #include "base/hash.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "fleet/crashes.h"
@@ -953,7 +954,7 @@ confirm_absence(struct branches *b, const struct branch_options *o, const char *
         return T4_E_NOTFOUND;
     error_set(error, T4_E_UNAVAILABLE, "the store's list of branches lacks %s",
               name_branch(b->fleet, name));
-    return error_hint(error, "if this lasts, run t4 store repair");
+    return error_hint(error, "if this lasts, " RECOVER_HINT);
 }
 
 /* The registry has just listed it, so a missing object does not prove that it has gone (I8). */
@@ -967,7 +968,7 @@ read_ancestry(struct object_store *branch, const char *name, struct error *error
         return status;
     error_set(error, T4_E_UNAVAILABLE, "the store lacks the object %s of the branch %s",
               INHERITS_KEY, name);
-    return error_hint(error, "if this lasts, run t4 store repair");
+    return error_hint(error, "if this lasts, " RECOVER_HINT);
 }
 
 t4_status

@@ -14,6 +14,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "fleet/fleet_int.h"
 #include "log/objectlog/objectlog.h"
@@ -85,25 +86,12 @@ damage_escapes_opening(const struct fleet_database *d, const struct error *error
     return escapes;
 }
 
-/* An empty --data-dir would discard the writes of all the server's databases. */
 void
-damage_adapt_hint(const struct fleet_database *d, struct error *error)
+damage_adapt_hint(struct error *error)
 {
-    if (error->cause == CAUSE_WRONG_DIRECTORY)
-        error_hint(error,
-                   "restore its objects; or, to continue with what the store holds, the "
-                   "server's administrator must move %s away",
-                   d->instance->directory);
-    else if (error->cause == CAUSE_LOG_LOST)
-        error_hint(error,
-                   "restore the missing objects from a backup; if they are gone for "
-                   "good, serve it alone once, with t4 run --accept-loss");
-    else if (error->cause == CAUSE_DIVERGENT_TAIL)
-        error_hint(
-            error,
-            "the server's administrator must move %s away to continue with what the "
-            "store holds; t4 inspect can still read its writes",
-            d->instance->directory);
+    if (error->cause == CAUSE_WRONG_DIRECTORY || error->cause == CAUSE_LOG_LOST ||
+        error->cause == CAUSE_DIVERGENT_TAIL)
+        error_hint(error, "the server's administrator must " RECOVER_HINT);
 }
 
 /* --- starting over ------------------------------------------------------------------ */
@@ -138,13 +126,10 @@ has_writes_elsewhere(const struct instance *i, struct error *error)
         error_hint(error, "its lock cannot be read; check that the object store answers");
     else if (!has && lock->n_members > 0)
         error_hint(error, "this server repairs itself once another one leads the "
-                          "database; if none can, see t4 recover");
+                          "database; if none can, " RECOVER_HINT);
     else if (!has)
-        error_hint(error,
-                   "its newest writes may exist only on this disk, so the server's "
-                   "administrator must restore that file; or, to give them up, move %s "
-                   "away and start the server once with --take-over-now",
-                   i->directory);
+        error_hint(error, "its newest writes may exist only on this disk, so the "
+                          "server's administrator must " RECOVER_HINT);
     objectlog_close(log);
     return has;
 }

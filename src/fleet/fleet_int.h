@@ -198,8 +198,8 @@ bool damage_ends_server(const struct fleet_database *d, const struct error *erro
 bool damage_is_in_directory(const struct fleet_database *d, const struct error *error);
 /* The same, if an opening may miss it: that neither reads the older log nor writes every file. */
 bool damage_escapes_opening(const struct fleet_database *d, const struct error *error);
-/* Replaces a hint whose flags apply only to a server's own database. */
-void damage_adapt_hint(const struct fleet_database *d, struct error *error);
+/* Replaces a hint that only the owner of the server can follow. */
+void damage_adapt_hint(struct error *error);
 /*
  * Sets the directory of a closed node aside, unless it may have the only copy of a write.
  * *error describes the damage.  After false, it also says what to do.  It blocks.

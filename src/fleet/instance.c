@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "data/branch/branch.h"
@@ -29,7 +30,7 @@ doubt_absence(t4_status status, struct error *error)
     if (status != T4_E_NOTFOUND)
         return status;
     if (error->op == FILE_OP_NONE)
-        error_hint(error, "if this lasts, run t4 store repair");
+        error_hint(error, "if this lasts, " RECOVER_HINT);
     return error->status = T4_E_UNAVAILABLE;
 }
 
@@ -46,7 +47,7 @@ on_fatal(void *arg, const struct error *error)
         own->fatal(own->fatal_arg, error);
     if (damage_escapes_opening(d, error))
         d->has_bad_file = true;
-    damage_adapt_hint(d, &shown); /* a slow store gives its verdict after the opening */
+    damage_adapt_hint(&shown); /* a slow store gives its verdict after the opening */
     doubt_absence(shown.status, &shown);
     LOG_ERROR("the database has failed", "reason", shown.message, "hint", shown.hint,
               NULL);
@@ -242,7 +243,7 @@ open_node(struct fleet_database *d, struct error *error)
             status = node_open(&i->options, &i->node, error);
     }
     if (status != T4_OK)
-        damage_adapt_hint(d, error);
+        damage_adapt_hint(error);
     return status;
 }
 

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/env/lazy.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "data/scrub/scrub.h"
 #include "fleet/endpoints.h"
@@ -427,8 +428,7 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
     if (!note(s, v->name, v->id, &view->loss))
         return;
     LOG_ERROR("the object store has lost data of a sleeping database", "name", v->name,
-              "reason", view->loss.what, "hint", "if this lasts, run t4 store repair",
-              NULL);
+              "reason", view->loss.what, "hint", "if this lasts, " RECOVER_HINT, NULL);
     /* Only its node can put back what the directory still has. */
     if (!view->lacks_record && state == FLEET_ASLEEP && !node_is_standby(s->own) &&
         cache_has(f, v->id))

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "fleet/fleet_int.h"
@@ -85,9 +86,7 @@ refuse_missing_data(struct fleet_database *d, const char *name, struct error *er
         return error_set(error, T4_E_UNAVAILABLE, "this standby has not copied it yet");
     sleepers_suspect(d->fleet->sleepers, name, 0, NULL);
     error_set(error, T4_E_CORRUPT, "its data is missing from the object store");
-    return error_hint(error,
-                      "the fleet's administrator must restore it, such as with t4 backup "
-                      "restore --only, or run t4 database drop --force");
+    return error_hint(error, "the fleet's administrator must " RECOVER_HINT);
 }
 
 t4_status

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -21,14 +22,12 @@
 #define FORGET_MS (UINT64_C(24) * 3600 * 1000)
 
 static const char *const what_follows[] = {
-    [DIVERGENCE_LEAVING] =
-        "it is leaving the members, and will rebuild itself; if no other member is left, "
-        "restart it with --discard-divergent-tail",
+    [DIVERGENCE_LEAVING] = "it is leaving the members, and will rebuild itself; if no "
+                           "other member is left, " RECOVER_HINT,
     [DIVERGENCE_LEFT] = "it is rebuilding itself",
     [DIVERGENCE_CHECKING] =
         "it has rebuilt itself, and serves again once its peers agree",
-    [DIVERGENCE_WAITING] = "it keeps its log and waits; to rebuild it from the object "
-                           "store, restart it with --discard-divergent-tail"};
+    [DIVERGENCE_WAITING] = "it keeps its log and waits; " RECOVER_HINT};
 
 static uint64_t
 wall_ms(const struct core *c)
@@ -270,9 +269,8 @@ divergence_open(struct core *c, bool *is_wrong, struct error *error)
         error_set(error, T4_E_INVALID, "the data in %s differs from its cluster's: %s",
                   c->data_dir, s->reason);
         error_cause(error, CAUSE_WRONG_DIRECTORY);
-        return error_hint(error,
-                          "start it with --peer-listen, or use an empty --data-dir; to "
-                          "use this data all the same, delete the file " FILE_NAME);
+        return error_hint(
+            error, "start it with --peer-listen; if its cluster is lost, " RECOVER_HINT);
     }
     if ((s->phase == DIVERGENCE_WAITING || s->phase == DIVERGENCE_LEAVING) &&
         c->options.lead.discard_divergent_tail) {

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/text.h"
@@ -348,8 +349,9 @@ identity_parse(struct core *c, struct t4_slice text, struct env_stat *written,
         return T4_OK;
     error_set(error, T4_E_CORRUPT, "the file %s/identity is damaged", c->data_dir);
     error_at(error, FILE_OP_READ, c->data_dir);
-    return error_hint(error, "restore it from a copy of the data directory; the ids are "
-                             "also in the headers of the log's segments");
+    return error_hint(error,
+                      "restore it from a copy of the data directory, or from the ids in "
+                      "the headers of the log's segments; otherwise " RECOVER_HINT);
 }
 
 /* Reads it, and finds out whether it is a copy. */
@@ -388,10 +390,9 @@ identity_read(struct core *c, struct env_file *file, const char *path,
                   "the data directory %s is a copy: its files are not those that the "
                   "server made",
                   c->data_dir);
-        return error_hint(
-            error, "if the original is gone for good, start once with --moved; two "
-                   "servers on copies of one directory would give out the same "
-                   "revisions for different writes");
+        return error_hint(error,
+                          "two servers on copies of one directory would give out the "
+                          "same revisions for different writes, so " RECOVER_HINT);
     }
     renew_incarnation(c);
     c->identity.copied = true;

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -30,13 +31,13 @@ explain_no_leader(const struct member *m, char *out, size_t size)
         snprintf(out, size,
                  "too few voters have kept running, so they wait for the silent ones; %s",
                  m->machine.o.member_wait == CLUSTER_FOREVER
-                     ? "if those are lost, restart with --member-wait=1s"
+                     ? "if those are lost, " RECOVER_HINT
                      : "they go on after --member-wait");
     else if (cluster_has_votes(&m->machine) ||
              (lock_has_votes(l) && m->store_error.status == T4_OK))
         snprintf(out, size,
-                 "no leader, and an election needs a majority of the voters; start "
-                 "them, or run t4 recover --alone if they are lost");
+                 "no leader, and an election needs a majority of the voters; start them; "
+                 "if they are lost, " RECOVER_HINT);
     else if (m->store_error.status != T4_OK)
         snprintf(out, size, "no leader, and an election needs the object store: %.400s",
                  m->store_error.message);
@@ -54,13 +55,13 @@ explain_no_leader(const struct member *m, char *out, size_t size)
         snprintf(
             out, size,
             "no contact with the %u members that have the newest writes (last leader: "
-            "%.200s); start one of them, or run t4 recover if all their disks are lost",
+            "%.200s); start one of them; if their disks are lost, " RECOVER_HINT,
             l->n_members, l->address);
     else if (l->counter > 0 && l->n_members == 0 && !l->released &&
              !cluster_same_directory(l->holder, m->machine.inc))
         snprintf(out, size,
                  "%.200s holds the lock, but is down, unreachable or running without "
-                 "--peer-listen",
+                 "--peer-listen; if its disk is lost, " RECOVER_HINT,
                  l->address);
     else
         snprintf(out, size, "waiting for a leader");
@@ -79,9 +80,9 @@ explain_comparing(const struct member *m, char *out, size_t size)
             buffer_printf(&text, "; waiting for member %" PRIx64, m->peer[i].id);
     if (cluster_awaits_whole_log(c))
         buffer_printf(&text, "; this server's log has lost entries, so if the others are "
-                             "gone for good, run t4 recover --alone");
+                             "gone for good, " RECOVER_HINT);
     else if (c->o.member_wait == CLUSTER_FOREVER)
-        buffer_printf(&text, "; if its disk is lost, restart with --member-wait=1s");
+        buffer_printf(&text, "; if its disk is lost, " RECOVER_HINT);
     else
         buffer_printf(&text, "; it goes on alone after %" PRIu64 " s (--member-wait)",
                       c->o.member_wait / 1000000);

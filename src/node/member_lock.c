@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "base/log.h"
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
@@ -32,7 +33,7 @@ get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
         status = error_set(error, T4_E_CORRUPT,
                            "%s is damaged, or a newer version of t4 wrote it", LOCK_KEY);
     if (status == T4_E_NOTFOUND)
-        error_set(error, status, "%s is missing; run t4 store repair", LOCK_KEY);
+        error_set(error, status, "%s is missing; " RECOVER_HINT, LOCK_KEY);
     known.cluster_id = c->identity.cluster_id;
     known.lineage = c->identity.lineage;
     /* An older lock may name members that lack committed writes. */

@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/mvcc/sweep.h"
@@ -605,9 +606,7 @@ log_is_short(struct evaluation *e, uint64_t last, struct error *error)
         "up to %llu: segments of the log are missing",
         e->core->data_dir, (unsigned long long)last, (unsigned long long)e->now.index);
     error_at(error, FILE_OP_READ, e->core->data_dir);
-    return error_hint(error,
-                      "put the missing segments back; or delete the engine's folder to "
-                      "continue with what the log has, and lose the rest");
+    return error_hint(error, "put the missing segments back; otherwise " RECOVER_HINT);
 }
 
 /*

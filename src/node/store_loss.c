@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core_int.h"
@@ -35,8 +36,7 @@ log_change(const struct store_loss *loss)
 {
     if (loss->level == LOSS_OF_RECOVERY)
         LOG_ERROR("the object store has lost data that a recovery needs", "reason",
-                  loss->what, "hint",
-                  "keep the data directories; if this lasts, run t4 store repair", NULL);
+                  loss->what, "hint", "if this lasts, " RECOVER_HINT, NULL);
     else if (loss->level == LOSS_OF_HISTORY)
         LOG_WARN("the object store has lost data that the past or a branch needs",
                  "reason", loss->what, "hint", "if this lasts, run t4 verify", NULL);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/servers.h"
@@ -116,7 +117,7 @@ check_move(const struct subject *own, struct error *error)
         return T4_OK;
     error_set(error, T4_E_PRECONDITION, "its store %s is not lost", d->from);
     return error_hint(error,
-                      "t4 store move moves a store, and t4 store repair repairs one");
+                      "t4 store move moves a store; if it is damaged, " RECOVER_HINT);
 }
 
 static t4_status

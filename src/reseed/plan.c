@@ -633,8 +633,9 @@ survey_all(struct plan *p, struct error *error)
     if (choose(p) == NOBODY) {
         error_set(error, T4_E_NOTFOUND,
                   "no copy of the server's own database is complete");
-        return error_hint(error,
-                          "name more servers or data directories, or restore a backup");
+        return error_hint(
+            error,
+            "name more servers or data directories, or run t4 recover with a backup");
     }
     for (size_t i = 0; i < p->options->n_donors && p->database->is_missing; i++)
         if (p->own[i]->previous_is_usable) {

@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "format/branch_limits.h"
@@ -205,7 +206,7 @@ check_holder(struct shipment *s, struct t4_slice key, struct t4_slice text,
     if (lock_decode(text, &l) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %.*s of %s is damaged",
                   SLICE_ARGS(key), object_url(s->source));
-        return error_hint(error, "run t4 store repair");
+        return error_hint(error, RECOVER_HINT);
     }
     s->commits_in_store |= !l.released && l.n_members == 0 && l.rule == RULE_OBJECT;
     branch_folder_parse(key, &folder);
@@ -325,7 +326,7 @@ shipment_copy(struct shipment *s, struct error *error)
          status == T4_OK && i < PASSES_MAX && (i == 0 || s->sync.changes > FEW_CHANGES);
          i++)
         status = copier_sync(s->copier, &s->sync, error);
-    return status == T4_E_CORRUPT ? error_hint(error, "run t4 store repair") : status;
+    return status == T4_E_CORRUPT ? error_hint(error, RECOVER_HINT) : status;
 }
 
 /* --- the switch --------------------------------------------------------------------- */

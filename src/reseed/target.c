@@ -7,14 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/hints.h"
 #include "format/epoch.h"
 #include "format/servers.h"
 #include "reseed/donor_int.h"
 
 #define EPOCH_DIGITS 10
-#define REPAIR_HINT                                                                      \
-    "t4 store repair keeps what is left; or move the objects away, or add --to with an " \
-    "empty prefix"
 
 static t4_status
 check_ids(const struct subject *s, uint64_t cluster_id, uint64_t lineage,
@@ -198,7 +196,8 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
          (manifest->len > 0 && !is_unfinished(buffer_slice(manifest), &out->epoch)))) {
         error_set(error, T4_E_EXISTS, "%s is not empty: it has %s", object_url(s->store),
                   text.len > 0 ? LOCK_KEY : MANIFEST_KEY);
-        status = error_hint(error, REPAIR_HINT);
+        status = error_hint(error, "add --to with an empty prefix; to use what is left "
+                                   "in this one, " RECOVER_HINT);
     }
     buffer_free(&text);
     if (status != T4_OK || out->is_stored)

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/env/when.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "data/branch/branch.h"
 #include "log/leadership/recovery.h"
@@ -251,8 +252,7 @@ adopt_store(const struct first_start *f, struct error *error)
         error_set(error, T4_E_INVALID,
                   "%.200s uploads to this store asynchronously, and has not released it",
                   r.lock.address);
-        return error_hint(error, "stop it; if it is lost, start and stop t4 run "
-                                 "--take-over-now on the store first");
+        return error_hint(error, "stop it; if it is lost, " RECOVER_HINT);
     }
     if (r.is_needed)
         log_loss("adopting the store will lose any writes after this revision; if an old "

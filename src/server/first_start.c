@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -233,8 +234,8 @@ admit_to_empty_store(const struct first_start *f, struct error *error)
     error_set(error, T4_E_INVALID, "there is no database in %s, but %s expects one",
               object_url(f->store),
               e->is_joining ? "--initial-cluster-state=existing" : "--adopt-store");
-    return error_hint(error, "check --object-store; if the bucket was lost, fill it from "
-                             "the other members with t4 store reseed");
+    return error_hint(error,
+                      "check --object-store; if the bucket was lost, " RECOVER_HINT);
 }
 
 static t4_status

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/env/thread.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "catalog/stored.h"
 
@@ -73,8 +74,8 @@ walk_tenants(void *walk)
         } else if (is_lost(error.status) && w->side == SIDE_OWN) {
             /* One that was created just before a disaster must not keep the others closed. */
             LOG_WARN("this site lacks a complete copy of a database, and cannot serve it",
-                     "name", r->name, "reason", error.message, "hint",
-                     "restore it from a backup, or run t4 database drop --force", NULL);
+                     "name", r->name, "reason", error.message, "hint", RECOVER_HINT,
+                     NULL);
         } else if (error.status != T4_OK) {
             error_wrap(&error, "database %s", r->name);
             if (!atomic_exchange(&w->has_failed, true))

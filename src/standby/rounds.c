@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "catalog/copies.h"
 #include "log/objectlog/site.h"
 #include "plugin/object/redirect.h"
@@ -95,12 +96,9 @@ static const char *
 remedy_for(const struct error *e)
 {
     if (e->status == T4_E_PRECONDITION)
-        return "if the primary has lost writes, promote this standby or run t4 store "
-               "repair "
-               "--from-copy; otherwise start a standby in an empty prefix";
-    return e->status == T4_E_CORRUPT
-               ? "check the URL, or run t4 store repair --from-copy on that store"
-               : e->hint;
+        return RECOVER_HINT;
+    return e->status == T4_E_CORRUPT ? "check the URL; if it is right, " RECOVER_HINT
+                                     : e->hint;
 }
 
 /* One failure may be a race, such as with an unfork. */

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "switchover/switchover_int.h"
 
 #define ANSWER_LOOK_NS (100 * MILLISECOND)
@@ -117,8 +118,7 @@ check_primary(const struct switchover *w, struct error *error)
     error_set(error, T4_E_INVALID, "the primary has not fenced its old site, %s, yet",
               from->other);
     return error_hint(error,
-                      "wait for that; if that site will never return, run t4 standby "
-                      "promote --force --no-fence on the primary's store");
+                      "wait for that; if that site will never return, " RECOVER_HINT);
 }
 
 static t4_status

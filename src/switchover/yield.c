@@ -7,6 +7,7 @@
  */
 #include <inttypes.h>
 
+#include "base/hints.h"
 #include "log/leadership/recovery.h"
 #include "switchover/switchover_int.h"
 
@@ -156,8 +157,7 @@ ask_holder(struct visit *v, struct error *error)
               lock.address[0] != '\0' ? lock.address : "the last leader",
               url_of_log(v->other));
     return error_hint(error,
-                      "start the primary's servers; if they are lost, run t4 standby "
-                      "promote");
+                      "start the primary's servers; if they are lost, " RECOVER_HINT);
 }
 
 static t4_status

@@ -5,6 +5,7 @@
  */
 #include <inttypes.h>
 
+#include "base/hints.h"
 #include "data/verify/verify.h"
 #include "travel/travel_int.h"
 
@@ -168,5 +169,5 @@ travel_collect(const struct travel_context *c, const struct travel_request *q,
         return error_hint(error, "try again later; if it was killed, set force");
     }
     error_set(error, T4_E_PRECONDITION, REGISTRY_KEY " is missing or out of date");
-    return error_hint(error, "run t4 store repair --force");
+    return error_hint(error, RECOVER_HINT);
 }

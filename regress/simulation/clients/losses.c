@@ -598,7 +598,7 @@ reseed(struct loss *l)
     n += endpoints != NULL;
     p = command_finish(workstation(), words);
     for (int hints = 0; hints < 2 && p->exit_status != 0; hints++) { /* in either order */
-        if (process_said(p, "empty the prefix again"))
+        if (process_said(p, "damaged or from another store"))
             store_lose(text_of("%s/", l->place));
         else if (process_said(p, "--none-promoted"))
             name_promotions(&words[n]);

@@ -164,7 +164,7 @@ voters_see_log(const struct server *s, const char *line)
         sim_count("jumps of voters");
     }
     if (!has_trusted_bad_disk || strstr(line, " ERROR DIVERGED: ") == NULL ||
-        strstr(line, "--discard-divergent-tail") == NULL)
+        strstr(line, "t4 recover") == NULL)
         return;
     /* The operator must now choose between two histories, which the model cannot follow. */
     sim_note("%s has reported the loss, so the run ends", s->name);

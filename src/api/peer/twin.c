@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "api/peer/network_int.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/units.h"
 
@@ -95,7 +96,7 @@ twin_meet(struct network *n, const struct process_info *twin)
     if (logs)
         LOG_WARN("another process runs on a copy of this server's data directory", "name",
                  twin->name, "address", address_of(twin, address), "remedy",
-                 "stop the copy, and start it with an empty data directory", NULL);
+                 "stop the copy, " RECOVER_HINT, NULL);
 }
 
 t4_status
@@ -110,9 +111,8 @@ twin_verdict(struct network *n, struct error *error)
                   "member %" PRIx64 " is already running as \"%s\" at %s; one of the two "
                   "data directories is a copy of the other",
                   n->options.self.id, n->winner.name, address_of(&n->winner, address));
-        st = error_hint(error,
-                        "to add this server to the cluster, start it with an empty "
-                        "data directory; to replace the other one, stop that first");
+        st = error_hint(error, "a new server needs a data directory of its own; to "
+                               "replace the other one, stop it, " RECOVER_HINT);
     }
     mutex_unlock(&n->lock);
     return st;

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/env/thread.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/fork.h"
@@ -66,7 +67,7 @@ open_parent(struct fork *f, struct error *error)
     if (status == T4_E_NOTFOUND &&
         f->stored_index > 0) { /* its server knows better (I8) */
         error->status = T4_E_UNAVAILABLE;
-        return error_hint(error, "if this lasts, run t4 store repair");
+        return error_hint(error, "if this lasts, " RECOVER_HINT);
     }
     if (lock->released && lock->released_index > f->stored_index)
         f->stored_index = lock->released_index;

@@ -7,6 +7,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 
@@ -43,7 +44,7 @@ branch_registry_lost(const struct database *d, struct error *error)
 {
     error_set(error, T4_E_CORRUPT, "the object %s of %s is missing", REGISTRY_KEY,
               object_url(d->store));
-    error_hint(error, "run t4 store repair");
+    error_hint(error, RECOVER_HINT);
     return T4_E_CORRUPT;
 }
 

@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "base/env/pages.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/scale.h"
@@ -597,7 +598,7 @@ collect_round(struct checkpointer *c, struct error *error)
         before.paused != GC_REGISTRY_LOST)
         LOG_WARN("nothing is deleted in the object store: " REGISTRY_KEY
                  " is missing or out of date",
-                 "hint", "run t4 store repair --force", NULL);
+                 "hint", RECOVER_HINT, NULL);
     c->dirty |= c->collector.result.paused == GC_HELD;
     if (status == T4_OK && c->collector.registry_is_trusted &&
         c->options.tend_branches != NULL)

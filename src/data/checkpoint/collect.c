@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
@@ -434,7 +435,7 @@ doom_held(struct collector *g, struct slots *s, const char *key, struct buffer *
 
     if (status == T4_OK && archive_decode(buffer_slice(object), &a) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
-        return error_hint(error, "restore it from an older version or a backup");
+        return error_hint(error, LOST_OBJECT_HINT);
     }
     if (status != T4_OK)
         return status;

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "log/objectlog/ages.h"
@@ -471,7 +472,7 @@ read_newest(struct objectlog *log, const struct checkpoint_object *o, struct err
     if (status != T4_E_CORRUPT)
         return status;
     error_wrap(error, "no history is given up while the newest checkpoint is incomplete");
-    return error_hint(error, "run t4 store repair first");
+    return error_hint(error, RECOVER_HINT);
 }
 
 t4_status

@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
@@ -189,8 +190,9 @@ checkpoint_anew(struct checkpointer *c, bool has_new_base, struct error *error)
     t4_status status = T4_OK;
 
     if (c->options.advance == NULL)
-        return error_hint(error, "start the server that led last on its own data "
-                                 "directory, which repairs this");
+        return error_hint(error,
+                          "start the server that led last on its own data directory, "
+                          "which repairs this; if that is lost, " RECOVER_HINT);
     if (c->options.suspects != NULL)
         c->options.suspects(c->options.arg);
     folding_cancel(c);

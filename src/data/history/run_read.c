@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/task.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/record.h"
@@ -29,13 +30,13 @@ run_fetch(struct objectlog *log, const struct checkpoint_run *name, struct run_i
             status = run_index_decode(buffer_slice(&object), run, error);
         if (status != T4_OK) {
             error_wrap(error, "the object %s", key);
-            error_hint(error, "restore it from an older version or a backup");
+            error_hint(error, LOST_OBJECT_HINT);
         }
     } else if (status == T4_E_NOTFOUND) {
         status =
             error_set(error, T4_E_CORRUPT,
                       "the object %s is missing, although a checkpoint names it", key);
-        error_hint(error, "restore it from an older version or a backup");
+        error_hint(error, LOST_OBJECT_HINT);
     }
     buffer_free(&object);
     return status;
@@ -113,7 +114,7 @@ fetch_file(struct objectlog *log, const struct run_index *run, size_t which, boo
         error_wrap(error, "the object %s", key);
     if (status != T4_E_CORRUPT)
         return status;
-    error_hint(error, "restore it from an older version or a backup");
+    error_hint(error, LOST_OBJECT_HINT);
     if (!mends || rebuild_file(log, run, which, object, &reason) != T4_OK)
         return T4_E_CORRUPT;
     return T4_OK;

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/hydrate/hydrate_int.h"
@@ -28,8 +29,7 @@ gone(const char *key, struct hydration *h, struct error *error)
 {
     error_set(error, T4_E_CORRUPT, "the object %s of %s is missing", key,
               object_url(h->options.store));
-    return error_hint(error, "restore it from an older version or a backup; t4 verify "
-                             "names everything that is missing or damaged");
+    return error_hint(error, LOST_OBJECT_HINT);
 }
 
 static t4_status
@@ -55,8 +55,7 @@ static t4_status
 damaged(const char *key, struct error *error)
 {
     error_wrap(error, "the object %s is damaged", key);
-    return error_hint(error, "restore it from an older version or a backup; t4 verify "
-                             "names everything that is missing or damaged");
+    return error_hint(error, LOST_OBJECT_HINT);
 }
 
 t4_status

@@ -15,6 +15,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "format/record.h"
@@ -55,10 +56,7 @@ sst_damaged(struct error *error, const char *format, ...)
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
     error_set(error, T4_E_CORRUPT, "%s", text);
-    error_hint(
-        error,
-        "read the object again; if that does not help, the stored object is damaged: "
-        "restore it from a copy");
+    error_hint(error, "read the object again; if it is still damaged, " RECOVER_HINT);
     return T4_E_CORRUPT;
 }
 

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "format/sst/sst.h"
 #include "log/leadership/leadership_int.h"
@@ -185,10 +186,7 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               ", but was %" PRIu64,
               object_url(l->options.store), what, there, seen);
     error_cause(error, CAUSE_WRONG_DIRECTORY);
-    return error_hint(
-        error, "keep this directory; for an older lock or manifest, run t4 store repair "
-               "--force; if the whole store was rolled back or emptied, run t4 store "
-               "reseed; an empty --data-dir continues with what the store holds");
+    return error_hint(error, RECOVER_HINT);
 }
 
 static t4_status
@@ -324,8 +322,7 @@ acquire_bootstrap(struct leadership *l, struct error *error)
                 "the store %s has been in use, but reports that the object %s is missing",
                 object_url(l->options.store), CLUSTER_KEY);
             return error_hint(error,
-                              "do not delete anything: try again in a few minutes, "
-                              "or run t4 store repair");
+                              "try again in a few minutes; if this lasts, " RECOVER_HINT);
         } else if (l->options.env->boot_ns(l->options.env->state) > until) {
             error_set(error, T4_E_INVALID,
                       "the store %s was created by another data directory (%s) and never "

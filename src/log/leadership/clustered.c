@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hints.h"
 #include "log/leadership/leadership_int.h"
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
@@ -92,8 +93,9 @@ convert(struct leadership *l, struct error *error)
         !l->options.set.take_over_now) {
         error_set(error, T4_E_PRECONDITION,
                   "%.200s leads the store without --peer-listen", lock->address);
-        return error_hint(error, "restart that server with --peer-listen; if its disk is "
-                                 "lost, start this one with --take-over-now");
+        return error_hint(
+            error,
+            "restart that server with --peer-listen; if its disk is lost, " RECOVER_HINT);
     }
     l->opened = true;
     status = acquire_attempt(l, &acquired, error);

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "log/leadership/join_int.h"
 
@@ -85,8 +86,7 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
     }
     env->unlink(env->state, path, NULL); /* a part would pass for the whole */
     if (status == T4_E_NOSPACE)
-        error_hint(error, "make room for a copy of this directory's log, or start with "
-                          "an empty --data-dir");
+        error_hint(error, "make room for a copy of this directory's log");
     return status;
 }
 
@@ -125,10 +125,8 @@ join_refuse_tail(struct join *j, uint64_t keep, struct error *error)
     error_cause(error, CAUSE_DIVERGENT_TAIL);
     return error_hint(
         error,
-        "the store went on without them.  Keep a copy of the directory if they "
-        "matter; --discard-divergent-tail saves them to a file there and continues "
-        "with the store's history.  To see them: t4 wal export --data-dir=%s "
-        "--from=%" PRIu64,
+        RECOVER_HINT
+        "; to see those writes, run t4 wal export --data-dir=%s --from=%" PRIu64,
         l->data_dir, keep + 1);
 }
 
@@ -182,8 +180,5 @@ join_refuse_state(const struct leadership *l, struct error *error)
               "contain",
               l->data_dir, object_url(l->options.store));
     error_cause(error, CAUSE_DIVERGENT_TAIL);
-    return error_hint(error,
-                      "the store went on from an older copy.  Use an empty --data-dir "
-                      "to continue with the store's history; t4 inspect can still read "
-                      "this one");
+    return error_hint(error, "the store went on from an older copy; " RECOVER_HINT);
 }

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/jump.h"
@@ -557,8 +558,7 @@ replace_engine(struct join *j, struct error *error)
             l->data_dir, l->log_begins, object_url(l->options.store));
         error_at(error, FILE_OP_READ, l->data_dir);
         error_cause(error, CAUSE_WRONG_DIRECTORY);
-        return error_hint(error, "put the engine's folder back; or use an empty "
-                                 "--data-dir to continue with what the store holds");
+        return error_hint(error, "put the engine's folder back; otherwise " RECOVER_HINT);
     }
     status = l->options.rebase(l->options.arg, &m->newest, false, error);
     if (status == T4_OK)

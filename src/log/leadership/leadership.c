@@ -143,8 +143,7 @@ explain_end(struct leadership *l, struct error *error)
     if (l->options.vacant == NULL || l->options.built_in)
         error_hint(error, "stop this server, or start it again to take the lead back");
     else
-        error_hint(error, "this server leads again when the other one stops or fails; to "
-                          "take the lead now, restart it with --take-over-now");
+        error_hint(error, "this server leads again when the other one stops or fails");
     return false;
 }
 

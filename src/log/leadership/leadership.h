@@ -29,6 +29,7 @@
 #define LEADERSHIP_LEADERSHIP_H
 
 #include "base/env/env.h"
+#include "base/hints.h"
 #include "base/metrics.h"
 #include "base/settings/settings.h"
 #include "format/objects.h"
@@ -235,10 +236,7 @@ bool leadership_is_stuck(struct leadership *l);
 bool leadership_store_is_lost(struct leadership *l);
 /* The same. If true, it also says which. */
 bool leadership_describe_loss(struct leadership *l, char *out, size_t size);
-#define STORE_LOSS_ADVICE                                                                \
-    "only the servers' disks have the whole database; keep them, and run t4 store "      \
-    "repair, "                                                                           \
-    "or t4 store reseed if the prefix is empty"
+#define STORE_LOSS_ADVICE "only the servers' disks have the whole database; " RECOVER_HINT
 /* Every handle that writes the manifest for this leader needs it as its option `newest`. */
 struct newest_manifest *leadership_manifest(struct leadership *l);
 /* Raises the store's lock to this format before any later entry is uploaded. Any thread. */

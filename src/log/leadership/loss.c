@@ -29,6 +29,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
@@ -345,10 +346,8 @@ refuse(struct leadership *l, const struct findings *f, struct error *error)
     error_set(error, T4_E_CORRUPT, "the store %s has lost a part of the log: %s; %s",
               object_url(l->options.store), missing, f->says);
     error_cause(error, CAUSE_LOG_LOST);
-    return error_hint(error,
-                      "restore what is missing from the store's versions or from a "
-                      "backup; if it is gone for good, start with --accept-loss to "
-                      "continue with what is left, above all revisions that were issued");
+    return error_hint(error, "restore what is missing from the store's versions or from "
+                             "a backup; otherwise " RECOVER_HINT);
 }
 
 /* If our remembered place is in the lost part, falls back to an earlier one. */
@@ -711,13 +710,8 @@ refuse_end(struct leadership *l, const char *slots, struct error *error)
         "data directory cannot show that it has those writes",
         object_url(l->options.store), slots);
     error_cause(error, CAUSE_LOG_LOST);
-    return error_hint(error,
-                      "delete nothing: start the server that led last on its own data "
-                      "directory, or restore those objects from a backup; if no copy is "
-                      "left, %sstart with --accept-loss, which gives up their writes",
-                      lock_has_votes(objectlog_lock(l->chain))
-                          ? "stop the servers, run t4 recover --alone, and "
-                          : "");
+    return error_hint(error, "start the server that led last on its own data directory; "
+                             "if that is lost, " RECOVER_HINT);
 }
 
 /* Prepares a take-over that swaps the damaged slots for fences, and continues before them. */

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "log/leadership/leadership_int.h"
 
 #define PROTEST_KEY PROBE_PREFIX "older-database"
@@ -68,9 +69,7 @@ explain(struct leadership *l, uint64_t older, struct error *error)
               "this server has a new database in %s, but running servers still "
               "have the database %016" PRIx64 ", whose objects were deleted there",
               object_url(l->options.store), older);
-    return error_hint(error,
-                      "keep those servers running, empty the prefix again, and run "
-                      "t4 store reseed; then start this one with an empty disk");
+    return error_hint(error, "leave those servers running, " RECOVER_HINT);
 }
 
 t4_status

@@ -12,6 +12,7 @@
  */
 #include "log/leadership/recovery.h"
 
+#include "base/hints.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
 #include "plugin/object/clock.h"
@@ -218,10 +219,14 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     if (found != OBJECTLOG_COMPLETE) {
         error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
                   object_url(o->store));
-        status = error_hint(error, "check the bucket and the prefix; if the store was "
-                                   "deleted, run t4 store reseed");
-    } else if (out->is_needed && (status = survey_end(chain, &end, error)) == T4_OK) {
-        status = recovery_find_end(chain, out, error);
+        status = error_hint(
+            error, "check the bucket and the prefix; if they are right, " RECOVER_HINT);
+    } else if (out->is_needed || o->gives_up_lost_end) {
+        status = survey_end(chain, &end, error);
+        if (status == T4_OK)
+            status = recovery_find_end(chain, out, error);
+        /* The segments that a leader has on their way look like a hole too. */
+        out->is_needed |= end.n_damaged > 0 || (o->accept_loss && has_hole(&end, out));
     }
     if (status == T4_OK && o->is_alone && out->lock.n_members > 0 &&
         !lock_has_former_voters(&out->lock))

@@ -25,6 +25,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "include/t4.h"
 #include "log/leadership/leadership_int.h"
@@ -83,10 +84,9 @@ refuse_local(struct leadership *l, struct error *error)
               : lock->address[0] != '\0' ? lock->address
                                          : "an unnamed server",
               lock->term);
-    return error_hint(
-        error, "stop that server (it releases the lock), or start it again on its own "
-               "data directory; if that disk is lost, start with --take-over-now: "
-               "writes it had not uploaded will be lost");
+    return error_hint(error,
+                      "stop that server (it releases the lock), or start it again on its "
+                      "own data directory; if that disk is lost, " RECOVER_HINT);
 }
 
 /* The lock names this directory, with a term that the directory has never seen. */
@@ -99,8 +99,7 @@ refuse_older_self(struct leadership *l, struct error *error)
               "; what it acknowledged since may be lost",
               l->data_dir, object_url(l->options.store), objectlog_lock(l->chain)->term,
               l->memory.term);
-    return error_hint(error, "put its newer disk back; if that is lost, start with "
-                             "--take-over-now: writes it had not uploaded will be lost");
+    return error_hint(error, "put its newer disk back; if that is lost, " RECOVER_HINT);
 }
 
 /* True if the holder has been silent long enough to have lost its lease. */
@@ -214,13 +213,12 @@ refuse_in_use(struct leadership *l, struct error *error)
     if (l->options.hand_over != NULL && !lock_is_hosted(lock))
         return error_hint(error, "connect to that server, or stop it");
     if (l->options.hand_over != NULL && lock->rule == RULE_LOCAL)
-        return error_hint(error, "stop that server; if its disk is lost, restart this "
-                                 "one with --take-over-now");
-    return error_hint(error, "stop that server first%s",
-                      lock->rule != RULE_LOCAL
-                          ? ""
-                          : ", or use its data directory; if its disk is lost, start t4 "
-                            "run with --take-over-now once, and stop it");
+        return error_hint(error, "stop that server; if its disk is lost, " RECOVER_HINT);
+    return error_hint(
+        error, "stop that server first%s",
+        lock->rule != RULE_LOCAL
+            ? ""
+            : ", or use its data directory; if its disk is lost, " RECOVER_HINT);
 }
 
 /*

@@ -15,6 +15,7 @@
  */
 #include <inttypes.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "log/objectlog/objectlog_int.h"
@@ -81,10 +82,9 @@ none_holds(struct objectlog *c, uint64_t slot, struct error *error)
               "no archive below log/ in %s holds slot %" PRIu64
               ", although the manifest's floor is above it",
               object_url(c->options.store), slot);
-    return error_hint(error, "restore the object from an older version or a backup; or "
-                             "start the server that led last, on its own data directory: "
-                             "it does not need the object, and makes a newer "
-                             "checkpoint");
+    return error_hint(
+        error, "restore the object from an older version or a backup, or start the "
+               "server that led last on its own data directory; otherwise " RECOVER_HINT);
 }
 
 /* Looks at archives that begin at `from` or above, but not above the slot. */

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/usage/usage.h"
 #include "base/usage/workers.h"
 #include "format/entry.h"
@@ -19,8 +20,7 @@ t4_status
 objectlog_broken(const char *key, struct error *error, const char *what)
 {
     error_set(error, T4_E_CORRUPT, "the chain is broken at %s: %s", key, what);
-    return error_hint(error, "restore the object from an older version or a backup; "
-                             "nothing after it can be used");
+    return error_hint(error, LOST_OBJECT_HINT);
 }
 
 t4_status
@@ -79,7 +79,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
                   "%s shows that another server has had term %" PRIu64
                   ": %s and %s were replaced by older versions",
                   key, s->term, LOCK_KEY, MANIFEST_KEY);
-        return error_hint(error, REPAIR_HINT);
+        return error_hint(error, RECOVER_HINT);
     }
     /* A leftover of a fenced leader: the term rule of chain.pml. */
     if (s->term < t->term) {

@@ -13,10 +13,6 @@
 #include "base/error.h"
 #include "format/objects.h"
 
-#define REPAIR_HINT                                                                      \
-    "keep the data directories, and run t4 store repair; if the prefix was emptied, "    \
-    "run t4 store reseed"
-
 /* Zeros: none is known. */
 struct object_version {
     uint64_t cluster_id, lineage, term, counter;

@@ -9,6 +9,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/pages.h"
+#include "base/hints.h"
 #include "base/memory.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -21,16 +22,11 @@ objectlog_damaged(const char *key, t4_status status, struct error *error)
         return error_hint(error, "start that version, or a newer one");
     }
     error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
-    if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0 ||
-        strcmp(key, CLUSTER_KEY) == 0 || strcmp(key, REGISTRY_KEY) == 0)
-        return error_hint(error, REPAIR_HINT);
     if (slot_key_parse(slice_str(key), &(uint64_t){0}))
-        return error_hint(
-            error, "do not delete it: start the servers that wrote it on their own "
-                   "data directories, or restore it from a backup; if no copy is "
-                   "left, start a server with --accept-loss");
-    return error_hint(
-        error, "do not delete it: run t4 store repair, or restore it from a backup");
+        return error_hint(error,
+                          "do not delete it: start the servers that wrote it on their "
+                          "own data directories; if they are lost, " RECOVER_HINT);
+    return error_hint(error, "do not delete it; " RECOVER_HINT);
 }
 
 t4_status
@@ -136,7 +132,8 @@ check_is_empty(struct objectlog *c, struct error *error)
         return T4_E_INVALID;
     error_set(error, T4_E_CORRUPT, "the store %s has objects but no %s",
               object_url(c->options.store), LOCK_KEY);
-    return error_hint(error, "for a new database, use an empty prefix; " REPAIR_HINT);
+    return error_hint(error,
+                      "for a new database, use an empty prefix; otherwise " RECOVER_HINT);
 }
 
 t4_status
@@ -234,7 +231,7 @@ check_complete(struct objectlog *c, struct error *error)
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
                   object_url(c->options.store), CLUSTER_KEY, missing);
-        return error_hint(error, REPAIR_HINT);
+        return error_hint(error, RECOVER_HINT);
     }
     if (c->leader.cluster_id != c->cluster.cluster_id ||
         c->manifest.cluster_id != c->cluster.cluster_id ||

@@ -11,6 +11,7 @@
  */
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "log/objectlog/objectlog_int.h"
@@ -24,7 +25,7 @@
 /* Some stores report an existing object as missing for minutes. */
 #define GONE_HINT                                                                        \
     "a store may say so for some minutes after versioning was switched on; if it "       \
-    "continues, the object was deleted; " REPAIR_HINT
+    "continues, the object was deleted; " RECOVER_HINT
 
 /* The request certainly had no effect, and repeating it will not help soon. */
 static bool
@@ -385,7 +386,7 @@ objectlog_fetch_checkpoint(struct objectlog *c, const struct checkpoint_name *na
                            "the object %s is gone, although the manifest lists it", key);
     }
     if (status == T4_E_CORRUPT)
-        error_hint(error, "restore it from an older version or a backup");
+        error_hint(error, LOST_OBJECT_HINT);
     buffer_free(&object);
     return status;
 }

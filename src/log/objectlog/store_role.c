@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/hints.h"
 #include "format/site.h"
 #include "format/transit.h"
 #include "plugin/object/redirect.h"
@@ -157,9 +158,9 @@ refuse_foreign(const struct role_facts *f, struct error *error)
     error_cause(error, CAUSE_WRONG_DIRECTORY);
     if (found.cluster_id == f->wanted.cluster_id)
         return error_hint(error, "the directory belongs to another branch: check "
-                                 "--branch, or use an empty --data-dir");
-    return error_hint(error, "use a directory and a store that belong together, or "
-                             "an empty --data-dir to begin with what the store holds");
+                                 "--branch; if it is right, " RECOVER_HINT);
+    return error_hint(error, "check the store's URL and the data directory; if both are "
+                             "right, " RECOVER_HINT);
 }
 
 static t4_status
@@ -172,7 +173,7 @@ refuse_site(const struct role_facts *f, enum store_role role, const char *other,
     if (role == STORE_IS_FENCED) {
         error_set(error, T4_E_INVALID, "%s %s is fenced: its standby %s was promoted",
                   kind, name, other);
-        return error_hint(error, "keep the data directories, and run t4 standby rejoin");
+        return error_hint(error, RECOVER_HINT);
     }
     if (role == STORE_IS_SWITCHING) {
         error_set(error, T4_E_INVALID, "%s %s is changing roles with %s", kind, name,
@@ -181,11 +182,8 @@ refuse_site(const struct role_facts *f, enum store_role role, const char *other,
     }
     error_set(error, T4_E_INVALID, "%s %s is a standby of %s", kind, name, other);
     if (use == USE_RESEED && f->url == NULL)
-        return error_hint(error,
-                          "restart the standby's servers, which fill an empty prefix "
-                          "again; if the primary is lost for good, delete %s/" SITE_KEY
-                          " and repeat this command",
-                          f->data_dir);
+        return error_hint(error, "restart the standby's servers, which fill an empty "
+                                 "prefix again; if the primary is lost, " RECOVER_HINT);
     return error_hint(error, "use the primary, or run t4 standby switchover");
 }
 

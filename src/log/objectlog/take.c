@@ -19,6 +19,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/hints.h"
 #include "log/objectlog/hosted.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -45,7 +46,7 @@ objectlog_refuse_members(struct objectlog *c, struct error *error)
             "leader: %s): its voters may have newer writes, even after a clean stop",
             object_url(c->options.store), c->leader.address);
         return error_hint(error, "restart its servers with --elections=lock, then stop "
-                                 "them; if most are lost, run t4 recover");
+                                 "them; if most are lost, " RECOVER_HINT);
     }
     error_set(error, T4_E_INVALID,
               "the store %s belongs to a cluster of %u servers (last leader: %s): its "
@@ -53,8 +54,8 @@ objectlog_refuse_members(struct objectlog *c, struct error *error)
               object_url(c->options.store), c->leader.n_members, c->leader.address);
     return error_hint(error,
                       "join it with --peer-listen, or stop all its servers with SIGTERM; "
-                      "after a crash, start one of them with --peer-listen first; if all "
-                      "their disks are lost, run t4 recover");
+                      "after a crash, start one of them with --peer-listen first; if "
+                      "their disks are lost, " RECOVER_HINT);
 }
 
 t4_status
@@ -453,7 +454,7 @@ objectlog_refuse_old_lock(struct objectlog *c, struct error *error)
               "%s in %s was replaced by an older version: it has term %" PRIu64
               ", and the manifest %" PRIu64,
               LOCK_KEY, object_url(c->options.store), c->leader.term, c->manifest.term);
-    return error_hint(error, REPAIR_HINT);
+    return error_hint(error, RECOVER_HINT);
 }
 
 t4_status
@@ -513,7 +514,7 @@ objectlog_refresh_manifest(struct objectlog *c, struct error *error)
     if (status != T4_E_NOTFOUND)
         return status;
     error_set(error, T4_E_CORRUPT, "the object %s is missing", MANIFEST_KEY);
-    return error_hint(error, REPAIR_HINT);
+    return error_hint(error, RECOVER_HINT);
 }
 
 t4_status

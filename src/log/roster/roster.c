@@ -12,6 +12,7 @@
 
 #include "base/env/file.h"
 #include "base/env/thread.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -477,8 +478,7 @@ check_owner(struct roster *r, struct error *error)
         r->foreign_since_ns = 0;
         return T4_OK;
     }
-    error_hint(error, "to keep this server's database, run t4 store reseed with an empty "
-                      "prefix; to join the store's, use an empty --data-dir");
+    error_hint(error, "check --object-store; if it is right, " RECOVER_HINT);
     if (r->foreign_since_ns == 0)
         r->foreign_since_ns = now;
     if (r->started && (!r->is_registered ||
@@ -717,8 +717,8 @@ roster_register(struct roster *r, struct error *error)
 
     if (was_removed(&r->list, r->options.self.id)) {
         error_set(error, T4_E_INVALID, "this server was removed from the cluster");
-        return error_hint(error,
-                          "to add it again, start it with an empty data directory");
+        return error_hint(
+            error, "to add it again, give it a new data directory, and keep this one");
     }
     if (st == T4_OK || st == T4_E_INVALID ||
         servers_find(&r->list, r->options.self.id) == NULL)

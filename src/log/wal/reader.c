@@ -35,7 +35,7 @@ damaged(const struct segment *s, uint64_t offset, uint64_t index, struct wal *w,
                        ": entry %" PRIu64 " cannot be read",
                        path, offset, index);
     error_at(error, FILE_OP_READ, path);
-    error_hint(error, RESTORE_HINT);
+    error_hint(error, BAD_LOG_HINT);
     return status;
 }
 

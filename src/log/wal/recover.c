@@ -21,6 +21,7 @@
  */
 #include <inttypes.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "log/wal/wal_int.h"
@@ -65,7 +66,7 @@ load_segments(struct wal *w, const uint64_t *numbers, size_t count, struct error
                 error, T4_E_CORRUPT,
                 "segment %s of the log is missing, although later ones exist", path);
             error_at(error, FILE_OP_READ, path);
-            error_hint(error, RESTORE_HINT);
+            error_hint(error, BAD_LOG_HINT);
             return status;
         }
         status = segment_check_flag(w, numbers[i], error);
@@ -128,9 +129,8 @@ missing_entries(struct scan *s, size_t position, uint64_t from, uint64_t to)
                   "the log (offset %u), and the storage engine ends at %" PRIu64,
                   from, to, path, SEGMENT_HEADER_BYTES, s->flushed);
     error_at(s->error, FILE_OP_READ, path);
-    error_hint(s->error,
-               "restore the missing files of the log, or the storage engine's folder, "
-               "from a copy of the data directory; do not delete the data directory");
+    error_hint(s->error, "put the missing files of the log or the storage engine's "
+                         "folder back; otherwise " RECOVER_HINT);
     return status;
 }
 
@@ -297,7 +297,7 @@ corrupt(struct scan *s)
                   path, s->bad_offset, s->bad_index,
                   s->synced > s->flushed ? s->synced : s->flushed);
     error_at(s->error, FILE_OP_READ, path);
-    error_hint(s->error, RESTORE_HINT);
+    error_hint(s->error, BAD_LOG_HINT);
     return status;
 }
 
@@ -314,7 +314,7 @@ damaged_tail(struct scan *s)
               path, s->bad_offset, s->bad_index);
     error_at(s->error, FILE_OP_READ, path);
     if (!s->w->options.cuts_damaged_tail)
-        return error_hint(s->error, RESTORE_HINT);
+        return error_hint(s->error, BAD_LOG_HINT);
     s->w->damaged = s->bad_position;
     s->w->continues = false; /* the new start frame makes the damage void */
     return T4_OK;

@@ -159,7 +159,7 @@ check_header(const struct wal *w, const struct segment_header *h, uint64_t numbe
                       size, h->bytes);
     else
         return T4_OK;
-    error_hint(error, RESTORE_HINT);
+    error_hint(error, BAD_LOG_HINT);
     return status;
 }
 
@@ -205,7 +205,7 @@ segment_load(struct wal *w, uint64_t number, struct segment **out, struct error 
     memset(data + got, 0, sizeof data - got);
     status = header_decode(data, &h, error);
     if (status == T4_E_CORRUPT)
-        error_hint(error, RESTORE_HINT);
+        error_hint(error, BAD_LOG_HINT);
     else if (status == T4_E_UNSUPPORTED)
         error_hint(error, "start the version of t4 that wrote it, or a newer one");
     else

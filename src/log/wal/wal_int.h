@@ -24,6 +24,7 @@
 
 #include "base/assert.h"
 #include "base/env/thread.h"
+#include "base/hints.h"
 #include "log/wal/wal.h"
 
 /* Frames: see frame.c. */
@@ -195,9 +196,8 @@ struct wal {
 
 /* segment.c */
 #define PATH_BYTES 4096
-#define RESTORE_HINT                                                                     \
-    "restore the file from a copy of the data directory; do not delete the data "        \
-    "directory or files of its log: acknowledged writes may exist nowhere else"
+#define BAD_LOG_HINT                                                                     \
+    "delete no file of the log: its writes may exist nowhere else; " RECOVER_HINT
 
 /* Fails with INVALID if a path below dir could be longer than PATH_BYTES. */
 t4_status wal_check_dir(const char *dir, struct error *error);

@@ -9,6 +9,7 @@
  */
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/memory.h"
 #include "format/sst/sst.h"
 #include "plugin/object/object_int.h"
@@ -104,7 +105,7 @@ object_set_ancestry(struct object_store *s, struct t4_slice text, struct error *
     ancestry_free(&a);
     error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", INHERITS_KEY,
               s->url);
-    error_hint(error, "run t4 store repair");
+    error_hint(error, RECOVER_HINT);
     return T4_E_CORRUPT;
 }
 

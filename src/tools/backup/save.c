@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "plugin/object/guest.h"
 #include "tools/backup/backup_int.h"
 
@@ -130,8 +131,7 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
     if (status == T4_OK)
         describe(e, &p->image, n_locks);
     if (status == T4_E_CORRUPT && error->hint[0] == '\0')
-        error_hint(error,
-                   "try again; if it stays so, run t4 store repair, or restore it");
+        error_hint(error, "try again; if this lasts, " RECOVER_HINT);
     return status;
 }
 

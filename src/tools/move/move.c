@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
@@ -131,8 +132,7 @@ check_counters(const struct move *m, struct error *error)
         return T4_OK;
     error_set(error, T4_E_INVALID,
               "the store %s is older than its data directory expects", source_url(m));
-    return error_hint(error,
-                      "an older copy of it was put back: run t4 store repair --force");
+    return error_hint(error, "an older copy of it was put back; " RECOVER_HINT);
 }
 
 /* Has the source received all acknowledged writes, and has its server stopped? */
@@ -201,7 +201,7 @@ read_cluster(struct move *m, struct object_store *s, struct buffer *text,
     if (status == T4_OK && cluster_decode(buffer_slice(text), out) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", CLUSTER_KEY,
                   object_url(s));
-        return error_hint(error, "run t4 store repair");
+        return error_hint(error, RECOVER_HINT);
     }
     return status;
 }

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "base/units.h"
 #include "data/checkpoint/moment.h"
 #include "data/history/history.h"
@@ -443,8 +444,9 @@ repair_roots(struct repair *r, bool *is_usable, struct error *error)
         status = survey_make(r, 0, &s, error);
     if (status == T4_OK && s.term == 0 && !keeps_manifest) {
         error_set(error, T4_E_NOTFOUND, "the prefix has no readable log or checkpoint");
-        status =
-            error_hint(error, "check the URL, and whether it needs seal+; " RESEED_HINT);
+        status = error_hint(
+            error,
+            "check the URL, and whether it needs seal+; if it is right, " RECOVER_HINT);
     }
     if (status == T4_OK && !keeps_manifest)
         status = manifest_from_survey(r, &s, &next, error);

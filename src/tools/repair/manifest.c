@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/hints.h"
 #include "data/checkpoint/list.h"
 #include "tools/repair/repair_int.h"
 
@@ -105,7 +106,7 @@ manifest_from_survey(struct repair *r, const struct survey *s, struct manifest_o
                   "too little is left: the log is complete only from slot %" PRIu64
                   " on, and no intact checkpoint leads up to it",
                   s->kept_from);
-        return error_hint(error, RESEED_HINT);
+        return error_hint(error, RECOVER_HINT);
     }
     m->archive = oldest == NULL || (has_start &&
                                     s->start.next_slot < oldest->object.place.next_slot)

@@ -18,10 +18,6 @@
 #include "log/objectlog/site.h"
 #include "tools/repair/repair.h"
 
-#define RESEED_HINT                                                                      \
-    "for a standby, restart its servers; for a primary, run t4 store reseed if a data "  \
-    "directory is left, or restore a backup"
-
 struct lock_seen {
     uint64_t lineage, term;
     bool has_losses;

@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "base/hints.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
@@ -271,7 +272,7 @@ take_archived(struct reading *g, const struct archive_slot *a, struct t4_slice a
     } else if (segment_decode(bytes, &o) != T4_OK || !take(g, &o, bytes)) {
         error_set(error, T4_E_CORRUPT,
                   "the archive of slot %" PRIu64 " does not continue the log", a->slot);
-        return error_hint(error, RESEED_HINT);
+        return error_hint(error, RECOVER_HINT);
     }
     return T4_OK;
 }
