@@ -2,7 +2,8 @@
  * history_test.c - no reader of the log computes a state from a part of an entry.
  *
  * The damage lies inside a segment with a valid checksum, so only decoding can find it.
- * Also: a view of the past stays within its account's memory.
+ * Also: a view of the past stays within its account's memory, and history that expires under
+ * a reader is not damage.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,6 +18,7 @@
 #include "base/env/coarse.h"
 #include "base/usage/budget.h"
 #include "checkpoint_bed.h"
+#include "data/checkpoint/moment.h"
 #include "data/past/past.h"
 
 /* Uploads one put that is `extra` bytes too long or too short, and opens its state. */
@@ -169,6 +171,113 @@ test_a_view_needs_less_when_memory_is_short(void **state)
     log_model_free(&model);
 }
 
+static void
+write_and_fold(struct lead *l, unsigned rounds)
+{
+    struct error error;
+
+    while (rounds-- > 0) {
+        log_model_put(l->model, "key", "value");
+        assert_int_equal(lead_upload(l, l->model->n, &error), T4_OK);
+        lead_do(l, WORK_CHECKPOINT | WORK_FOLD);
+        lead_do(l, WORK_ARCHIVE);
+        lead_do(l, WORK_COLLECT);
+    }
+}
+
+static void
+lose_all(struct lead *l, const char *prefix)
+{
+    struct buffer keys = {0};
+    struct error error;
+
+    list_objects(l->store, prefix, &keys);
+    buffer_append_u8(&keys, 0);
+    for (char *key = strtok((char *)keys.data, "\n"); key != NULL;
+         key = strtok(NULL, "\n")) {
+        struct t4_slice name = slice_str(key);
+
+        assert_int_equal(object_remove(l->store, &name, 1, 20 * SECOND, &error), T4_OK);
+    }
+    buffer_free(&keys);
+}
+
+/* Each kind of reader meets the absence, both while it opens and afterwards. */
+static void
+expect_after_absence(const char *name, bool expires, t4_status expected)
+{
+    struct log_model model = {0};
+    struct past past = {.env = env_posix(), .tmp = lead_folder()}, other = past;
+    struct past_view_options view = {0};
+    struct history_options options, second;
+    enum objectlog_found found;
+    struct past_view *v, *late_view;
+    struct history *h, *late;
+    struct sst_source records;
+    struct t4_slice key, value;
+    struct history_point point;
+    struct moment moment;
+    struct error error;
+    struct lead l;
+    t4_kv kv;
+
+    lead_init(&l, name, NULL, &model, 1);
+    assert_int_equal(lead_take(&l, &error), T4_OK);
+    write_and_fold(&l, 2);
+    view.database.store = l.store;
+    assert_int_equal(objectlog_open(&l.options, &view.database.log, &found, &error),
+                     T4_OK);
+    options = past_history_options(&past, &view.database);
+    second = options; /* a read of the log changes its handle */
+    assert_int_equal(objectlog_open(&l.options, &second.log, &found, &error), T4_OK);
+    view.moment.index = model.n;
+    assert_int_equal(history_open(&options, &view.moment, &h, &error), T4_OK);
+    assert_int_equal(past_open(&past, &view, &v, &error), T4_OK);
+
+    if (expires) {
+        const struct history_moment older = {.index = model.n - 1}, newest = {0};
+
+        write_and_fold(&l, 12);
+        assert_int_equal(history_find(&second, &older, &point, &error), expected);
+        /* A reader of the log finds out by itself. */
+        assert_int_equal(history_find(&second, &newest, &point, &error), T4_E_INVALID);
+    } else {
+        write_and_fold(&l, 1); /* the manifest changes, but still lists the checkpoint */
+        lose_all(&l, "sst/");
+        lose_all(&l, "run/");
+        lose_all(&l, "checkpoint/");
+        lose_all(&l, "log/");
+    }
+    assert_int_equal(history_open(&options, &view.moment, &late, &error), expected);
+    assert_int_equal(past_open(&other, &view, &late_view, &error), expected);
+    assert_int_equal(moment_open(&moment, &options, &view.moment, &error), expected);
+    records = history_records(h, 0);
+    assert_int_equal(records.next(records.state, &key, &value, &error), expected);
+    assert_int_equal(past_next(v, &kv, &error), expected);
+
+    moment_close(&moment);
+    history_close(h);
+    past_close(v);
+    objectlog_close(second.log);
+    objectlog_close(view.database.log);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
+static void
+test_history_that_expires_under_a_reader_is_not_damage(void **state)
+{
+    (void)state;
+    expect_after_absence("expired", true, T4_E_UNAVAILABLE);
+}
+
+static void
+test_history_that_is_lost_under_a_reader_is_damage(void **state)
+{
+    (void)state;
+    expect_after_absence("lost", false, T4_E_CORRUPT);
+}
+
 int
 main(void)
 {
@@ -177,6 +286,8 @@ main(void)
         cmocka_unit_test(test_a_cut_mutation_is_damage),
         cmocka_unit_test(test_a_leftover_byte_is_damage),
         cmocka_unit_test(test_a_view_needs_less_when_memory_is_short),
+        cmocka_unit_test(test_history_that_expires_under_a_reader_is_not_damage),
+        cmocka_unit_test(test_history_that_is_lost_under_a_reader_is_damage),
     };
     int failed = cmocka_run_group_tests_name("history", tests, NULL, NULL);
 

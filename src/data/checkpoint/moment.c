@@ -92,7 +92,8 @@ moment_open(struct moment *m, const struct history_options *source,
     m->was_listed =
         manifest_lists(objectlog_manifest(source->log), m->base.term, m->base.index);
     if (status == T4_OK)
-        status = read_runs(m, error);
+        status = history_doubt_damage(source->log, m->was_listed ? m->base.index : 0,
+                                      read_runs(m, error), error);
     if (status == T4_OK)
         status = history_replay(source, when, &m->base, take_entry, m, &m->point, error);
     system_records_sort(&m->system);

@@ -40,6 +40,56 @@ oldest_with_log(const struct manifest_object *m)
     return &m->checkpoint[i];
 }
 
+/* --- history that expires under a reader -------------------------------------------- */
+
+typedef bool keeps_fn(const struct manifest_object *m, uint64_t index);
+
+static bool
+keeps_checkpoint(const struct manifest_object *m, uint64_t index)
+{
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        if (m->checkpoint[i].index == index)
+            return true;
+    return false;
+}
+
+static bool
+keeps_log_after(const struct manifest_object *m, uint64_t index)
+{
+    return m->n_checkpoints == 0 || index >= m->archive.last_index;
+}
+
+/* It reads with a handle of its own, because callers point into the manifest of theirs. */
+static t4_status
+doubt_damage(const struct objectlog *log, keeps_fn *keeps, uint64_t index,
+             t4_status status, struct error *error)
+{
+    const struct manifest_object *now;
+    struct objectlog *fresh;
+
+    if (status != T4_E_CORRUPT)
+        return status;
+    fresh = objectlog_new(objectlog_options(log));
+    now = objectlog_manifest(fresh);
+    if (objectlog_refresh_manifest(fresh, &(struct error){0}) == T4_OK &&
+        now->counter >= objectlog_manifest(log)->counter && !keeps(now, index)) {
+        error_set(error, T4_E_UNAVAILABLE,
+                  "that part of the history expired while it was being read");
+        status = error_hint(error, "try again; --history-retention keeps more");
+    }
+    objectlog_close(fresh);
+    return status;
+}
+
+t4_status
+history_doubt_damage(const struct objectlog *log, uint64_t checkpoint, t4_status status,
+                     struct error *error)
+{
+    return checkpoint != 0
+               ? doubt_damage(log, keeps_checkpoint, checkpoint, status, error)
+               : status;
+}
+
 /* --- the checkpoint ----------------------------------------------------------------- */
 
 t4_status
@@ -68,7 +118,9 @@ history_base(const struct history_options *o, const struct history_moment *momen
     if (chosen == &m->checkpoint[0])
         *base = m->newest;
     else if (chosen != NULL)
-        return objectlog_fetch_checkpoint(o->log, chosen, base, error);
+        return history_doubt_damage(
+            o->log, chosen->index,
+            objectlog_fetch_checkpoint(o->log, chosen, base, error), error);
     return T4_OK;
 }
 
@@ -249,7 +301,7 @@ history_replay(const struct history_options *o, const struct history_moment *mom
 {
     const struct manifest_object *m = objectlog_manifest(o->log);
     struct replay r = {moment, point, fn, arg, false};
-    bool has_log = m->n_checkpoints == 0 || base->index >= m->archive.last_index;
+    bool has_log = keeps_log_after(m, base->index);
     t4_status status;
 
     *point = (struct history_point){.term = base->term,
@@ -271,7 +323,7 @@ history_replay(const struct history_options *o, const struct history_moment *mom
     if (!read_running(o, &r, &status, error))
         status = read_log(o, base, &r, error);
     if (status != T4_OK)
-        return status;
+        return doubt_damage(o->log, keeps_log_after, base->index, status, error);
     /* A typing error must not pass for "now", or for the empty database. */
     if (!r.passed && moment->revision > point->revision)
         error_set(error, T4_E_INVALID,
@@ -298,7 +350,10 @@ history_read_after(const struct history_options *o, const struct checkpoint_name
         return status;
     if (after->index > 0)
         status = objectlog_fetch_checkpoint(o->log, after, &base, error);
-    return status == T4_OK ? read_log(o, &base, &r, error) : status;
+    if (status != T4_OK)
+        return history_doubt_damage(o->log, after->index, status, error);
+    status = read_log(o, &base, &r, error);
+    return doubt_damage(o->log, keeps_log_after, after->index, status, error);
 }
 
 t4_status

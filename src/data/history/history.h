@@ -71,6 +71,7 @@ struct history;
 /*
  * INVALID: the moment is before everything that is kept; the report names the oldest
  * revision.  CORRUPT: something needed is missing or damaged, and cannot be made again.
+ * UNAVAILABLE, also from the records: that history has expired since the log was opened.
  */
 t4_status history_open(const struct history_options *o,
                        const struct history_moment *moment, struct history **out,
@@ -94,6 +95,7 @@ struct run_reader {
     bool mends;              /* make damaged files again if possible */
     struct record_copy copy; /* for those that the log cannot give */
     bool checks_blocks;      /* by sst_check_blocks(), not by the file's SHA-256 */
+    uint64_t checkpoint;     /* for history_doubt_damage() */
     bool system;             /* return the index's system records after the last file */
     size_t next, end;        /* files */
     struct buffer from, to;  /* encoded keys, if the range is limited */
@@ -174,6 +176,13 @@ t4_status history_read_after(const struct history_options *o,
                              const struct checkpoint_name *after,
                              const struct history_moment *moment, log_entry_fn *fn,
                              void *arg, struct error *error);
+/*
+ * Nothing pins what a reader needs, so the leader may delete it meanwhile.  Returns `status`,
+ * the result of reading an object of the listed checkpoint with that index (0: none).  But
+ * CORRUPT becomes UNAVAILABLE if the store's manifest no longer lists that checkpoint.
+ */
+t4_status history_doubt_damage(const struct objectlog *log, uint64_t checkpoint,
+                               t4_status status, struct error *error);
 /* Combines history_base() and history_replay(), only to find the entry. */
 t4_status history_find(const struct history_options *o,
                        const struct history_moment *moment, struct history_point *point,

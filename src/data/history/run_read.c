@@ -148,7 +148,7 @@ open_next(struct run_reader *r, struct error *error)
         if (status == T4_OK)
             status = sst_open(buffer_slice(&r->object), &r->sst, error);
         if (status != T4_OK)
-            return status;
+            return history_doubt_damage(r->log, r->checkpoint, status, error);
         r->next++;
         task_advance(task_current(), TASK_BYTES, r->object.len);
     } else {

@@ -61,12 +61,17 @@ build(struct history *h, const struct history_options *o,
 {
     struct checkpoint_object base;
     t4_status status = history_base(o, moment, &base, error);
+    uint64_t listed;
 
     if (status != T4_OK)
         return status;
+    listed = moment->kept == NULL ? base.index : 0;
     h->run = mem_zalloc((base.n_runs + 1) * sizeof *h->run);
-    for (uint32_t i = 0; i < base.n_runs && status == T4_OK; i++)
+    for (uint32_t i = 0; i < base.n_runs && status == T4_OK; i++) {
         status = run_reader_open(&h->run[h->n_runs++], h->log, &base.run[i], true, error);
+        h->run[i].checkpoint = listed;
+    }
+    status = history_doubt_damage(h->log, listed, status, error);
     if (status == T4_OK && o->last.len > 0)
         limit(h, o->first, o->last);
     task_step(task_current(), "sorting the log", TASK_ENTRIES, 0);

@@ -69,7 +69,7 @@ past_run_open(struct past_view *v, const struct checkpoint_run *name,
         t4_status status = run_fetch(v->database.log, name, &index, error);
 
         if (status != T4_OK)
-            return status;
+            return history_doubt_damage(v->database.log, v->checkpoint, status, error);
         p->bytes_read += index_bytes(&index);
         if (!past_can_spare(p, index.filter.bits.len))
             sst_filter_free(&index.filter);
@@ -138,7 +138,7 @@ fetch_whole(struct past_file *f, struct error *error)
     f->past->bytes_read += f->whole.len;
     if (status != T4_OK)
         buffer_clear(&f->whole);
-    return status;
+    return history_doubt_damage(f->database.log, f->checkpoint, status, error);
 }
 
 /* False: the whole file is better, or the block is damaged. */
@@ -214,6 +214,7 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
                                 .past = v->past,
                                 .database = v->database,
                                 .run = run,
+                                .checkpoint = v->checkpoint,
                                 .which = which};
         if (!whole)
             f->single_blocks = SINGLE_BLOCKS_MAX +

@@ -212,6 +212,7 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
     status = find(v, &o->moment, &base, error);
     if (status == T4_OK) {
         v->compacted = base.compacted > 0 ? base.compacted : 0;
+        v->checkpoint = o->moment.kept == NULL ? base.index : 0;
         status = open_runs(v, &base, o->system, error);
     }
     *out = status == T4_OK ? v : NULL;

@@ -24,7 +24,8 @@ struct past_file {
     struct past *past;
     struct past_database database;
     struct past_run *run;
-    size_t which; /* in the run */
+    uint64_t checkpoint; /* of the view that opened it */
+    size_t which;        /* in the run */
     char key[SST_KEY_BYTES];
     struct sst *sst;
     struct buffer tail, block, whole; /* what was fetched; each may be empty */
@@ -52,6 +53,7 @@ struct past_view {
     struct past *past;
     struct past_database database;
     t4_moment moment;
+    uint64_t checkpoint; /* for history_doubt_damage() */
     int64_t since;
     int64_t compacted; /* the view has every version after this revision */
     uint64_t stamp;    /* newer versions are invisible */
