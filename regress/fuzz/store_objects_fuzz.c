@@ -213,6 +213,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     hosted_list_free(&hosted);
     branch_sizes_decode(object, &again);
+    trail_decode(object, &again);
     if (text_set_decode(object, &names) == T4_OK)
         text_set_encode(&again, &names);
     text_set_free(&names);

@@ -367,6 +367,37 @@ def emptied_store():
                "nor does a registered branch whose objects seem to be missing")
 
 
+def store_set_back():
+    """Main is idle, so only its branches go back."""
+    def replace_branches(copy):
+        shutil.rmtree(branches)
+        shutil.copytree(copy, branches)
+
+    with with_store().start() as main:
+        bucket = pathlib.Path(main.directory, "bucket")
+        branches = bucket / "branches+"
+        fork(main, "early")
+        old = shutil.copytree(branches, bucket.with_name("old"))
+        late = {name: fork(main, name) for name in ("late", "late/child", "early/child")}
+        for name in late:
+            must(main, "put k precious --branch=" + name)
+        main.stop()
+        new = shutil.copytree(branches, bucket.with_name("new"))
+        replace_branches(old)
+        (bucket / "endpoints").unlink()
+        main.start()
+        for name, branch in late.items():
+            answer = Rest(main, database=name).get("/keys/k")
+            TAP.ok(answer.status == 503 and directory(main, branch).exists(),
+                   f"a store that went back to before the fork of {name} does not remove it", answer)
+        main.stop()
+        replace_branches(new)
+        done = subprocess.run([t4test.T4.binary, "branch", "unfork", "late/child", main.store], capture_output=True, env=CLEAN)
+        assert done.returncode == 0, done
+        main.start()
+        TAP.ok(eventually(lambda: not directory(main, late["late/child"]).exists()), "a removal behind the server's back still does")
+
+
 def unknown_names():
     with with_store().start() as main:
         fork(main, "real")
@@ -389,7 +420,7 @@ def other_servers():
 
 
 for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, killed_leader, asynchronous, in_a_cluster,
-             in_a_fleet, leases, emptied_store, unknown_names, other_servers):
+             in_a_fleet, leases, emptied_store, store_set_back, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -468,17 +468,31 @@ delete_directory(struct fleet *f, const struct hosted_branch *branch, uint64_t f
     return T4_OK;
 }
 
-/* A branch without objects counts as removed only if the rest of the store agrees. */
+/*
+ * A branch without objects counts as removed only if the rest of the store agrees.  A store
+ * that went back to before the fork agrees too, and then our directory is the only copy (I16).
+ */
 static t4_status
-read_mark(const struct branch_options *o, const char *name, struct branch_folder folder,
-          enum move_state *mark, struct error *error)
+read_mark(struct fleet *f, const struct branch_options *o, const char *name,
+          struct branch_folder folder, uint64_t family_id, enum move_state *mark,
+          struct error *error)
 {
     t4_status status = branch_read_mark(o, folder, mark, error);
+    struct buffer trail = {0};
+    struct error why = {0};
 
     if (status != T4_E_NOTFOUND)
         return status;
     *mark = MOVE_REMOVED;
-    return branch_confirm_removal(o, name, folder.id, error);
+    status = branch_confirm_removal(o, name, folder.id, error);
+    if ((status == T4_OK || status == T4_E_NOTFOUND) &&
+        (cache_read_trail(f, family_id ^ folder.id, &trail, &why) != T4_OK ||
+         branch_check_trail(o, name, &trail, &why) != T4_OK)) {
+        *error = why;
+        status = why.status;
+    }
+    buffer_free(&trail);
+    return status;
 }
 
 /* A standby's registry drops or renames a removed branch, and leaves its lock alone. */
@@ -488,7 +502,7 @@ check_standbys_name(const struct branch_options *o, const char *name, uint64_t i
 {
     struct object_store *store;
     struct branch_line line;
-    t4_status status = branch_open_ready(o, name, &store, &line, error);
+    t4_status status = branch_open_ready(o, name, &store, &line, NULL, error);
 
     object_close(store);
     if (status == T4_E_NOTFOUND || (status == T4_OK && line.id != id))
@@ -510,8 +524,8 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
     if (status != T4_OK)
         return status == T4_E_NOTFOUND ? T4_OK : status;
     o = options_for(b->fleet, family.store);
-    status =
-        read_mark(&o, name_branch(b->fleet, branch->name), branch->folder, &mark, error);
+    status = read_mark(b->fleet, &o, name_branch(b->fleet, branch->name), branch->folder,
+                       family.id, &mark, error);
     if (status == T4_OK && mark == MOVE_STANDBY)
         status = check_standbys_name(&o, name_branch(b->fleet, branch->name),
                                      branch->folder.id, &mark, error);
@@ -934,7 +948,7 @@ was_replaced(struct branches *b, const struct branch_options *o,
 /* The registry lacks that name.  Only its own lock proves that a branch we know has gone (I8). */
 static t4_status
 confirm_absence(struct branches *b, const struct branch_options *o, const char *name,
-                struct error *error)
+                uint64_t family_id, struct error *error)
 {
     struct branch_folder folder = {0};
     const struct known *k;
@@ -948,7 +962,8 @@ confirm_absence(struct branches *b, const struct branch_options *o, const char *
     branches_doubt(b->fleet, name);
     if (folder.id == 0)
         return T4_E_NOTFOUND;
-    status = read_mark(o, name_branch(b->fleet, name), folder, &mark, &(struct error){0});
+    status = read_mark(b->fleet, o, name_branch(b->fleet, name), folder, family_id, &mark,
+                       &(struct error){0});
     if (status == T4_E_NOTFOUND ||
         (status == T4_OK && mark != MOVE_NONE && mark != MOVE_STANDBY))
         return T4_E_NOTFOUND;
@@ -988,9 +1003,9 @@ branches_open(struct fleet_database *d, struct object_store *database,
         return error_hint(error, "if it was forked without this server, run t4 branch "
                                  "list once");
     }
-    status = branch_open_ready(&o, name, out, &line, error);
+    status = branch_open_ready(&o, name, out, &line, &d->instance->trail, error);
     if (status == T4_E_NOTFOUND)
-        status = confirm_absence(b, &o, d->name, error);
+        status = confirm_absence(b, &o, d->name, d->instance->tenant.id, error);
     /* Retrying cannot help, and the table keeps nothing for a name that is not found. */
     if (status == T4_E_DENIED && object_folder(database).id != 0)
         status = error->status = T4_E_NOTFOUND;

@@ -19,6 +19,8 @@
 
 #define NOTE CLOSED_SUFFIX
 #define OPEN_NOTE ".open"
+#define TRAIL_FILE "trail"
+#define TRAIL_BYTES_MAX 65536u
 #define DOOMED ".deleted"
 #define ID_DIGITS 16
 #define PATH_BYTES (SETTING_PATH_MAX + 64)
@@ -326,6 +328,43 @@ cache_close(const struct instance *i)
 
     snprintf(path, sizeof path, "%s%s", i->directory, may_go ? OPEN_NOTE : NOTE);
     i->options.env->unlink(i->options.env->state, path, NULL);
+}
+
+static void
+fill_trail(void *trail, const struct env_stat *st, struct buffer *out)
+{
+    (void)st;
+    trail_encode(out, trail);
+}
+
+t4_status
+cache_read_trail(struct fleet *f, uint64_t id, struct buffer *trail, struct error *error)
+{
+    char path[PATH_BYTES];
+    struct buffer text = {0};
+    t4_status status = env_read_file(f->env, path_of(f, id, "", path), TRAIL_FILE,
+                                     TRAIL_BYTES_MAX, &text, error);
+
+    if (status != T4_OK || trail_decode(buffer_slice(&text), trail) != T4_OK)
+        buffer_clear(trail);
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+/* Most wakes find it unchanged, and need no sync.  After a failure the next one tries again. */
+void
+cache_save_trail(struct fleet *f, struct instance *i)
+{
+    struct buffer saved = {0};
+    struct error error = {0};
+
+    cache_read_trail(f, i->id, &saved, &error);
+    if (!slice_equal(buffer_slice(&saved), buffer_slice(&i->trail)) &&
+        env_replace_file(f->env, i->directory, TRAIL_FILE, fill_trail, &i->trail,
+                         &error) != T4_OK)
+        LOG_WARN("cannot note in a branch's directory which registries list it", "reason",
+                 error.message, NULL);
+    buffer_free(&saved);
 }
 
 void

@@ -27,6 +27,7 @@ struct instance {
     struct object_store *store; /* [lock to set] */
     uint64_t id;                /* names its directory; no other database has it */
     char *directory;
+    struct buffer trail; /* of a branch, as its opening found it */
     struct usage_account *account;
     bool is_admitted;
     struct formats *formats; /* NULL: the server's */
@@ -272,6 +273,11 @@ bool cache_is_full(const struct fleet *f);
 bool cache_has(struct fleet *f, uint64_t id);
 /* True if that database has a directory here, and did not close with its writes stored. */
 bool cache_is_unfinished(struct fleet *f, uint64_t id);
+/* Notes a branch's trail in its directory, which must exist. */
+void cache_save_trail(struct fleet *f, struct instance *i);
+/* Leaves *trail empty if that directory has no intact note. */
+t4_status cache_read_trail(struct fleet *f, uint64_t id, struct buffer *trail,
+                           struct error *error);
 /* Deletes the directory of a closed database that has ceased to exist. */
 void cache_delete(struct fleet *f, uint64_t id);
 

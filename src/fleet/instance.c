@@ -296,6 +296,8 @@ instance_open(struct fleet_database *d, struct error *error)
         branches_doubt(d->fleet, d->name); /* it may have been removed or replaced */
     if (status != T4_OK)
         return doubt_absence(status, error);
+    if (i->trail.len > 0)
+        cache_save_trail(d->fleet, i);
     node_resume_compaction(i->node);
     i->service_options.node = i->node;
     i->service = service_new(&i->service_options);
@@ -416,5 +418,6 @@ instance_free(struct instance *i)
         cache_close(i);
     share_close(i);
     mem_free(i->directory);
+    buffer_free(&i->trail);
     mem_free(i);
 }

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/memory.h"
 #include "format/servers.h"
 #include "format/text.h"
@@ -321,6 +322,46 @@ hosted_list_remove(struct hosted_list *l, uint64_t id)
     hosted_branch_free(b);
     memmove(b, b + 1, (size_t)(l->line + --l->n - b) * sizeof *b);
     return true;
+}
+
+/* --- the trail ---------------------------------------------------------------------- */
+
+static const struct text_line trail_lines[] = {
+    LINE(ID, "parent", trail_step, owner.parent),
+    LINE(ID, "id", trail_step, owner.id),
+    LINE(NUMBER, "counter", trail_step, counter),
+    LINE(ID, "child", trail_step, child),
+};
+
+void
+trail_encode(struct buffer *out, const struct buffer *trail)
+{
+    const struct trail_step *step = (const void *)trail->data;
+    size_t n = trail->len / sizeof *step;
+
+    ASSERT(trail->len % sizeof *step == 0);
+    text_begin(out, "t4-trail", FORMAT);
+    text_u64(out, "forks", n);
+    for (size_t i = 0; i < n; i++)
+        TEXT_LINES(out, trail_lines, &step[i]);
+    text_end(out);
+}
+
+t4_status
+trail_decode(struct t4_slice text, struct buffer *trail)
+{
+    struct text_reader reader;
+    unsigned format;
+
+    buffer_clear(trail);
+    text_open(&reader, text, "t4-trail", &format);
+    for (uint64_t n = text_read_u64(&reader, "forks"); n > 0 && !reader.bad; n--) {
+        struct trail_step step = {.counter = 0};
+
+        TEXT_READ_LINES(&reader, trail_lines, &step);
+        buffer_append(trail, &step, sizeof step);
+    }
+    return text_verdict(&reader, format, FORMAT);
 }
 
 /* --- the ancestry ------------------------------------------------------------------- */

@@ -125,6 +125,18 @@ void hosted_list_add(struct hosted_list *l, const struct hosted_branch *b); /* a
 /* Returns false if there was no such line. */
 bool hosted_list_remove(struct hosted_list *l, uint64_t id);
 
+/* --- the trail: the registries that listed a hosted branch -------------------------- */
+
+/* A trail is a buffer of these, one for each fork from the server's database on. */
+struct trail_step {
+    struct branch_folder owner; /* of the registry */
+    uint64_t counter, child;    /* that version of it had a line with this id */
+};
+
+void trail_encode(struct buffer *out, const struct buffer *trail);
+/* Replaces *trail.  Returns OK, CORRUPT or UNSUPPORTED. */
+t4_status trail_decode(struct t4_slice text, struct buffer *trail);
+
 /* --- the ancestry: where a branch's files lie --------------------------------------- */
 
 /* One fork on the path from main.  Files up to `term` were written before it. */

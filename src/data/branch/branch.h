@@ -45,10 +45,10 @@ struct branch_options {
  */
 t4_status branch_open(const struct branch_options *o, const char *name,
                       struct object_store **out, struct error *error);
-/* The same for a branch that may be served.  It also returns the branch's line. */
+/* The same for a branch that may be served.  It also returns its line, and any trail. */
 t4_status branch_open_ready(const struct branch_options *o, const char *name,
                             struct object_store **out, struct branch_line *line,
-                            struct error *error);
+                            struct buffer *trail, struct error *error);
 /* Reads the mark in a branch's lock.  NOTFOUND: its folder seems empty. */
 t4_status branch_read_mark(const struct branch_options *o, struct branch_folder folder,
                            enum move_state *mark, struct error *error);
@@ -62,6 +62,9 @@ t4_status branch_predates_limits(const struct branch_options *o,
 /* Returns OK if the branch is unregistered (I8), NOTFOUND if the registry is missing. */
 t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
                                  uint64_t id, struct error *error);
+/* UNAVAILABLE: a registry lacks a step of this earlier trail, and is older than it was then. */
+t4_status branch_check_trail(const struct branch_options *o, const char *name,
+                             const struct buffer *trail, struct error *error);
 /* Reads from the store whether o->store has authentication on. */
 t4_status branch_has_auth(const struct branch_options *o, bool *has_auth,
                           struct error *error);

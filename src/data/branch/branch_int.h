@@ -15,6 +15,7 @@ struct database {
     struct object_store *store;
     struct objectlog *log;
     char *name;
+    struct buffer trail; /* if it was found by its name */
 };
 
 /* These do not read the database's own objects. */

@@ -110,7 +110,8 @@ database_at(const struct branch_options *o, struct branch_folder folder,
                                         .timeout_ns = o->timeout_ns,
                                         .use = USE_EXAMINE};
 
-    *d = (struct database){o, options.store, objectlog_new(&options), NULL};
+    *d = (struct database){
+        .options = o, .store = options.store, .log = objectlog_new(&options)};
 }
 
 t4_status
@@ -148,6 +149,7 @@ database_close(struct database *d)
     objectlog_close(d->log);
     object_close(d->store);
     mem_free(d->name);
+    buffer_free(&d->trail);
     *d = (struct database){0};
 }
 
@@ -217,6 +219,7 @@ find_child(struct database *parent, struct t4_slice word, struct branch_line *li
     const struct registry *r;
     t4_status status = objectlog_read_registry(parent->log, &r, error);
     const struct branch_line *found;
+    struct trail_step step;
 
     if (status == T4_OK && r->counter == 0 &&
         (status = database_check_no_folders(parent, error)) == T4_E_CORRUPT) {
@@ -230,6 +233,9 @@ find_child(struct database *parent, struct t4_slice word, struct branch_line *li
         return status != T4_OK ? status : T4_E_NOTFOUND;
     *line = *found;
     database_child(parent, line, d);
+    step = (struct trail_step){object_folder(parent->store), r->counter, line->id};
+    buffer_append_slice(&d->trail, buffer_slice(&parent->trail));
+    buffer_append(&d->trail, &step, sizeof step);
     return T4_OK;
 }
 
@@ -311,13 +317,15 @@ branch_open(const struct branch_options *o, const char *name, struct object_stor
 t4_status
 branch_open_ready(const struct branch_options *o, const char *name,
                   struct object_store **out, struct branch_line *line,
-                  struct error *error)
+                  struct buffer *trail, struct error *error)
 {
     struct database parent = {0}, d = {0};
     t4_status status = database_find_pair(o, name, &parent, line, &d, error);
 
     if (status == T4_OK && !branch_is_ready(line))
         status = branch_missing(name, error);
+    if (status == T4_OK && trail != NULL)
+        buffer_append_slice(trail, buffer_slice(&d.trail));
     *out = status == T4_OK ? object_view(d.store, object_folder(d.store)) : NULL;
     database_close(&d);
     database_close(&parent);

@@ -5,6 +5,10 @@
  */
 #include "log/objectlog/hosted.h"
 
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "base/hints.h"
 #include "data/branch/branch_int.h"
 #include "format/servers.h"
 
@@ -127,6 +131,35 @@ branch_confirm_removal(const struct branch_options *o, const char *name, uint64_
     if (status == T4_OK && r->counter == 0)
         status = T4_E_NOTFOUND;
     database_close(&own);
+    return status;
+}
+
+/* A removal raises the counter, and so do a repair and a re-seed. */
+t4_status
+branch_check_trail(const struct branch_options *o, const char *name,
+                   const struct buffer *trail, struct error *error)
+{
+    const struct trail_step *step = (const void *)trail->data;
+    t4_status status = T4_OK;
+    bool is_listed = true;
+
+    ASSERT(trail->len % sizeof *step == 0);
+    for (size_t i = 0; is_listed && i < trail->len / sizeof *step; i++) {
+        const struct registry *r;
+        struct database owner;
+
+        database_at(o, step[i].owner, &owner);
+        status = objectlog_read_registry(owner.log, &r, error);
+        is_listed = status == T4_OK && registry_find(r, step[i].child) != NULL;
+        if (status == T4_OK && !is_listed && r->counter < step[i].counter) {
+            error_set(error, T4_E_UNAVAILABLE,
+                      "the store %s has gone back to before the fork of %s: the counter "
+                      "of " REGISTRY_KEY " is %" PRIu64 ", but was %" PRIu64,
+                      object_url(owner.store), name, r->counter, step[i].counter);
+            status = error_hint(error, RECOVER_HINT);
+        }
+        database_close(&owner);
+    }
     return status;
 }
 
