@@ -126,6 +126,15 @@ uint64_t usual_latency(void);
 /* A task that checks one server while it takes no writes. */
 void service_monitor(void *server);
 
+/* --- members.c ----------------------------------------------------------------------- */
+
+void members_see_log(const char *line);
+/*
+ * A rebuilt directory is a new voter.  If another voter restarts before the list says so, they
+ * wait for the old one, perhaps forever.  Returns true if the operator has ended such a wait.
+ */
+bool members_end_wait_for_directory(void);
+
 /* --- voters.c ------------------------------------------------------------------------ */
 
 void voters_see_log(const struct server *s, const char *line);

@@ -476,12 +476,16 @@ guest_visit(struct guest *g, int signal)
 /* --- the end ------------------------------------------------------------------------- */
 
 static void
-expect_service(struct guest *g, struct server *s, uint64_t deadline)
+expect_service(struct guest *g, struct server *s, uint64_t *deadline)
 {
-    for (struct call c = {.server = s}; !is_served(g, &c); nap(1000, 1000))
-        if (sim_now() > deadline)
+    for (struct call c = {.server = s}; !is_served(g, &c); nap(1000, 1000)) {
+        if (sim_now() <= *deadline)
+            continue;
+        if (!members_end_wait_for_directory())
             sim_fail("no-healing", "%s does not serve %s: %s", s->name, name_of(g).key,
                      c.message);
+        *deadline = sim_now() + 2 * MINUTE + world.member_wait_ns;
+    }
 }
 
 static const struct server *
@@ -503,7 +507,7 @@ guests_check_end(void)
     EACH_GUEST (g)
         for (unsigned i = 0; guest_has_been(g, SERVED, SIM_NEVER) && i < world.n_servers;
              i++)
-            expect_service(g, world.servers[i], deadline);
+            expect_service(g, world.servers[i], &deadline);
     deadline = sim_now() + 12 * world.sleep_after_ns + 2 * MINUTE;
     while (server_with_awake_guest() != NULL) {
         if (sim_now() > deadline)

@@ -134,6 +134,27 @@ end_wait_for(const struct server *gone)
     sim_count("ended waits for a removed member");
 }
 
+static bool has_set_aside; /* a server has replaced a hosted database's directory */
+
+void
+members_see_log(const char *line)
+{
+    has_set_aside |= strstr(line, " directory is damaged; rebuilding it ") != NULL;
+}
+
+bool
+members_end_wait_for_directory(void)
+{
+    bool waits = false;
+
+    for (unsigned i = 0; i < world.n_servers; i++)
+        waits |= process_said(world.servers[i]->process, "too few voters have kept");
+    if (!waits || !has_set_aside || !world.waits_forever)
+        return false;
+    end_wait_for(NULL);
+    return true;
+}
+
 static bool
 may_still_vote(const struct server *gone)
 {

@@ -229,7 +229,8 @@ void
 tenants_expect_healing(const char *name, uint64_t began, const char *what,
                        const char *why)
 {
-    if (is_quiet_for(TROUBLE_ANY, began, HEALING_NS + world.member_wait_ns))
+    if (is_quiet_for(TROUBLE_ANY, began, HEALING_NS + world.member_wait_ns) &&
+        !members_end_wait_for_directory())
         sim_fail("no-healing", "%s of %s does not finish: %s", what, name, why);
     nap(100, 2000);
 }
