@@ -435,6 +435,7 @@ def restore_backup(d: "Drill") -> None:
                  f"--above-revision={time.time_ns() // 1000}"]
     tiredly(d, *words)
     d.ledger.excuse("the restore")
+    d.restored_stores.add(site.store)
     for machine in site.machines[1:]:
         if d.rng.random() < 0.5:
             machine.swap_disk()

@@ -355,6 +355,17 @@ free_last_directory(struct recovery_plan *p)
     return true;
 }
 
+/* Only a store lists branches, so a directory cannot add one that the store lacks. */
+static const struct found_database *
+branch_missing_in(const struct found_copy *store, const struct found_copy *directory)
+{
+    EACH_DATABASE (d, directory)
+        if (database_counts(d) && !database_is_tenant(d) &&
+            copy_find(store, d->name) == NULL)
+            return d;
+    return NULL;
+}
+
 /* The store has nothing that can be used. */
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
@@ -381,7 +392,8 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         plan_note_unseen(p, "the primary's servers and their data directories");
     if (has_standby && is_empty && !old->has_reseed_mark &&
         database_contains(directory, copied) &&
-        copied->summary.last_index >= directory->stored_index)
+        copied->summary.last_index >= directory->stored_index &&
+        branch_missing_in(p->standby, directory->copy) == NULL)
         repair(p, p->primary, p->standby, false,
                "Copy the objects back from the standby. The data directories have the "
                "rest.");
@@ -450,10 +462,7 @@ unlisted_branch(const struct recovery_plan *p)
     if (own == NULL || !database_contains(own, own_database(p->primary)) ||
         own->copy->is_fleet)
         return NULL;
-    EACH_DATABASE (d, own->copy)
-        if (database_counts(d) && copy_find(p->primary, d->name) == NULL)
-            return d;
-    return NULL;
+    return branch_missing_in(p->primary, own->copy);
 }
 
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
