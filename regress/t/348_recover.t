@@ -12,6 +12,7 @@ import glob
 import json
 import os
 import shutil
+import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -156,6 +157,43 @@ def branch(d):
     plan = look(d, east.store, copy, "--to=" + east.new_store())
     yield commands(plan) == [("run", "store", "reseed")] and any("all of unused" in loss["text"] for loss in plan["steps"][0]["gives_up"]), \
         "a re-seed from a copied directory names the branch that only the store has", plan
+
+
+@case("asynchronous", standby=True, hosted="branch")
+def late_branch(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.kill()
+    shutil.rmtree(path_of(west.store) + "/branches+")
+    empty(path_of(east.store))
+    plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "reseed")], "a standby that has not copied a branch yet does not fill the store", plan
+
+
+@case("asynchronous", seal=True)
+def sealed_remains(d):
+    east = d.world.primary
+    east.kill()
+    *_, last = sorted(glob.glob(path_of(east.store) + "/wal+/*"))
+    zero(last)
+    os.rename(last, aside := d.world.new_name("slot"))
+    empty(path_of(east.store))
+    os.rename(aside, last)
+    done = d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store, *d.world.seal_flags)
+    yield done.returncode == 0, "a damaged segment that is left does not stop a re-seed", done
+
+
+@case("lock")
+def set_back(d):
+    east = d.world.primary
+    with d.frozen():
+        empty(path_of(east.store))
+        subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+    words = ("store", "reseed", "--endpoints=" + ",".join(m.address for m in east.machines), "--to=" + east.new_store(), "--accept-loss")
+    for machine in east.machines:
+        d.ledger.write(machine, "")
+    yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
 
 
 @case("majority", users=True)
