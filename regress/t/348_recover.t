@@ -171,6 +171,17 @@ def late_branch(d):
     yield commands(plan) == [("run", "store", "reseed")], "a standby that has not copied a branch yet does not fill the store", plan
 
 
+@case("single")
+def short_gap(d):
+    east = d.world.primary
+    machine, book = east.machines[0], d.ledger.books[""]
+    machine.swap_disk()
+    os.unlink(sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-2])
+    step, = look(d, east.store)["steps"]
+    yield "--accept-loss" in step["words"] and step["gives_up"][0]["after_revision"] == max(book.meaning) - 2, \
+        "a gap that the next segment proves is a loss, however short", step
+
+
 @case("asynchronous", seal=True)
 def sealed_remains(d):
     east = d.world.primary

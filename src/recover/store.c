@@ -279,7 +279,8 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
     uint64_t fences =
         d->lock.term > end->intact.term ? 2 * (d->lock.term - end->intact.term) : 0;
     /* A leader that dies leaves a gap among the segments that were on their way. */
-    bool has_gap = end->known_index > index && end->last - end->first >= WINDOW_MAX;
+    bool has_gap = end->known_index > index &&
+                   (end->has_proven_gap || end->last - end->first >= WINDOW_MAX);
 
     d->damaged_entries = end->n_damaged > fences ? end->n_damaged - fences : 0;
     d->stored_index = has_gap || is_broken ? end->known_index : index;

@@ -176,6 +176,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
 {
     const struct manifest_object *m = &c->manifest;
     char after[SLOT_KEY_BYTES] = "wal/";
+    struct segment newest = {0}; /* only its numbers stay valid */
     uint64_t marked_term = 0;
     t4_status status;
 
@@ -193,8 +194,10 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
         struct segment s;
 
         status = read_slot(c, slot, &state, &s, error);
-        if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index)
+        if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
+            newest = s;
+        }
         if (status == T4_OK && state == SLOT_SEGMENT && slot >= down_to &&
             e->n_damaged == 0 && s.term > e->last_term)
             e->last_term = s.term;
@@ -215,6 +218,8 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     }
     /* The leader that put the marks may have gone on in a free slot below them. */
     e->is_marked = marked_term > e->intact.term;
+    e->has_proven_gap = !newest.fence && newest.term >= e->intact.term &&
+                        segment_was_sent_after(&newest, e->intact.last_index);
     buffer_free(&c->object);
     return status;
 }

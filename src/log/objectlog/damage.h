@@ -39,6 +39,7 @@ struct chain_end {
     struct chain_floor intact;
     int64_t revision;
     uint64_t known_index; /* the newest entry of any intact segment */
+    bool has_proven_gap;  /* one was sent only after a missing slot had been filled */
     uint64_t last_term;   /* of the intact segments after all damage; 0: there are none */
 };
 
