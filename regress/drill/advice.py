@@ -115,6 +115,8 @@ class Operator:
         site.store = url
         if source:
             site.standby_of = source
+        if disk and disk.machine.disk is disk:
+            disk.machine.stop()  # if it runs, it hangs in its start, and the plan has not seen that
         for machine in [disk.machine] if disk else site.machines[:1] if "--from-snapshot" in flags else site.machines:
             if not machine.runs:
                 if machine.disk is not disk:

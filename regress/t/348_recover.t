@@ -14,6 +14,7 @@ import os
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -169,6 +170,35 @@ def late_branch(d):
     empty(path_of(east.store))
     plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
     yield commands(plan) == [("run", "store", "reseed")], "a standby that has not copied a branch yet does not fill the store", plan
+
+
+@case("asynchronous", standby=True, hosted="branch")
+def lagging_branch(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    for _ in range(2):
+        d.ledger.write(east.machines[0], "preview", durable=True)
+    east.kill()
+    empty(path_of(east.store))
+    plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "reseed")], "nor does one whose copy of a branch lags", plan
+
+
+@case("lock", hosted="fleet")
+def displaced(d):
+    east = d.world.primary
+    old = [machine.disk.path for machine in east.machines]
+    lock, = glob.glob(path_of(east.store) + "/db/blue.*/leader-lock")
+    d.must("its members", lambda: d.ledger.write(east.machines[0], "blue") and b"members 3" in Path(lock).read_bytes())
+    east.kill()
+    d.world.t4("recover", f"--object-store={east.store}/catalog", "--accept-loss", "--take-over-now")
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new servers", lambda: all(machine.leads() for machine in east.machines))
+    plan = look(d, *old, "--endpoints=" + ",".join(m.address for m in east.machines))
+    yield "blue" in str(plan["steps"]), "a tenant does not wait for disks that new ones have replaced", plan
 
 
 @case("single")

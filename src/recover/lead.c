@@ -60,6 +60,19 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
     return holder;
 }
 
+/* Another directory serves at its address now, so it is not going to be started. */
+static bool
+is_displaced(const struct recovery_plan *p, const struct found_copy *c)
+{
+    EACH_COPY (other, p->inventory)
+        if (!c->is_running && is_primary_directory(p, other) &&
+            (own_database(other)->leads || own_database(other)->follows) &&
+            c->peer_address[0] != '\0' &&
+            strcmp(c->peer_address, other->peer_address) == 0)
+            return true;
+    return false;
+}
+
 static struct found_database *
 find_member(const struct recovery_plan *p, const struct found_database *stored,
             const struct lock_member *m)
@@ -73,6 +86,7 @@ find_member(const struct recovery_plan *p, const struct found_database *stored,
         struct found_database *d = servable(p, c, stored);
 
         if (d != NULL && c->member_id == m->id && !d->is_diverged &&
+            !is_displaced(p, c) &&
             (takes_any_directory ||
              (!d->is_copied && cluster_same_directory(d->incarnation, m->incarnation))) &&
             (member == NULL || database_beats(d, member)))

@@ -366,6 +366,21 @@ branch_missing_in(const struct found_copy *store, const struct found_copy *direc
     return NULL;
 }
 
+/* A repair names the copy's last leader as the one whose directory may continue the log. */
+static bool
+can_continue(const struct found_copy *directory, const struct found_copy *standby)
+{
+    EACH_DATABASE (d, directory) {
+        const struct found_database *copied = copy_find(standby, d->name);
+
+        if (database_counts(d) && copied != NULL &&
+            (copied->summary.last_index < d->stored_index ||
+             copied->summary.term < d->summary.last_term))
+            return false;
+    }
+    return branch_missing_in(standby, directory) == NULL;
+}
+
 /* The store has nothing that can be used. */
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
@@ -391,9 +406,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     if (directory == NULL && (old == NULL || old->standing == STANDING_KEPT))
         plan_note_unseen(p, "the primary's servers and their data directories");
     if (has_standby && is_empty && !old->has_reseed_mark &&
-        database_contains(directory, copied) &&
-        copied->summary.last_index >= directory->stored_index &&
-        branch_missing_in(p->standby, directory->copy) == NULL)
+        database_contains(directory, copied) && can_continue(directory->copy, p->standby))
         repair(p, p->primary, p->standby, false,
                "Copy the objects back from the standby. The data directories have the "
                "rest.");
