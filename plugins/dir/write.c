@@ -130,7 +130,7 @@ folders_length(const char *path)
 {
     int length = 0;
 
-    for (int i = 0; path[i] != '\0' && i < NAME_MOST - 25; i++)
+    for (int i = 0; i < NAME_MOST - 25 && path[i] != '\0'; i++)
         if (path[i] == '/')
             length = i + 1;
     return length;
