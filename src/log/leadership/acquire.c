@@ -381,6 +381,10 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         status = probing_result(l, error);
     if (status == T4_OK)
         status = acquire_bootstrap(l, error);
+    /* If the prefix is emptied while we wait, we must not found it anew with its ids. */
+    if (status == T4_OK && l->memory.lock_counter == 0 &&
+        !objectlog_lock(l->chain)->released)
+        status = acquire_note_counters(l, error);
     if (status == T4_OK)
         status = turn_wait(l, error);
     if (status != T4_OK)
