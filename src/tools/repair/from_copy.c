@@ -16,6 +16,7 @@ struct pair {
     struct repair *own, *copy;
     struct copier *lister;
     bool takes_all;    /* a new manifest will name whatever is there */
+    bool has_remains;  /* the store still has one of the copy's objects */
     uint64_t end_slot; /* the copy's slots from here on may belong to another history */
 };
 
@@ -124,6 +125,7 @@ put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *
     uint64_t first, last = 0;
     bool is_needed = p->takes_all;
 
+    p->has_remains |= is_here;
     if (slot_key_parse(slice_str(key), &last))
         is_needed |= last >= m->floor.next_slot;
     else if (archive_key_parse(slice_str(key), &first, &last))
@@ -194,6 +196,8 @@ put_back_all(struct pair *p, struct error *error)
     status = check_same_history(p, error);
     for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
         status = each_of_copy(p, kinds[i], put_back_if_needed, error);
+    /* Running servers put their ids into an emptied prefix. */
+    was_empty |= !has_manifest && !p->has_remains;
     /* Otherwise the store's own folders know better which branches exist. */
     for (size_t i = 0; i < sizeof lists / sizeof *lists && status == T4_OK && was_empty;
          i++)
