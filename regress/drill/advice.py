@@ -220,12 +220,13 @@ class Operator:
         return bool(keep or plan.get("plan") or any(step["action"] != "wait" for step in plan["steps"]))
 
     def replace_missing(self, plan: dict) -> None:
-        """A backup has no branches."""
+        """A backup has no branches, and a tenant may have lost all of its log."""
         store = next((copy for copy in plan["copies"] if copy["name"] == plan.get("next_store")), None)
         for name, book in self.ledger.books.items():
             if name and store and "revision" in store and not book.promised and self.world.primary.running() and \
-                    all(d["name"] != name for d in store["databases"]):
+                    all(d["name"] != name or self.ledger.met_new_database for d in store["databases"]):
                 self.drill.replace_hosted(name)
+                self.ledger.met_new_database = False
 
     # --- the fifth check ---
 

@@ -166,6 +166,14 @@ def late_branch(d):
     d.must("the standby", lambda: d.operator.is_well(30) is None)
     west.kill()
     east.kill()
+    ids = Path(path_of(east.store), "cluster")
+    mark = ids.read_bytes()
+    empty(path_of(east.store))
+    ids.write_bytes(mark)  # as a running server does
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    plan = look(d, east.store)
+    yield [copy["databases"][0]["name"] for copy in plan["copies"] if copy["name"] == east.store and copy["databases"]] == ["preview"], \
+        "a repair from the standby brings the branches back", plan
     shutil.rmtree(path_of(west.store) + "/branches+")
     empty(path_of(east.store))
     plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
@@ -202,6 +210,21 @@ def displaced(d):
 
 
 @case("single")
+def emptied_while_waiting(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    machine.stop()
+    machine.start("--leadership-lease=10m")
+    d.must("a long lease", machine.leads)
+    machine.swap_disk()
+    machine.start()
+    d.must("the wait", lambda: "not leading yet" in machine.last_log())
+    empty(path_of(east.store))
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs, "a new server that waits for the lock does not found the database anew", machine.last_log()
+
+
+@case("single")
 def short_gap(d):
     east = d.world.primary
     machine, book = east.machines[0], d.ledger.books[""]
@@ -235,6 +258,20 @@ def set_back(d):
     for machine in east.machines:
         d.ledger.write(machine, "")
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
+
+
+@case("single", standby=True, hosted="fleet")
+def restored_beside_promoted(d):
+    east, west = d.world.sites
+    east.kill()
+    west.stop()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    west.start()
+    yield serves(d, west.machines[0], "blue"), "the promoted site has a write"
+    d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + (restored := east.new_store()))
+    plan = look(d, west.store, restored)
+    yield sorted(plan["choices"]) == sorted([west.store, restored]), "a restored backup beside it needs a choice", plan
 
 
 @case("majority", users=True)

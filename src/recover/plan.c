@@ -236,9 +236,9 @@ note_waits(struct recovery_plan *p, const struct start *start)
     else if (start->will_upload)
         step_add(p, ACTION_WAIT, p->primary,
                  "Wait for the leader to upload the lost writes again.");
-    if (p->standby != NULL &&
-        (p->standby->copier_problem != NULL || p->standby->check.problems > 0) &&
-        p->steps.len == 0)
+    if (p->standby != NULL && (p->standby->copier_problem != NULL
+                                   ? start->has_leader
+                                   : p->standby->check.problems > 0 && p->steps.len == 0))
         step_add(p, ACTION_WAIT, p->standby,
                  "Wait for the standby to copy again. If it does not, stop its servers, "
                  "and start "

@@ -544,6 +544,16 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
 
 /* --- branches, tenants and other objects -------------------------------------------- */
 
+/* A standby's servers would refuse a write. */
+static const char *
+primary_endpoints(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && c->is_running && !plan_stops(p, c))
+            return c->endpoint;
+    return "";
+}
+
 static void
 give_up_hosted(struct recovery_plan *p, const struct found_database *d)
 {
@@ -559,7 +569,7 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
             inventory_text(p->inventory, "Restore %s into the running fleet.", d->name));
         step_word(p, s, "%s", c->url);
         step_word(p, s, "--only=%s", d->name);
-        s->endpoints = "";
+        s->endpoints = primary_endpoints(p);
         step_loses_after(p, s, saved, "");
         return;
     }
@@ -582,15 +592,20 @@ is_gone(const struct found_database *d)
 bool
 refill_hosted(struct recovery_plan *p)
 {
-    bool needs_repair = false, needs_reseed = false;
+    bool needs_repair = false, needs_reseed = false, only_directory_has_all = false;
 
     EACH_DATABASE (d, p->primary) {
+        const struct found_database *best = best_directory(p, d->name);
+
         if (d->name[0] != '\0' && d->state == STATE_SOUND && refill_set_back(p, d))
             return true;
         needs_repair |= d->state != STATE_SOUND && d->state != STATE_SILENT;
-        needs_reseed |= is_gone(d) && best_directory(p, d->name) != NULL;
+        needs_reseed |= is_gone(d) && best != NULL;
+        only_directory_has_all |=
+            d->state == STATE_EMPTY && best != NULL && p->standby != NULL &&
+            !database_contains(copy_find(p->standby, d->name), best);
     }
-    if (needs_repair && refill_objects(p))
+    if (needs_repair && !only_directory_has_all && refill_objects(p))
         return true;
     if (needs_reseed && best_directory(p, "") != NULL)
         refill_by_reseed(p, true);
@@ -614,7 +629,7 @@ refill_lost_hosted(struct recovery_plan *p)
         step_word(p, s, "%s", (*dropped)->name);
         step_word(p, s, "--id=%016" PRIx64, (*dropped)->dropped_id);
         step_word(p, s, "--force");
-        s->endpoints = "";
+        s->endpoints = primary_endpoints(p);
         s->needs_no_settings = true;
     }
     EACH_DATABASE (d, p->primary)

@@ -86,8 +86,9 @@ was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
         return true;
     if (!ours->has_state || !(k = databases_compare(ours, theirs)).other_was_promoted)
         return false;
+    /* A restored backup is a decision too. */
     if (k.relation == COPY_FORKED)
-        return !is_standby || old->kind == KIND_DIRECTORY;
+        return k.next.cause != ERA_BACKUP && (!is_standby || old->kind == KIND_DIRECTORY);
     return !is_standby && strcmp(old->address, promoted->address) != 0;
 }
 
