@@ -28,6 +28,16 @@ def listing(folder: str) -> dict:
             for stat in [os.lstat(os.path.join(root, name))]}
 
 
+def move_away(path: str, aside: str) -> None:
+    """A store's own folder stays, because a server that has it open would follow it."""
+    if not os.path.isdir(path):
+        os.rename(path, aside)
+        return
+    os.mkdir(aside)
+    for name in set(os.listdir(path)) - {".lock", ".tmp"}:
+        os.rename(os.path.join(path, name), os.path.join(aside, name))
+
+
 class Operator:
     def __init__(self, drill: "Drill") -> None:
         self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
@@ -112,6 +122,8 @@ class Operator:
         site = disk.machine.site if disk else self.site_of(url, step["standby"])
         if site.store != url:
             site.stop()
+        elif not url.startswith(self.world.url(site.folder)):  # its machines are back, and run on a backup
+            site.reconnect()
         site.store = url
         if source:
             site.standby_of = source
@@ -155,9 +167,7 @@ class Operator:
                 machine.swap_disk()
             self.forget(lambda disk: disk.path == place)
         elif action == "clear" and os.path.exists(path_of(place) or place):
-            os.rename(path_of(place) or place, aside := world.new_name("aside"))
-            if os.path.isdir(aside):
-                os.mkdir(path_of(place))
+            move_away(path_of(place) or place, world.new_name("aside"))
         elif action == "wait":
             self.wait(step)
         elif action == "other" and step["standby"] and world.other is not world.primary:

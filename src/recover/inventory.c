@@ -166,7 +166,8 @@ copy_role(const struct inventory *i, const struct found_copy *c)
     enum store_role role;
 
     if (c->kind != KIND_DIRECTORY || own == NULL || stored == NULL ||
-        stored->lineage != own->lineage || stored->lock.counter == 0)
+        stored->lineage != own->lineage || stored->lock.counter == 0 ||
+        stored->standing == STANDING_GIVEN_UP)
         return role_of_store(c);
     role = role_of_store(store); /* the directory may have stopped before a change */
     return role == STORE_IS_MOVED || role == STORE_IS_MOVING ? role_of_store(c) : role;
