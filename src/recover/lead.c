@@ -60,6 +60,12 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
     return holder;
 }
 
+static bool
+share_address(const struct found_copy *a, const struct found_copy *b)
+{
+    return a->peer_address[0] != '\0' && strcmp(a->peer_address, b->peer_address) == 0;
+}
+
 /* Another directory serves at its address now, so it is not going to be started. */
 static bool
 is_displaced(const struct recovery_plan *p, const struct found_copy *c)
@@ -67,8 +73,7 @@ is_displaced(const struct recovery_plan *p, const struct found_copy *c)
     EACH_COPY (other, p->inventory)
         if (!c->is_running && is_primary_directory(p, other) &&
             (own_database(other)->leads || own_database(other)->follows) &&
-            c->peer_address[0] != '\0' &&
-            strcmp(c->peer_address, other->peer_address) == 0)
+            share_address(c, other))
             return true;
     return false;
 }
@@ -93,6 +98,22 @@ find_member(const struct recovery_plan *p, const struct found_database *stored,
             member = d;
     }
     return member;
+}
+
+/* A machine whose old disk has returned has two members, but can run only one. */
+static bool
+yields_address(const struct recovery_plan *p, const struct found_database *stored,
+               const struct found_database *d)
+{
+    for (uint32_t k = 0; k < stored->lock.n_members; k++) {
+        const struct found_database *other =
+            find_member(p, stored, &stored->lock.member[k]);
+
+        if (other != NULL && share_address(d->copy, other->copy) &&
+            database_beats(other, d))
+            return true;
+    }
+    return false;
 }
 
 static bool
@@ -139,6 +160,8 @@ judge_members(struct recovery_plan *p, const struct found_database *stored,
          m++) {
         struct found_database *d = find_member(p, stored, m);
 
+        if (d != NULL && yields_address(p, stored, d))
+            continue;
         present += d != NULL;
         /* One that has started without some of its entries also knows that from the store. */
         intact += d != NULL && d->has_state && !d->is_uncertain && !d->is_damaged &&

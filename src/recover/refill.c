@@ -397,6 +397,9 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         (old->state == STATE_EMPTY || old->state == STATE_ROOTLESS) &&
         (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
     bool has_standby = database_counts(copied) && copied->state == STATE_SOUND;
+    /* Until a running cluster has put its list back, a repair would make a single server's lock. */
+    bool hides_cluster = is_empty && directory != NULL && directory->copy->is_running &&
+                         directory->copy->n_servers > 0 && p->primary->n_servers == 0;
 
     if (old != NULL && old->state == STATE_SILENT)
         plan_note_unseen(
@@ -405,7 +408,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
                               p->primary->name));
     if (directory == NULL && (old == NULL || old->standing == STANDING_KEPT))
         plan_note_unseen(p, "the primary's servers and their data directories");
-    if (has_standby && is_empty && !old->has_reseed_mark &&
+    if (has_standby && is_empty && !old->has_reseed_mark && !hides_cluster &&
         database_contains(directory, copied) && can_continue(directory->copy, p->standby))
         repair(p, p->primary, p->standby, false,
                "Copy the objects back from the standby. The data directories have the "
