@@ -261,7 +261,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     }
     if (is_sound && !start.accept_loss && check_objects(p))
         is_sound = false;
-    if (is_sound)
+    if (is_sound && !start.accept_loss &&
+        !start.will_upload) /* it reads the primary's log */
         settle_old_site(p);
     if (is_sound || p->can_start || keep != NULL)
         remove_abandoned(p);
