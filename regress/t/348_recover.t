@@ -11,6 +11,7 @@ import concurrent.futures
 import glob
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -246,6 +247,24 @@ def sealed_remains(d):
     os.rename(aside, last)
     done = d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store, *d.world.seal_flags)
     yield done.returncode == 0, "a damaged segment that is left does not stop a re-seed", done
+
+
+@case("lock")
+def forced_repair(d):
+    east = d.world.primary
+
+    def members(key):
+        return set(re.findall(rb"^member (\w+)$", Path(path_of(east.store), key).read_bytes(), re.M))
+
+    d.must("the sync set", lambda: d.ledger.write(east.machines[0], "") and len(members("leader-lock")) == 3)
+    east.kill()
+    old = members("leader-lock")
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new list", lambda: not any(member in Path(path_of(east.store), "servers").read_bytes() for member in old))
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force")
+    yield members("leader-lock") == old, "a forced repair does not hand the lock to servers with empty disks"
 
 
 @case("lock")

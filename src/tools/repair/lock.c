@@ -118,9 +118,28 @@ find_format(struct repair *r, const struct survey *s, const struct manifest_obje
     return status == T4_E_CORRUPT ? T4_OK : status;
 }
 
-static void
-name_members(const struct repair *r, struct lock_object *l)
+/* New servers list themselves while they wait for the members that have the newest writes. */
+static bool
+awaits_unlisted_members(struct repair *r, uint64_t newest_term)
 {
+    if (r->lock_at.state != STORED_INTACT || r->lock.term < newest_term ||
+        r->lock.released)
+        return false;
+    for (uint32_t i = 0; i < r->lock.n_members; i++)
+        if (servers_find(&r->servers, r->lock.member[i].id) == NULL)
+            return true;
+    return false;
+}
+
+static void
+name_members(struct repair *r, uint64_t newest_term, struct lock_object *l)
+{
+    if (awaits_unlisted_members(r, newest_term)) {
+        for (uint32_t i = 0; i < r->lock.n_members; i++)
+            l->member[l->n_members++] =
+                (struct lock_member){r->lock.member[i].id, cluster_stand_in(l->holder)};
+        return;
+    }
     for (uint32_t i = 0; i < r->servers.n; i++) {
         const struct listed_server *s = &r->servers.server[i];
 
@@ -178,7 +197,7 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
     if (status == T4_OK && l->move == MOVE_NONE)
         status = mark_promotion(r, l, error);
     if (!is_async && l->move == MOVE_NONE)
-        name_members(r, l);
+        name_members(r, s->term, l);
     if (l->n_members > 0) {
         l->rule = RULE_OBJECT;
         l->is_watched = true;
