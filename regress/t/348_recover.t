@@ -234,6 +234,9 @@ def short_gap(d):
     step, = look(d, east.store)["steps"]
     yield "--accept-loss" in step["words"] and step["gives_up"][0]["after_revision"] == max(book.meaning) - 2, \
         "a gap that the next segment proves is a loss, however short", step
+    last = sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-1]
+    os.rename(last, f"{os.path.dirname(last)}/{1 << 40:020}")
+    yield look(d, east.store)["steps"], "a gap of a trillion slots is not read one by one"
 
 
 @case("asynchronous", seal=True)

@@ -138,18 +138,39 @@ objectlog_give_up_end(struct objectlog *c, struct segment *fence, struct error *
 
 /* --- the end of the chain ----------------------------------------------------------- */
 
+struct listed_slots {
+    struct chain_end *end;
+    struct buffer numbers; /* ascending */
+};
+
 static t4_status
 note_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
-    struct chain_end *e = arg;
+    struct listed_slots *l = arg;
     uint64_t slot;
 
     (void)info;
     if (slot_key_parse(key, &slot)) {
-        e->first += slot == e->first;
-        e->last = slot;
+        l->end->first += slot == l->end->first;
+        l->end->last = slot;
+        buffer_append(&l->numbers, &slot, sizeof slot);
     }
     return T4_OK;
+}
+
+/* The slots of a re-seed lie billions above those of the store before it.  We go downwards. */
+static uint64_t
+skip_free_slots(struct listed_slots *l, uint64_t slot)
+{
+    const uint64_t *number = (const void *)l->numbers.data;
+    size_t n = l->numbers.len / sizeof slot;
+    uint64_t lower;
+
+    while (n > 0 && number[n - 1] > slot)
+        n--;
+    l->numbers.len = n * sizeof slot;
+    lower = n > 0 ? number[n - 1] : l->end->intact.next_slot;
+    return slot > lower + WINDOW_MAX ? lower + WINDOW_MAX : slot;
 }
 
 static int64_t
@@ -176,6 +197,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
 {
     const struct manifest_object *m = &c->manifest;
     char after[SLOT_KEY_BYTES] = "wal/";
+    struct listed_slots listed = {.end = e};
     struct segment newest = {0}; /* only its numbers stay valid */
     uint64_t marked_term = 0;
     t4_status status;
@@ -188,11 +210,12 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     e->first = e->intact.next_slot;
     if (e->first > 0)
         slot_key(after, e->first - 1);
-    status = objectlog_walk(c, "wal/", after, note_listed, e, error);
+    status = objectlog_walk(c, "wal/", after, note_listed, &listed, error);
     for (uint64_t slot = e->last + 1; status == T4_OK && slot-- > e->intact.next_slot;) {
         enum slot_state state;
         struct segment s;
 
+        slot = skip_free_slots(&listed, slot);
         status = read_slot(c, slot, &state, &s, error);
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
@@ -220,6 +243,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     e->is_marked = marked_term > e->intact.term;
     e->has_proven_gap = !newest.fence && newest.term >= e->intact.term &&
                         segment_was_sent_after(&newest, e->intact.last_index);
+    buffer_free(&listed.numbers);
     buffer_free(&c->object);
     return status;
 }
