@@ -372,6 +372,8 @@ cache_delete(struct fleet *f, uint64_t id)
 {
     char path[PATH_BYTES];
 
+    if (is_open(f, id)) /* a standby serves a removed branch under a new name */
+        return;
     f->env->unlink(f->env->state, path_of(f, id, NOTE, path), NULL);
     temporary_remove(f->env, path_of(f, id, "", path));
     temporary_remove(f->env, path_of(f, id, DAMAGED_SUFFIX, path));
