@@ -41,11 +41,10 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
     bool is_whole = d->name[0] == '\0' || c->is_branch_server;
     struct plan_step *s =
         is_whole
-            ? step_add(
-                  p, ACTION_SET_ASIDE, c,
-                  "Move the data directory%s %s away, and leave it out from now on. t4 "
-                  "inspect and t4 wal export can still read it.",
-                  c->path != NULL ? "" : " of", c->name)
+            ? step_add(p, ACTION_SET_ASIDE, c,
+                       "Move the data directory%s %s away, and leave it out from now on. "
+                       "t4 inspect and t4 wal export can still read it.",
+                       c->path != NULL ? "" : " of", c->name)
             : step_add(
                   p, ACTION_SET_ASIDE, c,
                   "Move the folder %s of %s away. It holds that server's copy of %s.",
@@ -136,10 +135,9 @@ settle_old_site(struct recovery_plan *p)
         step_word(p, s, "--no-fence");
         return;
     }
-    s = step_command(
-        p, ACTION_RUN, old, "standby rejoin",
-        "Fence the old primary, and save the writes that only it has to files in the "
-        "current folder.");
+    s = step_command(p, ACTION_RUN, old, "standby rejoin",
+                     "Fence the old primary, and save the writes that only it has to "
+                     "files in the current folder.");
     step_word(p, s, "--object-store=%s", old->url);
     step_word(p, s, "--standby-of=%s", p->primary->url);
     EACH_COPY (c, p->inventory)

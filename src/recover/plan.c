@@ -95,15 +95,13 @@ is_blocked(struct recovery_plan *p, const struct found_copy *keep)
         else if (c->is_denied && !c->is_linked && keep == NULL)
             step_add(p, ACTION_OTHER, c,
                      "Check the credentials and the seal key for %s. If you have lost "
-                     "them for "
-                     "good, choose another copy with --keep.",
+                     "them for good, choose another copy with --keep.",
                      c->name);
         else if (c->is_running && c->endpoint == NULL)
-            step_add(
-                p, ACTION_STOP, c,
-                "A server is using %s. Name it with --endpoints; if it does not answer "
-                "there, stop it.",
-                c->path);
+            step_add(p, ACTION_STOP, c,
+                     "A server is using %s. Name it with --endpoints; if it does not "
+                     "answer there, stop it.",
+                     c->path);
     return p->steps.len > 0;
 }
 
@@ -206,19 +204,16 @@ note_doubts(struct recovery_plan *p)
                      "Not all objects of %s could be read. Try again.", c->name);
         if ((c->kind == KIND_SNAPSHOT || c->kind == KIND_FLEET_BACKUP) && own != NULL &&
             p->best != NULL && own->revision > p->best->revision)
-            step_add(
-                p, ACTION_OTHER, c,
-                "Check %s, which has a higher revision than the database. If it is this "
-                "database's, choose it with --keep. Otherwise leave it out.",
-                c->name);
+            step_add(p, ACTION_OTHER, c,
+                     "Check %s, which has a higher revision than the database. If it is "
+                     "this database's, choose it with --keep. Otherwise leave it out.",
+                     c->name);
     }
     if (branch != NULL && own_database(branch->copy)->leads)
         step_add(p, ACTION_OTHER, branch->copy,
                  "Check the branch %s, which the store does not list. Unless you have "
-                 "just removed "
-                 "it, the store was set back: stop the servers, and fill a new one with "
-                 "t4 store "
-                 "reseed --data-dir.",
+                 "just removed it, the store was set back: stop the servers, and fill a "
+                 "new one with t4 store reseed --data-dir.",
                  branch->name);
 }
 
@@ -226,11 +221,10 @@ static void
 note_waits(struct recovery_plan *p, const struct start *start)
 {
     if (!start->has_leader && p->steps.len == 0)
-        step_add(
-            p, ACTION_WAIT, p->primary,
-            "Wait for the servers to elect a leader; /readyz says what they wait for. If "
-            "their --member-wait is long and a member is lost, restart them with a short "
-            "one.");
+        step_add(p, ACTION_WAIT, p->primary,
+                 "Wait for the servers to elect a leader; /readyz says what they wait "
+                 "for. If their --member-wait is long and a member is lost, restart them "
+                 "with a short one.");
     if (start->has_leader && (start->will_upload || p->primary->check.problems > 0))
         refill_by_leader(p);
     else if (start->will_upload)
@@ -241,8 +235,7 @@ note_waits(struct recovery_plan *p, const struct start *start)
                                    : p->standby->check.problems > 0 && p->steps.len == 0))
         step_add(p, ACTION_WAIT, p->standby,
                  "Wait for the standby to copy again. If it does not, stop its servers, "
-                 "and start "
-                 "them with empty data directories and an empty prefix.");
+                 "and start them with empty data directories and an empty prefix.");
 }
 
 static void
@@ -261,8 +254,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     }
     if (is_sound && !start.accept_loss && check_objects(p))
         is_sound = false;
-    if (is_sound && !start.accept_loss &&
-        !start.will_upload) /* it reads the primary's log */
+    /* That step needs the whole log of the primary. */
+    if (is_sound && !start.accept_loss && !start.will_upload)
         settle_old_site(p);
     if (is_sound || p->can_start || keep != NULL)
         remove_abandoned(p);

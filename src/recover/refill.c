@@ -347,8 +347,8 @@ free_last_directory(struct recovery_plan *p)
     step_stop(p, last->copy);
     step_add(p, ACTION_CLEAR, last->copy,
              "Delete the file " SITE_KEY
-             " in the data directory of %s. It is the best copy, but "
-             "that file says that another site is the primary.",
+             " in the data directory of %s. It is the best copy, but that file says that "
+             "another site is the primary.",
              last->copy->name)
         ->place = inventory_text(p->inventory, "%s/" SITE_KEY,
                                  last->copy->path != NULL ? last->copy->path : "");
@@ -426,10 +426,9 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     else if (backup != NULL && backup->kind != KIND_DIRECTORY)
         restore_backup(p, backup);
     else
-        step_add(
-            p, ACTION_OTHER, NULL,
-            "No usable copy was found. Name more data directories, the standby's store, "
-            "or a backup.");
+        step_add(p, ACTION_OTHER, NULL,
+                 "No usable copy was found. Name more data directories, the standby's "
+                 "store, or a backup.");
 }
 
 /* Returns a copy that has seen a later state of this stored database, or NULL. */
@@ -576,12 +575,12 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
         step_loses_after(p, s, saved, "");
         return;
     }
-    s = step_add(
-        p, ACTION_OTHER, NULL,
-        "No copy of %s was found. Name a backup or more data directories, or remove it "
-        "with %s.",
-        d->name,
-        database_is_tenant(d) ? "t4 database drop --force" : "t4 branch unfork --force");
+    s = step_add(p, ACTION_OTHER, NULL,
+                 "No copy of %s was found. Name a backup or more data directories, or "
+                 "remove it with %s.",
+                 d->name,
+                 database_is_tenant(d) ? "t4 database drop --force"
+                                       : "t4 branch unfork --force");
     s->place = d->name;
     step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
 }
@@ -661,11 +660,10 @@ refill_objects(struct recovery_plan *p)
                "Make the lost objects anew from the rest of the store.");
     else if (check->problems > 0 && own_database(p->primary)->lock.released &&
              best_directory(p, "") == NULL)
-        step_loses(
-            repair(p, p->primary, NULL, false,
-                   "Rebuild the lost objects from the rest of the store. If a problem "
-                   "is left, choose a backup with --keep."),
-            NULL, "the history that needs an object which cannot be rebuilt");
+        step_loses(repair(p, p->primary, NULL, false,
+                          "Rebuild the lost objects from the rest of the store. If a "
+                          "problem is left, choose a backup with --keep."),
+                   NULL, "the history that needs an object which cannot be rebuilt");
     else
         return false;
     return true;
@@ -697,8 +695,8 @@ refill_by_leader(struct recovery_plan *p)
     }
     s = step_command(
         p, ACTION_WAIT, p->primary, "store repair",
-        "Keep the servers running. The leader rebuilds lost objects once its scrub "
-        "has found them. If you cannot wait, rebuild them from the store alone:");
+        "Keep the servers running. The leader rebuilds lost objects once its scrub has "
+        "found them. If you cannot wait, rebuild them from the store alone:");
     step_word(p, s, "--object-store=%s", p->primary->url);
     step_word(p, s, "--force");
     step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");

@@ -245,19 +245,17 @@ start_standby(struct recovery_plan *p)
     const struct found_database *own = own_database(store);
 
     if (store == NULL && had_standby(p))
-        step_add(
-            p, ACTION_OTHER, NULL,
-            "The database has no standby now. To get one, start servers with empty data "
-            "directories, an empty prefix, and --standby-of=%.*s.",
-            (int)strcspn(p->store_url, "?"), p->store_url)
+        step_add(p, ACTION_OTHER, NULL,
+                 "The database has no standby now. To get one, start servers with empty "
+                 "data directories, an empty prefix, and --standby-of=%.*s.",
+                 (int)strcspn(p->store_url, "?"), p->store_url)
             ->is_standby = true;
     if (store == NULL)
         return;
     if (own->state == STATE_SILENT) {
-        step_add(
-            p, ACTION_WAIT, store,
-            "Wait for the standby's store. If it is lost, start its servers with empty "
-            "data directories and another prefix.");
+        step_add(p, ACTION_WAIT, store,
+                 "Wait for the standby's store. If it is lost, start its servers with "
+                 "empty data directories and another prefix.");
         return;
     }
     if (must_copy_anew(p)) {

@@ -114,8 +114,9 @@ fetch_small(struct roots *r, const char *key, struct error *error)
         buffer_clear(&r->text);
     if (slice_has_prefix(buffer_slice(&r->text), slice_str(SEAL_MAGIC))) {
         error_set(error, T4_E_INVALID, "the store is sealed");
-        return error_hint(error, "write seal+ before its URL, and add "
-                                 "--object-store-encryption-key-file");
+        return error_hint(
+            error,
+            "write seal+ before its URL, and add --object-store-encryption-key-file");
     }
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }

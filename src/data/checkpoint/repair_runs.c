@@ -11,8 +11,7 @@
 #include "data/checkpoint/checkpoint_int.h"
 
 #define TURN_NS (30 * SECOND) /* then other work goes before more repairs of history */
-#define PATIENCE_NS                                                                      \
-    MINUTE /* with failed requests, before a new base replaces a rebuild */
+#define PATIENCE_NS MINUTE    /* with failed requests; then a new base is written */
 
 /*
  * A request of a rebuild has failed, so the next pass tries again.  But one source may be out of

@@ -17,8 +17,8 @@ struct recovery_options {
     uint64_t timeout_ns;
     bool is_alone;    /* let the surviving voters continue; not with accept_loss */
     bool accept_loss; /* false: only report */
-    bool
-        gives_up_lost_end; /* with accept_loss: a damaged or missing one, whatever the lock */
+    /* With accept_loss: a damaged or missing one, whatever the lock says. */
+    bool gives_up_lost_end;
     bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */
     void (*wait_second)(unsigned seconds_left);
