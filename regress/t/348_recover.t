@@ -115,6 +115,7 @@ def fork(d):
     lost = [loss["text"] for step in plan["steps"] for loss in step["gives_up"]]
     yield any(machine.disk.path in text for text in lost), "a choice names what it gives up", lost
     highest = max(d.ledger.books[""].meaning)
+    yield any(f"--above-revision={highest}" in step["words"] for step in plan["steps"]), "its re-seed names the other's last revision", plan
     d.world.t4("recover", *both, "--to=" + target, "--keep=" + old.path, "--apply=" + plan["plan"])
     d.ledger.books[""].promised = set(kept)
     machine.swap_disk(old)
@@ -294,6 +295,24 @@ def restored_beside_promoted(d):
     d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + (restored := east.new_store()))
     plan = look(d, west.store, restored)
     yield sorted(plan["choices"]) == sorted([west.store, restored]), "a restored backup beside it needs a choice", plan
+
+
+@case("single", hosted="fleet")
+def own_key(d):
+    east = d.world.primary
+    machine, keys = east.machines[0], Path(d.world.new_name("keys"))
+    keys.mkdir()
+    Path(keys, "red").write_text("one:" + "1a" * 32)
+    Path(keys, "red").chmod(0o600)
+    machine.stop()
+    machine.start(flag := f"--database-key-dir={keys}")
+    d.must("the sealed tenant", lambda: d.admin("database", "create", "red", "--no-auth", "--seal-key=red"))
+    endpoint = "--endpoints=" + machine.address
+    plan = look(d, endpoint)
+    yield [step["action"] for step in plan["steps"]] == ["other"] and "seal key" in plan["steps"][0]["text"], \
+        "a tenant is not taken for lost without its key", plan
+    plan = look(d, endpoint, flag)
+    yield plan["steps"] == [], "and needs nothing with it", plan
 
 
 @case("majority", users=True)

@@ -105,7 +105,8 @@ ELSEWHERE = {
     "plugin check --allow-refused-keys": "310_s3.t", "plugin check --dir": "600_engines.t",
     "plugin check --rounds": "300_object_stores.t", "plugin check --seed": "600_engines.t",
     "recover --accept-loss": "800_members.t", "recover --take-over-now": "800_members.t",
-    "recover --alone": "813_majority_features.t",
+    "recover --alone": "813_majority_features.t", "recover --tmp": None,  # only for a huge catalog or record
+    "recover --database-key-dir": "348_recover.t", "store reseed --above-revision": "348_recover.t",
     "snapshot restore --skip-hash-check": "557_slips.t", "snapshot status --skip-hash-check": "557_slips.t",
     "snapshot status --tmp": None,  # only for records above 32 MiB
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},
