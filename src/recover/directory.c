@@ -128,7 +128,7 @@ inventory_describe(struct inventory *i, struct found_copy *c,
     copy_sort(c);
 }
 
-/* There is no way to ask without taking the lock, so we hold it for an instant. */
+/* The only way to test the lock is to take it, so we hold it briefly. */
 static bool
 is_in_use(struct env *env, const char *own_dir)
 {

@@ -56,7 +56,7 @@ struct recovery_plan {
     bool is_set_back;                  /* the primary's store was */
     bool can_start; /* the steps so far leave a store that servers can use */
 
-    /* With choices, there are no steps. */
+    /* A plan has either choices or steps, never both. */
     struct buffer choices; /* struct found_database *: the ends of the forks */
     struct buffer steps;   /* struct plan_step * */
     struct buffer unseen;  /* const char *: what may still exist */

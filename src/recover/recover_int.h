@@ -73,7 +73,7 @@ void step_stop(struct recovery_plan *p, const struct found_copy *server);
 struct plan_step *step_clear(struct recovery_plan *p, const struct found_database *d,
                              const char *why);
 void plan_note_unseen(struct recovery_plan *p, const char *text);
-/* The URL of --to, or a placeholder. */
+/* Returns the URL of --to.  Without that flag, the plan shows NEW-URL instead. */
 const char *plan_new_store(struct recovery_plan *p);
 void plan_set_id(struct recovery_plan *p);
 

@@ -72,7 +72,7 @@ open_own(struct inventory *i, const struct found_copy *c, struct object_store **
     return status;
 }
 
-/* Wrong settings and newer formats are no losses, and must not lead to a plan for one. */
+/* A wrong setting or a newer format must not be mistaken for lost data. */
 static void
 note_failure(struct inventory *i, struct found_database *d, const struct error *error)
 {

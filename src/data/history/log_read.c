@@ -23,7 +23,7 @@ take_part(void *arg, uint64_t index, struct t4_slice entry, const struct segment
     struct part *p = arg;
 
     (void)segment;
-    if (p->given == p->last) /* ends the read, which is no failure */
+    if (p->given == p->last) /* read_chain() treats this as success */
         return T4_E_CANCELLED;
     if (index <= p->given)
         return T4_OK;
