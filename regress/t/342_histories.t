@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import pathlib
+import re
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -350,9 +351,25 @@ def newer_standby():
                    name + ": a standby keeps the writes that a re-seed has left out")
 
 
+def jump_with_new_engine():
+    """The first jump is only in the log after the checkpoint."""
+    with Site(1, "--wal-sync-upload=false") as site:
+        checkpoint(site, site.first)
+        second, third, fourth = single(site), single(site, "--take-over-now"), single(site, "--take-over-now")
+        session(second, "k=2")
+        for server in (fourth, third):
+            server.start().client.call("KV/Put", api.PutRequest(key=b"k"), metadata=[("t4-durability", "object")])
+            server.kill()
+        eras = set(re.findall(rb"^era-id .*", (site.path / MANIFEST).read_bytes(), re.M))
+        shutil.rmtree(pathlib.Path(second.data_dir, "engine"))
+        session(second, "k=3", options=["--take-over-now"])
+        after = set(re.findall(rb"^era-id .*", (site.path / MANIFEST).read_bytes(), re.M))
+        TAP.ok(eras < after, "a server that jumps with a new engine keeps the earlier eras", (eras, after))
+
+
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
              restarted_member, replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore,
-             slow_successor, old_disk_as_standby, newer_standby):
+             slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -34,7 +34,8 @@ join_eras(struct leadership *l)
 {
     if (l->eras_end == 0 || l->eras_end > l->local_end) {
         l->options.read_eras(l->options.arg, &l->eras);
-        l->eras_end = settled_end(l);
+        /* A new engine begins from a checkpoint, and the log may not reach back further. */
+        l->eras_end = larger(settled_end(l), wal_first_index(l->wal) - 1);
     }
     /* Whoever needs a damaged entry will report it. */
     if (l->eras_end < l->local_end)
