@@ -397,6 +397,16 @@ def store_set_back():
         main.start()
         TAP.ok(eventually(lambda: not directory(main, late["late/child"]).exists()), "a removal behind the server's back still does")
 
+        main.stop()
+        replace_branches(old)
+        done = subprocess.run([t4test.T4.binary, "store", "repair", "--force", "--leadership-lease=1s", main.store], capture_output=True, env=CLEAN)
+        assert done.returncode == 0, done
+        main.start()
+        TAP.equal(Rest(main, database="late").get("/keys/k").status, 404, "after a forced repair, the name is free")
+        aside = directory(main, late["late"]).with_suffix(".unlisted")
+        TAP.ok(eventually(aside.exists) and b"precious" in b"".join(path.read_bytes() for path in aside.glob("wal/*.wal")),
+               "but the only copy is set aside")
+
 
 def unknown_names():
     with with_store().start() as main:

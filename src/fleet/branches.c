@@ -480,6 +480,7 @@ read_mark(struct fleet *f, const struct branch_options *o, const char *name,
     t4_status status = branch_read_mark(o, folder, mark, error);
     struct buffer trail = {0};
     struct error why = {0};
+    bool is_rewritten = false;
 
     if (status != T4_E_NOTFOUND)
         return status;
@@ -487,7 +488,8 @@ read_mark(struct fleet *f, const struct branch_options *o, const char *name,
     status = branch_confirm_removal(o, name, folder.id, error);
     if ((status == T4_OK || status == T4_E_NOTFOUND) &&
         (cache_read_trail(f, family_id ^ folder.id, &trail, &why) != T4_OK ||
-         branch_check_trail(o, name, &trail, &why) != T4_OK)) {
+         branch_check_trail(o, name, &trail, &is_rewritten, &why) != T4_OK ||
+         (is_rewritten && cache_spare(f, family_id ^ folder.id, &why) != T4_OK))) {
         *error = why;
         status = why.status;
     }

@@ -21,6 +21,8 @@
 #define OPEN_NOTE ".open"
 #define TRAIL_FILE "trail"
 #define TRAIL_BYTES_MAX 65536u
+#define SPARE_FILE "spare"
+#define UNLISTED ".unlisted"
 #define DOOMED ".deleted"
 #define ID_DIGITS 16
 #define PATH_BYTES (SETTING_PATH_MAX + 64)
@@ -367,6 +369,40 @@ cache_save_trail(struct fleet *f, struct instance *i)
     buffer_free(&saved);
 }
 
+t4_status
+cache_spare(struct fleet *f, uint64_t id, struct error *error)
+{
+    char directory[PATH_BYTES];
+    char *path = env_path(path_of(f, id, "", directory), SPARE_FILE);
+    struct env_file *file;
+    t4_status status = f->env->open(f->env->state, path, ENV_CREATE, &file, error);
+
+    if (status == T4_OK)
+        f->env->close(f->env->state, file);
+    mem_free(path);
+    return status;
+}
+
+/* Returns false if the directory may be deleted. */
+static bool
+set_aside_if_spared(struct fleet *f, uint64_t id)
+{
+    char directory[PATH_BYTES], aside[PATH_BYTES];
+    char *path = env_path(path_of(f, id, "", directory), SPARE_FILE);
+    struct env_stat st;
+    bool is_spared = f->env->stat(f->env->state, path, &st, NULL) != T4_E_NOTFOUND;
+
+    mem_free(path);
+    if (is_spared && f->env->rename(f->env->state, directory,
+                                    path_of(f, id, UNLISTED, aside), NULL) == T4_OK)
+        LOG_WARN("the store has lacked a branch since a repair or a re-seed; keeping "
+                 "its directory",
+                 "saved", aside, "hint",
+                 "delete it if you have removed that branch; t4 wal export can read it",
+                 NULL);
+    return is_spared;
+}
+
 void
 cache_delete(struct fleet *f, uint64_t id)
 {
@@ -375,7 +411,9 @@ cache_delete(struct fleet *f, uint64_t id)
     if (is_open(f, id)) /* a standby serves a removed branch under a new name */
         return;
     f->env->unlink(f->env->state, path_of(f, id, NOTE, path), NULL);
-    temporary_remove(f->env, path_of(f, id, "", path));
-    temporary_remove(f->env, path_of(f, id, DAMAGED_SUFFIX, path));
+    if (!set_aside_if_spared(f, id)) {
+        temporary_remove(f->env, path_of(f, id, "", path));
+        temporary_remove(f->env, path_of(f, id, DAMAGED_SUFFIX, path));
+    }
     f->env->unlink(f->env->state, path_of(f, id, OPEN_NOTE, path), NULL);
 }

@@ -278,6 +278,8 @@ void cache_save_trail(struct fleet *f, struct instance *i);
 /* Leaves *trail empty if that directory has no intact note. */
 t4_status cache_read_trail(struct fleet *f, uint64_t id, struct buffer *trail,
                            struct error *error);
+/* Makes cache_delete() set that directory aside instead. */
+t4_status cache_spare(struct fleet *f, uint64_t id, struct error *error);
 /* Deletes the directory of a closed database that has ceased to exist. */
 void cache_delete(struct fleet *f, uint64_t id);
 

@@ -62,9 +62,13 @@ t4_status branch_predates_limits(const struct branch_options *o,
 /* Returns OK if the branch is unregistered (I8), NOTFOUND if the registry is missing. */
 t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
                                  uint64_t id, struct error *error);
-/* UNAVAILABLE: a registry lacks a step of this earlier trail, and is older than it was then. */
+/*
+ * UNAVAILABLE: a registry lacks a step of this earlier trail, and is older than it was then.
+ * *is_rewritten: it lacks one, but a repair or a re-seed has hidden whether it was ever older.
+ */
 t4_status branch_check_trail(const struct branch_options *o, const char *name,
-                             const struct buffer *trail, struct error *error);
+                             const struct buffer *trail, bool *is_rewritten,
+                             struct error *error);
 /* Reads from the store whether o->store has authentication on. */
 t4_status branch_has_auth(const struct branch_options *o, bool *has_auth,
                           struct error *error);

@@ -12,6 +12,8 @@
 #include "data/branch/branch_int.h"
 #include "format/servers.h"
 
+#define REWRITE_STEPS 1000000u
+
 t4_status
 database_hold(struct database *d, struct error *error)
 {
@@ -134,10 +136,10 @@ branch_confirm_removal(const struct branch_options *o, const char *name, uint64_
     return status;
 }
 
-/* A removal raises the counter, and so do a repair and a re-seed. */
+/* A removal raises the counter by a few steps.  A repair or a re-seed raises it by millions. */
 t4_status
 branch_check_trail(const struct branch_options *o, const char *name,
-                   const struct buffer *trail, struct error *error)
+                   const struct buffer *trail, bool *is_rewritten, struct error *error)
 {
     const struct trail_step *step = (const void *)trail->data;
     t4_status status = T4_OK;
@@ -151,6 +153,8 @@ branch_check_trail(const struct branch_options *o, const char *name,
         database_at(o, step[i].owner, &owner);
         status = objectlog_read_registry(owner.log, &r, error);
         is_listed = status == T4_OK && registry_find(r, step[i].child) != NULL;
+        *is_rewritten =
+            status == T4_OK && !is_listed && r->counter > step[i].counter + REWRITE_STEPS;
         if (status == T4_OK && !is_listed && r->counter < step[i].counter) {
             error_set(error, T4_E_UNAVAILABLE,
                       "the store %s has gone back to before the fork of %s: the counter "
