@@ -8,6 +8,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import re
 import time
 from typing import TYPE_CHECKING
 
@@ -26,6 +27,12 @@ def listing(folder: str) -> dict:
             for root, _, names in os.walk(folder) if ".tmp" not in root for name in names
             if name != ".lock" and "lock" not in name[-8:].replace("leader-lock", "")
             for stat in [os.lstat(os.path.join(root, name))]}
+
+
+def file_of(place: str) -> str:
+    """A directory store adds a plus sign to the folders of its keys."""
+    path = path_of(place).replace("/wal/", "/wal+/")
+    return re.sub(r"/branches/([^/]+)", r"/branches+/\1+", path) or place
 
 
 def move_away(path: str, aside: str) -> None:
@@ -166,8 +173,8 @@ class Operator:
             if machine:
                 machine.swap_disk()
             self.forget(lambda disk: disk.path == place)
-        elif action == "clear" and os.path.exists(path_of(place) or place):
-            move_away(path_of(place) or place, world.new_name("aside"))
+        elif action == "clear" and os.path.exists(file_of(place)):
+            move_away(file_of(place), world.new_name("aside"))
         elif action == "wait":
             self.wait(step)
         elif action == "other" and step["standby"] and world.other is not world.primary:

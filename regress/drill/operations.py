@@ -293,6 +293,7 @@ def reseed(d: "Drill") -> None:
         d.ledger.revisions_may_recur |= d.has_reseeded  # two re-seeds from old disks (I10)
         d.has_reseeded = True
     if took_effect(runs) and target != site.store:
+        d.ledger.doomed |= {target} if site.store in d.ledger.doomed else set()  # until it finds the fence (I17)
         d.ledger.doomed.add(site.store)
     if succeeded(runs):
         site.store = target

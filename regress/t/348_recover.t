@@ -272,6 +272,57 @@ def forced_repair(d):
 
 
 @case("lock")
+def repaired_for_new_disks(d):
+    east = d.world.primary
+    d.must("the sync set", lambda: d.ledger.write(east.machines[0], "") and b"members 3" in Path(path_of(east.store), "leader-lock").read_bytes())
+    d.ledger.write(east.machines[0], "")
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("their wait", lambda: all("no contact with the 3 members" in machine.last_log() for machine in east.machines))
+    east.kill()
+    os.unlink(path_of(east.store) + "/leader-lock")
+    d.world.t4("store", "repair", "--object-store=" + east.store)
+    plan = look(d, *(disk.path for disk in d.world.shelf + [machine.disk for machine in east.machines]))
+    yield commands(plan) == [("run", "store", "reseed")], "a new lock that names empty disks does not hide the old ones", plan
+
+
+@case("single")
+def restored_copy(d):
+    d.world.primary.kill()
+    empty(path_of(d.world.primary.store))
+    step = look(d, d.world.primary.store, "--backup=" + d.backups[-1].name)["steps"][0]
+    yield step["words"][0] == "restore" and step["gives_up"][0].keys() == {"database", "text"}, \
+        "its own revision says nothing about the writes that it lacks", step
+
+
+@case("asynchronous", hosted="fleet")
+def stray_segment(d):
+    east = d.world.primary
+    machine, = east.machines
+    east.kill()
+    old = d.world.new_name("old")
+    copy_tree(path_of(east.store), old)
+    blue, = (os.path.basename(path) for path in glob.glob(old + "/db/blue.*"))
+    slot = f"db/{blue}/wal+/{len(os.listdir(f'{old}/db/{blue}/wal+')):020}"
+    shutil.rmtree(path_of(east.store))
+    d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store)
+    d.ledger.excuse("the restore")
+    machine.swap_disk()
+    machine.start()
+    d.must("that slot", lambda: d.ledger.write(machine, "blue", durable=True) and os.path.exists(f"{path_of(east.store)}/{slot}"))
+    machine.swap_disk()
+    d.world.shelf.clear()
+    shutil.copy(f"{path_of(east.store)}/{slot}", f"{old}/{slot}")
+    shutil.rmtree(path_of(east.store))
+    os.rename(old, path_of(east.store))
+    d.ledger.excuse("the old store")
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a segment of another history is moved out of a store that was set back"
+
+
+@case("lock")
 def set_back(d):
     east = d.world.primary
     with d.frozen():
@@ -337,9 +388,10 @@ def voters(d):
 def fleet(d):
     east = d.world.primary
     machine = east.machines[0]
-    d.create_hosted("old")
-    d.admin("database", "drop", "old")
-    zero(sorted(glob.glob(f"{path_of(east.store)}/db/old.*/wal+/*"))[-1])
+    for name, slot in (("old", -1), ("older", 0)):
+        d.create_hosted(name)
+        d.admin("database", "drop", name)
+        zero(sorted(glob.glob(f"{path_of(east.store)}/db/{name}.*/wal+/*"))[slot])
     for _ in range(5):
         d.ledger.write(machine, "blue")
     machine.swap_disk()

@@ -205,6 +205,17 @@ drop_force_if_empty(struct work *w, const struct record *r)
     return status;
 }
 
+/* Older damage stops a backup too.  Only a repeated drop takes the time to look for it. */
+static bool
+has_lost_history(const struct family *f)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < f->n && !has; i++)
+        has = objectlog_check_chain(f->at[i].log, &(struct error){0}) == T4_E_CORRUPT;
+    return has;
+}
+
 /* With --force, it has the effect that it would have had the first time. */
 static t4_status
 repeat_drop(struct work *w, const struct record *old)
@@ -217,7 +228,7 @@ repeat_drop(struct work *w, const struct record *old)
         bool is_lost;
 
         status = family_open(w->catalog, old, false, &f, &w->error);
-        is_lost = status == T4_OK ? has_lost_data(old, &f)
+        is_lost = status == T4_OK ? has_lost_data(old, &f) || has_lost_history(&f)
                   : f.n > 0       ? status == T4_E_CORRUPT
                                   : object_lacks_folder(&w->error);
         if (is_lost)

@@ -274,6 +274,19 @@ has_stranded_writes(const struct recovery_plan *p, const struct found_database *
            (database_is_tenant(stored) || directories_contain(p, stored->copy));
 }
 
+/* A repair names the servers that are listed, which may be new ones that wait for the old. */
+static bool
+names_wrong_members(const struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct lock_object *lock = &stored->lock;
+
+    for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
+         m++)
+        if (database_contains(find_member(p, stored, m), best_directory(p, stored->name)))
+            return false;
+    return lock->n_members > 0 && lock_is_repaired(lock);
+}
+
 /* A server would keep trying to open its damaged copy of a branch or a tenant. */
 static void
 give_up_damaged_folders(struct recovery_plan *p, const struct found_database *stored)
@@ -298,7 +311,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     bool has_own_servers = !is_own && !d->lock.released && !lock_is_hosted(&d->lock);
     bool loses_end = d->has_lost_end && !v.has_leader && !lead_can_restore_end(p, d);
 
-    if ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER) &&
+    if ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER ||
+         (!v.has_leader && names_wrong_members(p, d))) &&
         has_stranded_writes(p, d)) {
         start->stranded = d;
         return false;

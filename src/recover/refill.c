@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "format/segment.h"
 #include "recover/recover_int.h"
 
 #define HISTORY_LOSS "time travel to before the loss"
@@ -301,7 +302,14 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         step_word(p, s, "--into=%s", p->store_url);
     }
     EACH_DATABASE (d, backup)
-        if (d->has_state && (backup->is_fleet || d == own))
+        if (backup->kind == KIND_RESTORED_COPY &&
+            d == own) /* its revisions have jumped */
+            step_loses(
+                s, "",
+                inventory_text(p->inventory,
+                               "any writes after the state that was copied into %s",
+                               backup->name));
+        else if (d->has_state && (backup->is_fleet || d == own))
             step_loses_after(p, s, d, "");
     step_loses(s, NULL,
                backup->is_fleet ? "the databases and branches that the backup lacks"
@@ -480,6 +488,25 @@ unlisted_branch(const struct recovery_plan *p)
     return branch_missing_in(p->primary, own->copy);
 }
 
+static void
+clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
+{
+    int length = (int)strcspn(stored->place, "?");
+    char key[SLOT_KEY_BYTES];
+    struct plan_step *s;
+
+    EACH_COPY (c, p->inventory)
+        if (strcmp(c->address, stored->copy->address) == 0)
+            step_stop(p, c);
+    slot_key(key, stored->stray_slot);
+    s = step_add(p, ACTION_CLEAR, stored->copy,
+                 "Move the object %s of %.*s to another place. A server of another "
+                 "history wrote it after the store was set back.",
+                 key, length, stored->place);
+    s->place = inventory_text(p->inventory, "%.*s/%s", length, stored->place, key);
+    step_loses_after(p, s, stored, "");
+}
+
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
 static bool
 refill_set_back(struct recovery_plan *p, struct found_database *stored)
@@ -489,16 +516,21 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                                               ? copy_find(p->standby, stored->name)
                                               : NULL;
 
-    if (find_witness(p, stored) == NULL)
+    if (find_witness(p, stored) == NULL && !stored->has_later_slots &&
+        stored->stray_slot == 0)
         return false;
     stored->problem = "it was set back to an earlier state";
     p->is_set_back = stored->name[0] == '\0';
-    if (database_counts(copied) && !database_contains(stored, copied) &&
-        !stored->has_lost_end && copied->summary.last_index >= remembered_end(p, stored))
+    if (stored->stray_slot != 0 &&
+        (!database_contains(directory, stored) || best_directory(p, "") == NULL))
+        clear_stray_slot(p, stored);
+    else if (database_counts(copied) && !database_contains(stored, copied) &&
+             !stored->has_lost_end &&
+             copied->summary.last_index >= remembered_end(p, stored))
         repair(p, p->primary, p->standby, true,
                "Bring the store up to date from the standby.");
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
-              unlisted_branch(p) == NULL) ||
+              stored->stray_slot == 0 && unlisted_branch(p) == NULL) ||
              directory == NULL || best_directory(p, "") == NULL)
         repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew.");
     else

@@ -132,6 +132,19 @@ give_up_other_primaries(const struct inventory *i, const struct found_copy *keep
                     set_standing(c, STANDING_GIVEN_UP);
 }
 
+/* It has served from a later filling of this prefix, so none of its databases fits the store. */
+static bool
+has_outlived(const struct found_copy *directory, const struct found_copy *store)
+{
+    const struct found_database *ours = own_database(directory),
+                                *stored = own_database(store);
+
+    return directory->kind == KIND_DIRECTORY && store->kind == KIND_STORE &&
+           strcmp(directory->address, store->address) == 0 && database_counts(ours) &&
+           database_counts(stored) &&
+           (ERA_BIT(databases_compare(ours, stored).next.cause) & ERAS_OF_NEW_STORE) != 0;
+}
+
 static void
 apply_choice(const struct inventory *i, const struct found_copy *keep)
 {
@@ -146,7 +159,7 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
                 (restores ? d->lineage == 0
                           : !database_counts(kept) || is_compatible(d, kept)))
                 continue;
-            if (d->name[0] == '\0')
+            if (d->name[0] == '\0' || has_outlived(c, keep))
                 set_standing(c, STANDING_GIVEN_UP);
             d->standing = STANDING_GIVEN_UP;
         }

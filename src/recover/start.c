@@ -144,15 +144,18 @@ start_site(struct recovery_plan *p, struct start *start, bool is_standby, const 
 {
     const char *site = is_standby ? "standby" : "primary";
     uint32_t n = 0, wanted = 1;
-    bool has_abandoned = false;
+    bool has_abandoned = false, has_enough = false;
 
     EACH_COPY (c, p->inventory)
         if (is_of_site(p, c, is_standby) &&
             (start->take_over_now || start->accept_loss || !has_seat(p, c, is_standby) ||
              (own_database(c)->is_diverged && start->has_leader)))
             step_stop(p, c);
+    /* A standby's servers have no peer address that would show which disks they replace. */
+    EACH_COPY (c, p->inventory)
+        has_enough |= is_standby && is_of_site(p, c, true) && keeps_running(p, c);
     EACH_COPY (c, p->inventory) {
-        bool starts = has_seat(p, c, is_standby) && !keeps_running(p, c);
+        bool starts = !has_enough && has_seat(p, c, is_standby) && !keeps_running(p, c);
 
         if (starts)
             add_start_flags(

@@ -294,6 +294,23 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
         d->problem = "the end of its log is lost or damaged";
 }
 
+/* A term enters the lock first.  A new leader may have come since we read it, so we look again. */
+static bool
+has_later_slots(struct objectlog *log, const struct chain_end *end,
+                const struct found_database *d)
+{
+    struct buffer text = {0};
+    struct lock_object now;
+    bool has = d->state == STATE_SOUND && end->highest_term > d->lock.term &&
+               objectlog_fetch(log, LOCK_KEY, OBJECT_TEXT_MAX, &text,
+                               &(struct error){0}) == T4_OK &&
+               lock_decode(buffer_slice(&text), &now) == T4_OK &&
+               end->highest_term > now.term;
+
+    buffer_free(&text);
+    return has;
+}
+
 static t4_status
 read_log(const struct inventory *i, struct object_store *store, struct found_database *d,
          struct error *error)
@@ -315,6 +332,10 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_INVALID)) {
         take_end(log, r, d);
         judge_end(&end, status != T4_OK, d);
+        d->stray_slot = objectlog_stray_slot(log);
+        d->has_later_slots = has_later_slots(log, &end, d);
+        d->has_lost_history =
+            d->dropped_id != 0 && objectlog_check_chain(log, error) == T4_E_CORRUPT;
         compare_with_earlier(i, log, d);
         status = T4_OK;
     }
@@ -405,12 +426,12 @@ struct tenant_job {
 
 /* Backups and standbys copy a dropped database too, so its damage stops them. */
 static void
-note_dropped(struct inventory *i, struct found_database *d, uint64_t id)
+note_dropped(struct inventory *i, struct found_database *d)
 {
     buffer_free(&d->eras);
-    if (d->state == STATE_SOUND ? !d->has_damaged_end : d->state == STATE_SILENT)
+    if (d->state == STATE_SOUND ? !d->has_damaged_end && !d->has_lost_history
+                                : d->state == STATE_SILENT)
         return;
-    d->dropped_id = id;
     mutex_lock(&i->lock);
     buffer_append(&d->copy->dropped, &d, sizeof(struct found_database *));
     mutex_unlock(&i->lock);
@@ -433,6 +454,7 @@ read_tenant(struct job *job)
     d->name = inventory_text(i, "%s", t->record->name);
     d->place = inventory_text(i, "%s", url);
     d->state = STATE_EMPTY;
+    d->dropped_id = is_ready ? 0 : t->record->tenant.id;
     if (key[0] != '\0' && i->set->fleet.key_dir != NULL)
         d->key_file = inventory_text(i, "%s/%s", i->set->fleet.key_dir, key);
     if (key[0] != '\0' && d->key_file == NULL) {
@@ -445,7 +467,7 @@ read_tenant(struct job *job)
     if (store != NULL)
         read_database(i, store, d, true);
     if (!is_ready)
-        note_dropped(i, d, t->record->tenant.id);
+        note_dropped(i, d);
     else if (store != NULL)
         read_branches(i, t->copy, store, d->name, d->key_file);
     object_close(store);

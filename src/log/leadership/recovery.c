@@ -151,7 +151,9 @@ survey_end(struct objectlog *chain, struct chain_end *end, struct error *error)
 static bool
 has_hole(const struct chain_end *end, const struct recovery *r)
 {
-    return end->known_index > r->index || r->lock.released_revision > r->revision;
+    return end->known_index > r->index || r->lock.released_revision > r->revision ||
+           (r->lock.released_revision == r->revision &&
+            r->lock.released_index > r->index);
 }
 
 static t4_status

@@ -213,10 +213,12 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     status = objectlog_walk(c, "wal/", after, note_listed, &listed, error);
     for (uint64_t slot = e->last + 1; status == T4_OK && slot-- > e->intact.next_slot;) {
         enum slot_state state;
-        struct segment s;
+        struct segment s = {0};
 
         slot = skip_free_slots(&listed, slot);
         status = read_slot(c, slot, &state, &s, error);
+        if (status == T4_OK && state != SLOT_DAMAGED && s.term > e->highest_term)
+            e->highest_term = s.term;
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
             newest = s;
@@ -246,6 +248,36 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     buffer_free(&listed.numbers);
     buffer_free(&c->object);
     return status;
+}
+
+static t4_status
+ignore_entry(void *arg, uint64_t index, struct t4_slice entry,
+             const struct segment *segment, struct error *error)
+{
+    (void)arg, (void)index, (void)entry, (void)segment, (void)error;
+    return T4_OK;
+}
+
+t4_status
+objectlog_check_chain(struct objectlog *c, struct error *error)
+{
+    struct objectlog_tail tail;
+    t4_status status;
+
+    objectlog_begin_at(c, &c->manifest.archive);
+    status = objectlog_read(c, ignore_entry, NULL, &tail, error);
+    if (status == T4_OK && c->manifest.n_checkpoints > 0 &&
+        tail.last_index < c->manifest.newest.index)
+        return error_set(error, T4_E_CORRUPT,
+                         "the log in %s ends before its newest checkpoint",
+                         object_url(c->options.store));
+    return status;
+}
+
+uint64_t
+objectlog_stray_slot(const struct objectlog *c)
+{
+    return c->stray_slot;
 }
 
 /* The end may hide jumps.  Each takes a slot, and a term has one at most. */

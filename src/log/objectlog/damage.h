@@ -38,9 +38,10 @@ struct chain_end {
     /* The chain before them.  Its hash is not set. */
     struct chain_floor intact;
     int64_t revision;
-    uint64_t known_index; /* the newest entry of any intact segment */
-    bool has_proven_gap;  /* one was sent only after a missing slot had been filled */
-    uint64_t last_term;   /* of the intact segments after all damage; 0: there are none */
+    uint64_t known_index;  /* the newest entry of any intact segment */
+    bool has_proven_gap;   /* one was sent only after a missing slot had been filled */
+    uint64_t highest_term; /* of the intact slots */
+    uint64_t last_term; /* of the intact segments after all damage; 0: there are none */
 };
 
 static inline bool
@@ -52,6 +53,10 @@ chain_end_is_lost(const struct chain_end *e)
 /* Intact segments above the slot `down_to` count as a part of the end.  UINT64_MAX: none do. */
 t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                                struct error *error);
+/* Reads all of the chain that is kept.  CORRUPT: a part is lost or damaged. */
+t4_status objectlog_check_chain(struct objectlog *c, struct error *error);
+/* The slot at which the last objectlog_read() has met an intact segment of another chain, or 0. */
+uint64_t objectlog_stray_slot(const struct objectlog *c);
 /* The jump of a leader that continues without that end, and has no log that tells of it. */
 struct jump objectlog_end_jump(const struct objectlog *c, const struct chain_end *e);
 

@@ -93,8 +93,10 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
         t->ignored++;
         return T4_OK;
     }
-    if (memcmp(s->previous, t->hash, HASH_BYTES) != 0)
+    if (memcmp(s->previous, t->hash, HASH_BYTES) != 0) {
+        slot_key_parse(slice_str(key), &c->stray_slot);
         return objectlog_broken(key, error, "it does not continue the segment before it");
+    }
     if (!segment_follows(s, t->last_index))
         return objectlog_broken(key, error,
                                 "its first entry does not follow the last one before it");
@@ -263,6 +265,7 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     t4_status status = T4_OK;
 
     ONE_THREAD(&c->caller);
+    c->stray_slot = 0;
     memcpy(t.hash, c->begin.hash, HASH_BYTES);
     /* The floor may move above us while we read: then continue in the archives. */
     while (status == T4_OK && !at_tail) {
