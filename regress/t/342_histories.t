@@ -367,9 +367,28 @@ def jump_with_new_engine():
         TAP.ok(eras < after, "a server that jumps with a new engine keeps the earlier eras", (eras, after))
 
 
+def damaged_log_beside_old_store():
+    with Site(1) as site:
+        server = site.first.start()
+        server.client.put(b"k", b"old")
+        copy = shutil.copytree(site.path, site.path.parent / "copy")
+        server.client.put(b"k", b"acknowledged")
+        server.kill()
+        shutil.rmtree(site.path)
+        copy.rename(site.path)
+        log, = pathlib.Path(server.data_dir, "wal").glob("*1.wal")
+        with log.open("r+b") as file:
+            file.seek(file.read(1 << 20).index(b"acknowledged"))
+            file.write(b"?")
+        server.start(wait=False)
+        wait_for("its verdict", lambda: not server.running() or server.log().count("INFO ready") > 1)
+        TAP.ok("has lost a part of the log" in server.log_tail(3), "a start notices a write that both its log and the store have lost",
+               server.log_tail())
+
+
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
              restarted_member, replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore,
-             slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine):
+             slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine, damaged_log_beside_old_store):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

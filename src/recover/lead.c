@@ -44,6 +44,15 @@ is_set_back(const struct found_database *d, const struct lock_object *lock)
     return lock->term > d->asked_term && !lock_is_repaired(lock);
 }
 
+/* A single server gets a new incarnation with --moved, even if that start then fails. */
+static bool
+is_holder(const struct found_database *d, const struct lock_object *lock)
+{
+    return lock->rule == RULE_LOCAL && d->copy->peer_address[0] == '\0'
+               ? d->incarnation == lock->holder
+               : cluster_same_directory(d->incarnation, lock->holder);
+}
+
 static struct found_database *
 find_holder(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -53,8 +62,7 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
         struct found_database *d = servable(p, c, stored);
 
         if (d != NULL && !d->is_copied && !is_set_back(d, &stored->lock) &&
-            cluster_same_directory(d->incarnation, stored->lock.holder) &&
-            (holder == NULL || database_beats(d, holder)))
+            is_holder(d, &stored->lock) && (holder == NULL || database_beats(d, holder)))
             holder = d;
     }
     return holder;

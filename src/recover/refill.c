@@ -127,6 +127,17 @@ name_donors(struct recovery_plan *p, struct plan_step *s)
     buffer_free(&endpoints);
 }
 
+/* A server that has had no leader since the store went back takes it for sound. */
+static bool
+all_donors_know_of_loss(const struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && c->is_running &&
+            !own_database(c)->has_lost_store)
+            return false;
+    return true;
+}
+
 /* A running server fills only a store that is lost, and a single one only while it leads. */
 static bool
 stop_donors(struct recovery_plan *p, bool stops_all)
@@ -186,7 +197,8 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
-    if (!stop_donors(p, !is_lost || above > 0))
+    if (!stop_donors(p, !is_lost || above > 0 ||
+                            (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
     if (old == NULL || old->state != STATE_SOUND || !is_in_place)

@@ -45,6 +45,20 @@ describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras
     r->eras = (ProtobufCBinaryData){eras->len, eras->data};
 }
 
+/* How far the directory knows the store's log to have come. */
+static uint64_t
+stored_end(const struct subject *s, const struct copy *c)
+{
+    struct chain_floor filled = leadership_last_upload(s->donor->env, s->dir);
+    uint64_t end = s->identity.memory.place.last_index;
+
+    /* As at a start, its notes count only for entries that its log has lost. */
+    if (filled.term >= c->term && filled.last_index > c->last_index &&
+        filled.last_index > end)
+        end = filled.last_index;
+    return c->stored_index > end ? c->stored_index : end;
+}
+
 /* Appends the database as `held` of the response. */
 static t4_status
 describe_database(struct subject *s, struct buffer *out, struct error *error)
@@ -70,9 +84,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.manifest_counter = memory->manifest_counter;
     held.asked_term = memory->term;
     held.stored_slot = memory->place.next_slot;
-    held.stored_index = c.stored_index > memory->place.last_index
-                            ? c.stored_index
-                            : memory->place.last_index;
+    held.stored_index = stored_end(s, &c);
     held.time_ms = c.has_time ? c.last_time_ms : 0;
     held.is_damaged = c.is_damaged;
     held.is_diverged = c.is_diverged;

@@ -376,4 +376,7 @@ void leadership_follow(struct leadership *l, const struct chain_floor *place, bo
 /* Waits for the abandoned store thread, and saves the memory. */
 void leadership_end(struct leadership *l);
 
+/* The end of what a directory uploaded in its last term as the leader, without the hash; or zeros. */
+struct chain_floor leadership_last_upload(struct env *env, const char *data_dir);
+
 #endif

@@ -6,6 +6,7 @@
  *   leader-lock       the log's end when the holder last wrote the lock
  *   the manifest      the place of the newest checkpoint
  *   store-memory      the place up to which this directory has read
+ *   store-slots       the slots that this directory has filled, if its log has lost their entries
  *   later segments    those sent only after the missing one was stored
  * A gap below segments that were in flight with it proves nothing, because a killed
  * leader leaves such gaps. We check before taking the term, or our fence would fill the
@@ -216,6 +217,23 @@ ask_places(const struct leadership *l, struct findings *f)
                    own->next_slot - 1);
 }
 
+/* A log that still has those entries simply uploads them again. */
+static void
+ask_own_slots(const struct leadership *l, struct findings *f)
+{
+    struct chain_floor end;
+
+    if (l->memory.led_term == 0 || l->memory.led_term != l->chain_term)
+        return;
+    end = leadership_last_upload(l->options.env, l->data_dir);
+    if (end.term == l->chain_term && end.next_slot > f->free &&
+        end.last_index > wal_last_index(l->wal) && end.last_index > l->local_end)
+        note_known(f, end.last_index, 0, end.next_slot,
+                   "this data directory has filled slot %" PRIu64
+                   ", and no longer has its entries",
+                   end.next_slot - 1);
+}
+
 /* True if the lock reports entries beyond the places that we can still find. */
 static bool
 lock_knows_more(const struct leadership *l, const struct findings *f)
@@ -286,6 +304,7 @@ look_once(struct leadership *l, struct findings *f, struct error *error)
     if (status != T4_OK)
         return status;
     ask_places(l, f);
+    ask_own_slots(l, f);
     if (f->lost_to == 0 && f->n_behind == 0 && !lock_knows_more(l, f))
         return T4_OK;
     status = read_log(l, f, error);

@@ -109,10 +109,9 @@ own_slots_note(void *arg, uint64_t slot, const struct segment *head,
 
 /* Returns false if nothing has been recorded.  The caller must always free *out. */
 static bool
-read_notes(const struct leadership *l, struct buffer *out, struct note *newest)
+read_notes(struct env *env, const char *data_dir, struct buffer *out, struct note *newest)
 {
-    struct env *env = l->options.env;
-    char *path = env_path(l->data_dir, NAME);
+    char *path = env_path(data_dir, NAME);
     struct env_file *file;
     struct note n;
 
@@ -141,13 +140,37 @@ own_slots_are_older(const struct leadership *l, uint64_t slot)
 {
     struct buffer notes = {0};
     struct note newest;
-    bool is_older = read_notes(l, &notes, &newest) &&
+    bool is_older = read_notes(l->options.env, l->data_dir, &notes, &newest) &&
                     newest.head.term >= l->memory.led_term &&
                     (newest.head.last_index > l->local_end ||
                      (newest.boot == l->boot_id && newest.slot < slot));
 
     buffer_free(&notes);
     return is_older;
+}
+
+/* A segment that overtook an unanswered one proves nothing, because a kill leaves such gaps. */
+struct chain_floor
+leadership_last_upload(struct env *env, const char *data_dir)
+{
+    struct chain_floor end = {0};
+    uint64_t unanswered = UINT64_MAX;
+    struct buffer notes = {0};
+    struct note newest, n;
+
+    read_notes(env, data_dir, &notes, &newest);
+    for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
+        if (decode_note(&notes, i, &n) && n.head.term == newest.head.term &&
+            !n.head.fence && !n.is_stored && n.slot < unanswered)
+            unanswered = n.slot;
+    for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
+        if (decode_note(&notes, i, &n) && n.head.term == newest.head.term &&
+            !n.head.fence && n.slot < unanswered && n.slot >= end.next_slot)
+            end = (struct chain_floor){.next_slot = n.slot + 1,
+                                       .term = n.head.term,
+                                       .last_index = n.head.last_index};
+    buffer_free(&notes);
+    return end;
 }
 
 /* --- restoring ---------------------------------------------------------------------- */
@@ -225,7 +248,7 @@ own_slots_restore(const struct leadership *l, struct objectlog *chain, bool *has
     t4_status status = T4_OK;
     struct note n;
 
-    if (l->options.follow_ns == 0 && read_notes(l, &notes, &n))
+    if (l->options.follow_ns == 0 && read_notes(l->options.env, l->data_dir, &notes, &n))
         status = find_damaged(chain, &notes, n.slot, &found, error);
     for (; status == T4_OK && found.len > 0; found.len -= sizeof n) {
         bool is_swapped;
@@ -307,7 +330,7 @@ check_main(void *arg)
     struct leadership *l = arg;
     struct buffer notes = {0};
     struct note newest;
-    bool has_notes = read_notes(l, &notes, &newest);
+    bool has_notes = read_notes(l->options.env, l->data_dir, &notes, &newest);
 
     buffer_free(&notes);
     while (has_notes && acquire_is_passing(check_once(l, &newest)) && pause_check(l))
