@@ -71,7 +71,10 @@ client_server(void)
 static bool
 is_false_alarm(const struct server *s, const char *line)
 {
-    if (strstr(line, "lost data of a sleeping") != NULL && catalog_may_list_deleted())
+    /* A server that crashed with that tenant awake opens its directory again. */
+    if ((strstr(line, "lost data of a sleeping") != NULL ||
+         strstr(line, "that a recovery needs database=") != NULL) &&
+        catalog_may_list_deleted())
         return false;
     if (strstr(line, "from the storage engine") != NULL ||
         strstr(line, "store has lost data") != NULL ||
