@@ -440,6 +440,7 @@ def restore_backup(d: "Drill") -> None:
     for machine in site.machines[1:]:
         if d.rng.random() < 0.5:
             machine.swap_disk()
+        d.has_silent_old_disk |= machine.disk.is_used  # it would fit a store that goes back to before this restore
     for machine in site.machines:
         machine.start(names_other_site=False)
 
