@@ -334,6 +334,22 @@ def set_back(d):
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
 
 
+@case("majority")
+def voters_meet_old_store(d):
+    east = d.world.primary
+    for machine in east.machines[::-1]:  # each notes the store's counters while it leads
+        target = {"targetID": machine.ask("", "/v3/maintenance/status", {})["header"]["member_id"]}
+        d.must("a handover", lambda: any(m.ask("", "/v3/maintenance/transfer-leadership", target) is not None for m in east.machines))
+        d.must("its upload", lambda: serves(d, machine))
+    east.kill()
+    empty(path_of(east.store))
+    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+    east.start()
+    d.must("a verdict", lambda: any("is older than" in machine.last_log() for machine in east.machines))
+    log = "".join(machine.last_log() for machine in east.machines)
+    yield "no server could start from the object store" in log and "not responding" not in log, "the next one does not take its older state for an outage", log
+
+
 @case("single", standby=True, hosted="fleet")
 def restored_beside_promoted(d):
     east, west = d.world.sites

@@ -313,7 +313,10 @@ attach_once(struct leadership *l, struct leadership_acquired *out, struct error 
     t4_status status = open_chain(l, true, error);
 
     note_log_end(l);
-    if (status == T4_E_CORRUPT && !leadership_store_is_lost(l))
+    /* A store that was set back is no outage either: waiting does not mend it. */
+    if ((status == T4_E_CORRUPT ||
+         (status == T4_E_INVALID && error->cause == CAUSE_WRONG_DIRECTORY)) &&
+        !leadership_store_is_lost(l))
         store_check_report(l, error->message);
     if (status == T4_OK)
         status = fence(l, l->unfenced_term, error);
@@ -340,7 +343,8 @@ attach(struct leadership *l, struct error *error)
             l->options.diverged(l->options.arg, error);
             return T4_E_PRECONDITION;
         }
-        leadership_note_degraded(l, error);
+        if (acquire_is_passing(status) || !leadership_store_is_lost(l))
+            leadership_note_degraded(l, error);
         while (env_now_ns(l->options.env) < until)
             if (leadership_pause(l, SECOND, error) != T4_OK)
                 return T4_E_CANCELLED;
