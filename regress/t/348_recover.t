@@ -334,6 +334,22 @@ def set_back(d):
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
 
 
+@case("single", standby=True)
+def repaired_too_early(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    west.kill()
+    empty(path_of(east.store))
+    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
+    words = (east.store, "--standby-of=" + west.store)
+    plan = look(d, *words, east.machines[0].disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "after its fence, a disk fills a new store", plan
+    plan = look(d, *words)
+    yield commands(plan) == [("type", "standby", "promote")], "and without one, the standby is the best that is left", plan
+
+
 @case("majority")
 def voters_meet_old_store(d):
     east = d.world.primary

@@ -527,6 +527,10 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                                 *copied = p->standby != NULL
                                               ? copy_find(p->standby, stored->name)
                                               : NULL;
+    bool standby_has_more = database_counts(copied) &&
+                            !database_contains(stored, copied) && !stored->has_lost_end;
+    /* The fence of a repair has taken the slot that the standby's next segment needs. */
+    bool is_fenced = standby_has_more && lock_is_repaired(&stored->lock);
 
     if (find_witness(p, stored) == NULL && !stored->has_later_slots &&
         stored->stray_slot == 0)
@@ -536,9 +540,13 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     if (stored->stray_slot != 0 &&
         (!database_contains(directory, stored) || best_directory(p, "") == NULL))
         clear_stray_slot(p, stored);
-    else if (database_counts(copied) && !database_contains(stored, copied) &&
-             !stored->has_lost_end &&
-             copied->summary.last_index >= remembered_end(p, stored))
+    else if (is_fenced &&
+             (database_is_tenant(stored) ||
+              (database_contains(directory, copied) && best_directory(p, "") != NULL)))
+        refill_from_directories(p, stored);
+    else if (is_fenced)
+        promote(p);
+    else if (standby_has_more && copied->summary.last_index >= remembered_end(p, stored))
         repair(p, p->primary, p->standby, true,
                "Bring the store up to date from the standby.");
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
