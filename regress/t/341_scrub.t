@@ -272,6 +272,33 @@ def eviction(_):
         wait_for("the problem", lambda: "manifest/latest is missing" in fleet.show("harmed").get("problem", ""), 60)
 
 
+def unlisted_branch(_):
+    """a low disk keeps the directory of a branch that was forked after the state to which the store went back"""
+    fleet = Fleet("--sleep-after=1s")
+    control = pathlib.Path(fleet.directory, "fault")
+    fleet.environment = {"LD_PRELOAD": t4test.BUILD_DIR + "/regress/preload/disk_fault.so", "T4_FAULT_DIR": fleet.data_dir,
+                         "T4_FAULT_CONTROL": str(control)}
+    with fleet:
+        blue, other = (fleet.create(name, no_auth=True) for name in ("blue", "other"))
+        branches = pathlib.Path(blue["url"].split("file://")[1], "branches+")
+        t4("branch", "fork", "early", "--database=blue", "--endpoints=" + fleet.address)
+        old = shutil.copytree(branches, pathlib.Path(fleet.directory, "old"))
+        t4("branch", "fork", "late", "--database=blue", "--endpoints=" + fleet.address)
+        fleet.rest("blue/late").put("/keys/a", b"1")
+        wait_for("its sleep", lambda: "sleeping database=blue/late" in fleet.log(), 60)
+        fleet.stop()
+        note, = (path for path in pathlib.Path(fleet.data_dir, "db").glob("*.closed") if "late" in path.read_text())
+        shutil.rmtree(branches)
+        old.rename(branches)
+        fleet.start()
+        fleet.rest("other").put("/keys/a", b"1")
+        fleet.act("other", "sleep")  # the oldest directories go first
+        fleet.wait_state("other", "asleep")
+        control.write_text("free %d\n" % min(10**8, shutil.disk_usage(fleet.data_dir).total // 70))
+        wait_for("the eviction", lambda: not pathlib.Path(fleet.data_dir, "db", other["id"]).exists(), 60)
+        assert note.with_suffix("").exists()
+
+
 def seal_names(cluster):
     """the key of a sealed store's names is written again"""
     key = seal(cluster)
@@ -300,5 +327,5 @@ def built_in(_):
         wait_for("the report", lambda: 'reason="sst/' in server.log(), 60)
 
 
-run_cases([(sealed_fleet,), (built_in,), (eviction,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
+run_cases([(sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
            (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

@@ -7,6 +7,7 @@ Arguments select parts.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -408,6 +409,27 @@ def store_set_back():
                "but the only copy is set aside")
 
 
+def store_set_back_into_fork():
+    with storetest.DirStore() as store, storetest.server(store, *QUICK).start() as main:
+        branches = pathlib.Path(store.path, "branches+")
+        fork(main, "early")
+        counter = (branches / "latest").read_bytes()
+        store.control("hold put branches/0")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            forking = pool.submit(fork, main, "late")
+            assert eventually(lambda: (branches / "latest").read_bytes() != counter)
+            old = shutil.copytree(branches, pathlib.Path(main.directory, "old"))
+            store.control()
+            late = forking.result()
+        must(main, "put k precious --branch=late")
+        main.stop()
+        shutil.rmtree(branches)
+        shutil.copytree(old, branches)
+        main.start()
+        answer = Rest(main, database="late").get("/keys/k")
+        TAP.ok(answer.status == 503 and directory(main, late).exists(), "nor does a store that went back to the middle of its fork", answer)
+
+
 def unknown_names():
     with with_store().start() as main:
         fork(main, "real")
@@ -430,7 +452,7 @@ def other_servers():
 
 
 for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, killed_leader, asynchronous, in_a_cluster,
-             in_a_fleet, leases, emptied_store, store_set_back, unknown_names, other_servers):
+             in_a_fleet, leases, emptied_store, store_set_back, store_set_back_into_fork, unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -201,7 +201,7 @@ make_room_except_for(struct fleet *f, uint64_t kept)
         read_note(f, id, NOTE, name);
         if (mark_is_set(f, name)) /* it is about to open, and a new log may not fit */
             continue;
-        status = name[0] != '\0' ? sleepers_check(f->sleepers, name) : T4_OK;
+        status = name[0] != '\0' ? sleepers_check(f->sleepers, name, id) : T4_OK;
         if (status == T4_OK) {
             evict(f, id, NOTE);
         } else if (status != T4_E_CORRUPT) {

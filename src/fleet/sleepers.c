@@ -13,6 +13,7 @@
 #include "base/env/lazy.h"
 #include "base/hints.h"
 #include "base/memory.h"
+#include "data/branch/branch.h"
 #include "data/scrub/scrub.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
@@ -335,8 +336,26 @@ new_scrub(struct sleepers *s, const struct visit *v, bool is_brief)
         .is_brief = is_brief});
 }
 
+/* A branch that is not listed may have been removed, or the store may have gone back (I16). */
+static t4_status
+check_trail(struct sleepers *s, const struct visit *v, uint64_t id)
+{
+    const struct branch_options o = {
+        .env = s->fleet->env, .store = v->store, .timeout_ns = BRIEF_TIMEOUT_NS};
+    struct buffer trail = {0};
+    struct error error = {0};
+    bool is_rewritten = false;
+    bool is_removed =
+        cache_read_trail(s->fleet, id, &trail, &error) == T4_OK &&
+        branch_check_trail(&o, v->name, &trail, &is_rewritten, &error) == T4_OK &&
+        !is_rewritten;
+
+    buffer_free(&trail);
+    return is_removed ? T4_OK : T4_E_CORRUPT;
+}
+
 t4_status
-sleepers_check(struct sleepers *s, const char *name)
+sleepers_check(struct sleepers *s, const char *name, uint64_t id)
 {
     const struct suspect *k;
     struct scrub_view view;
@@ -353,6 +372,11 @@ sleepers_check(struct sleepers *s, const char *name)
         return status;
     snprintf(v.name, sizeof v.name, "%s", name);
     status = arrive(s, &v);
+    if (v.store != NULL && (status == T4_E_NOTFOUND || (status == T4_OK && v.id != id)) &&
+        check_trail(s, &v, id) != T4_OK) {
+        leave(s, &v);
+        return T4_E_CORRUPT;
+    }
     if (status == T4_OK && !v.is_removed) {
         scrub_step(v.scrub = new_scrub(s, &v, true), &view);
         status = view.status == T4_OK && !view.is_certain ? T4_E_CORRUPT : view.status;

@@ -28,7 +28,7 @@ void sleepers_take(struct sleepers *s, const char *name, uint64_t id,
  * OK if a sleeper's directory is only a cache.  CORRUPT: its store may lack something.
  * Otherwise the store has not answered.  It blocks.
  */
-t4_status sleepers_check(struct sleepers *s, const char *name);
+t4_status sleepers_check(struct sleepers *s, const char *name, uint64_t id);
 
 /* Calls fn for each database that has lost objects, asleep or awake, without a lock. */
 typedef void fleet_loss_fn(void *arg, const char *name, const struct store_loss *loss);

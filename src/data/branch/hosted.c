@@ -147,15 +147,17 @@ branch_check_trail(const struct branch_options *o, const char *name,
 
     ASSERT(trail->len % sizeof *step == 0);
     for (size_t i = 0; is_listed && i < trail->len / sizeof *step; i++) {
+        const struct branch_line *line;
         const struct registry *r;
         struct database owner;
 
         database_at(o, step[i].owner, &owner);
         status = objectlog_read_registry(owner.log, &r, error);
-        is_listed = status == T4_OK && registry_find(r, step[i].child) != NULL;
+        line = status == T4_OK ? registry_find(r, step[i].child) : NULL;
+        is_listed = line != NULL && line->state != BRANCH_MAKING;
         *is_rewritten =
             status == T4_OK && !is_listed && r->counter > step[i].counter + REWRITE_STEPS;
-        if (status == T4_OK && !is_listed && r->counter < step[i].counter) {
+        if (status == T4_OK && !is_listed && r->counter <= step[i].counter) {
             error_set(error, T4_E_UNAVAILABLE,
                       "the store %s has gone back to before the fork of %s: the counter "
                       "of " REGISTRY_KEY " is %" PRIu64 ", but was %" PRIu64,
