@@ -8,6 +8,7 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -130,6 +131,17 @@ def failed_syncs(fleet):
            "which learns the remedy, but no path", said)
     disk.good()
     TAP.equal(wait_for("blue", lambda: value(fleet, "blue")), "blue", "and is served again once the disk works")
+
+    shutil.rmtree(blue + ".damaged")
+    pathlib.Path(blue, "ended-server").touch()
+    fleet.store.control("fail get leader-lock 1000000 before")  # so that it cannot be set aside yet
+    write_fails("once")
+    fleet.kill()
+    disk.good()
+    fleet.store.control()
+    fleet.start()
+    TAP.ok(wait_for("blue", lambda: value(fleet, "blue")) and os.path.isdir(blue + ".damaged"),
+           "a restart does not forget a bad file", fleet.log_tail())
 
 
 with Fleet() as FLEET:

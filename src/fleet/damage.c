@@ -22,6 +22,7 @@
 
 #define TEXT_BYTES (SETTING_PATH_MAX + 128)
 #define ENDED_SERVER "ended-server"
+#define BAD_FILE "bad-file"
 
 static bool
 failed_to_read(const struct error *error)
@@ -29,12 +30,12 @@ failed_to_read(const struct error *error)
     return error->op == FILE_OP_OPEN || error->op == FILE_OP_READ;
 }
 
-/* The marker need not be durable: it only has to outlive the process. */
+/* True if it existed.  A marker need not be durable: it only has to outlive the process. */
 static bool
-has_ended_server_before(const struct instance *i)
+leave_marker(const struct instance *i, const char *name)
 {
     struct env *env = i->options.env;
-    char *path = env_path(i->directory, ENDED_SERVER);
+    char *path = env_path(i->directory, name);
     struct env_file *file;
     t4_status status =
         env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &file, NULL);
@@ -57,7 +58,7 @@ damage_ends_server(const struct fleet_database *d, const struct error *error)
     mutex_lock(&d->fleet->lock);
     is_waking = d->state == FLEET_WAKING;
     mutex_unlock(&d->fleet->lock);
-    return !is_waking && !has_ended_server_before(d->instance);
+    return !is_waking && !leave_marker(d->instance, ENDED_SERVER);
 }
 
 /* A volume that is full or read-only fails writes too, but a new directory would not help. */
@@ -75,15 +76,29 @@ damage_is_in_directory(const struct fleet_database *d, const struct error *error
             (error->status == T4_E_IO && failed_to_read(error)));
 }
 
-bool
-damage_escapes_opening(const struct fleet_database *d, const struct error *error)
+void
+damage_note(struct fleet_database *d, const struct error *error)
 {
     char *log = env_path(d->instance->directory, "wal");
-    bool escapes = damage_is_in_directory(d, error) &&
-                   (error_is_in(error, log) || failed_to_write(error));
 
+    if (damage_is_in_directory(d, error) &&
+        (error_is_in(error, log) || failed_to_write(error))) {
+        d->has_bad_file = true;
+        leave_marker(d->instance, BAD_FILE);
+    }
     mem_free(log);
-    return escapes;
+}
+
+bool
+damage_is_noted(const struct fleet_database *d)
+{
+    struct env *env = d->fleet->env;
+    char *path = env_path(d->instance->directory, BAD_FILE);
+    struct env_stat st;
+    bool is_noted = d->has_bad_file || env->stat(env->state, path, &st, NULL) == T4_OK;
+
+    mem_free(path);
+    return is_noted;
 }
 
 void

@@ -197,8 +197,9 @@ void crashes_forget_here(struct fleet *f, const char *database);
 bool damage_ends_server(const struct fleet_database *d, const struct error *error);
 /* True if one of its files is damaged, or the disk cannot read or write it. */
 bool damage_is_in_directory(const struct fleet_database *d, const struct error *error);
-/* The same, if an opening may miss it: that neither reads the older log nor writes every file. */
-bool damage_escapes_opening(const struct fleet_database *d, const struct error *error);
+/* Remembers such damage if an opening may miss it: that neither reads the older log nor writes every file. */
+void damage_note(struct fleet_database *d, const struct error *error);
+bool damage_is_noted(const struct fleet_database *d);
 /* Replaces a hint that only the owner of the server can follow. */
 void damage_adapt_hint(struct error *error);
 /*

@@ -45,8 +45,7 @@ on_fatal(void *arg, const struct error *error)
 
     if (damage_ends_server(d, error))
         own->fatal(own->fatal_arg, error);
-    if (damage_escapes_opening(d, error))
-        d->has_bad_file = true;
+    damage_note(d, error);
     damage_adapt_hint(&shown); /* a slow store gives its verdict after the opening */
     doubt_absence(shown.status, &shown);
     LOG_ERROR("the database has failed", "reason", shown.message, "hint", shown.hint,
@@ -233,7 +232,7 @@ open_node(struct fleet_database *d, struct error *error)
     t4_status status;
 
     ASSERT(d->fleet->catalog == NULL || i->claim_store != NULL); /* invariant 7 */
-    if (d->has_bad_file && !damage_set_aside(d, &earlier))
+    if (damage_is_noted(d) && !damage_set_aside(d, &earlier))
         LOG_WARN("opening the database with its damaged directory", "hint", earlier.hint,
                  NULL);
     status = node_open(&i->options, &i->node, error);
