@@ -188,7 +188,7 @@ member_lock_turn(void *worker)
     struct member *m = w->member;
     bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached, is_lost;
     bool expects_mark; /* of a switchover */
-    bool reopens;
+    bool reopens, is_fenced;
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
@@ -214,6 +214,8 @@ member_lock_turn(void *worker)
     status = swaps ? put_lock(m->core, timeout_ns, &v, &error)
                    : get_lock(m->core, timeout_ns, known, &v, &error);
     is_lost = status == T4_E_NOTFOUND || status == T4_E_CORRUPT || status == T4_E_INVALID;
+    /* A promotion also fences a store that was set back, whose lock then looks old (I17). */
+    is_fenced = !swaps && status == T4_E_CORRUPT && v.body.move == MOVE_FENCED;
     if (status == T4_OK)
         leadership_saw_lock(m->core->leadership, &v.body);
     else if (is_lost)
@@ -225,7 +227,7 @@ member_lock_turn(void *worker)
         w->timeout_ns = 2 * timeout_ns;
     }
     /* The database lives on elsewhere, so our state would grow stale for ever. */
-    if (status == T4_OK &&
+    if ((status == T4_OK || is_fenced) &&
         store_role_check(&(struct role_facts){.url = object_url(m->core->options.store),
                                               .lock = &v.body},
                          USE_WRITE, &error) != T4_OK &&
