@@ -84,7 +84,7 @@ class Drill:
     def note_promotion(self, old: Site) -> None:
         self.has_changed_roles = True
         for book in self.ledger.books.values():  # a standby gives nothing up, whatever its primary has done since
-            book.promised = {key for key, write in book.writes.items() if write.is_copied}
+            book.promised = {key for key, write in book.writes.items() if write.is_copied} - book.undone
         self.ledger.doomed.add(old.store)
         self.ledger.may_split |= old.store in self.restored_stores  # nobody fences another database (I16)
 

@@ -36,6 +36,7 @@ class Book:
         self.states = {frozenset()}
         self.doubtful = set()  # they got no answer
         self.promised = set()  # every server that accepts writes must have these
+        self.undone = set()  # by a restore in place
         self.meaning = {}
 
 

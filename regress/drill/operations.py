@@ -14,7 +14,7 @@ import time
 from typing import TYPE_CHECKING
 
 import t4test
-from sites import Site, Violation, copy_tree, path_of
+from sites import Disk, Site, Violation, copy_tree, path_of
 
 if TYPE_CHECKING:
     from drill import Drill
@@ -123,18 +123,22 @@ def roll_back_disk(d: "Drill") -> None:
     perhaps_restart(d, machine.site)
 
 
-@operation
-def damage_log(d: "Drill") -> None:
-    site = d.world.primary
-    machine = d.rng.choice(site.machines)
-    (site if d.rng.random() < 0.5 else machine).kill()
-    for path in glob.glob(machine.disk.path + "/**/wal/*.wal", recursive=True):
+def damage_last_write(disk: Disk) -> None:
+    for path in glob.glob(disk.path + "/**/wal/*.wal", recursive=True):
         with open(path, "r+b") as log:
             at = log.read(1 << 20).rfind(b"/w/")
             if at > 0:
                 log.seek(at)
                 log.write(b"???")
-    machine.disk.served = {}
+    disk.served = {}
+
+
+@operation
+def damage_log(d: "Drill") -> None:
+    site = d.world.primary
+    machine = d.rng.choice(site.machines)
+    (site if d.rng.random() < 0.5 else machine).kill()
+    damage_last_write(machine.disk)
     d.world.say(f"the last write in the log of {machine.name} is damaged")
     d.damaged_disks.add(machine.disk)
     if d.world.setup.shape == "asynchronous" or site in d.hurt_stores or \
@@ -443,6 +447,21 @@ def restore_backup(d: "Drill") -> None:
         d.has_silent_old_disk |= machine.disk.is_used  # it would fit a store that goes back to before this restore
     for machine in site.machines:
         machine.start(names_other_site=False)
+
+
+@operation
+def restore_in_place(d: "Drill") -> None:
+    database = d.rng.choice(d.world.setup.databases)
+    book = d.ledger.books[database]
+    if not book.promised or not d.world.primary.running():
+        return
+    target = book.writes[d.rng.choice(sorted(book.promised)[:-1] or sorted(book.promised))]
+    selection = [("--database=" if d.world.setup.hosted == "fleet" else "--branch=") + database] if database else []
+    endpoints = "--endpoints=" + ",".join(machine.address for machine in d.world.primary.running())
+    d.world.t4("restore", "--in-place", f"--to-revision={target.revision}", endpoints, *selection,
+               *d.world.login * (d.world.setup.hosted != "fleet"))
+    book.undone |= book.writes.keys() - target.state
+    d.ledger.excuse("the restore", lambda write: write.key not in target.state, database)
 
 
 @operation

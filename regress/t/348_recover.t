@@ -24,7 +24,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from drill import Drill, play  # noqa: E402
-from operations import empty  # noqa: E402
+from operations import damage_last_write, empty, restore_in_place  # noqa: E402
 from sites import Setup, copy_tree, path_of  # noqa: E402
 
 TAP = t4test.Tap()
@@ -57,6 +57,12 @@ def serves(d, machine, database=""):
 def zero(path):
     with open(path, "r+b") as segment:
         segment.write(bytes(os.path.getsize(path) - 32))
+
+
+def set_store_back(d):
+    east = d.world.primary
+    empty(path_of(east.store))
+    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
 
 
 @case("asynchronous")
@@ -326,8 +332,7 @@ def stray_segment(d):
 def set_back(d):
     east = d.world.primary
     with d.frozen():
-        empty(path_of(east.store))
-        subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+        set_store_back(d)
     words = ("store", "reseed", "--endpoints=" + ",".join(m.address for m in east.machines), "--to=" + east.new_store(), "--accept-loss")
     for machine in east.machines:
         d.ledger.write(machine, "")
@@ -340,14 +345,90 @@ def repaired_too_early(d):
     d.must("the standby", lambda: d.operator.is_well(30) is None)
     east.kill()
     west.kill()
-    empty(path_of(east.store))
-    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+    set_store_back(d)
     d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
     words = (east.store, "--standby-of=" + west.store)
     plan = look(d, *words, east.machines[0].disk.path)
     yield commands(plan) == [("run", "store", "reseed")], "after its fence, a disk fills a new store", plan
     plan = look(d, *words)
     yield commands(plan) == [("type", "standby", "promote")], "and without one, the standby is the best that is left", plan
+
+
+@case("single", hosted="fleet")
+def lost_twice(d):
+    east = d.world.primary
+    machine, = east.machines
+    for _ in range(2):
+        d.ledger.write(machine, "blue")
+    east.kill()
+    os.unlink(max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*")))
+    damage_last_write(machine.disk)
+    d.ledger.books["blue"].promised.remove(max(d.ledger.books["blue"].promised))
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a tenant goes on above a write that both its log and its store have lost"
+
+
+@case("single")
+def lost_restore(d):
+    east = d.world.primary
+    restore_in_place(d)
+    yield serves(d, east.machines[0]), "a write follows a restore in place"
+    east.kill()
+    set_store_back(d)
+    plan = look(d, east.machines[0].disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "no log gives that restore back to an older store", plan
+
+
+@case("single")
+def trimmed_log(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--wal-keep-bytes=0", "--checkpoint-interval=100ms")
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    first = min(Path(machine.disk.path, "wal").glob("*.wal"))
+    d.must("a shorter log", lambda: machine.ask("", "/v3/kv/put", {"key": "eA==", "value": "A" * 400000}) and not first.exists())
+    east.kill()
+    set_store_back(d)
+    plan = look(d, machine.disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "a log that no longer reaches back to an older store cannot fill it", plan
+
+
+@case("single", hosted="fleet")
+def restored_twice(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.swap_disk()
+    for writes, flags in ((20, ()), (1, ("--discard-divergent-tail",))):
+        shutil.rmtree(path_of(east.store))
+        d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store)
+        machine.start(*flags)
+        for _ in range(writes):
+            d.must("a write", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}))
+        machine.stop()
+    machine.start()
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield machine.runs, "a disk's notes about the same term of another history accuse no store", machine.last_log()
+
+
+@case("majority", standby=True)
+def fenced_old_store(d):
+    east, west = d.world.sites
+    east.kill()
+    d.world.t4("recover", "--object-store=" + east.store, "--accept-loss", "--take-over-now")  # its term is above the fence's
+    d.ledger.excuse("--accept-loss")
+    for machine in east.machines[1:]:
+        machine.swap_disk()
+    east.standby_of = None  # so they learn only from their own store
+    east.start()
+    d.must("the votes", lambda: all("elects the leader" in machine.last_log().rpartition("INFO ready")[2] for machine in east.machines[1:]))
+    with d.frozen():
+        set_store_back(d)
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    east.machines[0].kill()
+    yield any(len(east.running()) < 2 for _ in t4test.polls(60)), "voters obey a fence in a store that was set back"
 
 
 @case("majority")
@@ -358,8 +439,7 @@ def voters_meet_old_store(d):
         d.must("a handover", lambda: any(m.ask("", "/v3/maintenance/transfer-leadership", target) is not None for m in east.machines))
         d.must("its upload", lambda: serves(d, machine))
     east.kill()
-    empty(path_of(east.store))
-    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+    set_store_back(d)
     east.start()
     d.must("a verdict", lambda: any("is older than" in machine.last_log() for machine in east.machines))
     log = "".join(machine.last_log() for machine in east.machines)

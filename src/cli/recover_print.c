@@ -329,7 +329,7 @@ print_step(const struct invocation *v, const struct plan_step *s, size_t number)
     if (words[0] != NULL)
         putchar('\n');
     EACH (loss, s->losses)
-        if (n++ < LOSSES_SHOWN)
+        if (loss->database == NULL || n++ < LOSSES_SHOWN)
             print_sentence("     This gives up ",
                            pool_printf(v->pool, "%s.", loss->text));
     if (n > LOSSES_SHOWN)

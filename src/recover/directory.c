@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
+
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "node/node.h"
@@ -66,6 +68,7 @@ take_database(struct inventory *i, struct found_copy *c, const T4__V1__HeldDatab
     d->lock_counter = h->lock_counter;
     d->manifest_counter = h->manifest_counter;
     d->stored_index = h->stored_index;
+    d->oldest_index = h->oldest_index;
     d->incarnation = h->incarnation;
     d->asked_term = h->asked_term > r->term ? h->asked_term : r->term;
     d->leads = r->leads;
@@ -145,6 +148,19 @@ is_in_use(struct env *env, const char *own_dir)
     return status == T4_E_BUSY;
 }
 
+static bool
+is_read_only(struct env *env, const char *own_dir)
+{
+    char *path = env_path(own_dir, "lock");
+    struct error why = {0};
+    struct env_file *file;
+
+    if (env->open(env->state, path, 0, &file, &why) == T4_OK)
+        env->close(env->state, file);
+    mem_free(path);
+    return why.number == EROFS || why.number == EACCES;
+}
+
 /* The same directory may have been named twice, or through its server. */
 static struct found_copy *
 find_known(const struct inventory *i, const struct node_directory_view *view,
@@ -212,6 +228,7 @@ inventory_add_directory(struct inventory *i, const char *path)
         return true;
     c->name = c->path = inventory_text(i, "%s", path);
     c->is_running |= is_running;
+    c->is_read_only = is_read_only(i->env, path) || is_read_only(i->env, catalog);
     i->looking(path);
     if (c->endpoint == NULL)
         read_directory(i, c);

@@ -66,6 +66,7 @@ struct found_database {
 
     /* In a directory */
     uint64_t incarnation, asked_term;
+    uint64_t oldest_index; /* of its log */
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */
@@ -116,7 +117,7 @@ struct found_copy {
     const char *peer_address;    /* empty for a single server */
     char moved_from[LOCATION_BYTES];
     uint64_t member_id;
-    bool is_running, is_branch_server;
+    bool is_running, is_branch_server, is_read_only;
 
     /* A store */
     const char *server_name[SERVERS_MAX];

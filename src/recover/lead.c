@@ -237,6 +237,7 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
     }
     /* No disk has the fence of a repair. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
+           best->oldest_index <= stored->summary.last_index + 1 &&
            best->summary.last_index >= needed &&
            best->summary.last_index >= stored->stored_index;
 }

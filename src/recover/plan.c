@@ -238,12 +238,26 @@ note_waits(struct recovery_plan *p, const struct start *start)
                  "and start them with empty data directories and an empty prefix.");
 }
 
+/* A look needs no more than to read, but a re-seed and a server lock the directory. */
+static void
+ask_for_writable(struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, "");
+
+    if (best != NULL && !best->copy->is_running && best->copy->is_read_only)
+        step_add(p, ACTION_OTHER, best->copy,
+                 "Make %s writable for this user. If you cannot, copy it, and name the "
+                 "copy instead.",
+                 best->copy->name);
+}
+
 static void
 plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 {
     struct start start = {0};
     bool is_sound;
 
+    ask_for_writable(p);
     stop_abandoned(p);
     if (finish_move(p) || finish_switchover(p))
         return;

@@ -194,6 +194,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     int64_t above = highest_abandoned(p->inventory, own);
     bool is_lost =
         old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
+    bool has_branches = false;
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
@@ -218,6 +219,10 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     if (name_reseed_losses(p, s, is_in_place))
         step_word(p, s, "--accept-loss");
     step_loses(s, NULL, HISTORY_LOSS);
+    EACH_DATABASE (d, own->copy)
+        has_branches |= d->name[0] != '\0' && !database_is_tenant(d);
+    if (has_branches)
+        step_loses(s, NULL, "merging and resetting the present branches");
     for (uint32_t k = 0; k < own->copy->n_servers && !own->leads; k++)
         lead_note_unseen_member(p, own->copy, own->copy->server_id[k]);
     p->can_start = true;
@@ -401,6 +406,22 @@ can_continue(const struct found_copy *directory, const struct found_copy *standb
     return branch_missing_in(standby, directory) == NULL;
 }
 
+static void
+refill_from_standby(struct recovery_plan *p)
+{
+    struct plan_step *s = repair(
+        p, p->primary, p->standby, false,
+        "Copy the objects back from the standby. The servers add what else they have.");
+
+    EACH_DATABASE (d, p->standby) {
+        const struct found_database *best = best_directory(p, d->name);
+
+        if (d->has_state && (best == NULL || !best->leads))
+            step_loses_after(p, s, database_contains(best, d) ? best : d,
+                             "that a disk which is not named here has");
+    }
+}
+
 /* The store has nothing that can be used. */
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
@@ -430,9 +451,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         plan_note_unseen(p, "the primary's servers and their data directories");
     if (has_standby && is_empty && !old->has_reseed_mark && !hides_cluster &&
         database_contains(directory, copied) && can_continue(directory->copy, p->standby))
-        repair(p, p->primary, p->standby, false,
-               "Copy the objects back from the standby. The data directories have the "
-               "rest.");
+        refill_from_standby(p);
     else if (has_standby && !directories_contain(p, p->standby))
         promote(p);
     else if (directory != NULL && database_contains(directory, p->best))
@@ -531,8 +550,15 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                             !database_contains(stored, copied) && !stored->has_lost_end;
     /* The fence of a repair has taken the slot that the standby's next segment needs. */
     bool is_fenced = standby_has_more && lock_is_repaired(&stored->lock);
+    /* Only the server's own database can be started with --accept-loss. */
+    bool is_lost_twice = stored->name[0] != '\0' && directory != NULL &&
+                         !stored->has_lost_end &&
+                         (remembered_end(p, stored) > directory->summary.last_index ||
+                          (!directory->leads &&
+                           directory->oldest_index > stored->summary.last_index + 1)) &&
+                         remembered_end(p, stored) > stored->summary.last_index;
 
-    if (find_witness(p, stored) == NULL && !stored->has_later_slots &&
+    if (find_witness(p, stored) == NULL && !is_lost_twice && !stored->has_later_slots &&
         stored->stray_slot == 0)
         return false;
     stored->problem = "it was set back to an earlier state";
@@ -742,7 +768,7 @@ refill_by_leader(struct recovery_plan *p)
     if (lacks_present) {
         step_add(p, ACTION_WAIT, p->primary,
                  "Keep the servers running. The leader puts the lost writes back within "
-                 "an hour.");
+                 "an hour. Until then, only the servers' disks have all writes.");
         return;
     }
     s = step_command(

@@ -117,6 +117,7 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
     if (s->identity.memory.place.term > c->term)
         c->term = s->identity.memory.place.term;
     c->stored_index = found.object_frontier;
+    c->oldest_index = found.oldest_index;
     if (found.generation > c->generation)
         c->generation = found.generation;
     return status;

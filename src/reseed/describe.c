@@ -53,8 +53,8 @@ stored_end(const struct subject *s, const struct copy *c)
     uint64_t end = s->identity.memory.place.last_index;
 
     /* As at a start, its notes count only for entries that its log has lost. */
-    if (filled.term >= c->term && filled.last_index > c->last_index &&
-        filled.last_index > end)
+    if (filled.term == s->identity.memory.term && filled.term >= c->term &&
+        filled.last_index > c->last_index && filled.last_index > end)
         end = filled.last_index;
     return c->stored_index > end ? c->stored_index : end;
 }
@@ -85,6 +85,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.asked_term = memory->term;
     held.stored_slot = memory->place.next_slot;
     held.stored_index = stored_end(s, &c);
+    held.oldest_index = c.oldest_index;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
     held.is_damaged = c.is_damaged;
     held.is_diverged = c.is_diverged;

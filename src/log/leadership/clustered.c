@@ -345,6 +345,8 @@ attach(struct leadership *l, struct error *error)
         }
         if (acquire_is_passing(status) || !leadership_store_is_lost(l))
             leadership_note_degraded(l, error);
+        else
+            store_check_report(l, error->message); /* the reason may have changed */
         while (env_now_ns(l->options.env) < until)
             if (leadership_pause(l, SECOND, error) != T4_OK)
                 return T4_E_CANCELLED;

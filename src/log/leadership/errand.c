@@ -15,6 +15,8 @@ struct errand {
 static void
 skip(struct leadership *l, const struct checkpoint_object *c)
 {
+    uint64_t counter = newest_manifest_version(&l->check.manifest).counter;
+
     objectlog_skip(l->chain, c);
     upload_from(l, c->index);
     l->revision = c->revision;
@@ -30,6 +32,9 @@ skip(struct leadership *l, const struct checkpoint_object *c)
     mutex_unlock(&l->lock);
     metric_set(l->options.metrics, METRIC_OBJECT_INDEX, (int64_t)c->index);
     metric_set(l->options.metrics, METRIC_OBJECT_REVISION, c->revision);
+    /* No log can give a restore back to a store that is set back to before it. */
+    if (l->memory.manifest_counter < counter)
+        l->memory.manifest_counter = counter;
     /* If this fails, the next start only reads more of the chain. */
     store_memory_write(l, &(struct error){0});
 }

@@ -149,6 +149,8 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
             j, "a divergent tail of acknowledged writes was cut off, as requested");
     else if (!join_is_member(l))
         join_report_tail(j, NEVER_ACKNOWLEDGED);
+    if (acknowledged || l->options.set.discard_divergent_tail)
+        own_slots_forget(l->options.env, l->data_dir);
     status = wal_cut(l->wal, keep, error);
     l->local_end = keep;
     l->eras_end = 0;

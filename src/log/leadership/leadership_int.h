@@ -280,6 +280,8 @@ t4_status own_slots_restore(const struct leadership *l, struct objectlog *chain,
                             bool *has_restored, struct error *error);
 /* True if the notes prove that this disk went back to before it filled that slot. */
 bool own_slots_are_older(const struct leadership *l, uint64_t slot);
+/* For a directory that leaves its history: the other one may use the same terms and slots. */
+void own_slots_forget(struct env *env, const char *data_dir);
 /* Restores them in the background, because another member may win the election. */
 void own_slots_begin_check(struct leadership *l);
 void own_slots_end_check(struct leadership *l);

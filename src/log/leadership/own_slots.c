@@ -24,6 +24,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/codec/codec.h"
+#include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
 
 #define NAME "store-slots"
@@ -149,6 +150,23 @@ own_slots_are_older(const struct leadership *l, uint64_t slot)
     return is_older;
 }
 
+void
+own_slots_forget(struct env *env, const char *data_dir)
+{
+    char *path = env_path(data_dir, NAME);
+
+    env->unlink(env->state, path, NULL);
+    mem_free(path);
+}
+
+/* A term can outlast a re-seed. */
+static bool
+is_segment_beside(const struct note *n, const struct note *newest)
+{
+    return !n->head.fence && n->head.term == newest->head.term &&
+           epoch_of(n->slot) == epoch_of(newest->slot);
+}
+
 /* A segment that overtook an unanswered one proves nothing, because a kill leaves such gaps. */
 struct chain_floor
 leadership_last_upload(struct env *env, const char *data_dir)
@@ -160,12 +178,12 @@ leadership_last_upload(struct env *env, const char *data_dir)
 
     read_notes(env, data_dir, &notes, &newest);
     for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
-        if (decode_note(&notes, i, &n) && n.head.term == newest.head.term &&
-            !n.head.fence && !n.is_stored && n.slot < unanswered)
+        if (decode_note(&notes, i, &n) && is_segment_beside(&n, &newest) &&
+            !n.is_stored && n.slot < unanswered)
             unanswered = n.slot;
     for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
-        if (decode_note(&notes, i, &n) && n.head.term == newest.head.term &&
-            !n.head.fence && n.slot < unanswered && n.slot >= end.next_slot)
+        if (decode_note(&notes, i, &n) && is_segment_beside(&n, &newest) &&
+            n.slot < unanswered && n.slot >= end.next_slot)
             end = (struct chain_floor){.next_slot = n.slot + 1,
                                        .term = n.head.term,
                                        .last_index = n.head.last_index};

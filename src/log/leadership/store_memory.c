@@ -161,5 +161,6 @@ leadership_adopt_memory(struct env *env, const char *data_dir,
     memcpy(m.url, from->url, sizeof from->url);
     m.probed = read_file(env, data_dir, &old, &(struct error){0}) == T4_OK &&
                old.probed && strcmp(old.url, m.url) == 0;
+    own_slots_forget(env, data_dir);
     return env_replace_file(env, data_dir, NAME, memory_text, &m, error);
 }

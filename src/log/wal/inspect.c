@@ -118,6 +118,7 @@ find_bounds(struct inspect *s)
             bound = seg->log_end + 1;
         if (seg->first_index > highest)
             highest = seg->first_index;
+        s->found->oldest_index = seg->first_index;
     }
     bytes = bytes / FRAME_MIN_BYTES + 2;
     s->ceiling = highest < UINT64_MAX - bytes ? highest + bytes : UINT64_MAX;

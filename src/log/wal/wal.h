@@ -321,13 +321,14 @@ typedef void wal_remark_fn(void *arg, bool damage, const struct error *what);
 
 struct wal_inspection {
     uint64_t first_index, last_index; /* of the entries that can be read; 0: none */
-    uint64_t damaged;                 /* the number of remarks with `damage` */
-    uint64_t last_damaged;            /* the last entry that damage is known to hide */
-    uint64_t end;                     /* its last index, even if it began after that */
-    bool is_torn;                     /* the log ends in an incomplete frame */
-    uint64_t segments, bytes;         /* files, and their total size */
-    uint64_t object_frontier;         /* the highest in any frame that was read */
-    uint64_t generation, term;        /* of the newest start frame that was read */
+    uint64_t oldest_index; /* with which its oldest file begins, whatever was asked for */
+    uint64_t damaged;      /* the number of remarks with `damage` */
+    uint64_t last_damaged; /* the last entry that damage is known to hide */
+    uint64_t end;          /* its last index, even if it began after that */
+    bool is_torn;          /* the log ends in an incomplete frame */
+    uint64_t segments, bytes;  /* files, and their total size */
+    uint64_t object_frontier;  /* the highest in any frame that was read */
+    uint64_t generation, term; /* of the newest start frame that was read */
 };
 
 /*
