@@ -492,10 +492,14 @@ static const struct server *
 server_with_awake_guest(void)
 {
     const char *marks = world.is_fleet ? FLEET_DIR "/awake" : DATA_DIR "/awake";
+    const char *name;
 
     for (unsigned i = 0; i < world.n_servers; i++)
-        if (disk_name_in(world.servers[i]->machine->disk, marks, 0) != NULL)
-            return world.servers[i];
+        for (unsigned k = 0;
+             (name = disk_name_in(world.servers[i]->machine->disk, marks, k)) != NULL;
+             k++)
+            if (strchr(name, '.') == NULL) /* not the rest of an unfinished write */
+                return world.servers[i];
     return NULL;
 }
 
