@@ -93,7 +93,7 @@ class Operator:
         if plan["choices"]:
             return self.rng.choice([copy["name"] for copy in live if copy["name"] in plan["choices"]] or plan["choices"])
         doubted = [step.get("copy") for step in plan["steps"] if step["action"] == "other"]
-        if real and not live and (self.ledger.met_new_database or real[-1]["name"] in doubted):
+        if real and not live and (self.ledger.met_new_database or any(copy["name"] in doubted for copy in real)):
             return real[-1]["name"]
         return None
 

@@ -224,6 +224,7 @@ databases_compare(const struct found_database *d, const struct found_database *o
         k.next = *c.next;
     if (c.other_next != NULL)
         k.other_next = *c.other_next;
+    k.causes = back.other_causes;
     k.other_was_promoted = (c.other_causes & ~back.other_causes & promotion) != 0;
     return k;
 }

@@ -190,6 +190,7 @@ struct kinship {
     uint64_t common; /* the logs are the same up to here at least */
     /* The first operation after the fork on each side; cause 0: none. */
     struct era next, other_next;
+    uint32_t causes;         /* of all eras that only the first has */
     bool other_was_promoted; /* since the fork, and the first was not */
 };
 /* Both must have a state.  Entries that were never acknowledged make no fork. */

@@ -132,24 +132,21 @@ give_up_other_primaries(const struct inventory *i, const struct found_copy *keep
                     set_standing(c, STANDING_GIVEN_UP);
 }
 
-/* It has served from a later filling of this prefix, so none of its databases fits the store. */
+/* A re-seed, a promotion or a restored backup has begun all its databases anew since `old`. */
 static bool
-has_outlived(const struct found_copy *directory, const struct found_copy *store)
+has_outlived(const struct found_copy *c, const struct found_copy *old)
 {
-    const struct found_database *ours = own_database(directory),
-                                *stored = own_database(store);
+    const struct found_database *ours = own_database(c), *theirs = own_database(old);
 
-    return directory->kind == KIND_DIRECTORY && store->kind == KIND_STORE &&
-           strcmp(directory->address, store->address) == 0 && database_counts(ours) &&
-           database_counts(stored) &&
-           (ERA_BIT(databases_compare(ours, stored).next.cause) & ERAS_OF_NEW_STORE) != 0;
+    return database_counts(ours) && database_counts(theirs) &&
+           (databases_compare(ours, theirs).causes & ERAS_OF_NEW_STORE) != 0;
 }
 
 static void
 apply_choice(const struct inventory *i, const struct found_copy *keep)
 {
     /* Whatever is restored from a backup is a new database. */
-    bool restores = !keep->is_branch_server && !copy_is_kept(keep);
+    bool restores = !keep->is_branch_server && !copy_is_kept(keep), goes_back = false;
 
     EACH_COPY (c, i)
         EACH_DATABASE (d, c) {
@@ -159,10 +156,15 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
                 (restores ? d->lineage == 0
                           : !database_counts(kept) || is_compatible(d, kept)))
                 continue;
-            if (d->name[0] == '\0' || has_outlived(c, keep))
+            goes_back |= has_outlived(c, keep);
+            if (d->name[0] == '\0')
                 set_standing(c, STANDING_GIVEN_UP);
             d->standing = STANDING_GIVEN_UP;
         }
+    /* One of the older databases does not fit beside the others of a later store. */
+    EACH_COPY (c, i)
+        if (goes_back && has_outlived(c, keep))
+            set_standing(c, STANDING_GIVEN_UP);
     give_up_other_primaries(i, keep);
 }
 
