@@ -247,6 +247,9 @@ history_added_at(int64_t revision)
 {
     const struct revision *r = revision_from(revision);
 
+    if (r != NULL && r->is_base &&
+        r->number == revision) /* it has no event to wait for */
+        r = revision_from(revision + 1);
     return r != NULL ? r->added_at : sim_now();
 }
 
