@@ -120,6 +120,7 @@ clients_see_log(const struct server *s, const char *line)
         sim_count("sleeps");
     voters_see_log(s, line);
     members_see_log(line);
+    guests_see_log(line);
     if (s->own_flags != NULL || strstr(line, " database=") != NULL)
         return;
     if (strstr(line, " INFO writes commit ") != NULL)

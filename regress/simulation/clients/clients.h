@@ -89,6 +89,7 @@ void users_check_stranger(struct server *s);
 void leases_check_end(void);
 void guests_set_up(void);
 /* Each server must serve each guest, and then let it sleep. */
+void guests_see_log(const char *line);
 void guests_check_end(void);
 void guests_check_bucket(void);
 void tenants_set_up(void);

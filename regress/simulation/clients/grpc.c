@@ -73,7 +73,7 @@ on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *n
     (void)session, (void)name_len, (void)value_len, (void)flags;
     if (c != NULL && strcmp((const char *)name, "grpc-status") == 0) {
         c->code = (enum code)atoi((const char *)value);
-        c->has_status = c->is_over = true;
+        c->has_status = true;
     } else if (c != NULL && strcmp((const char *)name, "grpc-message") == 0) {
         snprintf(c->message, sizeof c->message, "%s", (const char *)value);
     }
@@ -95,7 +95,12 @@ on_data(nghttp2_session *session, uint8_t flags, int32_t stream, const uint8_t *
 static int
 on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *k)
 {
+    struct call *c = call_of(k, frame->hd.stream_id);
+
     (void)session;
+    /* Only now, because the status and its message may arrive in two reads. */
+    if (frame->hd.type == NGHTTP2_HEADERS && c != NULL && c->has_status)
+        c->is_over = true;
     if (frame->hd.type == NGHTTP2_GOAWAY)
         ((struct connection *)k)->is_going_away = true;
     return 0;

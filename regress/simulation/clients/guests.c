@@ -488,6 +488,19 @@ expect_service(struct guest *g, struct server *s, uint64_t *deadline)
     }
 }
 
+static bool awaits_operator;
+
+/* The operator recovers no tenant that the model has given up, even if its members are lost. */
+void
+guests_see_log(const char *line)
+{
+    if (!world.is_calm || strstr(line, "members that have the newest writes") == NULL)
+        return;
+    EACH_GUEST (g)
+        awaits_operator |= g->standing == FORSAKEN &&
+                           strstr(line, text_of(" database=%s ", name_of(g).key)) != NULL;
+}
+
 static const struct server *
 server_with_awake_guest(void)
 {
@@ -514,6 +527,8 @@ guests_check_end(void)
             expect_service(g, world.servers[i], &deadline);
     deadline = sim_now() + 12 * world.sleep_after_ns + 2 * MINUTE;
     while (server_with_awake_guest() != NULL) {
+        if (sim_now() > deadline && awaits_operator)
+            return;
         if (sim_now() > deadline)
             sim_fail("no-sleep", "%s keeps an idle database awake",
                      server_with_awake_guest()->name);
