@@ -195,6 +195,20 @@ def claims(fleet):
         TAP.equal("cluster" in stores[name].list(), not goes, "%s is %s" % (name, "deleted" if goes else "kept"))
 
 
+def renewed_claim(fleet):
+    """S3 derives an object's tag from its bytes, so a late put of a detach would match an equal claim."""
+    url = fleet.create("guest", no_auth=True)["url"]
+    texts = [Directory(url).get("fleet")]
+    for _ in range(2):
+        wait_for("the detach", lambda: fleet.act("guest", "detach").status == 200)
+        texts.append(Directory(url).get("fleet"))
+        for _ in range(2):
+            assert fleet.act("guest", "attach", {"url": url, "no_auth": True}).status == 200
+        assert fleet.rest("guest").put("/keys/a", b"1").status == 200
+        texts.append(Directory(url).get("fleet"))
+    TAP.ok(texts[1::2] == [b"", b""] and len(set(texts[::2])) == 3, "each attach leaves another claim than the one before", texts)
+
+
 def restored_creation(fleet):
     url = fleet.create("left", no_auth=True)["url"]
     claim, earlier = pathlib.Path(url.split("://")[1], "fleet"), record(fleet, "left") | {"state": "creating"}
@@ -248,6 +262,7 @@ with Fleet("--bcrypt-cost=4") as FLEET:
     namesakes(FLEET)
     deletions(FLEET)
     claims(FLEET)
+    renewed_claim(FLEET)
     restored_creation(FLEET)
 with FleetCluster() as CLUSTER:
     restored_catalog(CLUSTER)

@@ -41,6 +41,8 @@ struct record;
 char *catalog_url_of(const char *fleet, const struct record *r);
 /* The content of that database's object `fleet`.  It may point into the fleet's URL. */
 struct t4_slice catalog_claim(const char *fleet, const struct object_store *store);
+/* True if the object is that claim, with or without the random bytes of an attach. */
+bool catalog_is_claim(struct t4_slice object, struct t4_slice claim);
 
 struct catalog_place {
     char name[FLEET_NAME_BYTES], url[2 * LOCATION_BYTES], seal_key[256];

@@ -360,16 +360,51 @@ catalog_locate(const struct settings *set, const char *fleet_url, struct t4_slic
 }
 
 /* A sleeper's lock is released, so only this object tells that a fleet still serves it. */
+bool
+catalog_is_claim(struct t4_slice object, struct t4_slice claim)
+{
+    return slice_has_prefix(object, claim) &&
+           (object.len == claim.len || object.data[claim.len] == '\0');
+}
+
+/*
+ * Some stores derive a version's tag from its bytes.  So a claim must differ from the one before
+ * the detach, or a late repetition of that detach's put would match it (I7).
+ */
+static void
+new_claim(const struct place *p, struct buffer *out)
+{
+    struct env *env = p->catalog->env;
+    struct node_status status;
+    uint64_t random;
+
+    node_status(service_node(p->catalog->service), &status);
+    buffer_append_slice(out, own_claim(p->catalog, p->store));
+    if (status.data_format < DATA_FORMAT_ERAS)
+        return;
+    env->random(env->state, &random, sizeof random);
+    buffer_printf(out, "%c%016" PRIx64, '\0', random);
+}
+
 t4_status
 place_claim(struct place *p, bool force, struct error *error)
 {
-    struct t4_slice own = own_claim(p->catalog, p->store);
     struct objectlog *log = log_of(p);
-    t4_status status = force ? objectlog_replace(log, FLEET_KEY, own, error)
-                             : objectlog_create(log, FLEET_KEY, own, error);
+    struct buffer fresh = {0};
+    t4_status status;
 
+    new_claim(p, &fresh);
+    status =
+        force ? objectlog_replace(log, FLEET_KEY, buffer_slice(&fresh), error)
+              : objectlog_create(log, FLEET_KEY, own_claim(p->catalog, p->store), error);
     if (status == T4_E_EXISTS)
-        status = objectlog_exchange(log, FLEET_KEY, slice_str(""), own, error);
+        status = objectlog_exchange(log, FLEET_KEY, slice_str(""), buffer_slice(&fresh),
+                                    error);
+    if (status == T4_E_PRECONDITION) /* it may be that of an earlier attempt */
+        status = place_check_claim(p, error);
+    if (status == T4_E_NOTFOUND) /* another request has detached it meanwhile */
+        status = T4_E_PRECONDITION;
+    buffer_free(&fresh);
     objectlog_close(log);
     return status == T4_E_PRECONDITION || status == T4_E_CORRUPT
                ? place_refuse_claim(error)
@@ -401,7 +436,7 @@ t4_status
 place_judge_claim(void *catalog, struct object_store *store, struct t4_slice text,
                   struct error *error)
 {
-    if (slice_equal(text, own_claim(catalog, store)))
+    if (catalog_is_claim(text, own_claim(catalog, store)))
         return T4_OK;
     error_set(error, T4_E_PRECONDITION, "%s",
               text.len > 0 ? "it has moved to another fleet" : "it has been detached");
@@ -420,7 +455,7 @@ place_check_claim(struct place *p, struct error *error)
 
     if (status == T4_OK && text.len == 0)
         status = error_set(error, T4_E_NOTFOUND, "the database has been detached");
-    else if (status == T4_OK && !slice_equal(buffer_slice(&text), own))
+    else if (status == T4_OK && !catalog_is_claim(buffer_slice(&text), own))
         status = error_set(error, T4_E_PRECONDITION,
                            "the database is attached to another fleet");
     buffer_free(&text);
@@ -433,8 +468,14 @@ t4_status
 place_disclaim(struct place *p, struct error *error)
 {
     struct objectlog *log = log_of(p);
-    t4_status status = objectlog_exchange(log, FLEET_KEY, own_claim(p->catalog, p->store),
-                                          slice_str(""), error);
+    struct buffer text = {0};
+    t4_status status = objectlog_fetch(log, FLEET_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_OK &&
+        catalog_is_claim(buffer_slice(&text), own_claim(p->catalog, p->store)))
+        status =
+            objectlog_exchange(log, FLEET_KEY, buffer_slice(&text), slice_str(""), error);
+    buffer_free(&text);
 
     objectlog_close(log);
     return status == T4_E_NOTFOUND || status == T4_E_PRECONDITION ? T4_OK : status;

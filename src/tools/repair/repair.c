@@ -65,12 +65,13 @@ check_claim(struct repair *r, const char *claim, struct error *error)
     t4_status status = repair_read(r, FLEET_KEY, OBJECT_TEXT_MAX, &at, error);
     const char *text;
 
-    if (status != T4_OK || slice_equal(buffer_slice(&r->text), slice_str(claim)))
+    if (status != T4_OK || catalog_is_claim(buffer_slice(&r->text), slice_str(claim)))
         return status;
     buffer_append_u8(&r->text, 0);
     text = (const char *)r->text.data;
     if (at.state == STORED_INTACT &&
-        (strspn(text, "./") == r->text.len - 1 || strstr(text, "://") != NULL)) {
+        (r->text.len == 1 || (text[0] != '\0' && strspn(text, "./") == strlen(text)) ||
+         strstr(text, "://") != NULL)) {
         error_set(error, T4_E_INVALID,
                   "the object " FLEET_KEY " says that the database has left this fleet");
         return error_hint(error,
