@@ -292,6 +292,8 @@ def repaired_for_new_disks(d):
     d.world.t4("store", "repair", "--object-store=" + east.store)
     plan = look(d, *(disk.path for disk in d.world.shelf + [machine.disk for machine in east.machines]))
     yield commands(plan) == [("run", "store", "reseed")], "a new lock that names empty disks does not hide the old ones", plan
+    plan = look(d, *(machine.disk.path for machine in east.machines))
+    yield plan["steps"][0]["gives_up"], "without those, the start names what it may give up", plan
 
 
 @case("single")

@@ -205,6 +205,8 @@ lead_judge(struct recovery_plan *p, const struct found_database *stored)
         return v;
     if (lock->n_members > 0) {
         judge_members(p, stored, &v);
+        /* Without the last leader among them, a repair may have named only new servers. */
+        v.lacks_members |= lock_is_repaired(lock) && holder == NULL;
         return v;
     }
     if (holder == NULL && lock->holder != 0 && !lock_is_repaired(lock))
