@@ -201,6 +201,7 @@ def set_back_bucket(d: "Drill") -> None:
         empty(path_of(url))
         subprocess.run(["cp", "-aT", snapshot, path_of(url)], check=True)
     note_hurt_store(d, site)
+    d.ledger.revisions_may_recur |= url in d.restored_stores  # the disk that had seen the newer state is gone (I16)
     perhaps_restart(d, site)
 
 
@@ -296,6 +297,9 @@ def reseed(d: "Drill") -> None:
         d.ledger.excuse("what the re-seed has said")
         d.ledger.revisions_may_recur |= d.has_reseeded  # two re-seeds from old disks (I10)
         d.has_reseeded = True
+    if took_effect(runs) and d.has_changed_roles and site is not world.primary:
+        d.ledger.doomed.add(target)  # a disk from before a switchover knows nothing of the other site (I17)
+        d.ledger.may_split = True
     if took_effect(runs) and target != site.store:
         d.ledger.doomed |= {target} if site.store in d.ledger.doomed else set()  # until it finds the fence (I17)
         d.ledger.doomed.add(site.store)
