@@ -229,6 +229,7 @@ serve_and_compare(const char *dir, const char *store, const char *flag, int64_t 
     if (!spare_start(&checker, dir, store, flag))
         sim_fail("does-not-serve", "the server of the %s does not become ready", dir);
     c = spare_call(&checker);
+    c.patience_ns = MINUTE; /* it may have to fetch a thousand tiny files first */
     if ((a = ask(&c, "KV/Range", &q)) == NULL)
         sim_fail("does-not-serve", "the server of the %s answers \"%s\"", dir, c.message);
     /* A lease may have expired here since, which the model does not know. */
