@@ -359,7 +359,6 @@ catalog_locate(const struct settings *set, const char *fleet_url, struct t4_slic
     return status;
 }
 
-/* A sleeper's lock is released, so only this object tells that a fleet still serves it. */
 bool
 catalog_is_claim(struct t4_slice object, struct t4_slice claim)
 {
@@ -386,6 +385,7 @@ new_claim(const struct place *p, struct buffer *out)
     buffer_printf(out, "%c%016" PRIx64, '\0', random);
 }
 
+/* A sleeper's lock is released, so only this object tells that a fleet still serves it. */
 t4_status
 place_claim(struct place *p, bool force, struct error *error)
 {
@@ -476,7 +476,6 @@ place_disclaim(struct place *p, struct error *error)
         status =
             objectlog_exchange(log, FLEET_KEY, buffer_slice(&text), slice_str(""), error);
     buffer_free(&text);
-
     objectlog_close(log);
     return status == T4_E_NOTFOUND || status == T4_E_PRECONDITION ? T4_OK : status;
 }

@@ -238,7 +238,7 @@ note_waits(struct recovery_plan *p, const struct start *start)
                  "and start them with empty data directories and an empty prefix.");
 }
 
-/* A look needs no more than to read, but a re-seed and a server lock the directory. */
+/* A look only reads a directory, but a re-seed or a server has to lock it. */
 static void
 ask_for_writable(struct recovery_plan *p)
 {

@@ -319,8 +319,8 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         step_word(p, s, "--into=%s", p->store_url);
     }
     EACH_DATABASE (d, backup)
-        if (backup->kind == KIND_RESTORED_COPY &&
-            d == own) /* its revisions have jumped */
+        /* A restored copy's revisions have jumped, so they do not show what it lacks. */
+        if (backup->kind == KIND_RESTORED_COPY && d == own)
             step_loses(
                 s, "",
                 inventory_text(p->inventory,

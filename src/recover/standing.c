@@ -161,7 +161,7 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
                 set_standing(c, STANDING_GIVEN_UP);
             d->standing = STANDING_GIVEN_UP;
         }
-    /* One of the older databases does not fit beside the others of a later store. */
+    /* A database from before such a new start cannot be mixed with later ones. */
     EACH_COPY (c, i)
         if (goes_back && has_outlived(c, keep))
             set_standing(c, STANDING_GIVEN_UP);

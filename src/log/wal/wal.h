@@ -321,7 +321,7 @@ typedef void wal_remark_fn(void *arg, bool damage, const struct error *what);
 
 struct wal_inspection {
     uint64_t first_index, last_index; /* of the entries that can be read; 0: none */
-    uint64_t oldest_index; /* with which its oldest file begins, whatever was asked for */
+    uint64_t oldest_index; /* the first of its oldest file, even if that was not read */
     uint64_t damaged;      /* the number of remarks with `damage` */
     uint64_t last_damaged; /* the last entry that damage is known to hide */
     uint64_t end;          /* its last index, even if it began after that */
