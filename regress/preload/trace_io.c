@@ -5,13 +5,17 @@
  *   sync PATH          fsync of a file or folder
  *   name FROM TO       linkat, renameat
  *   unlink PATH        unlinkat
+ * It also notes a folder that could not be opened, because it does not exist:
+ *   gone PATH          openat
  * Paths relative to a folder's descriptor are written in full.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -64,6 +68,24 @@ fsync(int fd)
     if (r == 0)
         trace(line, snprintf(line, sizeof line, "%ld sync %s\n", syscall(SYS_gettid),
                              path_of(fd, path)));
+    return r;
+}
+
+int
+openat(int fd, const char *name, int flags, ...)
+{
+    char line[2 * PATH_MAX + 64], path[PATH_MAX];
+    va_list args;
+    int r;
+
+    va_start(args, flags);
+    r = REAL(openat)(fd, name, flags, flags & O_CREAT ? va_arg(args, mode_t) : 0);
+    va_end(args);
+    if (r < 0 && errno == ENOENT && (flags & O_DIRECTORY)) {
+        trace(line, snprintf(line, sizeof line, "%ld gone %s/%s\n", syscall(SYS_gettid),
+                             path_of(fd, path), name));
+        errno = ENOENT;
+    }
     return r;
 }
 

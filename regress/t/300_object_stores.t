@@ -153,6 +153,9 @@ def syncs():
     for thread in calls.values():
         synced, owed = set(), set()
         for call, paths in thread:
+            if call == "gone":  # another thread has removed the empty folder, which the sync above it covers
+                owed.discard(paths[0])
+                continue
             if call == "sync":
                 synced.add(paths[0])
                 owed.discard(paths[0])
