@@ -313,7 +313,7 @@ attach_once(struct leadership *l, struct leadership_acquired *out, struct error 
     t4_status status = open_chain(l, true, error);
 
     note_log_end(l);
-    /* A store that was set back is no outage either: waiting does not mend it. */
+    /* Report a rolled-back store as a loss too, since retrying will not fix it. */
     if ((status == T4_E_CORRUPT ||
          (status == T4_E_INVALID && error->cause == CAUSE_WRONG_DIRECTORY)) &&
         !leadership_store_is_lost(l))
