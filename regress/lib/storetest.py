@@ -8,6 +8,7 @@ Threads: a Load has its own writer threads; everything else belongs to the calle
 SPDX-License-Identifier: Apache-2.0
 """
 
+import http.client
 import json
 import os
 import shutil
@@ -158,7 +159,7 @@ def until(condition, seconds=120):
         try:
             if condition():
                 return True
-        except OSError:
+        except (OSError, http.client.HTTPException):  # the server may end in the middle of a page
             pass
     return False
 

@@ -94,12 +94,15 @@ def fails_when_quiet(server, disk):
     def syncs():
         return metric(server, "t4_wal_fsync_seconds_count")
 
-    while server.running():
+    def has_ended():
+        return not server.running() or "Input/output error" in server.log()
+
+    while not has_ended():
         before = syncs()
         retry(server.client.put, b"k")
         retry(server.client.range, b"k")
         disk.says("eio")
-        if not until(lambda n=before: not server.running() or syncs() >= n + 2, 60):
+        if not until(lambda n=before: has_ended() or syncs() >= n + 2, 60):
             return False
         disk.good()  # if it still runs, the mark came before the fault
     return server.wait() == 1 and "Input/output error" in server.log()
