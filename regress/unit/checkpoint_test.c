@@ -1365,6 +1365,57 @@ test_the_thread(void **unused)
     log_model_free(&model);
 }
 
+struct first_checkpoint {
+    struct told told;
+    struct checkpointer *checkpointer;
+    uint64_t raw_slots;
+};
+
+static void
+on_first_checkpoint(void *arg, uint64_t index)
+{
+    struct first_checkpoint *first = arg;
+    struct checkpoint_view view;
+
+    checkpointer_look(first->checkpointer, &view);
+    first->raw_slots = view.raw_slots;
+    on_covered(&first->told, index);
+}
+
+static void
+test_an_awaited_checkpoint_overtakes_archives(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct chance c = {test_seed()};
+    struct first_checkpoint first = {.raw_slots = 0};
+    struct checkpoint_mark mark;
+    struct lead l;
+
+    (void)unused;
+    mutex_init(&first.told.lock);
+    condition_init(&first.told.changed);
+    lead_init(&l, "awaited", NULL, &model, 5);
+    l.check.arg = &first;
+    l.check.covered = on_first_checkpoint;
+    take(&l);
+    first.checkpointer = l.checkpointer;
+    for (int i = 0; i < 600; i++) /* one archive cannot take so many slots */
+        log_model_entry(&model, &c);
+    upload_all(&l, 1);
+    mark = l.checkpointer->mark;
+    checkpointer_hurry(l.checkpointer, 0, 0);
+    checkpointer_start(l.checkpointer, &mark);
+    mutex_lock(&first.told.lock);
+    while (first.told.covered < l.uploaded)
+        condition_wait(&first.told.changed, &first.told.lock);
+    mutex_unlock(&first.told.lock);
+    assert_true(first.raw_slots >= 64); /* another archive was due */
+    lead_free(&l);
+    condition_destroy(&first.told.changed);
+    mutex_destroy(&first.told.lock);
+    log_model_free(&model);
+}
+
 int
 main(void)
 {
@@ -1395,6 +1446,7 @@ main(void)
         cmocka_unit_test(test_by_hand),
         cmocka_unit_test(test_a_wrong_mark_publishes_nothing),
         cmocka_unit_test(test_the_thread),
+        cmocka_unit_test(test_an_awaited_checkpoint_overtakes_archives),
     };
     int failed = cmocka_run_group_tests_name("checkpoint", tests, NULL, NULL);
 

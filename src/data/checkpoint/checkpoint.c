@@ -340,10 +340,22 @@ find_work(struct checkpointer *c, uint64_t *sleep_ns)
     return work;
 }
 
+static bool
+is_awaited(struct checkpointer *c)
+{
+    bool someone_waits;
+
+    mutex_lock(&c->lock);
+    someone_waits = c->hurried > c->view.index;
+    mutex_unlock(&c->lock);
+    return someone_waits;
+}
+
 /*
  * Picks one kind of the work that is due.  The kinds take turns, so one that keeps failing,
  * or is always due, cannot stop the others.  For example, removal may be what makes room for
- * the checkpoint that failed.
+ * the checkpoint that failed.  Archives get several turns in a row, unless someone waits for a
+ * checkpoint.
  */
 static unsigned
 take_turn(struct checkpointer *c, unsigned work)
@@ -353,6 +365,8 @@ take_turn(struct checkpointer *c, unsigned work)
 
     if (work == WORK_OPEN)
         return work;
+    if ((work & ~c->failing & (WORK_CHECKPOINT | WORK_FOLD)) && is_awaited(c))
+        archives = 0;
     /* Other work may fail for the same damage. */
     if ((work & ~c->failing & WORK_REPAIR) && c->last_work == 0)
         return c->last_work = WORK_REPAIR;
