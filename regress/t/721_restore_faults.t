@@ -279,6 +279,25 @@ def gaps():
         TAP.equal(state(db), before, "the checkpoint before the gap can be restored")
 
 
+def damaged_base(store, db):
+    """A restore deletes the engine, which has the only good copy of a file that no log can rebuild."""
+    put(db, b"copied")
+    with DirStore() as target, server(target) as copy:
+        restore("--from", store.plain_url, "--into=" + target.plain_url)
+        good, before, after = two_states(copy.start())
+        files = glob.glob(os.path.join(target.path, "sst*", "*"))
+        assert files and until(lambda: metric(copy, "t4_hydration_done_bytes") == metric(copy, "t4_hydration_bytes"))
+        for path in files:
+            os.truncate(path, 10)
+        target.control("fail put sst/ 100 denied")
+        status, out = t4("restore", at(copy), *back_to(good))
+        TAP.ok(status != 0 and "cannot be restored whole" in out, "a restore is refused while a file stays damaged", out)
+        TAP.equal(state(copy), after, "and the server keeps its keys")
+        target.control()
+        restore(at(copy), *back_to(good))
+        TAP.equal((state(copy), damage(target.plain_url)), (before, ""), "otherwise it repairs the file first")
+
+
 def built_in_history():
     def overwrite():
         return t4("compact", str(checkpointed(db, os.urandom(200000))), at(db))
@@ -301,7 +320,7 @@ def built_in_history():
 
 def main():
     for part in (crashes, local_failures, lost_responses, waiting_write, shutdown, takeover,
-                 stale_directory, interrupted_copy, damaged_restore):
+                 stale_directory, interrupted_copy, damaged_restore, damaged_base):
         # A new store is too short for archives, so only the restore writes its manifest.
         with DirStore() as store, server(store, "--log-level=debug", "--shutdown-grace=1s") as db:
             part(store, db.start())

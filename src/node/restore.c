@@ -13,9 +13,11 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "data/hydrate/engine_copy.h"
 #include "format/jump.h"
 #include "node/disk_int.h"
 #include "node/member_int.h"
@@ -374,13 +376,48 @@ check_shared_quota(struct restore *r, struct history_options source, struct erro
         "unfork another branch, restore only a --prefix, or have the quota raised");
 }
 
+static struct history_options
+history_of(const struct restore *r)
+{
+    return (struct history_options){.env = r->node->core.options.env,
+                                    .log = r->log,
+                                    .committed =
+                                        atomic_load(&r->node->publication.stored_index)};
+}
+
+/*
+ * The restore shares the files of an older checkpoint, and every server then deletes its engine,
+ * which may have the only good copy of one (I16).  A reset is meant to give up the branch's
+ * state, and must not cost as much as reading its parent.
+ */
+static t4_status
+check_shared_files(struct restore *r, struct error *error)
+{
+    struct history_options source = history_of(r);
+    struct record_copy engine = {engine_copy_records, r->node->core.mvcc};
+    struct checkpoint_object *base;
+    t4_status status;
+
+    if (r->request->foreign != NULL || r->request->moment.kept != NULL)
+        return T4_OK;
+    base = mem_alloc(sizeof *base);
+    status = history_base(&source, &r->request->moment, base, error);
+    if (status == T4_OK)
+        status = history_doubt_damage(r->log, base->index,
+                                      run_check_checkpoint(r->log, base, &engine, error),
+                                      error);
+    mem_free(base);
+    if (status != T4_E_CORRUPT)
+        return status;
+    error_wrap(error, "that moment cannot be restored whole");
+    return error_hint(
+        error, "nothing has changed. Choose another moment; otherwise " RECOVER_HINT);
+}
+
 static t4_status
 write_runs(struct restore *r, struct error *error)
 {
-    struct history_options source = {.env = r->node->core.options.env,
-                                     .log = r->log,
-                                     .committed =
-                                         atomic_load(&r->node->publication.stored_index)};
+    struct history_options source = history_of(r);
     /* Objects above the newest checkpoint are never taken for garbage. */
     uint64_t index = objectlog_manifest(r->log)->newest.index + 1;
     t4_status status;
@@ -819,6 +856,8 @@ node_restore(struct node *n, const struct node_restore_request *request,
     lead_hold_checkpoints(&n->lead); /* a leader by votes starts them before it uploads */
     if (status == T4_OK)
         status = open_manifest(&r, error);
+    if (status == T4_OK)
+        status = check_shared_files(&r, error);
     if (status == T4_OK && !is_present(request))
         status = write_runs(&r, error);
     closing = keep_old_files(&n->core);

@@ -455,20 +455,8 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
 static t4_status
 read_newest(struct objectlog *log, const struct checkpoint_object *o, struct error *error)
 {
-    struct buffer object = {0};
-    t4_status status = T4_OK;
+    t4_status status = run_check_checkpoint(log, o, NULL, error);
 
-    for (uint32_t i = 0; i < o->n_runs && status == T4_OK; i++) {
-        struct run_index run;
-
-        status = run_fetch(log, &o->run[i], &run, error);
-        if (status != T4_OK)
-            break;
-        for (size_t k = 0; k < run.n && status == T4_OK; k++)
-            status = run_fetch_file(log, &run, k, false, &object, error);
-        run_index_free(&run);
-    }
-    buffer_free(&object);
     if (status != T4_E_CORRUPT)
         return status;
     error_wrap(error, "no history is given up while the newest checkpoint is incomplete");

@@ -117,6 +117,13 @@ void run_reader_close(struct run_reader *r);
 /* Fetches and checks a file of a run.  With `mends`, it rebuilds a damaged one. */
 t4_status run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
                          bool mends, struct buffer *object, struct error *error);
+/*
+ * Reads every file of a checkpoint.  Unless `source` is NULL, a damaged one is rebuilt from it or
+ * from the log.  CORRUPT: the store still lacks an object.
+ */
+t4_status run_check_checkpoint(struct objectlog *log,
+                               const struct checkpoint_object *checkpoint,
+                               const struct record_copy *source, struct error *error);
 /* Fetches and checks a run's index. */
 t4_status run_fetch(struct objectlog *log, const struct checkpoint_run *name,
                     struct run_index *run, struct error *error);

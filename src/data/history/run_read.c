@@ -12,6 +12,8 @@
 #include "data/history/history.h"
 #include "format/record.h"
 
+#define FILES_AHEAD 8u
+
 t4_status
 run_fetch(struct objectlog *log, const struct checkpoint_run *name, struct run_index *run,
           struct error *error)
@@ -125,6 +127,58 @@ run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
                bool mends, struct buffer *object, struct error *error)
 {
     return fetch_file(log, run, which, mends, sst_check_object, object, error);
+}
+
+/* The store may refuse a rebuilt file, so only a second fetch shows that it is back. */
+static t4_status
+check_file(struct objectlog *log, const struct run_index *run, size_t which,
+           const struct record_copy *source, struct buffer *object, struct error *error)
+{
+    t4_status status = run_fetch_file(log, run, which, false, object, error);
+
+    if (status == T4_E_CORRUPT && source != NULL &&
+        (rebuild_from_copy(log, *source, run, which, object) ||
+         rebuild_file(log, run, which, object, &(struct error){0}) == T4_OK))
+        status = run_fetch_file(log, run, which, false, object, error);
+    task_advance(task_current(), TASK_BYTES, run->sst[which].info.object_bytes);
+    return status;
+}
+
+static void
+prefetch_file(struct objectlog *log, const struct run_sst *file)
+{
+    char key[SST_KEY_BYTES];
+
+    sst_key(key, file->info.sha256, file->term, file->index);
+    objectlog_prefetch(log, key, file->info.object_bytes);
+}
+
+t4_status
+run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *checkpoint,
+                     const struct record_copy *source, struct error *error)
+{
+    struct buffer object = {0};
+    uint64_t bytes = 0;
+    t4_status status = T4_OK;
+
+    for (uint32_t i = 0; i < checkpoint->n_runs; i++)
+        bytes += checkpoint->run[i].bytes;
+    task_step(task_current(), "checking a checkpoint's files", TASK_BYTES, bytes);
+    for (uint32_t i = 0; i < checkpoint->n_runs && status == T4_OK; i++) {
+        struct run_index run;
+
+        status = run_fetch(log, &checkpoint->run[i], &run, error);
+        if (status != T4_OK)
+            break;
+        for (size_t k = 0, ahead = 1; k < run.n && status == T4_OK; k++) {
+            for (; ahead < run.n && ahead <= k + FILES_AHEAD; ahead++)
+                prefetch_file(log, &run.sst[ahead]);
+            status = check_file(log, &run, k, source, &object, error);
+        }
+        run_index_free(&run);
+    }
+    buffer_free(&object);
+    return status;
 }
 
 static t4_status
