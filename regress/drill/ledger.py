@@ -9,11 +9,12 @@ SPDX-License-Identifier: Apache-2.0
 import base64
 import dataclasses
 import itertools
+import os
 import signal
 import time
 from collections.abc import Callable
 
-from sites import Machine, Violation, World, encoded
+from sites import Machine, Violation, World, encoded, path_of
 
 ALL_KEYS = {"key": encoded("/w/"), "range_end": encoded("/w0"), "keys_only": True}
 FENCE_SECONDS = 150  # voters read their store only every two minutes
@@ -48,6 +49,7 @@ class Ledger:
         self.doomed = set()  # stores whose servers may acknowledge writes that are then lost (I17)
         self.revisions_may_recur = False
         self.may_split = False  # the two copies have no way to learn of each other
+        self.from_before_switchover = set()  # stores that an old disk has re-seeded
         self.met_new_database = False
 
     def excuse(self, why: str, is_lost: Callable[[Write], bool] = lambda write: True, database: str | None = None) -> None:
@@ -119,6 +121,13 @@ class Ledger:
                 last = state
         return writers, is_split
 
+    def is_split_excused(self) -> bool:
+        """Only --standby-of leads the servers of such a store to the record of the switchover."""
+        primary = self.world.primary.store
+        has_record = any(os.path.exists(os.path.join(path_of(primary), folder, "site")) for folder in ("", "catalog"))
+        return self.may_split or any(m.store in self.from_before_switchover and (m.standby_of != primary or not has_record)
+                                     for m in self.world.running())
+
     def check(self) -> None:
         for machine in self.world.machines():
             status = machine.process and machine.process.poll()
@@ -132,7 +141,7 @@ class Ledger:
                 for key in state if state and is_standby else ():
                     book.writes[key].is_copied = True
             began = time.monotonic()
-            while (found := self.write_everywhere(database))[1] and not self.may_split:
+            while (found := self.write_everywhere(database))[1] and not self.is_split_excused():
                 if time.monotonic() - began > FENCE_SECONDS:
                     raise Violation(f"4: two copies of '{database}' accept writes: {[m.name for m in found[0]]}")
                 time.sleep(3)

@@ -299,7 +299,7 @@ def reseed(d: "Drill") -> None:
         d.has_reseeded = True
     if took_effect(runs) and d.has_changed_roles and site is not world.primary:
         d.ledger.doomed.add(target)  # a disk from before a switchover knows nothing of the other site (I17)
-        d.ledger.may_split = True
+        d.ledger.from_before_switchover.add(target)
     if took_effect(runs) and target != site.store:
         d.ledger.doomed |= {target} if site.store in d.ledger.doomed else set()  # until it finds the fence (I17)
         d.ledger.doomed.add(site.store)

@@ -75,7 +75,7 @@ class Machine:
         self.address, self.peer = (f"127.0.0.1:{t4test.free_port()}" for _ in range(2))
         self.disk = Disk(self)
         self.process = None
-        self.store = None  # the URL that its process was started with
+        self.store = self.standby_of = None  # the URLs that its process was started with
         self.log_path = os.path.join(self.world.folder, self.name + ".log")
         self.log_start = 0
 
@@ -97,8 +97,9 @@ class Machine:
             words.append("--wal-sync-upload=false")
         if setup.hosted == "fleet":
             words.append("--fleet")
-        if self.site.standby_of and names_other_site:
-            words += ["--standby-of=" + self.site.standby_of, "--standby-interval=300ms"]
+        self.standby_of = self.site.standby_of if names_other_site else None
+        if self.standby_of:
+            words += ["--standby-of=" + self.standby_of, "--standby-interval=300ms"]
         world.say(f"start {self.name} on {self.disk.path}, {self.store} {' '.join(flags)}")
         with open(self.log_path, "ab") as log:
             self.log_start = log.tell()

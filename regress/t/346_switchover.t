@@ -327,6 +327,30 @@ def lost_bucket():
         TAP.equal(b.line("site", "must-fence"), "0", "the operator can give up a site")
 
 
+def old_disk():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        a.put(b"before")
+        a.first.stop()
+        os.rename(a.first.data_dir, shelf := a.first.data_dir + "-shelf")
+        a.first.start(wait=False)
+        a.put(b"on the new disk")
+        switch(b, "a switchover leaves an old disk on the shelf")
+        b.put(b"after")
+        a.first.stop()
+        for path in a.path, a.first.data_dir:
+            shutil.rmtree(path)
+        a.path.mkdir()
+        os.rename(shelf, a.first.data_dir)
+        done = t4("store", "reseed", "--data-dir=" + a.first.data_dir, "--to=" + a.url, "--accept-loss")
+        assert done.returncode == 0, done.stdout
+        server = a.first.start(wait=False)
+        wait_for("its decision", lambda: not server.running() or server.is_ready())
+        TAP.ok(not server.running() and "is fenced" in server.log_tail(1),
+               "a store that this disk has re-seeded does not become a second primary", server.log_tail())
+        TAP.ok(b.put(b"still") and b.has(b"after"), "... and the real one goes on")
+
+
 def sealed():
     with Site(1) as a, Site(1) as b:
         key = a.path.parent / "key"
@@ -373,7 +397,8 @@ def unsealed():
                "... and its status says why")
 
 
-for case in planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed, unsealed:
+for case in (planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, old_disk,
+             sealed, unsealed):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -192,7 +192,7 @@ set_watched(struct site_watch *w, struct object_store *store)
     object_close(old);
 }
 
-/* NOTFOUND: it has no `site`.  The lock is read only after a promotion. */
+/* NOTFOUND: it has no `site`.  The lock is read only if that site may have replaced ours. */
 static t4_status
 read_other(struct site_watch *w, const struct site_object *own,
            struct promotion_signs *out)
@@ -213,7 +213,9 @@ read_other(struct site_watch *w, const struct site_object *own,
     }
     root = sites_handle(&timing, w->other);
     status = site_read(root, &out->other_site, &error);
-    if (status == T4_OK && out->other_site.jump > 0 &&
+    if (status == T4_OK &&
+        (out->other_site.jump > 0 ||
+         (out->other_site.change != 0 && own->counter == 0)) &&
         (status = objectlog_look_at_lock(root, &error)) == T4_OK)
         out->other_lock = *objectlog_lock(root);
     objectlog_close(root);
@@ -275,6 +277,29 @@ read_own_lock(struct site_watch *w, struct lock_object *out)
 }
 
 /*
+ * A switchover adds only one term, so the terms that a re-seed has skipped must not count.
+ * Returns 0 if the store does not answer.
+ */
+static uint64_t
+term_before_reseed(struct site_watch *w, uint64_t term)
+{
+    struct objectlog *root = sites_handle(&w->sites, w->sites.own);
+    const struct era_list *eras = &objectlog_manifest(root)->eras;
+
+    if (objectlog_look_at_lock(root, &(struct error){0}) != T4_OK ||
+        objectlog_refresh_manifest(root, &(struct error){0}) != T4_OK)
+        term = 0;
+    for (uint32_t i = term > 0 ? eras->n : 0; i-- > 0;) {
+        if (eras->era[i].cause == ERA_RESEED)
+            term = eras->era[i].after_term;
+        if (ERA_BIT(eras->era[i].cause) & ERAS_OF_NEW_STORE)
+            break;
+    }
+    objectlog_close(root);
+    return term;
+}
+
+/*
  * Turns *site into a fenced one if the signs show a promotion, and returns whether they do.
  * Voters serve without their store, so they must also stop without it.
  */
@@ -306,6 +331,8 @@ heed_promotion(struct site_watch *w, const struct promotion_signs *signs,
         return false;
     site_set_other(&own, w->url);
     has_store = read_own_lock(w, &lock);
+    if (facts.former_lock == NULL && signs->other_site.jump == 0)
+        lock.term = has_store ? term_before_reseed(w, lock.term) : 0;
     if (lock.term == 0 || store_role_of(&facts) != STORE_IS_FENCED)
         return false;
     site_set_other(&fenced, store_role_successor(&facts));

@@ -78,14 +78,17 @@ was_fenced_before_reseed(const struct role_facts *f)
 
 /*
  * A promotion adds more terms than re-seeds and recoveries do, so the term tells which of two
- * primaries came later.  If both were promoted in one switchover, the greater jump wins.
+ * primaries came later.  If both were promoted in one switchover, the greater jump wins.  A store
+ * without `site` has missed the other site's switchover: it was set back, or re-seeded from an
+ * older disk.
  */
 static bool
 is_promoted_over(const struct role_facts *f)
 {
     const struct site_object *own = f->site, *other = f->other_site;
 
-    return other != NULL && other->role == SITE_PRIMARY && other->jump > 0 &&
+    return other != NULL && other->role == SITE_PRIMARY &&
+           (other->jump > 0 || (other->change != 0 && own->counter == 0)) &&
            own->role == SITE_PRIMARY && !own->must_fence && own->jump <= other->jump &&
            own->change != other->change && f->other_lock->move == MOVE_NONE &&
            !ids_differ(IDS_OF(f->other_lock), IDS_OF(f->lock)) &&
