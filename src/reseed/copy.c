@@ -272,7 +272,7 @@ copy_compare(const struct subject *s, const struct copy *c, const char **lack,
     const struct copy_summary own = {
         &c->eras,
         c->last_index,
-        c->base.index,
+        copy_committed(s, c),
         c->last_term,
         c->term,
         .sample = {c->last_index, c->last_revision, c->last_time_ms},

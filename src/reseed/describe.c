@@ -13,6 +13,30 @@
 #include "node/cluster.h"
 #include "reseed/donor_int.h"
 
+/* How far the directory knows the store's log to have come. */
+static uint64_t
+stored_end(const struct subject *s, const struct copy *c)
+{
+    struct chain_floor filled = leadership_last_upload(s->donor->env, s->dir);
+    uint64_t end = s->identity.memory.place.last_index;
+
+    /* As at a start, its notes count only for entries that its log has lost. */
+    if (filled.term == s->identity.memory.term && filled.term >= c->term &&
+        filled.last_index > c->last_index && filled.last_index > end)
+        end = filled.last_index;
+    return c->stored_index > end ? c->stored_index : end;
+}
+
+uint64_t
+copy_committed(const struct subject *s, const struct copy *c)
+{
+    uint64_t stored = stored_end(s, c);
+
+    if (stored > c->last_index)
+        return c->last_index;
+    return stored > c->base.index ? stored : c->base.index;
+}
+
 void
 describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
               T4__V1__ReseedResponse *r)
@@ -30,7 +54,7 @@ describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras
     r->term = c->term;
     r->epoch =
         epoch_of(known > memory->manifest_counter ? known : memory->manifest_counter);
-    r->committed = c->base.index;
+    r->committed = copy_committed(s, c);
     r->last_index = c->last_index;
     r->last_term = c->last_term;
     r->revision = c->last_revision;
@@ -43,20 +67,6 @@ describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras
     if (c->eras.n > 0)
         eras_encode(eras, &c->eras);
     r->eras = (ProtobufCBinaryData){eras->len, eras->data};
-}
-
-/* How far the directory knows the store's log to have come. */
-static uint64_t
-stored_end(const struct subject *s, const struct copy *c)
-{
-    struct chain_floor filled = leadership_last_upload(s->donor->env, s->dir);
-    uint64_t end = s->identity.memory.place.last_index;
-
-    /* As at a start, its notes count only for entries that its log has lost. */
-    if (filled.term == s->identity.memory.term && filled.term >= c->term &&
-        filled.last_index > c->last_index && filled.last_index > end)
-        end = filled.last_index;
-    return c->stored_index > end ? c->stored_index : end;
 }
 
 /* Appends the database as `held` of the response. */

@@ -180,6 +180,8 @@ void list_servers(const struct subject *own, struct buffer *out);
 /* describe.c: also after copy_open() has failed.  r->eras points into *eras. */
 void describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
                    T4__V1__ReseedResponse *r);
+/* The last entry that is known to be committed: by its engine, or because the store had it. */
+uint64_t copy_committed(const struct subject *s, const struct copy *c);
 t4_status describe_directory(struct donor *d, struct buffer *out, struct error *error);
 
 /* donor.c: replaces one of the stores that a stop cancels. */

@@ -274,6 +274,11 @@ known_lack(const struct plan *p, size_t best)
 {
     const report *chosen = p->copy[best];
 
+    /* A leader vouches only for its own history. */
+    for (size_t i = 0; i < p->options->n_donors; i++)
+        if (relation_of(p->copy[i], chosen) == COPY_FORKED)
+            return "another copy has gone on with other writes; name only the one that "
+                   "you trust";
     if (best == find_leader(p))
         return NULL;
     for (size_t i = 0; i < p->options->n_donors; i++)
@@ -286,9 +291,6 @@ known_lack(const struct plan *p, size_t best)
 
         if (has_seen_more(p->copy[i], chosen))
             return "a server has seen them, but its copy is damaged or incomplete";
-        if (relation == COPY_FORKED)
-            return "another copy has gone on with other writes; name only the one that "
-                   "you trust";
         if (relation == COPY_UNKNOWN && !is_outdone(p, p->copy[i]))
             return "another copy may be newer, but the two cannot be compared; "
                    "name more servers, or only the one that you trust";
