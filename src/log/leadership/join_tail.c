@@ -10,8 +10,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/file.h"
 #include "base/hints.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "log/leadership/join_int.h"
 
 struct tail_facts {
@@ -52,6 +54,25 @@ note_tail_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *
     return status;
 }
 
+/* Forks use the same indexes, so the usual name may belong to an earlier tail. */
+static void
+name_saved_tail(struct join *j, uint64_t keep, uint64_t last_ms)
+{
+    const struct leadership *l = j->l;
+    struct env *env = l->options.env;
+    char time[24] = "";
+
+    for (int i = 0; i < 2; i++) {
+        snprintf(j->saved.path, sizeof j->saved.path,
+                 "%s/divergent-%" PRIu64 "-%" PRIu64 "%s.log", l->data_dir, keep + 1,
+                 l->local_end, time);
+        if (env->stat(env->state, j->saved.path, &(struct env_stat){0}, NULL) ==
+            T4_E_NOTFOUND)
+            return;
+        snprintf(time, sizeof time, "-%" PRIu64, last_ms);
+    }
+}
+
 /*
  * Saves the entries after `keep` to a file, each preceded by its u32 length. `t4 wal
  * export --file` reads it (cli/wal_command.c).
@@ -62,11 +83,10 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
     struct leadership *l = j->l;
     struct env *env = l->options.env;
     struct tail_facts facts = {.env = env}, *f = &facts;
-    char *path = j->saved.path;
+    char *path =
+        env_path(l->data_dir, "divergent.tmp"); /* a part would pass for the whole */
     t4_status status;
 
-    snprintf(path, sizeof j->saved.path, "%s/divergent-%" PRIu64 "-%" PRIu64 ".log",
-             l->data_dir, keep + 1, l->local_end);
     env->unlink(env->state, path, NULL);
     status = env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &f->file, error);
     if (status == T4_OK)
@@ -75,6 +95,12 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
         status = env->sync(env->state, f->file, error);
     if (f->file != NULL)
         env->close(env->state, f->file);
+    name_saved_tail(j, keep, f->last_ms);
+    if (status == T4_OK)
+        status = env->rename(env->state, path, j->saved.path, error);
+    if (status != T4_OK)
+        env->unlink(env->state, path, NULL);
+    mem_free(path);
     if (status == T4_OK)
         status = env->sync_dir(env->state, l->data_dir, error);
     buffer_free(&f->text);
@@ -84,7 +110,6 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
         j->saved.last_revision = f->last_revision;
         return T4_OK;
     }
-    env->unlink(env->state, path, NULL); /* a part would pass for the whole */
     if (status == T4_E_NOSPACE)
         error_hint(error, "make room for a copy of this directory's log");
     return status;
