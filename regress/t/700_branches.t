@@ -370,6 +370,18 @@ def users_and_promotion():
         refused(family.run("branch", "unfork", "a"), "replaced its parent", "unfork protects it")
 
 
+def cheap_promotion():
+    """The parent is down meanwhile, so the time must not grow with its size."""
+    with Family() as family:
+        main = family.start("main", *EAGER)
+        checkpoint(main)
+        must(family.run("branch", "fork", "a"))
+        main.stop()
+        family.store.control("fail get sst/ 1000 denied")
+        status, said = family.run("branch", "promote", "a")
+        TAP.ok(status == 0, "a promotion does not read the parent's files", said)
+
+
 def two_steps():
     with Family(S3Store()) as family:
         family.start("main").client.put(b"k", b"main")
@@ -396,7 +408,8 @@ def two_steps():
         does_not_start(at("experiment/", *flags), "no branch", "unfork --branch-id removes it")
 
 
-for part in (sharing, registry, overlaps, overtaken, expiry, leases_and_alarms, users_and_promotion, two_steps):
+for part in (sharing, registry, overlaps, overtaken, expiry, leases_and_alarms, users_and_promotion, cheap_promotion,
+             two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -376,6 +376,16 @@ check_shared_quota(struct restore *r, struct history_options source, struct erro
         "unfork another branch, restore only a --prefix, or have the quota raised");
 }
 
+/* Restoring the present (a promotion) must not lose writes that arrive meanwhile. */
+static bool
+is_present(const struct node_restore_request *q)
+{
+    const struct history_moment *m = &q->moment;
+
+    return q->foreign == NULL && m->index == 0 && m->revision == 0 && m->time_ms == 0 &&
+           m->kept == NULL;
+}
+
 static struct history_options
 history_of(const struct restore *r)
 {
@@ -388,24 +398,29 @@ history_of(const struct restore *r)
 /*
  * The restore shares the files of an older checkpoint, and every server then deletes its engine,
  * which may have the only good copy of one (I16).  A reset is meant to give up the branch's
- * state, and must not cost as much as reading its parent.
+ * state.  A promotion leaves out the parent's files: the parent is down meanwhile, and keeps its disks.
  */
 static t4_status
 check_shared_files(struct restore *r, struct error *error)
 {
     struct history_options source = history_of(r);
     struct record_copy engine = {engine_copy_records, r->node->core.mvcc};
+    const struct ancestry *ancestry;
     struct checkpoint_object *base;
+    uint64_t inherited;
     t4_status status;
 
     if (r->request->foreign != NULL || r->request->moment.kept != NULL)
         return T4_OK;
+    if ((status = objectlog_ancestry(r->log, &ancestry, error)) != T4_OK)
+        return status;
+    inherited = is_present(r->request) ? ancestry_inherited(ancestry) : 0;
     base = mem_alloc(sizeof *base);
     status = history_base(&source, &r->request->moment, base, error);
     if (status == T4_OK)
-        status = history_doubt_damage(r->log, base->index,
-                                      run_check_checkpoint(r->log, base, &engine, error),
-                                      error);
+        status = history_doubt_damage(
+            r->log, base->index,
+            run_check_checkpoint(r->log, base, inherited, &engine, error), error);
     mem_free(base);
     if (status != T4_E_CORRUPT)
         return status;
@@ -655,16 +670,6 @@ switch_over(struct restore *r, struct evaluation *e, struct error *error)
     status = continue_alone(r, e, next, error);
     limits_wait_for_disk(&r->node->limits, DISK_WAITER_RESTORE, false);
     return status;
-}
-
-/* Restoring the present (a promotion) must not lose writes that arrive meanwhile. */
-static bool
-is_present(const struct node_restore_request *q)
-{
-    const struct history_moment *m = &q->moment;
-
-    return q->foreign == NULL && m->index == 0 && m->revision == 0 && m->time_ms == 0 &&
-           m->kept == NULL;
 }
 
 static t4_status

@@ -455,7 +455,7 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
 static t4_status
 read_newest(struct objectlog *log, const struct checkpoint_object *o, struct error *error)
 {
-    t4_status status = run_check_checkpoint(log, o, NULL, error);
+    t4_status status = run_check_checkpoint(log, o, 0, NULL, error);
 
     if (status != T4_E_CORRUPT)
         return status;

@@ -118,12 +118,13 @@ void run_reader_close(struct run_reader *r);
 t4_status run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
                          bool mends, struct buffer *object, struct error *error);
 /*
- * Reads every file of a checkpoint.  Unless `source` is NULL, a damaged one is rebuilt from it or
- * from the log.  CORRUPT: the store still lacks an object.
+ * Reads the files of a checkpoint that have a term above `after_term`.  Unless `source` is NULL, a
+ * damaged one is rebuilt from it or from the log.  CORRUPT: the store still lacks an object.
  */
 t4_status run_check_checkpoint(struct objectlog *log,
                                const struct checkpoint_object *checkpoint,
-                               const struct record_copy *source, struct error *error);
+                               uint64_t after_term, const struct record_copy *source,
+                               struct error *error);
 /* Fetches and checks a run's index. */
 t4_status run_fetch(struct objectlog *log, const struct checkpoint_run *name,
                     struct run_index *run, struct error *error);

@@ -140,7 +140,6 @@ check_file(struct objectlog *log, const struct run_index *run, size_t which,
         (rebuild_from_copy(log, *source, run, which, object) ||
          rebuild_file(log, run, which, object, &(struct error){0}) == T4_OK))
         status = run_fetch_file(log, run, which, false, object, error);
-    task_advance(task_current(), TASK_BYTES, run->sst[which].info.object_bytes);
     return status;
 }
 
@@ -155,7 +154,8 @@ prefetch_file(struct objectlog *log, const struct run_sst *file)
 
 t4_status
 run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *checkpoint,
-                     const struct record_copy *source, struct error *error)
+                     uint64_t after_term, const struct record_copy *source,
+                     struct error *error)
 {
     struct buffer object = {0};
     uint64_t bytes = 0;
@@ -172,8 +172,11 @@ run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *chec
             break;
         for (size_t k = 0, ahead = 1; k < run.n && status == T4_OK; k++) {
             for (; ahead < run.n && ahead <= k + FILES_AHEAD; ahead++)
-                prefetch_file(log, &run.sst[ahead]);
-            status = check_file(log, &run, k, source, &object, error);
+                if (run.sst[ahead].term > after_term)
+                    prefetch_file(log, &run.sst[ahead]);
+            if (run.sst[k].term > after_term)
+                status = check_file(log, &run, k, source, &object, error);
+            task_advance(task_current(), TASK_BYTES, run.sst[k].info.object_bytes);
         }
         run_index_free(&run);
     }
