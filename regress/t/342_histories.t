@@ -19,6 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
 from branchtest import EAGER  # noqa: E402
+from clocktest import Clock  # noqa: E402
 from clustertest import retry, wait_for  # noqa: E402
 from diskfault import Disk  # noqa: E402
 from etcdclient import api  # noqa: E402
@@ -196,6 +197,57 @@ def set_back_prefix():
             session(other, "k=other")
         collect_history(site, other)
         TAP.ok("acknowledged writes" in refusal(newer), "a disk survives a prefix that was set back and used again")
+
+
+def reseed_between_forks():
+    with Site(1) as site:
+        newer, other = site.first, single(site)
+        session(newer, "k=old")
+        copy = shutil.copytree(site.path, site.path.parent / "copy")
+        session(newer, "paid=1", "paid2=1")
+        shutil.rmtree(site.path)
+        copy.rename(site.path)
+        retry(other.start().client.put, b"k", b"other")
+        wipe(site.path)
+        said = reseed("--endpoints=" + other.address, *directories([newer]), "--to=" + site.url, status=1)
+        TAP.ok("other writes" in said, "a re-seed does not prefer a fork because its server leads", said)
+        other.kill()
+        said = reseed(*directories([newer, other]), "--to=" + site.url, status=1)
+        TAP.ok("other writes" in said, "... nor because the other fork's writes are not in its engine yet", said)
+
+
+def second_discard():
+    with Site(1) as site:
+        old, new = left_out(site)
+        session(new, "again1=1", "again2=1", "again3=1", options=["--discard-divergent-tail"])
+        wipe(site.path)
+        reseed(*directories([old]), "--to=" + site.url)
+        session(new, options=["--discard-divergent-tail"])
+        saved = {path.name: t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")}
+        TAP.ok(len({tuple(re.findall(r"\d+", name)[:2]) for name in saved}) == 1 and
+               all(key in "".join(saved.values()) for key in ("gone3", "again3")),
+               "a second discarded tail with the same indexes does not replace the first", saved)
+
+
+def lost_keepalive():
+    """The standby has only the time that was left before the last keepalive."""
+    clock = Clock()
+    with Site(1) as east, Site(1) as west:
+        east.first.environment |= clock.environment
+        pair(east, west, is_named=False)
+        lease = east.first.client.lease_grant(3600).ID
+        logged = east.first.client.status().raftIndex
+        clock.advance(1800)
+        wait_for("the entry with the remaining time",
+                 lambda: east.first.client.time_to_live(lease) and east.first.client.status().raftIndex > logged)
+        east.put(b"copied")
+        west.has(b"copied")
+        east.first.kill()
+        assert west.command("promote", "--force").returncode == 0
+        for name in "a lease has its full time after a promotion", "... also after a restart":
+            west.put(b"promoted")
+            TAP.ok(retry(west.first.client.time_to_live, lease).TTL > 3000, name)
+            west.first.restart()
 
 
 def accepted_loss():
@@ -386,7 +438,8 @@ def damaged_log_beside_old_store():
                server.log_tail())
 
 
-for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix, accepted_loss,
+for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix,
+             reseed_between_forks, second_discard, lost_keepalive, accepted_loss,
              restarted_member, replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore,
              slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine, damaged_log_beside_old_store):
     if case.__name__ in sys.argv or len(sys.argv) == 1:

@@ -193,7 +193,7 @@ step(struct model *m)
 static void
 restart(struct model *m)
 {
-    lease_restart_all(m->table, m->now_ns);
+    lease_restart_all(m->table, m->now_ns, 0);
     for (uint64_t i = 0; i < PLACES; i++)
         m->plain[i].expires_ns = m->now_ns + (uint64_t)m->plain[i].logged * SECOND;
 }

@@ -33,16 +33,28 @@
 
 /* --- events ------------------------------------------------------------------------------- */
 
-/* Restarts the lease clocks. Time without a leader does not count against a lease. */
+/* The last entry that was kept when the log last lost its end, or 0. */
+static uint64_t
+last_before_loss(struct core *c)
+{
+    struct era_list eras;
+
+    core_read_eras(c, &eras);
+    for (uint32_t i = eras.n; i-- > 0;)
+        if (ERA_BIT(eras.era[i].cause) & ERAS_WITH_LOSS)
+            return eras.era[i].after;
+    return 0;
+}
+
+/*
+ * Restarts the lease clocks. Time without a leader does not count against a lease.  Lost entries
+ * may have renewed one, also if a command made the jump, or an earlier leader.
+ */
 static void
 restart_leases(struct evaluation *e, bool all_full)
 {
-    uint64_t now = core_lease_now(e->core);
-
-    if (all_full)
-        lease_renew_all(e->leases, now);
-    else
-        lease_restart_all(e->leases, now);
+    lease_restart_all(e->leases, core_lease_now(e->core),
+                      all_full ? UINT64_MAX : last_before_loss(e->core));
     leases_changed(e);
 }
 

@@ -304,7 +304,7 @@ leases_renew_all(struct evaluation *e)
     int64_t *ids = lease_ids_by_expiry(e->leases, &count);
 
     leases_catch_up(e);
-    lease_renew_all(e->leases, core_lease_now(e->core));
+    lease_restart_all(e->leases, core_lease_now(e->core), UINT64_MAX);
     for (uint64_t i = 0; i < count; i++) {
         lease_find(e->leases, ids[i])->release_index = e->now.index;
         publication_await_lease(e->publication, ids[i], e->now.index);
@@ -621,8 +621,10 @@ leases_log_remainders(struct evaluation *e, struct node_request *r)
     if (count > 0)
         error = apply_effects(e, &f);
     for (uint64_t i = 0; i < count; i++) {
-        if (error == ETCD_OK)
+        if (error == ETCD_OK) {
             due[i]->logged_remaining = lease_remaining_up(due[i], now);
+            due[i]->logged_index = e->now.index;
+        }
         buffer_free(&value[i]);
     }
     mem_free(value);

@@ -33,7 +33,8 @@
 
 /* Applies a record of space 's', or its deletion, to the evaluation state. */
 static bool
-system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *value)
+system_record(struct evaluation *e, uint64_t index, struct t4_slice key,
+              const struct t4_slice *value)
 {
     int64_t id, ttl, remaining;
 
@@ -56,6 +57,7 @@ system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *
         if (!lease_value_decode(*value, &ttl, &remaining))
             return false;
         l = lease_add(e->leases, id, ttl, remaining, lease_value_owner(*value), 0);
+        l->logged_index = index;
         leases_charge(e, l, NULL);
         if (lease_value_rests(*value))
             lease_rest(e->leases, l);
@@ -119,7 +121,7 @@ read_system_space(struct evaluation *e, struct error *error)
     }
     mvcc_walk_begin(&walk, &reader, slice_str("s"), slice_of(NULL, 0), STAMP_NEWEST);
     while ((status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK)
-        if (!system_record(e, slice_of(ikey.data + 1, ikey.len - 1), &v.value)) {
+        if (!system_record(e, v.stamp, slice_of(ikey.data + 1, ikey.len - 1), &v.value)) {
             status = T4_E_CORRUPT;
             break;
         }
@@ -197,7 +199,8 @@ replay_mutations(struct evaluation *e, const struct entry *head, struct byte_rea
         if (!entry_next(r, &m))
             break;
         if (m.space == SPACE_SYSTEM &&
-            !system_record(e, m.key, m.flags & MUTATION_TOMBSTONE ? NULL : &m.value))
+            !system_record(e, head->index, m.key,
+                           m.flags & MUTATION_TOMBSTONE ? NULL : &m.value))
             break;
         mutation_version(head, &m, &sub, &ikey, &v);
         mvcc_insert(e->core->mvcc, buffer_slice(&ikey), &v);
@@ -723,7 +726,7 @@ recover(struct evaluation *e, struct recovered *out, struct error *error)
         return status;
     if (wal_first_index(e->core->wal) > 1) /* it may be the copy of a peer's */
         core_save_eras(e->core, e->now.index);
-    lease_restart_all(e->leases, core_lease_now(e->core));
+    lease_restart_all(e->leases, core_lease_now(e->core), 0);
     publication_begin(e->publication, e->now);
     publication_stage(e->publication, e->now.index, e->accounts);
     if (e->now.compacted > 0)

@@ -76,7 +76,7 @@ replace_files(struct evaluation *e, struct hydration *next, struct error *error)
 static void
 publish_state(struct evaluation *e)
 {
-    lease_restart_all(e->leases, core_lease_now(e->core));
+    lease_restart_all(e->leases, core_lease_now(e->core), 0);
     leases_changed(e);
     apply_follow_time(e);
     atomic_store(&e->limits->engine_full, false);

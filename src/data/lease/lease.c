@@ -251,11 +251,12 @@ lease_extend(struct lease_table *t, struct lease *l, uint64_t from_ns)
         lease_renew(t, l, from_ns);
 }
 
-static void
-restart_all(struct lease_table *t, uint64_t now_ns, bool is_full)
+void
+lease_restart_all(struct lease_table *t, uint64_t now_ns, uint64_t doubtful_index)
 {
     for (uint64_t i = 0; i < t->n; i++) {
         struct lease *l = t->heap[i];
+        bool is_full = doubtful_index > 0 && l->logged_index <= doubtful_index;
 
         l->expires_ns = expiry(l, now_ns, is_full ? l->ttl : l->logged_remaining);
         l->unanswered = 0; /* it failed with its term */
@@ -263,18 +264,6 @@ restart_all(struct lease_table *t, uint64_t now_ns, bool is_full)
     for (uint64_t i = t->n; i-- > 0;)
         heap_down(t, i);
     ASSERT(heap_is_sound(t));
-}
-
-void
-lease_restart_all(struct lease_table *t, uint64_t now_ns)
-{
-    restart_all(t, now_ns, false);
-}
-
-void
-lease_renew_all(struct lease_table *t, uint64_t now_ns)
-{
-    restart_all(t, now_ns, true);
 }
 
 void

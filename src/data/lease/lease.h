@@ -39,6 +39,7 @@ struct lease {
     int64_t id;
     int64_t ttl;              /* as granted, in seconds */
     int64_t logged_remaining; /* in seconds; equals ttl unless less was logged */
+    uint64_t logged_index;    /* of the entry that logged less */
     uint64_t expires_ns;
     uint64_t release_index; /* the lease's time starts when this entry is published */
     uint64_t unanswered;    /* identifies a keepalive whose response still waits, or 0 */
@@ -83,13 +84,11 @@ void lease_renew(struct lease_table *t, struct lease *l, uint64_t now_ns);
 void lease_extend(struct lease_table *t, struct lease *l, uint64_t from_ns);
 /* Lets every lease expire that much later, because that time did not count. */
 void lease_shift_all(struct lease_table *t, uint64_t ns);
-/* Restarts the full time of every lease. */
-void lease_renew_all(struct lease_table *t, uint64_t now_ns);
 /*
  * Gives every lease its logged remaining time from now on, when recovery ends and serving
- * begins.
+ * begins.  If that was logged up to `doubtful_index` (0: none), the lease gets its full time.
  */
-void lease_restart_all(struct lease_table *t, uint64_t now_ns);
+void lease_restart_all(struct lease_table *t, uint64_t now_ns, uint64_t doubtful_index);
 /* Seconds left, rounded down, as clients see them; 0 if the lease has expired. */
 int64_t lease_remaining(const struct lease *l, uint64_t now_ns);
 /*

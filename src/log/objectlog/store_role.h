@@ -63,7 +63,7 @@ struct role_facts {
     const struct lock_object *lock;
     const struct site_object *site;
 
-    /* These show a promotion that has not reached this store.  They need `lock` and `site`. */
+    /* These show a change of roles that this store has missed.  They need `lock` and `site`. */
     const struct lock_object *former_lock; /* of the store that a re-seed has replaced */
     const struct site_object *other_site;  /* of --standby-of, read before ours */
     const struct lock_object *other_lock;
