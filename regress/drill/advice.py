@@ -132,6 +132,8 @@ class Operator:
         elif not url.startswith(self.world.url(site.folder)):  # its machines are back, and run on a backup
             site.reconnect()
         site.store = url
+        if disk and not step["standby"]:
+            self.world.primary = site
         if source:
             site.standby_of = source
         if disk and disk.machine.disk is disk:

@@ -122,6 +122,7 @@ settle_old_site(struct recovery_plan *p)
     if (old == NULL)
         return;
     if (own->state != STATE_SOUND || own->lineage != own_database(p->primary)->lineage ||
+        copy_role(p->inventory, old) == STORE_IS_MOVED ||
         (p->standby != NULL && copy_role(p->inventory, old) == STORE_IS_FENCED &&
          p->primary->site.must_fence)) {
         if (!p->primary->site.must_fence)

@@ -55,6 +55,15 @@ find_standby(const struct inventory *i)
     return found;
 }
 
+/* A re-seed has sent that directory elsewhere, and may not have finished. */
+static bool
+was_left_by(const struct found_copy *store, const struct found_database *directory)
+{
+    return directory != NULL &&
+           strcmp(directory->copy->moved_from, store->address) == 0 &&
+           database_contains(directory, own_database(store));
+}
+
 static struct found_copy *
 find_primary(const struct recovery_plan *p)
 {
@@ -64,6 +73,7 @@ find_primary(const struct recovery_plan *p)
 
     EACH_COPY (c, i)
         if (c->kind == KIND_STORE && copy_is_kept(c) && !is_standby_store(i, c) &&
+            !was_left_by(c, directory) &&
             (own_database(c)->state == STATE_SOUND ||
              own_database(c)->state == STATE_DAMAGED) &&
             (p->best == NULL || own_database(c)->lineage == p->best->lineage))

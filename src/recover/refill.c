@@ -391,16 +391,22 @@ branch_missing_in(const struct found_copy *store, const struct found_copy *direc
     return NULL;
 }
 
-/* A repair names the copy's last leader as the one whose directory may continue the log. */
+/*
+ * A repair names the copy's last leader as the one whose directory may continue the log.  In a
+ * stopped cluster another server may lead first, and then that directory's later writes are lost.
+ */
 static bool
 can_continue(const struct found_copy *directory, const struct found_copy *standby)
 {
+    bool any_may_lead = directory->n_servers > 0 && !directory->is_running;
+
     EACH_DATABASE (d, directory) {
         const struct found_database *copied = copy_find(standby, d->name);
 
         if (database_counts(d) && copied != NULL &&
             (copied->summary.last_index < d->stored_index ||
-             copied->summary.term < d->summary.last_term))
+             copied->summary.term < d->summary.last_term ||
+             (any_may_lead && !database_contains(copied, d))))
             return false;
     }
     return branch_missing_in(standby, directory) == NULL;
@@ -550,12 +556,16 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                             !database_contains(stored, copied) && !stored->has_lost_end;
     /* The fence of a repair has taken the slot that the standby's next segment needs. */
     bool is_fenced = standby_has_more && lock_is_repaired(&stored->lock);
-    /* Only the server's own database can be started with --accept-loss. */
+    /*
+     * Only the server's own database can be started with --accept-loss.  A repair has also raised
+     * the counters that would show a witness.
+     */
     bool is_lost_twice = stored->name[0] != '\0' && directory != NULL &&
                          !stored->has_lost_end &&
                          (remembered_end(p, stored) > directory->summary.last_index ||
                           (!directory->leads &&
-                           directory->oldest_index > stored->summary.last_index + 1)) &&
+                           (directory->oldest_index > stored->summary.last_index + 1 ||
+                            lock_is_repaired(&stored->lock)))) &&
                          remembered_end(p, stored) > stored->summary.last_index;
 
     if (find_witness(p, stored) == NULL && !is_lost_twice && !stored->has_later_slots &&

@@ -172,8 +172,12 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
     if (acknowledged)
         join_report_tail(
             j, "a divergent tail of acknowledged writes was cut off, as requested");
-    else if (!join_is_member(l))
-        join_report_tail(j, NEVER_ACKNOWLEDGED);
+    else if (!join_is_member(
+                 l)) /* a repair's lock does not name the members that had it */
+        join_report_tail(
+            j, l->is_clustered && j->joint != NULL && j->joint->rule == RULE_LOCAL
+                   ? "a divergent tail was cut off, and may hold acknowledged writes"
+                   : NEVER_ACKNOWLEDGED);
     if (acknowledged || l->options.set.discard_divergent_tail)
         own_slots_forget(l->options.env, l->data_dir);
     status = wal_cut(l->wal, keep, error);
