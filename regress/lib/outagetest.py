@@ -11,6 +11,8 @@ from etcdclient import api
 from storetest import metric
 
 MAJORITY = ["--elections=majority", "--shutdown-grace=0", "--upload-max-age=50ms"]
+SHORT_LOG = [*MAJORITY, "--wal-keep-bytes=0", "--checkpoint-interval=100ms", "--member-wait=1s"]
+LARGE = bytes(500_000)
 SWITCHED = "switched to the copy of a peer's data"
 
 
@@ -35,6 +37,24 @@ def put(server, key, value=b""):
 
 def checkpoint(cluster, revision):
     wait_for("a checkpoint", lambda: metric(leader(cluster), "t4_checkpoint_revision") >= revision)
+
+
+def segments(server):
+    return {path.name for path in Path(server.data_dir, "wal").glob("0*")}
+
+
+def outgrow_logs(cluster):
+    """Writes until no running server has any of its present log."""
+    old = {server: segments(server) for server in cluster.running()}
+    first = cluster.running()[0]
+
+    def are_gone():
+        revision = put(first, b"hot", LARGE)
+        retry(first.client.compact, revision, True)
+        checkpoint(cluster, revision)
+        return not any(names & segments(server) for server, names in old.items())
+
+    wait_for("the old logs to go", are_gone)
 
 
 def empty_disk(server, key_of=None):

@@ -23,56 +23,12 @@ from clocktest import Clock  # noqa: E402
 from clustertest import retry, wait_for  # noqa: E402
 from diskfault import Disk  # noqa: E402
 from etcdclient import api  # noqa: E402
+from forktest import FORMATS, MANIFEST, OLD_FORMAT, checkpoint, fork_sites, keys, refusal, rejoin, session, single  # noqa: E402
 from reseedtest import directories, reseed, t4, wipe  # noqa: E402
 from sitetest import Site, pair  # noqa: E402
 from storetest import metric  # noqa: E402
 
 TAP = t4test.Tap()
-MANIFEST = "manifest+/latest"
-OLD_FORMAT = "--data-format=5"
-FORMATS = {"format 6": (), "format 5": (OLD_FORMAT,)}
-
-
-def keys(server):
-    answer = retry(server.client.range, b"\0", b"\0", serializable=True)
-    return {kv.key.decode(): kv.value.decode() for kv in answer.kvs}
-
-
-def single(site, *options):
-    """Another single server of that site, on an empty disk."""
-    server = site.add(*options)
-    server.peer = None
-    return server
-
-
-def session(server, *pairs, options=()):
-    """Starts the server, writes, and stops it. Returns its keys."""
-    kept = list(server.options)
-    server.options += options
-    server.start()
-    for pair_ in pairs:
-        retry(server.client.put, *pair_.encode().split(b"="))
-    found = keys(server)
-    assert server.stop() == 0, server.log_tail()
-    server.options = kept
-    return found
-
-
-def refusal(server):
-    """The error with which it exits."""
-    status = server.start(wait=False).wait(120)
-    return server.log_tail(3) if status == 1 else "exit status %d" % status
-
-
-def checkpoint(site, server):
-    """Starts the server, writes, and stops it once a checkpoint has the write. Returns its keys."""
-    server.options += ["--checkpoint-interval=100ms", "--upload-max-age=10ms"]
-    revision = server.start().client.put(b"covered", b"x").header.revision
-    wait_for("a checkpoint", lambda: site.line(MANIFEST, "revision") == str(revision))
-    found = keys(server)
-    server.stop()
-    del server.options[-2:]
-    return found
 
 
 def collect_history(site, server):
@@ -103,26 +59,6 @@ def left_out(site, *more):
     wipe(site.path)
     reseed(*directories([old]), "--to=" + site.url)
     return old, new
-
-
-def fork_sites(east, west, with_checkpoint):
-    """Both jump once, and the log of the old site gets longer. Returns the keys of the promoted one."""
-    pair(east, west, is_named=False)
-    east.first.kill()
-    away = east.path.rename(east.path.parent / "away")
-    west.first.options += ["--checkpoint-interval=100ms"] if with_checkpoint else []
-    assert west.command("promote", "--force").returncode == 0
-    west.put(b"owner", b"west")
-    west.first.stop()
-    west.first.start()
-    revision = west.put(b"paid")
-    wait_for("a checkpoint", lambda: not with_checkpoint or west.line(MANIFEST, "revision") == str(revision))
-    west.first.stop()
-    away.rename(east.path)
-    session(single(east, "--take-over-now"), "owner=east", *("gone%d=1" % i for i in range(12)))
-    west.first.start()
-    east.becomes("fenced")
-    return keys(west.first)
 
 
 def discard():
@@ -365,16 +301,11 @@ def old_disk_as_standby():
     def checks(name, history):
         options = FORMATS[name]
         with Site(1, "--wal-sync-upload=false", *options) as east, Site(1, *options) as west, Site(1) as again:
-            want = fork_sites(east, west, history == "a checkpoint")
+            fork_sites(east, west, history == "a checkpoint")
             old = east.servers[-1]
-            t4("standby", "rejoin", *east.near.options(), *directories([old]), "--to=" + again.url,
-               "--save-to=%s/lost" % old.directory)
-            again.other = west
-            old.options += ["--object-store=fault+" + again.url, *again.naming(again.link)]
+            rejoin(east, old, again, west)
             said = refusal(old)
             yield old.data_dir in said, f"{name}, {history}: the old primary's disk is refused as a standby's", said
-            done = again.command("switchover", "--timeout=200ms")
-            yield done.returncode == 1 and keys(west.first) == want, "... and no switchover to it succeeds", done.stdout
 
     with ThreadPoolExecutor(4) as pool:  # each of them mostly waits
         for results in pool.map(list, [checks(name, history) for name in FORMATS for history in ("a checkpoint", "no checkpoint")]):

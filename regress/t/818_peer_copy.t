@@ -22,33 +22,12 @@ from clustertest import Cluster, retry, wait_for
 from diskfault import Disk
 from etcdclient import api
 from fleettest import FleetCluster
-from outagetest import MAJORITY, SWITCHED, agree, checkpoint, empty_disk, leader, put, voters
+from outagetest import LARGE, MAJORITY, SHORT_LOG, SWITCHED, agree, checkpoint, empty_disk, leader, outgrow_logs, put, voters
 from storetest import metric
-
-SHORT_LOG = [*MAJORITY, "--wal-keep-bytes=0", "--checkpoint-interval=100ms", "--member-wait=1s"]
-LARGE = bytes(500_000)
-
-
-def segments(server):
-    return {path.name for path in Path(server.data_dir, "wal").glob("0*")}
 
 
 def fill(cluster, n):
     checkpoint(cluster, max(put(cluster.running()[0], b"key%d" % i, LARGE) for i in range(n)))
-
-
-def outgrow_logs(cluster):
-    """Writes until no running server has any of its present log."""
-    old = {server: segments(server) for server in cluster.running()}
-    first = cluster.running()[0]
-
-    def are_gone():
-        revision = put(first, b"hot", LARGE)
-        retry(first.client.compact, revision, True)
-        checkpoint(cluster, revision)
-        return not any(names & segments(server) for server, names in old.items())
-
-    wait_for("the old logs to go", are_gone)
 
 
 def behind():

@@ -1,0 +1,241 @@
+#!/usr/bin/python3
+"""343_histories_elsewhere.t - peers, backups, switchovers and re-seeds compare histories too.
+
+342_histories.t has the starts of single servers. Arguments choose cases by name.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from clustertest import retry, wait_for
+from etcdclient import api
+from fleettest import PATIENT, Fleet
+from forktest import FORMATS, GIVEN_UP, MANIFEST, fork_sites, keys, refusal, rejoin, session, single
+from outagetest import LARGE, MAJORITY, SHORT_LOG, SWITCHED, agree, empty_disk, outgrow_logs, put, voters
+from reseedtest import directories, reseed, t4, wipe
+from sitetest import Site, pair
+from storetest import metric
+
+TAP = t4test.Tap()
+QUICK = ("--checkpoint-interval=100ms", "--upload-max-age=10ms", "--member-wait=1s")
+
+
+def files(server, pattern):
+    return list(pathlib.Path(server.data_dir).glob(pattern))
+
+
+def saved_writes(server):
+    return "".join([t4("wal", "export", "--file=%s" % path) for path in files(server, "divergent-*")] +
+                   [t4("wal", "export", "--data-dir=%s" % path) for path in files(server, "damaged-*")])
+
+
+def kill(*servers):
+    for server in servers:
+        server.kill()
+
+
+def reseed_from(site, *servers):
+    wipe(site.path)
+    return reseed(*directories(servers), "--to=" + site.url)
+
+
+def forked_voter():
+    for name, options in FORMATS.items():
+        with Site(3, *SHORT_LOG, *options) as site:
+            a, b, c = voters(site)
+            agree(a, c)
+            c.kill()
+            outgrow_logs(site)
+            put(b, b"paid")
+            agree(a, b)
+            last = retry(a.client.status).raftIndex
+            kill(a, b)
+            reseed_from(site, c)
+            empty_disk(a)
+            for server in c, a:
+                server.start()
+            wait_for("a longer log", lambda: put(c, b"other") and retry(c.client.status).raftIndex > last)
+            b.store.control("outage")
+            b.start(wait=False)
+            wait_for("a copy", lambda: SWITCHED in b.log())
+            TAP.ok(agree(c, b) and "paid" not in keys(b), name + ": a voter that a re-seed left out copies a peer")
+            TAP.ok("paid" in saved_writes(b) and "went on without this server" in b.log(), "... but saves its log, and says so")
+            TAP.ok(files(b, "engine/set-aside-*"), "... and keeps its engine, because that log begins after the fork")
+
+
+def voter_of_other_reseed():
+    """Both have the same generation, so nothing sends it to the store."""
+    with Site(3, *MAJORITY, "--member-wait=1s") as site:
+        a, b, c = voters(site)
+        agree(a, b, c)
+        kill(a, b, c)
+        reseed_from(site, a)
+        for server in a, b:
+            server.start()
+        put(a, b"first")
+        agree(a, b)
+        kill(a, b)
+        reseed_from(site, c)
+        empty_disk(a)
+        for server in c, a:
+            server.start()
+        put(c, b"second")
+        b.store.control("outage")
+        b.start(wait=False)
+        wait_for("its verdict", lambda: "DIVERGED" in b.log() or SWITCHED in b.log() or b.is_ready())
+        TAP.ok("has another history" in b.log(), "a voter from another re-seed of the same copy raises DIVERGED", b.log_tail())
+        put(c, b"later")
+        b.kill()
+        log = t4("wal", "export", *directories([b]))
+        TAP.ok("first" in log and "second" not in log and "first" not in keys(c), "... and neither side takes the other's writes", log)
+
+
+def backup_after_reseed():
+    def write(fleet, key):
+        t4("put", key, "1", "--database=blue", "--endpoints=" + fleet.address, *PATIENT)
+
+    def save(fleet):
+        return t4("backup", "save", url, "--endpoints=" + fleet.address, *PATIENT)
+
+    def restored(number):
+        fleet = Fleet()
+        t4("backup", "restore", url, "--number=%d" % number, "--object-store=" + fleet.store.plain_url)
+        with fleet:
+            return t4("get", "", "--prefix", "--keys-only", "--database=blue", "--endpoints=" + fleet.address, *PATIENT).split()
+
+    with Fleet() as old:
+        url = "file://%s/backup" % old.store.path
+        old.create("blue", no_auth=True)
+        write(old, "early")
+        old.stop()
+        with Fleet(url=old.store.plain_url) as new:
+            write(new, "paid")
+            save(new)
+            new.stop()
+        wipe(old.store.plain_url.removeprefix("file://"))
+        reseed(*directories([old]), "--to=" + old.store.plain_url)
+        write(old.start(), "other")
+        said = save(old)
+        TAP.ok("writes that only earlier backups have" in said, "a backup warns after a re-seed from an older disk", said)
+        TAP.ok("earlier backups" not in save(old), "... but only once")
+        TAP.equal([restored(1), restored(2)], [["early", "paid"], ["early", "other"]], "... and each backup restores its own history")
+
+
+def switchover_to_stuck_standby():
+    """A server with a forked disk exits. One whose store's log does not fit together keeps running, for the copier's sake."""
+    with Site(1) as east, Site(1) as west:
+        pair(east, west)
+        store, known = west.first.store, set(west.path.glob("wal+/0*"))
+        store.control("hold get wal/")
+        for key in b"damaged", b"intact":
+            east.put(key)
+        wait_for("their copies", lambda: len(set(west.path.glob("wal+/0*")) - known) >= 2)
+        slot, later = sorted(set(west.path.glob("wal+/0*")) - known)[:2]
+        intact = slot.read_bytes()
+        slot.write_bytes(later.read_bytes())
+        store.control()
+        wait_for("its trouble", lambda: "object store" in west.first.page("/readyz")[1])
+        store.control("hold get cluster")  # so that no retry is halfway when it is asked
+        with west.killed("switchover", "--timeout=10m") as switchover:
+            wait_for("the question", lambda: "role=asked" in west.first.log())
+            looks = store.requests().count("get site OK")
+            wait_for("further looks", lambda: store.requests().count("get site OK") > looks + 20)
+            TAP.equal(west.line("site", "role"), "asked", "a standby that cannot follow its store does not answer a switchover")
+            slot.write_bytes(intact)
+            store.control()
+            TAP.ok(switchover.wait(120) == 0 and west.put(b"last") and "damaged" in keys(west.first), "... until it can")
+
+
+def killed_member_as_standby():
+    def go_on_alone(site):
+        site.first.start()
+        for text in GIVEN_UP:
+            revision = site.put(*text.encode().split(b"="))
+        wait_for("the upload", lambda: metric(site.first, "t4_store_revision") == revision)
+
+    for name, options in FORMATS.items():
+        with Site(2, "--member-wait=1s", "--upload-max-age=10ms", *options) as east, Site(1, *options) as west, Site(1) as again:
+            fork_sites(east, west, True, go_on_alone)
+            old = east.first
+            old.kill()
+            rejoin(east, old, again, west)
+            seen = len(old.log())
+            old.start(wait=False)
+            wait_for("its verdict", lambda: not old.running() or old.is_ready())
+            TAP.ok(not old.running() and old.data_dir in old.log_tail(3) and "listening" not in old.log()[seen:],
+                   name + ": a killed member of the old primary is refused as a standby", old.log()[seen:])
+
+
+def discard_after_promotion():
+    def go_on(site):
+        session(site.first, *GIVEN_UP)
+        session(single(site), "its own=1")
+
+    for name, options in FORMATS.items():
+        with Site(1, *options) as east, Site(1, *options) as west, Site(1) as again:
+            fork_sites(east, west, False, go_on)
+            leader, standby = east.servers
+            rejoin(east, standby, again, west)
+            standby.options.append("--discard-divergent-tail")
+            standby.start(wait=False)
+            wait_for("the standby", lambda: not standby.running() or standby.is_ready())
+            assert standby.running(), standby.log_tail()
+            west.put(b"last")
+            want = keys(west.first)
+            wait_for("the last write", lambda: "last" in keys(standby))
+            TAP.equal(keys(standby), want, name + ": a standby that discards the old primary's writes has the new one's keys")
+            west.first.stop()
+            leader.options.append("--object-store=fault+" + west.url)
+            TAP.ok("acknowledged writes" in refusal(leader), "... as a primary, such a disk is refused", leader.log_tail(3))
+            TAP.equal(session(leader, options=["--discard-divergent-tail"]), want, "... and with the flag leads with those keys")
+            TAP.ok(all("gone11" in saved_writes(server) for server in east.servers), "... and both save their own writes")
+
+
+def empty_log():
+    def begin_from_checkpoint(site, leader):
+        """Returns a killed member whose log has no entry."""
+        revision = put(leader, b"covered")
+        wait_for("a checkpoint", lambda: site.line(MANIFEST, "revision") == str(revision))
+        member = site.add().start()
+        wait_for("its keys", lambda: "holds the whole checkpoint" in member.log())
+        member.kill()
+        assert "no entries to show" in t4("wal", "export", *directories([member]))
+        return member
+
+    def keys_after_reseed(site, *disks):
+        kill(*site.servers)
+        reseed_from(site, *disks)
+        return session(single(site))
+
+    with Site(2, *QUICK) as site:  # with only one, the next member would bring a new term
+        leader, _ = site.launch().settle()
+        empty = begin_from_checkpoint(site, leader)
+        put(leader, b"paid")
+        TAP.ok("paid" in keys_after_reseed(site, empty, leader), "a re-seed prefers a longer log to an older, empty one")
+
+    # A running follower takes over without a new era, so only the terms order the two logs.
+    with Site(3, *QUICK) as site:
+        longer, b, c = site.launch().settle()
+        longer.store.control("outage")
+        puts = []  # dropping a call would cancel it
+        with b.frozen(), c.frozen():
+            for key, value, n in (b"more than the sockets hold", LARGE, 24), (b"only here", b"", 20):
+                puts += [longer.client.begin("KV/Put", api.PutRequest(key=key, value=value)) for _ in range(n)]
+                wait_for("the tail", lambda: sum(log.read_bytes().count(key) for log in files(longer, "wal/0*")) >= n)
+            longer.kill()
+        empty = begin_from_checkpoint(site, site.settle()[0])
+        found = keys_after_reseed(site, longer, empty)
+        TAP.ok("covered" in found and "only here" not in found, "... and a newer, empty log to a longer one", list(found))
+
+
+for case in (forked_voter, voter_of_other_reseed, backup_after_reseed, switchover_to_stuck_standby,
+             killed_member_as_standby, discard_after_promotion, empty_log):
+    if case.__name__ in sys.argv or len(sys.argv) == 1:
+        case()
+TAP.done()
