@@ -128,28 +128,19 @@ def backup_after_reseed():
 
 
 def switchover_to_stuck_standby():
-    """A server with a forked disk exits. One whose store's log does not fit together keeps running, for the copier's sake."""
+    """A server with a forked disk exits. One that cannot read the log keeps running, for the copier's sake."""
     with Site(1) as east, Site(1) as west:
         pair(east, west)
-        store, known = west.first.store, set(west.path.glob("wal+/0*"))
-        store.control("hold get wal/")
-        for key in b"damaged", b"intact":
-            east.put(key)
-        wait_for("their copies", lambda: len(set(west.path.glob("wal+/0*")) - known) >= 2)
-        slot, later = sorted(set(west.path.glob("wal+/0*")) - known)[:2]
-        intact = slot.read_bytes()
-        slot.write_bytes(later.read_bytes())
-        store.control()
+        store = west.first.store
+        store.control("fail get wal/ 1000000 denied", "latency 80")  # so that it is also asked during a retry
         wait_for("its trouble", lambda: "object store" in west.first.page("/readyz")[1])
-        store.control("hold get cluster")  # so that no retry is halfway when it is asked
         with west.killed("switchover", "--timeout=10m") as switchover:
             wait_for("the question", lambda: "role=asked" in west.first.log())
             looks = store.requests().count("get site OK")
-            wait_for("further looks", lambda: store.requests().count("get site OK") > looks + 20)
+            wait_for("further looks", lambda: store.requests().count("get site OK") > looks + 12)
             TAP.equal(west.line("site", "role"), "asked", "a standby that cannot follow its store does not answer a switchover")
-            slot.write_bytes(intact)
             store.control()
-            TAP.ok(switchover.wait(120) == 0 and west.put(b"last") and "damaged" in keys(west.first), "... until it can")
+            TAP.ok(switchover.wait(120) == 0 and west.put(b"last"), "... until it can")
 
 
 def killed_member_as_standby():

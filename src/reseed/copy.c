@@ -246,6 +246,29 @@ copy_close(struct copy *c)
     c->inspection = NULL;
 }
 
+uint64_t
+copy_stored_end(const struct subject *s, const struct copy *c)
+{
+    struct chain_floor filled = leadership_last_upload(s->donor->env, s->dir);
+    uint64_t end = s->identity.memory.place.last_index;
+
+    /* As at a start, its notes count only for entries that its log has lost. */
+    if (filled.term == s->identity.memory.term && filled.term >= c->term &&
+        filled.last_index > c->last_index && filled.last_index > end)
+        end = filled.last_index;
+    return c->stored_index > end ? c->stored_index : end;
+}
+
+uint64_t
+copy_committed(const struct subject *s, const struct copy *c)
+{
+    uint64_t stored = copy_stored_end(s, c);
+
+    if (stored > c->last_index)
+        return c->last_index;
+    return stored > c->base.index ? stored : c->base.index;
+}
+
 /* --- comparing it with a re-seeded target ------------------------------------------- */
 
 static const char *

@@ -13,30 +13,6 @@
 #include "node/cluster.h"
 #include "reseed/donor_int.h"
 
-/* How far the directory knows the store's log to have come. */
-static uint64_t
-stored_end(const struct subject *s, const struct copy *c)
-{
-    struct chain_floor filled = leadership_last_upload(s->donor->env, s->dir);
-    uint64_t end = s->identity.memory.place.last_index;
-
-    /* As at a start, its notes count only for entries that its log has lost. */
-    if (filled.term == s->identity.memory.term && filled.term >= c->term &&
-        filled.last_index > c->last_index && filled.last_index > end)
-        end = filled.last_index;
-    return c->stored_index > end ? c->stored_index : end;
-}
-
-uint64_t
-copy_committed(const struct subject *s, const struct copy *c)
-{
-    uint64_t stored = stored_end(s, c);
-
-    if (stored > c->last_index)
-        return c->last_index;
-    return stored > c->base.index ? stored : c->base.index;
-}
-
 void
 describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
               T4__V1__ReseedResponse *r)
@@ -94,7 +70,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.manifest_counter = memory->manifest_counter;
     held.asked_term = memory->term;
     held.stored_slot = memory->place.next_slot;
-    held.stored_index = stored_end(s, &c);
+    held.stored_index = copy_stored_end(s, &c);
     held.oldest_index = c.oldest_index;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
     held.is_damaged = c.is_damaged;

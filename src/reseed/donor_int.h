@@ -145,6 +145,10 @@ t4_status copy_open(struct subject *s, bool applies_log, struct copy *out,
 t4_status copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take,
                         void *arg, struct wal_inspection *found, struct error *error);
 void copy_close(struct copy *c);
+/* How far the directory knows the store's log to have come. */
+uint64_t copy_stored_end(const struct subject *s, const struct copy *c);
+/* The last entry that it knows to be committed, because its engine or the store had it. */
+uint64_t copy_committed(const struct subject *s, const struct copy *c);
 /* For a re-seeded target: sets *lack if its history may not contain the copy's writes. */
 t4_status copy_compare(const struct subject *s, const struct copy *c, const char **lack,
                        struct error *error);
@@ -180,8 +184,6 @@ void list_servers(const struct subject *own, struct buffer *out);
 /* describe.c: also after copy_open() has failed.  r->eras points into *eras. */
 void describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
                    T4__V1__ReseedResponse *r);
-/* The last entry that is known to be committed: by its engine, or because the store had it. */
-uint64_t copy_committed(const struct subject *s, const struct copy *c);
 t4_status describe_directory(struct donor *d, struct buffer *out, struct error *error);
 
 /* donor.c: replaces one of the stores that a stop cancels. */

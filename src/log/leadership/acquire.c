@@ -110,7 +110,11 @@ leadership_store_is_full(struct leadership *l)
 static void
 on_degraded(void *arg, const struct error *why)
 {
-    leadership_note_degraded(arg, why);
+    struct leadership *l = arg;
+
+    /* One good request does not show that a standby follows again.  Only a whole round does. */
+    if (why != NULL || l->options.follow_ns == 0)
+        leadership_note_degraded(l, why);
 }
 
 t4_status
