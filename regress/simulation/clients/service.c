@@ -239,9 +239,12 @@ check_agreement(struct server *s, bool is_second_look)
 static void
 check_readiness(struct stall *t)
 {
-    /* A slow bucket still takes writes: first those of the upload in flight, then ours. */
+    /*
+     * A slow bucket still takes writes: first those of the upload in flight, then ours.  The
+     * uploader may also be checking the manifest and the lock, for two seconds each.
+     */
     uint64_t most =
-        (trouble_since(TROUBLE_LOCK, t->began) ? LOSS_NOTICE_NS : 4 * SECOND) +
+        (trouble_since(TROUBLE_LOCK, t->began) ? LOSS_NOTICE_NS : (4 + 2 * 2) * SECOND) +
         failover_ns() + 2 * store_lag_ns(t->server->machine);
     struct buffer page = {0};
     int status = server_page(t->server, "/readyz", &page);
