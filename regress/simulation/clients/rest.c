@@ -99,6 +99,7 @@ rest_step(struct server *home)
     struct response r = {0};
     struct call c = {0};
     int64_t first = 0;
+    bool was_kept_by_jump = false;
 
     (void)home;
     /* Under a clock that is ahead, the key may expire. */
@@ -110,10 +111,11 @@ rest_step(struct server *home)
         write_once(&c, key.key, &v, &r);
         if (r.status == 400 || r.status == 422)
             sim_fail("not-repeatable", "%s: %s", c.name, c.message);
-        if (r.status == 200 && first == 0)
+        if (r.status == 200 && first == 0) {
             history_saw(&c, first = revision_in(r.json));
-        else if (r.status == 200 && (revision_in(r.json) != first || !r.is_replay) &&
-                 !may_have_rewound(began))
+            was_kept_by_jump = r.is_replay && may_have_rewound(began);
+        } else if (r.status == 200 && (revision_in(r.json) != first || !r.is_replay) &&
+                   !may_have_rewound(began))
             sim_fail("applied-twice", "%s gets %s after revision %" PRId64, c.name,
                      c.message, first);
         if (r.is_replay)
@@ -123,7 +125,8 @@ rest_step(struct server *home)
         nap(0, SIM_PICK(uint64_t, 5, 200, 1500));
     }
     json_decref(r.json);
-    value_settle(&c, &v, first);
+    /* A jump may keep an uncommitted write whose revision a lost one had too (I10). */
+    value_settle(&c, &v, was_kept_by_jump ? 0 : first);
 }
 
 /* --- operations ---------------------------------------------------------------------- */
