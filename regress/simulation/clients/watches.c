@@ -52,14 +52,29 @@ ask_for_progress(struct call *c)
     grpc_send(c, &q);
 }
 
+static bool
+is_late(const struct watch *w, uint64_t most)
+{
+    return sim_now() > history_added_at(w->next) + most &&
+           trouble_during(TROUBLE_ANY, sim_now() - most, sim_now()) == 0;
+}
+
+/* Reading the missed log from the bucket may be little faster than the writers. */
+static bool
+admits_lag(struct server *s)
+{
+    struct buffer page = {0};
+    bool is_not_ready = server_page(s, "/readyz", &page) == 503;
+
+    buffer_free(&page);
+    return is_not_ready;
+}
+
 /* The other servers' watches would hide one that is stuck. */
 static void
 check_keeps_up(const struct call *c, const struct watch *w)
 {
-    uint64_t most = 4 * SECOND;
-
-    if (sim_now() > history_added_at(w->next) + most &&
-        trouble_during(TROUBLE_ANY, sim_now() - most, sim_now()) == 0)
+    if (is_late(w, 4 * SECOND) && (is_late(w, 20 * SECOND) || !admits_lag(c->server)))
         sim_fail("watch-stuck", "%s still waits for revision %" PRId64, c->name, w->next);
 }
 
