@@ -25,7 +25,7 @@ def says(done, status, text, name):
 
 def objects(site):
     return {path: path.read_bytes() for path in site.path.rglob("*")
-            if path.is_file() and not {"probe+", ".lock"} & set(path.parts)}
+            if path.is_file() and not {"probe+", ".lock", ".tmp"} & set(path.parts)}
 
 
 def refuses(site, role, words, commands):
