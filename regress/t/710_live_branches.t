@@ -221,6 +221,14 @@ def yields(options=(), own_options=()):
         watcher.stop()
 
 
+def missed_object():
+    with storetest.DirStore() as store, storetest.server(store, *QUICK).start() as main:
+        must(main, "put k v")
+        pathlib.Path(store.path, "cluster").unlink()
+        reply = Rest(main).post("/branches", {"name": "new"})
+        TAP.equal(reply.status, 503, "a server does not deny its own database because the store misses an object")
+
+
 def aborted_promotion():
     with storetest.DirStore() as store, storetest.server(store, *QUICK).start() as main:
         parent = fork(main, "parent")
@@ -451,8 +459,9 @@ def other_servers():
         TAP.equal(value(etcd, "k"), "", "it has none")
 
 
-for part in (built_in_store, restarts, yields, aborted_promotion, killed_promotion, killed_leader, asynchronous, in_a_cluster,
-             in_a_fleet, leases, emptied_store, store_set_back, store_set_back_into_fork, unknown_names, other_servers):
+for part in (built_in_store, restarts, yields, missed_object, aborted_promotion, killed_promotion, killed_leader,
+             asynchronous, in_a_cluster, in_a_fleet, leases, emptied_store, store_set_back, store_set_back_into_fork,
+             unknown_names, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

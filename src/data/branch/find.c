@@ -167,6 +167,13 @@ read_with(struct database *d, const struct objectlog_options *options,
     d->log = log;
     if (found == OBJECTLOG_COMPLETE)
         return T4_OK;
+    /* A store may miss an object for a while, and a server's own database has been set up. */
+    if (found == OBJECTLOG_UNFINISHED && objectlog_lock(log)->term > 1 &&
+        d->options->confined &&
+        object_folder(d->store).id == object_folder(d->options->store).id)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the store %s reports that the object %s is missing",
+                         object_url(d->store), CLUSTER_KEY);
     error_set(error, T4_E_NOTFOUND, "there is no database in %s", object_url(d->store));
     error_hint(error,
                "check the bucket and the prefix, or ask the server with --endpoints");
