@@ -14,10 +14,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from clustertest import retry, wait_for
-from etcdclient import api
 from fleettest import PATIENT, Fleet
 from forktest import FORMATS, GIVEN_UP, MANIFEST, fork_sites, keys, refusal, rejoin, session, single
-from outagetest import LARGE, MAJORITY, SHORT_LOG, SWITCHED, agree, empty_disk, outgrow_logs, put, voters
+from outagetest import MAJORITY, SHORT_LOG, SWITCHED, agree, empty_disk, outgrow_logs, put, voters
 from reseedtest import directories, reseed, t4, wipe
 from sitetest import Site, pair
 from storetest import metric
@@ -210,17 +209,17 @@ def empty_log():
         put(leader, b"paid")
         TAP.ok("paid" in keys_after_reseed(site, empty, leader), "a re-seed prefers a longer log to an older, empty one")
 
-    # A running follower takes over without a new era, so only the terms order the two logs.
-    with Site(3, *QUICK) as site:
-        longer, b, c = site.launch().settle()
-        longer.store.control("outage")
-        puts = []  # dropping a call would cancel it
-        with b.frozen(), c.frozen():
-            for key, value, n in (b"more than the sockets hold", LARGE, 24), (b"only here", b"", 20):
-                puts += [longer.client.begin("KV/Put", api.PutRequest(key=key, value=value)) for _ in range(n)]
-                wait_for("the tail", lambda: sum(log.read_bytes().count(key) for log in files(longer, "wal/0*")) >= n)
-            longer.kill()
-        empty = begin_from_checkpoint(site, site.settle()[0])
+    with Site(1) as site:
+        longer = site.first
+        session(longer, "k=old")
+        longer.options += ["--wal-sync-upload=false", "--upload-max-age=1h"]
+        longer.start()
+        for _ in range(40):
+            put(longer, b"only here")
+        longer.kill()
+        session(single(site, "--take-over-now"))
+        leader, _ = [site.add(*QUICK).start() for _ in range(2)]
+        empty = begin_from_checkpoint(site, leader)
         found = keys_after_reseed(site, longer, empty)
         TAP.ok("covered" in found and "only here" not in found, "... and a newer, empty log to a longer one", list(found))
 
