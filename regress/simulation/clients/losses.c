@@ -492,10 +492,24 @@ damaged_end(void)
 
 /* --- older versions ------------------------------------------------------------------ */
 
-/* It includes begin(), and frees the image. */
+static unsigned
+count_promotions(void)
+{
+    unsigned n = 0;
+
+    EACH_GUEST (g)
+        n += g->has_replaced_parent;
+    return n;
+}
+
+/*
+ * It includes begin(), and frees the image.  No disk remembers a database that was replaced, so
+ * the store does not go back across a promotion (I16).
+ */
 static bool
 set_back(struct loss *l, const char *url, struct store_image *image)
 {
+    unsigned promotions = count_promotions();
     bool has_changed;
 
     l->database = world.store_url;
@@ -503,8 +517,9 @@ set_back(struct loss *l, const char *url, struct store_image *image)
     l->is_alone = l->stops_elections = true;
     nap(0, SIM_PICK(uint64_t, 3000, 20000));
     has_changed =
-        begin(l) &&
-        ((l->database == world.store_url && store_set_back(image)) || end(false));
+        begin(l) && ((l->database == world.store_url &&
+                      promotions == count_promotions() && store_set_back(image)) ||
+                     end(false));
     store_free_image(image);
     if (has_changed)
         sim_note("the bucket sets %s back", url);
