@@ -121,14 +121,20 @@ def two_reseeds():
         TAP.equal(session(first, options=["--discard-divergent-tail"]), want, "the first follows the second on request")
 
 
+def set_back(site):
+    """Takes two writes out of the store. Returns the server that has them, and one with an empty disk."""
+    newer = site.first
+    session(newer, "k=old")
+    copy = shutil.copytree(site.path, site.path.parent / "copy")
+    session(newer, "k=newer", "paid=1")
+    shutil.rmtree(site.path)
+    copy.rename(site.path)
+    return newer, single(site)
+
+
 def set_back_prefix():
     with Site(1) as site:
-        newer, other = site.first, single(site)
-        session(newer, "k=old")
-        copy = shutil.copytree(site.path, site.path.parent / "copy")
-        session(newer, "k=newer", "paid=1")
-        shutil.rmtree(site.path)
-        copy.rename(site.path)
+        newer, other = set_back(site)
         for _ in range(4):  # until its counters have passed those of the newer disk
             session(other, "k=other")
         collect_history(site, other)
@@ -137,12 +143,7 @@ def set_back_prefix():
 
 def reseed_between_forks():
     with Site(1) as site:
-        newer, other = site.first, single(site)
-        session(newer, "k=old")
-        copy = shutil.copytree(site.path, site.path.parent / "copy")
-        session(newer, "paid=1", "paid2=1")
-        shutil.rmtree(site.path)
-        copy.rename(site.path)
+        newer, other = set_back(site)
         retry(other.start().client.put, b"k", b"other")
         wipe(site.path)
         said = reseed("--endpoints=" + other.address, *directories([newer]), "--to=" + site.url, status=1)
