@@ -341,13 +341,34 @@ def set_back(d):
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
 
 
-@case("single", standby=True)
-def repaired_too_early(d):
+def set_back_behind_standby(d):
     east, west = d.world.sites
     d.must("the standby", lambda: d.operator.is_well(30) is None)
     east.kill()
     west.kill()
     set_store_back(d)
+    return east, west
+
+
+@case("single", standby=True)
+def started_too_early(d):
+    east, west = set_back_behind_standby(d)
+    machine, = east.machines
+    words = (east.store, "--standby-of=" + west.store)
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "repair")], "the standby brings a store that was set back up to date", plan
+    disk = machine.disk
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("a new leader", lambda: "INFO ready" in machine.last_log())
+    machine.stop()
+    plan = look(d, *words, disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "but not after a new leader has taken its next slot", plan
+
+
+@case("single", standby=True)
+def repaired_too_early(d):
+    east, west = set_back_behind_standby(d)
     d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
     words = (east.store, "--standby-of=" + west.store)
     plan = look(d, *words, east.machines[0].disk.path)

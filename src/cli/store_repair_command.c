@@ -30,7 +30,7 @@ struct repair_flags {
 static void
 tell(void *last_database, const char *database, enum repair_news kind, const char *text)
 {
-    static const char *const label[] = {"repair", "note", "BAD"};
+    static const char *const label[] = {"repair", "note", "BAD", "BAD"};
 
     progress_hold(true);
     PRINT_FACTS(TEXT_FACT("database", database), TEXT_FACT("kind", label[kind]),

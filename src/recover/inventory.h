@@ -80,10 +80,12 @@ struct found_database {
     const char *key_file; /* of a tenant that has a seal key of its own */
     bool has_cluster, has_reseed_mark;
     /* A server went on writing after the store was set back. */
-    bool has_later_slots;  /* their term is above the lock's */
-    uint64_t stray_slot;   /* it does not continue the log; 0: none */
-    uint64_t dropped_id;   /* of a tenant that was dropped */
-    bool has_lost_history; /* only such a tenant is read that far */
+    bool has_later_slots; /* their term is above the lock's */
+    uint64_t stray_slot;  /* it does not continue the log; 0: none */
+    bool
+        is_forked_from_other_site; /* inventory_check_store() has found two slots that differ */
+    uint64_t dropped_id;           /* of a tenant that was dropped */
+    bool has_lost_history;         /* only such a tenant is read that far */
 };
 
 /* What t4 store repair --dry-run has found. */

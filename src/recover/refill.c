@@ -544,6 +544,16 @@ clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
     step_loses_after(p, s, stored, "");
 }
 
+/* The fence of a repair or of a new leader has taken the slot that the standby's next segment needs. */
+static bool
+is_fenced_off(struct recovery_plan *p, const struct found_database *stored)
+{
+    if (lock_is_repaired(&stored->lock))
+        return true;
+    inventory_check_store(p->inventory, p->primary, p->standby);
+    return stored->is_forked_from_other_site;
+}
+
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
 static bool
 refill_set_back(struct recovery_plan *p, struct found_database *stored)
@@ -554,8 +564,7 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                                               : NULL;
     bool standby_has_more = database_counts(copied) &&
                             !database_contains(stored, copied) && !stored->has_lost_end;
-    /* The fence of a repair has taken the slot that the standby's next segment needs. */
-    bool is_fenced = standby_has_more && lock_is_repaired(&stored->lock);
+    bool is_fenced = standby_has_more && is_fenced_off(p, stored);
     /*
      * Only the server's own database can be started with --accept-loss.  A repair has also raised
      * the counters that would show a witness.

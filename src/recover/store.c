@@ -716,6 +716,7 @@ backup_read(struct inventory *i, struct found_copy *c)
 
 struct checking {
     struct inventory *inventory;
+    struct found_copy *copy;
     struct store_check *check;
 };
 
@@ -726,6 +727,10 @@ note_news(void *checking, const char *database, enum repair_news kind, const cha
 
     if (kind != REPAIR_NOTE && c->check->first == NULL)
         c->check->first = inventory_text(c->inventory, "%s: %s", database, text);
+    EACH_DATABASE (d, c->copy)
+        d->is_forked_from_other_site |=
+            kind == REPAIR_FORK && d->place != NULL &&
+            slice_equal(slice_of(d->place, strcspn(d->place, "?")), slice_str(database));
 }
 
 const struct store_check *
@@ -735,8 +740,8 @@ inventory_check_store(struct inventory *i, struct found_copy *c,
     const struct object_options objects = options_for(i, c),
                                 other = options_for(i, standby != NULL ? standby : c);
     bool is_standby = site_follows(&c->site); /* it is checked only against its primary */
-    struct checking checking = {i, standby != NULL && !is_standby ? &c->check_with_standby
-                                                                  : &c->check};
+    struct checking checking = {
+        i, c, standby != NULL && !is_standby ? &c->check_with_standby : &c->check};
     struct store_check *check = checking.check;
     struct repair_result result = {0};
     struct object_store *store;

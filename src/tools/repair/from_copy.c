@@ -15,8 +15,9 @@
 struct pair {
     struct repair *own, *copy;
     struct copier *lister;
-    bool takes_all;    /* a new manifest will name whatever is there */
-    bool has_remains;  /* the store still has one of the copy's objects */
+    bool takes_all;   /* a new manifest will name whatever is there */
+    bool has_remains; /* the store still has one of the copy's objects */
+    bool is_forked;
     uint64_t end_slot; /* the copy's slots from here on may belong to another history */
 };
 
@@ -103,9 +104,11 @@ check_same_history(struct pair *p, struct error *error)
     if (status == T4_OK &&
         (status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error)) == T4_OK)
         status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
-    if (status == T4_OK && has_good_text(p, p->own, &own) &&
+    p->is_forked =
+        status == T4_OK && has_good_text(p, p->own, &own) &&
         has_good_text(p, p->copy, &copy) &&
-        !slice_equal(buffer_slice(&p->own->text), buffer_slice(&p->copy->text)))
+        !slice_equal(buffer_slice(&p->own->text), buffer_slice(&p->copy->text));
+    if (p->is_forked)
         return error_set(
             error, T4_E_INVALID,
             "the copy is not used, because it has another history: %s differs", key);
@@ -248,11 +251,15 @@ repair_from_copy(struct repair_run *run, struct object_store *store,
     for (size_t at = 0; at < queue.len; at += sizeof folder) {
         struct pair p = {.lister = lister};
         struct error error = {0};
+        t4_status status;
 
         memcpy(&folder, queue.data + at, sizeof folder);
         p.own = repair_new(run, store, folder);
         p.copy = repair_new(run, copy, folder);
-        if (repair_pair(&p, &queue, &error) != T4_OK)
+        status = repair_pair(&p, &queue, &error);
+        if (p.is_forked)
+            repair_tell(p.own, REPAIR_FORK, "%s", error.message);
+        else if (status != T4_OK)
             repair_tell_error(p.own, &error);
         repair_free(p.own);
         repair_free(p.copy);

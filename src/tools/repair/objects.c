@@ -46,8 +46,8 @@ repair_tell(struct repair *r, enum repair_news kind, const char *format, ...)
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
     r->run->result->changes += kind == REPAIR_CHANGE;
-    r->run->result->losses += kind == REPAIR_LOSS;
-    r->has_losses |= kind == REPAIR_LOSS;
+    r->run->result->losses += kind >= REPAIR_LOSS;
+    r->has_losses |= kind >= REPAIR_LOSS;
     r->options->tell(r->options->arg, object_url(r->store), kind, text);
 }
 

@@ -14,7 +14,8 @@
 enum repair_news {
     REPAIR_CHANGE, /* made, or in a dry run, planned */
     REPAIR_NOTE,
-    REPAIR_LOSS /* the store has no other copy, or a request failed */
+    REPAIR_LOSS, /* the store has no other copy, or a request failed */
+    REPAIR_FORK  /* a loss too: the log of `copy_url` does not continue the store's */
 };
 
 struct repair_options {
