@@ -95,23 +95,28 @@ def in_area(top: Path, area: str) -> Iterator[Change]:
 
 
 def draw(top: Path, seed: int, count: int) -> list[Change]:
-    """The areas take turns, and no two changes overlap."""
+    """Returns all changes, the drawn ones first. The areas take turns, and no two drawn changes overlap."""
     generator, chosen = random.Random(seed), list[Change]()
     pools = [list(in_area(top, area)) for area in AREAS]
+    every = list(itertools.chain(*pools))
     for pool in itertools.islice(itertools.cycle(pools), count):
-        if pool:
-            new = generator.choice(pool)
-            pool[:] = [c for c in pool if c.path != new.path or c.end <= new.start or c.start >= new.end]
-            chosen.append(new)
-    return chosen
+        new = generator.choice(pool)
+        pool[:] = [c for c in pool if c.path != new.path or c.end <= new.start or c.start >= new.end]
+        chosen.append(new)
+    return chosen + [change for change in every if change not in chosen]
 
 
 def insert(top: Path, changes: list[Change]) -> None:
-    """Puts each change into the sources, behind its switch."""
-    for number, change in sorted(enumerate(changes), key=lambda pair: -pair[1].start):
-        text = (top / change.path).read_text()
-        old = text[change.start:change.end]
-        new = f" MUTATION({number}, ({old}), ({change.wrong})) " if change.wrong else f"MUTATION({number}, 1, 0) ? (void){old} : (void)0"
-        (top / change.path).write_text(text[:change.start] + new + text[change.end:])
-    for path in {top / change.path for change in changes}:
-        path.write_text(f'#include "{top}/regress/mutation/switch.h"\n#line 1\n' + path.read_text())
+    """Puts each change into the sources, behind its switch. Those of one clause nest."""
+    files: dict[str, dict[tuple[int, int], list[int]]] = {}
+    for number, change in enumerate(changes):
+        files.setdefault(change.path, {}).setdefault((change.start, change.end), []).append(number)
+    for path, spans in files.items():
+        text = (top / path).read_text()
+        for (start, end), numbers in sorted(spans.items(), reverse=True):
+            new = text[start:end]
+            for number in numbers:
+                wrong = " ".join(changes[number].wrong.split())
+                new = f" MUTATION({number}, ({new}), ({wrong})) " if wrong else f"MUTATION({number}, 1, 0) ? (void){new} : (void)0"
+            text = text[:start] + new + text[end:]
+        (top / path).write_text(f'#include "{top}/regress/mutation/switch.h"\n#line 1\n' + text)

@@ -45,7 +45,7 @@ mutation-programs: $(call programs_for,$(chosen_tests))
 class Result(NamedTuple):
     passed: bool
     silence: float  # the most seconds between two checks
-    reached: list[int]  # the changes that made a difference, or would have, the latest first
+    reached: list[int]  # the changes that made a difference, or would have; of the drawn ones, the latest first
 
 
 def copy_sources(tree: Path, folder: str) -> None:
@@ -62,13 +62,13 @@ def prepare(tree: Path, seed: int, count: int) -> list[changes.Change]:
     if not plan.exists():
         shutil.rmtree(tree, ignore_errors=True)
         copy_sources(tree, ".")
-        chosen = changes.draw(tree, seed, count)
-        changes.insert(tree, chosen)
+        every = changes.draw(tree, seed, count)
+        changes.insert(tree, every)
         with (tree / "Makefile.in").open("a") as makefile:
             makefile.write(RULES)
         (tree / "build/runs").mkdir(parents=True)
         subprocess.run(["../configure", "-q", "--enable-cassert", "--enable-static-grpc"], cwd=tree / "build", check=True)
-        plan.write_text(json.dumps(chosen))
+        plan.write_text(json.dumps(every))
     copy_sources(tree, "regress")
     return [changes.Change(*row) for row in json.loads(plan.read_text())]
 
@@ -91,8 +91,8 @@ def end_test(process: subprocess.Popen[bytes], switches: Path) -> None:
 class Runner:
     """Keeps each catch for good, and what a test has missed until the test's own file changes."""
 
-    def __init__(self, build: Path, count: int) -> None:
-        self.build, self.runs, self.count, self.is_stopping = build, build / "runs", count, False
+    def __init__(self, build: Path, count: int, total: int) -> None:
+        self.build, self.runs, self.count, self.total, self.is_stopping = build, build / "runs", count, total, False
         # The default formatter for files prints nothing until a test has ended.
         self.prove = ["env", *shlex.split((build / "prove.txt").read_text()), "-v", "--formatter=TAP::Formatter::Console"]
         self.quick = (build / "quick.txt").read_text().split()
@@ -106,7 +106,7 @@ class Runner:
     def run(self, test: str, active: set[int], limit: float) -> Result:
         """Stops at the first failed check, or after `limit` seconds without a check."""
         switches = self.runs / Path(test).stem
-        switches.write_text("".join("!" if number in active else "." for number in range(self.count)))  # see switch.c
+        switches.write_text("".join("!" if number in active else "." for number in range(self.total)))  # see switch.c
         log = Path(f"{switches}-{'several' if len(active) > 1 else min(active, default='correct')}.log")
         with log.open("w") as output:
             process = subprocess.Popen([*self.prove, test], cwd=self.build, env=dict(os.environ, MUTATION_FILE=str(switches)),
@@ -116,13 +116,14 @@ class Runner:
             while not (has_ended or silence > limit or self.is_stopping or FAILED_CHECK.search(text)):
                 time.sleep(0.1)
                 has_ended, text = process.poll() is not None, lines.read()
-                reached[:0] = [i for i, mark in enumerate(switches.read_text()) if mark in "+*" and i not in reached]
+                reached[:0] = [i for i, mark in enumerate(switches.read_text()[:self.count]) if mark in "+*" and i not in reached]
                 silence = max(silence, time.monotonic() - last_check)
                 if re.search(rb"^ok ", text, re.M):
                     last_check = time.monotonic()
         end_test(process, switches)
         if self.is_stopping:
             raise InterruptedError
+        reached += [i for i, mark in enumerate(switches.read_text()) if mark == "+" and i >= self.count]
         return Result(process.wait() == 0, silence, reached)
 
     def bisect(self, test: str, suspects: set[int], limit: float) -> None:
@@ -155,14 +156,14 @@ class Runner:
         return result.reached
 
 
-def report(runner: Runner, pool: ThreadPoolExecutor, chosen: list[changes.Change]) -> bool:
+def report(runner: Runner, pool: ThreadPoolExecutor, every: list[changes.Change]) -> bool:
     tests = [test for test in (runner.build / "tests.txt").read_text().split() if not test.endswith(READS_SOURCES)]
     # A failure costs several runs, so the cheap tests get the first try. The Makefile lists the longest first.
     tests = sorted(reversed(tests), key=lambda test: (test not in runner.quick, test.endswith(".t")))
     print(f"running {len(tests)} tests; the logs are in {runner.runs}", flush=True)
     reached, broken = Counter[int](), []
     for done, (test, numbers) in enumerate(zip(tests, pool.map(runner.examine, tests)), 1):
-        reached.update(numbers)
+        reached.update(numbers or [])
         if numbers is None:
             broken.append(Path(test).name)
         if done % 20 == 0:
@@ -170,7 +171,7 @@ def report(runner: Runner, pool: ThreadPoolExecutor, chosen: list[changes.Change
     if broken:
         print("left out until the next run, because they failed on the correct code:", *broken)
     totals = Counter({"caught": 0, "survived": 0, "not covered": 0})
-    for number, change in enumerate(chosen):
+    for number, change in enumerate(every[:runner.count]):
         if runner.catcher(number).exists():
             verdict, detail = "caught", " by " + runner.catcher(number).read_text()
         else:
@@ -178,6 +179,9 @@ def report(runner: Runner, pool: ThreadPoolExecutor, chosen: list[changes.Change
         print(f"{number:3} {verdict}{detail} ({change.area}): {change.description}")
         totals[verdict] += 1
     print(", ".join(f"{n} {verdict}" for verdict, n in totals.items()))
+    gaps = sorted((change for number, change in enumerate(every) if not reached[number]), key=lambda c: (c.path, c.start))
+    (runner.runs / "not-covered.txt").write_text("".join(change.description + "\n" for change in gaps))
+    print(f"of all {len(every)} possible changes, {len(gaps)} are not covered: see {runner.runs}/not-covered.txt")
     return not broken
 
 
@@ -191,14 +195,14 @@ def main() -> int:
         os.environ.pop(name, None)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     tree, cores = Path.cwd() / f"mutation-{args.seed}-{args.count}", len(os.sched_getaffinity(0))
-    chosen = prepare(tree, args.seed, args.count)
+    every = prepare(tree, args.seed, args.count)
     subprocess.run(["make", "-s", f"-j{cores}", "mutation-programs", "T=" + " ".join(args.words)],
                    cwd=tree / "build", stdout=subprocess.DEVNULL, check=True)
     os.environ.pop("CFLAGS", None)  # they were for configure, not for what the tests compile
-    runner = Runner(tree / "build", len(chosen))
+    runner = Runner(tree / "build", args.count, len(every))
     with ThreadPoolExecutor(4 * cores) as pool:
         try:
-            return 0 if report(runner, pool, chosen) else 1
+            return 0 if report(runner, pool, every) else 1
         finally:
             runner.is_stopping = True
 
