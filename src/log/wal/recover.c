@@ -390,7 +390,7 @@ survey(struct scan *s)
     for (size_t i = 0; i < s->first; i++) {
         struct segment *seg = w->segments[i];
 
-        if (!seg->started || seg->first_index >= s->bound[i])
+        if (!seg->started || is_void(s, i))
             continue;
         seg->live = true;
         seg->last_index = s->bound[i] - 1;
