@@ -887,6 +887,51 @@ test_a_lower_term_where_none_can_be(void **unused)
     pair_free(&p);
 }
 
+/* A copy of our directory has filled the slot, so the two histories differ. */
+static void
+test_a_twin_with_our_term(void **unused)
+{
+    struct pair p;
+
+    (void)unused;
+    pair_init(&p, "twin");
+    lead_up_to(&p, WINDOW_MAX);
+    copy_slot(&p.b, 1, WINDOW_MAX);
+    assert_int_equal(append_begin(&p.a, 1, &p.error), T4_OK);
+    while (!objectlog_append_is_decided(p.a.chain))
+        sched_yield();
+    assert_false(objectlog_append_fits(p.a.chain)); /* nothing follows a failure */
+    assert_int_equal(append_end(&p.a, &p.error), T4_E_CORRUPT);
+    assert_non_null(strstr(p.error.message, "our term"));
+    pair_free(&p);
+}
+
+/* No reader would accept such a segment. */
+static void
+test_segments_that_cannot_follow(void **unused)
+{
+    static const uint64_t wrong[][3] = {
+        {1, 2, 1}, {3, 3, 1}, {2, 1, 1}, {2, 2, SEGMENT_RAW_MAX + 1}};
+    enum objectlog_found found;
+    struct pair p;
+
+    (void)unused;
+    pair_init(&p, "follow");
+    p.a.options.window = 2;
+    lead_up_to(&p, 2);
+    for (size_t i = 0; i < 4; i++)
+        assert_int_equal(objectlog_append(p.a.chain, wrong[i][0], wrong[i][1], 0,
+                                          slice_of("x", wrong[i][2]), &p.error),
+                         T4_E_INVALID);
+    assert_int_equal(objectlog_open(&p.b.options, &p.b.chain, &found, &p.error), T4_OK);
+    assert_int_equal(objectlog_append_begin(p.b.chain, 1, 1, 0, slice_str("x"), &p.error),
+                     T4_E_INVALID);
+    assert_int_equal(append_many(&p.a, WINDOW_MAX, &p.error), T4_OK);
+    for (int i = 0; i < 3; i++) /* nor more of them than the window allows */
+        assert_int_equal(append_begin(&p.a, 1, &p.error), i < 2 ? T4_OK : T4_E_INVALID);
+    pair_free(&p);
+}
+
 static void
 test_stop_with_segments_in_flight(void **unused)
 {
@@ -1125,6 +1170,31 @@ test_a_late_barrier(void **unused)
     pair_free(&p);
 }
 
+static char notes[64]; /* of note_slot() */
+
+/* The hash must be that of the object in the slot, which a repair will compare. */
+static void
+note_slot(void *server, uint64_t slot, const struct segment *head,
+          const uint8_t hash[HASH_BYTES], bool is_stored)
+{
+    struct buffer object = {0};
+    uint8_t there[HASH_BYTES];
+    char key[SLOT_KEY_BYTES];
+
+    slot_key(key, slot);
+    object_get(((struct server *)server)->store, slice_str(key), 0, T4_TO_THE_END,
+               1u << 20, 0, &object,
+               &(struct t4_object_info){.size = sizeof(struct t4_object_info)}, NULL);
+    sha256(buffer_slice(&object), there);
+    if (slot >= 3)
+        snprintf(notes + strlen(notes), sizeof notes - strlen(notes), "%d:%d%s ",
+                 (int)slot, (int)head->last_index,
+                 !is_stored                             ? "?"
+                 : memcmp(hash, there, HASH_BYTES) == 0 ? ""
+                                                        : "!");
+    buffer_free(&object);
+}
+
 /* The old leader's late segment lands in the new leader's next slot, and is skipped. */
 static void
 test_a_late_segment_is_passed_over(void **unused)
@@ -1134,6 +1204,8 @@ test_a_late_segment_is_passed_over(void **unused)
 
     (void)unused;
     pair_init(&p, "late");
+    p.b.options.note_slot = note_slot;
+    p.b.options.arg = &p.a;
     assert_int_equal(lead(&p.a, &p.error), T4_OK);      /* fence in slot 0 */
     assert_int_equal(append(&p.a, 1, &p.error), T4_OK); /* slot 1 */
     assert_int_equal(lead(&p.b, &p.error), T4_OK);      /* fence in slot 2 */
@@ -1144,6 +1216,7 @@ test_a_late_segment_is_passed_over(void **unused)
     control(&p.b, "");
     assert_int_equal(append_end(&p.b, &p.error), T4_OK); /* goes to slot 4 */
     assert_int_equal(next_slot(&p.b), 5);
+    assert_string_equal(notes, "3:3? 3:1 4:3? 4:3 ");
     assert_int_equal(lead(&p.a, &p.error), T4_OK);
     assert_int_equal(p.a.next, 4);
     assert_int_equal(objectlog_read(p.a.chain, check_entry, &p.a, &tail, &p.error),
@@ -1338,6 +1411,8 @@ main(void)
         cmocka_unit_test(test_answers_that_are_lost_in_the_window),
         cmocka_unit_test(test_deposed_in_the_window),
         cmocka_unit_test(test_a_lower_term_where_none_can_be),
+        cmocka_unit_test(test_a_twin_with_our_term),
+        cmocka_unit_test(test_segments_that_cannot_follow),
         cmocka_unit_test(test_stop_with_segments_in_flight),
         cmocka_unit_test(test_the_end_of_the_oldest_is_told),
         cmocka_unit_test(test_a_stalled_candidate_fences_nothing),

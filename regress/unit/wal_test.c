@@ -150,6 +150,7 @@ a_running_log_can_be_cut(void **state)
         w.durable = keep;
     }
     wal_reader_close(r);
+    assert_in_range(simdisk_open_files(w.disk), 1, 2);
     assert_int_equal(wal_start(w.wal, 1, 99, &w.error), T4_OK);
     assert_int_equal(reopen(&w, 0), T4_OK);
     assert_int_equal(w.recovered.last_index, index);
@@ -293,6 +294,12 @@ group_must_follow_the_log(void **state)
     world_entry(&entry, 3, 1, 10);
     wal_group_add(&g, 3, world_revision(3), buffer_slice(&entry));
     assert_int_equal(wal_write(w.wal, &g, &w.error), T4_E_INVALID);
+    wal_group_clear(&g);
+    assert_int_equal(wal_write(w.wal, &g, NULL),
+                     T4_OK); /* an empty one changes nothing */
+    assert_int_equal(wal_last_index(w.wal), 1);
+    wal_group_add(&g, 2, world_revision(2), slice_of(entry.data, 1));
+    assert_int_equal(wal_write(w.wal, &g, NULL), T4_E_INVALID);
     wal_group_free(&g);
     buffer_free(&entry);
     put(&w, 10);
@@ -886,7 +893,97 @@ frames_are_bound_to_their_place(void **state)
     buffer_free(&frame);
 }
 
+/* --- starting --- */
+
+static bool
+has_file(struct world *w, const char *path)
+{
+    return simdisk_file(w->disk, path, &(size_t){0}) != NULL;
+}
+
+/* A running log may be making such a file, so only its first start removes them. */
+static void
+only_own_leftovers_are_removed(void **state)
+{
+    static const char *const path[] = {
+        WORLD_DIR "/0000000000000009.wal.tmp",
+        WORLD_DIR "/reserve.tmp",
+        WORLD_DIR "/notes.tmp",
+        WORLD_DIR "/reserve.old",
+        WORLD_DIR "/x",
+        WORLD_DIR "/a-name-that-is-much-longer-than-any-of-the-log.tmp"};
+    struct env_file *file;
+    struct world w;
+
+    (void)state;
+    set_up(&w);
+    for (size_t i = 0; i < 6; i++) {
+        struct env *env = w.options.env;
+
+        assert_int_equal(env->open(env->state, path[i], ENV_CREATE, &file, NULL), T4_OK);
+        assert_int_equal(env->pwrite(env->state, file, "x", 1, 0, NULL), T4_OK);
+        env->close(env->state, file);
+    }
+    assert_int_equal(wal_start(w.wal, 1, 9, &w.error), T4_OK);
+    assert_true(has_file(&w, path[0]));
+    assert_int_equal(world_boot(&w, 0), T4_OK);
+    for (size_t i = 0; i < 6; i++)
+        assert_int_equal(has_file(&w, path[i]), i >= 2);
+    world_free(&w);
+}
+
+/* Only a write that a kill has cut short may end in zeros without any doubt. */
+static void
+the_only_copy_knows_where_it_ended(void **state)
+{
+    (void)state;
+    for (int was_synced = 0; was_synced <= 1; was_synced++) {
+        struct world w;
+
+        world_init(&w, simdisk_new(42));
+        w.options.is_only_copy = w.options.cuts_damaged_tail = true;
+        w.tried_term = 9; /* above that of the entries */
+        assert_int_equal(world_boot(&w, 0), T4_OK);
+        put(&w, 10);
+        assert_int_equal(world_write(&w, SIZES(6000)), T4_OK);
+        assert_int_equal(was_synced ? wal_sync(w.wal, NULL, NULL) : T4_OK, T4_OK);
+        memset(segment(&w, 1, &(size_t){0}) + 8192, 0, 4096);
+        wal_close(w.wal);
+        w.wal = NULL;
+        assert_int_equal(simdisk_open_files(w.disk), 0);
+        assert_int_equal(reopen(&w, 0), T4_OK);
+        assert_int_equal(w.recovered.damaged, was_synced);
+        assert_false(w.recovered.may_be_short);
+        world_free(&w);
+    }
+}
+
 /* --- a full disk --- */
+
+/* On a disk that copies on write, any write may find it full. */
+static void
+a_refused_write_frees_the_reserve(void **state)
+{
+    struct world w;
+
+    (void)state;
+    world_init(&w, simdisk_new(42));
+    w.options.reserve_bytes = WORLD_SEGMENT;
+    assert_int_equal(world_boot(&w, 0), T4_OK);
+    put(&w, 10);
+    assert_int_equal(world_boot(&w, 0),
+                     T4_OK); /* it finds the reserve of the last start */
+    assert_true(!wal_nospace(w.wal) && has_file(&w, WORLD_DIR "/reserve"));
+    wal_roll(w.wal);
+    simdisk_fail_next_write(w.disk);
+    assert_int_equal(world_write(&w, SIZES(10)), T4_E_NOSPACE);
+    assert_true(wal_nospace(w.wal) && !has_file(&w, WORLD_DIR "/reserve"));
+    assert_int_equal(world_prepare(&w), T4_OK);
+    assert_int_equal(world_write(&w, SIZES(10)), T4_OK);
+    assert_non_null(find_entry(&w, 2, 2)); /* the roll was not forgotten */
+    assert_true(wal_wants_segment(w.wal));
+    world_free(&w);
+}
 
 static void
 full_disk_refuses_and_recovers(void **state)
@@ -989,6 +1086,9 @@ promises_are_counted(void **state)
     assert_int_equal(wal_reserve(w.wal, 800, true), T4_OK);
     wal_release(w.wal, room);
     assert_int_equal(wal_reserve(w.wal, room, true), T4_OK);
+    assert_int_equal(world_write(&w, SIZES(1000)), T4_OK); /* it uses up its promise */
+    wal_release(w.wal, 800);
+    assert_int_equal(wal_reserve(w.wal, 800, true), T4_OK);
     world_free(&w);
 }
 
@@ -1097,6 +1197,9 @@ main(void)
         cmocka_unit_test(torn_frames_stay_dead),
         cmocka_unit_test(frames_are_bound_to_their_place),
         cmocka_unit_test(zeros_ahead_harm_no_entry),
+        cmocka_unit_test(only_own_leftovers_are_removed),
+        cmocka_unit_test(the_only_copy_knows_where_it_ended),
+        cmocka_unit_test(a_refused_write_frees_the_reserve),
         cmocka_unit_test(full_disk_refuses_and_recovers),
         cmocka_unit_test(promises_are_kept),
         cmocka_unit_test(promises_are_counted),
