@@ -1,0 +1,473 @@
+/*
+ * member_test.c - one server of a cluster.  The test plays its peer, and changes its lock.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "commit_bed.h"
+
+#include "data/watch/watch_int.h"
+#include "format/segment.h"
+
+#define PEER 42u
+
+static struct peer_news news; /* what the peer tells */
+static _Atomic uint64_t acknowledged, synced_term, read_id;
+static _Atomic unsigned elections;
+COUNTING(count_election, elections)
+
+/* --- the peer ----------------------------------------------------------------------- */
+
+static uint64_t
+position(uint64_t term, uint64_t index)
+{
+    return term * 1000 + index;
+}
+
+static void
+hear(void *arg, uint64_t peer, struct t4_slice message)
+{
+    struct peer_message m;
+
+    (void)arg, (void)peer;
+    if (peer_message_decode(message, &m) != T4_OK)
+        return;
+    if (m.msg.kind == MSG_ACK && m.msg.matched)
+        acknowledged = position(m.msg.term, m.msg.index);
+    if (m.msg.kind == MSG_ACK)
+        synced_term = m.msg.synced_term;
+    if (m.msg.kind == MSG_READ)
+        read_id = m.msg.id;
+}
+
+/* Adds n entries of the message's term.  Each puts a key that is named after its position. */
+static void
+say(struct cluster_msg m, unsigned n)
+{
+    static uint64_t seq;
+    struct buffer message = {0}, entry = {0};
+
+    m.inc = UINT64_C(7) << 32 | 1;
+    m.seq = ++seq;
+    m.able = true;
+    peer_message_begin(&message, &m, &news);
+    for (uint64_t i = m.prev + 1; i <= m.prev + n; i++) {
+        char key[32];
+
+        snprintf(key, sizeof key, "%u ", (unsigned)position(m.term, i));
+        buffer_clear(&entry);
+        entry_encode_head(&entry, &(struct entry){i, m.term, (int64_t)i + 1,
+                                                  .kind = ENTRY_NORMAL, .mutations = 1});
+        entry_add(&entry,
+                  &(struct mutation){SPACE_KEYS, .key = slice_str(key),
+                                     .create_revision = (int64_t)i + 1, .version = 1});
+        segment_entry_append(&message, buffer_slice(&entry));
+    }
+    assert_true(node_peer_message(here.node, PEER, buffer_slice(&message)));
+    buffer_free(&message);
+    buffer_free(&entry);
+}
+
+/* Sends n entries of this term, after the position `prev`. */
+static void
+append(uint64_t term, uint64_t prev, unsigned n, uint64_t commit)
+{
+    say((struct cluster_msg){MSG_APPEND, .term = term, .prev = prev % 1000,
+                             .prev_term = prev / 1000, .commit = commit},
+        n);
+}
+
+/* --- the server --------------------------------------------------------------------- */
+
+static void
+prepare_member(void)
+{
+    prepare(RULE_OBJECT);
+    here.options.clustered = true;
+    here.options.vacant = count_vacancy;
+    here.options.leading = count_election;
+    acknowledged = read_id = elections = 0;
+}
+
+/* Its clock stands still, so only a server that `campaigns` ever looks at the lock. */
+static void
+join(bool campaigns)
+{
+    news = (struct peer_news){1, status_now().data_format, .accepts = true};
+    node_cluster_start(here.node, &(struct node_cluster_options){
+                                      .lets_others_campaign = !campaigns, .send = hear});
+    node_peer_up(here.node, PEER);
+}
+
+/* The peer has not written the lock so far, which only a restart would notice. */
+static void
+stop_in_term(uint64_t term)
+{
+    struct lock_object lock = stored_lock();
+
+    stop();
+    lock.term = term;
+    lock.holder = PEER;
+    lock.released = false;
+    store_lock(lock);
+}
+
+/* It follows term 5, and has applied the first of two entries. */
+static void
+start_follower(void)
+{
+    start();
+    join(false);
+    append(5, 0, 2, 1);
+    AWAIT(acknowledged == 5002 && status_now().revision == 2);
+}
+
+static void
+check_keys(const char *expected)
+{
+    struct range_request all = {.key = slice_of("", 1), .range_end = slice_of("", 1)};
+    Etcdserverpb__RangeResponse *r;
+    char keys[256] = "";
+    struct chain out;
+
+    chain_init(&out);
+    assert_int_equal(node_range(here.node, &all, 0, &(bool){0}, NULL, &out), ETCD_OK);
+    r = unpack(&etcdserverpb__range_response__descriptor, &out);
+    for (size_t i = 0; i < r->n_kvs; i++)
+        strncat(keys, (char *)r->kvs[i]->key.data, r->kvs[i]->key.len);
+    assert_string_equal(keys, expected);
+    protobuf_c_message_free_unpacked(&r->base, NULL);
+    chain_free(&out);
+}
+
+/* --- following ---------------------------------------------------------------------- */
+
+/* Two later leaders replace entries while the disk hangs, so all their work is done in one turn. */
+static void
+test_replaced_entries_are_never_applied(void **unused)
+{
+    (void)unused;
+    prepare_member();
+    start_follower();
+    AWAIT(!waits_for_disk());
+    disk.hangs = true;
+    append(5, 5002, 1, 1);
+    AWAIT(waits_for_disk());
+    append(5, 5003, 2, 1);
+    append(6, 5002, 3, 1);
+    append(7, 6004, 2, 5);
+    assert_int_equal(acknowledged % 1000, 2);
+    disk.hangs = false;
+    AWAIT(acknowledged == 7006 && status_now().revision == 6);
+    check_keys("5001 5002 6003 6004 7005 ");
+    assert_int_equal(status_now().term, 7);
+    assert_int_equal(here.node->core.hub->term, 7);
+    stop_in_term(7);
+
+    start(); /* the promise, the entries and their terms are on the disk */
+    join(false);
+    assert_int_equal(status_now().term, 7);
+    append(7, 7006, 1, 7);
+    AWAIT(acknowledged == 7007 && status_now().revision == 8);
+    check_keys("5001 5002 6003 6004 7005 7006 7007 ");
+    clean_up(0);
+}
+
+/* Nothing is acknowledged that the disk has not taken. */
+static void
+test_a_follower_with_a_bad_disk(void **unused)
+{
+    enum { PROMISE, ENTRY, MARK, WRITES };
+    enum { HANGS, IS_FULL, FULL_AT_STOP, FAILS, FAULTS };
+
+    (void)unused;
+    for (int n = 0; n < WRITES * FAULTS; n++) {
+        int write = n / FAULTS, fault = n % FAULTS;
+        uint64_t term = write == PROMISE ? 6 : 5;
+        bool is_full = fault == IS_FULL || fault == FULL_AT_STOP;
+
+        if (write == MARK && is_full) /* the log does without it */
+            continue;
+        prepare_member();
+        start_follower();
+        AWAIT(!waits_for_disk() && !wal_wants_segment(here.node->core.wal));
+        disk.awaits_mark = write == MARK;
+        disk.hangs = fault == HANGS;
+        disk.is_full = is_full;
+        syncs_fail = fault == FAILS;
+        append(term, 5002, write != PROMISE, 1);
+        AWAIT(fault == FAILS
+                  ? here.fatals > 0
+                  : !disk.awaits_mark && waits_for_disk() && nospace(&here) == is_full);
+        assert_true(acknowledged % 1000 == 2 || write == MARK);
+        if (fault == FULL_AT_STOP)
+            stop();
+        disk.hangs = disk.is_full = false;
+        if (fault <= IS_FULL)
+            AWAIT(acknowledged == position(term, 2 + (write != PROMISE)) &&
+                  !waits_for_disk());
+        clean_up(fault == FAILS);
+    }
+}
+
+static void
+test_a_read_waits_for_its_index(void **unused)
+{
+    struct proof read, revision = {.wait.done = proof_done}, late[4];
+
+    (void)unused;
+    prepare_member();
+    start_follower();
+    proof_begin(&read);
+    assert_true(node_when_applied(here.node, 5, &revision.wait));
+    AWAIT(read_id != 0);
+    say((struct cluster_msg){MSG_READ_OK, .term = 5, .id = read_id, .index = 3}, 0);
+    AWAIT(status_now().revision == 3);
+    append(5, 5002, 2, 2);
+    AWAIT(acknowledged == 5004);
+    assert_int_equal(read.outcome, PENDING);
+    append(5, 5004, 0, 3);
+    assert_true(proof_end(&read));
+    append(5, 5004, 1, 3);
+    AWAIT(acknowledged == 5005);
+    assert_int_equal(revision.outcome, PENDING);
+    append(5, 5005, 0, 4);
+    assert_true(proof_end(&revision));
+
+    /* Wherever it waits, it ends after five seconds, or with a stop. */
+    for (int stops = 0; stops <= 1; stops++) {
+        proof_begin(&late[0]);
+        proof_begin(&late[1]);
+        late[2] = (struct proof){.wait.done = proof_done};
+        assert_true(node_when_applied(here.node, 99, &late[2].wait));
+        if (stops)
+            stop();
+        else
+            clock_ahead += 5 * SECOND;
+        for (int i = 0; i < 3; i++)
+            assert_false(proof_end(&late[i]));
+    }
+    clean_up(0);
+}
+
+/* The log is trimmed by these, so they count only once their entries are applied. */
+static void
+test_a_follower_takes_the_leaders_news(void **unused)
+{
+    struct leadership_recollection memory;
+
+    (void)unused;
+    prepare_member();
+    here.options.database.data_format = 4;
+    start();
+    join(false);
+    append(5, 0, 2, 1);
+    news.place = (struct chain_floor){.next_slot = 9, .term = 5, .last_index = 2};
+    news.covered = 2;
+    news.data_format = 5;
+    for (unsigned i = 2; i < 4; i++) {
+        append(5, 5000 + i, 1, 1);
+        AWAIT(acknowledged == 5001 + i);
+    }
+    assert_int_equal(status_now().data_format, 5);
+    assert_int_equal(here.node->publication.covered, 0);
+    append(5, 5004, 0, 2);
+    AWAIT(here.node->publication.covered == 2);
+    assert_int_equal(leadership_recall(env_posix(), here.bed.dir, &memory, NULL), T4_OK);
+    assert_int_equal(memory.place.next_slot, 9);
+
+    /* After a restart with nothing to apply, elections still need its last entry's term. */
+    news.place.last_index = news.covered = 4;
+    append(5, 5004, 0, 4);
+    AWAIT(here.node->publication.covered == 4);
+    append(6, 5004, 0, 4);
+    AWAIT(status_now().term == 6);
+    stop_in_term(6);
+    synced_term = 0;
+    start();
+    join(false);
+    append(6, 5004, 0, 4);
+    assert_int_equal(synced_term, 5);
+    assert_int_equal(vacancies, 0);
+    say((struct cluster_msg){MSG_APPEND, .term = 6,
+                             .reset = here.node->core.member->machine.inc},
+        0);
+    AWAIT(vacancies == 1);
+    clean_up(0);
+}
+
+/* --- leading ------------------------------------------------------------------------ */
+
+/* Its requests wait for a confirmation, for the store, and for the disk. */
+static void
+test_a_leader_steps_down(void **unused)
+{
+    struct call barrier = {.request.op = NODE_BARRIER}, unstored, unwritten;
+    uint64_t last, term;
+    char keys[64];
+
+    (void)unused;
+    prepare_member();
+    start();
+    join(true);
+    AWAIT(elections == 1);
+    assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
+    last = status_now().index;
+    term = status_now().term;
+    store_control("hold any *");
+    call_start(&here, &barrier);
+    put_begin(&unstored, 2, false);
+    AWAIT(status_now().leadership.synced_index > last && !waits_for_disk());
+    node_hold_sync(here.node, true);
+    put_begin(&unwritten, 3, false);
+    AWAIT(here.node->log_buffer.unsynced_bytes > 0);
+    append(term + 1, position(term, last), 1, last + 1);
+    assert_int_equal(call_end(&unstored), ETCD_UNKNOWN_OUTCOME);
+    assert_int_equal(call_end(&unwritten), ETCD_UNKNOWN_OUTCOME);
+    assert_int_equal(call_end(&barrier), ETCD_NO_LEADER);
+    assert_false(node_leads(here.node));
+    assert_int_equal(put(&here, 4, 10, 0), ETCD_NO_LEADER);
+    node_hold_sync(here.node, false);
+    AWAIT(status_now().index == last + 1);
+    snprintf(keys, sizeof keys, "%u key000001", (unsigned)position(term + 1, last + 1));
+    check_keys(keys);
+    clean_up(0);
+}
+
+/* --- the lock ----------------------------------------------------------------------- */
+
+enum trait {
+    REPAIRED = 1 << 0, /* by t4 store repair, which leaves the rule LOCAL */
+    SINGLE = 1 << 1,   /* the rule is LOCAL */
+    FOREIGN = 1 << 2,  /* another directory holds it */
+    RELEASED = 1 << 3,
+    LATER_TERM = 1 << 4, /* than the last one that this server knows */
+    MOVING = 1 << 5,
+    STANDBY = 1 << 6,
+    OTHER_CLUSTER = 1 << 7,
+    HOSTED = 1 << 8,
+    ASKED = 1 << 9, /* for a handover */
+    /* of the server */
+    LOST_ENTRIES = 1 << 10,
+    WANTS_VOTES = 1 << 11,
+    IS_HOST = 1 << 12,
+    EXPECTS_MARK = 1 << 13,
+    NO_CONSENT = 1 << 14
+};
+enum reaction { WAITS, TAKES, REOPENS, EXITS, HANDS_OVER };
+
+static t4_status
+refuse_consent(void *arg, struct error *error)
+{
+    (void)arg;
+    return error_set(error, T4_E_DENIED, "the database was dropped");
+}
+
+static void
+plant_lock(unsigned traits)
+{
+    struct lock_object lock = stored_lock();
+
+    lock.term = 5 + (traits & REPAIRED ? REPAIR_TERMS : 0) + !!(traits & LATER_TERM);
+    lock.holder =
+        here.node->core.identity.incarnation ^ (traits & FOREIGN ? UINT64_MAX : 0);
+    snprintf(lock.address, sizeof lock.address, "%s",
+             traits & REPAIRED ? REPAIR_ADDRESS
+             : traits & HOSTED ? "a" HOSTED_SUFFIX
+                               : "a");
+    lock.rule = traits & (REPAIRED | SINGLE) ? RULE_LOCAL : RULE_OBJECT;
+    lock.released = traits & RELEASED;
+    lock.move = traits & MOVING    ? MOVE_BEGUN
+                : traits & STANDBY ? MOVE_STANDBY
+                                   : MOVE_NONE;
+    strcpy(lock.moved, lock.move != MOVE_NONE ? "s3://other/site" : "");
+    lock.cluster_id += !!(traits & OTHER_CLUSTER);
+    lock.claimant = traits & ASKED ? HANDOVER_CLAIMANT : 0;
+    store_lock(lock);
+}
+
+/* Returns false until the server has judged the lock.  *out is TAKES, REOPENS or WAITS. */
+static bool
+has_judged(struct member *m, enum reaction *out)
+{
+    bool has;
+
+    mutex_lock(&m->lock);
+    has = (m->known.body.counter != 0 || m->store_error.status != T4_OK) &&
+          !m->machine.swap.open;
+    *out = !m->is_running ? REOPENS : m->machine.role != CLUSTER_FOLLOWER ? TAKES : WAITS;
+    mutex_unlock(&m->lock);
+    return has;
+}
+
+static void
+test_what_a_server_makes_of_the_lock(void **unused)
+{
+    static const struct {
+        unsigned traits;
+        enum reaction reaction;
+    } cases[] = {
+        {FOREIGN, WAITS},
+        {FOREIGN | RELEASED, TAKES},
+        {FOREIGN | RELEASED | OTHER_CLUSTER, WAITS},
+        {FOREIGN | RELEASED | NO_CONSENT, WAITS},
+        {SINGLE, WAITS},
+        {SINGLE | FOREIGN | RELEASED, TAKES},
+        {REPAIRED | RELEASED, TAKES},
+        {REPAIRED | RELEASED | FOREIGN, REOPENS},
+        {REPAIRED | RELEASED | LATER_TERM, REOPENS},
+        {REPAIRED | RELEASED | LOST_ENTRIES, REOPENS},
+        {REPAIRED | RELEASED | FOREIGN | WANTS_VOTES, WAITS},
+        {REPAIRED | FOREIGN, WAITS},
+        {REPAIRED | RELEASED | MOVING, EXITS},
+        {RELEASED | MOVING | EXPECTS_MARK, EXITS},
+        {RELEASED | STANDBY, EXITS},
+        {RELEASED | STANDBY | EXPECTS_MARK, WAITS},
+        {FOREIGN | ASKED, WAITS},
+        {FOREIGN | IS_HOST, WAITS},
+        {FOREIGN | ASKED | IS_HOST, HANDS_OVER},
+        {FOREIGN | ASKED | IS_HOST | HOSTED, WAITS}, /* only a leader can release it */
+    };
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        enum reaction expected = cases[i].reaction, seen;
+        unsigned traits = cases[i].traits;
+
+        prepare_member();
+        here.options.wants_majority = traits & WANTS_VOTES;
+        here.options.hand_over = traits & IS_HOST ? count_handover : NULL;
+        here.options.lock_wanted = traits & EXPECTS_MARK ? count_lock_wish : NULL;
+        here.options.may_take_lock = traits & NO_CONSENT ? refuse_consent : NULL;
+        start_follower();
+        stop_in_term(5);
+        start();
+        if (traits & LOST_ENTRIES)
+            assert_int_equal(identity_renew(&here.node->core, NULL), T4_OK);
+        plant_lock(traits);
+        join(true);
+        AWAIT(has_judged(here.node->core.member, &seen));
+        if (seen != (expected <= REOPENS ? expected : WAITS))
+            fail_msg("the reaction in case %zu is %d", i, seen);
+        AWAIT(vacancies == (expected == REOPENS));
+        assert_int_equal(handovers, expected == HANDS_OVER);
+        AWAIT(elections == (expected == TAKES));
+        assert_int_equal(stored_lock().released, traits & RELEASED && elections == 0);
+        clean_up(expected == EXITS);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_replaced_entries_are_never_applied),
+        cmocka_unit_test(test_a_follower_with_a_bad_disk),
+        cmocka_unit_test(test_a_read_waits_for_its_index),
+        cmocka_unit_test(test_a_follower_takes_the_leaders_news),
+        cmocka_unit_test(test_a_leader_steps_down),
+        cmocka_unit_test(test_what_a_server_makes_of_the_lock),
+    };
+
+    node_bed_init();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
