@@ -472,6 +472,8 @@ count(struct phrase p)
         return cluster_awaits(&w.c, (uint32_t)p.number);
     if (strcmp(p.verb, "is_eligible") == 0)
         return cluster_is_eligible(&w.c, (uint32_t)p.number);
+    if (strcmp(p.verb, "leader_is") == 0)
+        return w.c.leader == p.number;
     if (strcmp(p.verb, "uploadable") == 0)
         return cluster_uploadable(&w.c) == (uint64_t)p.number;
     if (PICK(p.verb, messages) < 0 && PICK(p.verb, actions) < 0)
