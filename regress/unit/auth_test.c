@@ -388,6 +388,31 @@ rbac_joins_ranges_of_the_same_access(void **state)
     assert_int_equal(plugin_unload(rbac), 0);
 }
 
+/* Only a single zero byte means "no end", and no key is empty. */
+static void
+rbac_takes_no_other_end_for_an_open_one(void **state)
+{
+    const struct t4_permission p[] = {
+        {T4_ACCESS_READ, 0, slice_of("", 1), slice_of("\0a", 2)},
+        {T4_ACCESS_WRITE, 0, slice_str(""), slice_str("")}};
+    struct t4_user user = {sizeof user, .permissions = p, .n_permissions = 2};
+    struct t4_rights *rights;
+    struct t4_auth_ops ops;
+    struct plugin *rbac;
+    struct error error;
+
+    (void)state;
+    assert_int_equal(plugin_load(NULL, "rbac", NULL, 0, &rbac, &error), T4_OK);
+    plugin_role(rbac, T4_ROLE_AUTH, "rbac", &ops, sizeof ops, &error);
+    assert_int_equal(ops.rights_open(plugin_state(rbac), NULL, &user, &rights), T4_OK);
+    assert_int_equal(ops.authorize(rights, T4_ACCESS_READ, p->key, p->range_end), T4_OK);
+    for (size_t i = 0; i < 2; i++)
+        assert_int_equal(ops.authorize(rights, p[i].access, ANN, slice_str("")),
+                         T4_E_DENIED);
+    ops.rights_close(rights);
+    assert_int_equal(plugin_unload(rbac), 0);
+}
+
 /* --- the password queue ------------------------------------------------------------- */
 
 #define GUESSES (2 * PASSWORD_QUEUE_MAX)
@@ -473,6 +498,7 @@ main(void)
         cmocka_unit_test(tokens_may_be_any_bytes),
         cmocka_unit_test(rbac_agrees_with_a_linear_search),
         cmocka_unit_test(rbac_joins_ranges_of_the_same_access),
+        cmocka_unit_test(rbac_takes_no_other_end_for_an_open_one),
         cmocka_unit_test(a_guesser_delays_others_by_one_turn),
     };
 
