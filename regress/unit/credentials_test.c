@@ -518,9 +518,9 @@ a_foreign_identity_must_be_well_formed_and_for_this_database(void **unused)
     identity.n_roles = T4_IDENTITY_ROLES_MAX;
     assert_string_equal(verdicts(), "..");
     assert_true(slice_equal(bearer.foreign->user.name, slice_str("rbac:ann")));
-    for (size_t i = 0; i < COUNT(roles); i++)
-        assert_int_equal(auth_user_has_role(&bearer.foreign->user, roles[i]),
-                         i < identity.n_roles);
+    for (size_t i = 0; i < identity.n_roles; i++) /* they are sorted */
+        assert_true(
+            slice_equal(bearer.foreign->user.roles[i], roles[identity.n_roles - 1 - i]));
     identity.n_roles++;
     assert_string_equal(verdicts(), "xx");
     identity.n_roles = 2;

@@ -269,7 +269,7 @@ stop(void)
 /* --- the arrival --- */
 
 static const struct compare compares[] = {{.key = S("a")}, {.key = S("r")}};
-static const struct operation puts_[] = {{OPERATION_PUT, .put.key = S("w")},
+static const struct operation puts_[] = {{OPERATION_PUT, .put = {S("w"), .lease = 7}},
                                          {OPERATION_PUT, .put.key = S("r")}};
 
 /*
@@ -296,7 +296,7 @@ static const struct rule {
     NEEDS("w:w", DELETE_RANGE, .node.delete_range.key = S("w")),
     NEEDS("w:w r:w", DELETE_RANGE, .node.delete_range = {S("w"), .prev_kv = true}),
     NEEDS("w:r r:r", DELETE_RANGE, .node.delete_range = {S("r"), .prev_kv = true}),
-    NEEDS("r:a r:r w:w w:w w:r", TXN, .node.txn = {compares, puts_, puts_, 2, 1, 2}),
+    NEEDS("r:a r:r w:w l w:w l w:r", TXN, .node.txn = {compares, puts_, puts_, 2, 1, 2}),
     NEEDS("l", LEASE_REVOKE),
     NEEDS("l", STATUS),
     NEEDS("", ACCOUNTS, .node.accounts.op = ACCOUNTS_STATUS),
@@ -850,6 +850,7 @@ only_a_change_is_logged_and_only_as_far_as_the_format_allows(void **unused)
     /* It reports that the tokens of other issuers remain, and ends our own. */
     assert_int_equal(ask(OUTDATED, REQUEST(STATUS, .bytes = 0)), ETCD_OK);
     assert_int_equal(TRY(REVOKE_TOKENS, S("ann")), ETCD_FAILURE);
+    assert_int_equal(last_index(), index + 1);
     assert_int_equal(arrives(REQUEST(STATUS, .bytes = 0)), ETCD_AUTH_OLD_REVISION);
     stop();
 }
