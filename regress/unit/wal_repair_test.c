@@ -143,7 +143,7 @@ give_entry(uint64_t index, wal_replay_fn *take, void *arg)
     struct buffer entry = {0};
     t4_status status;
 
-    world_entry(&entry, index, index, sizes[index]);
+    world_entry(&entry, index, index, sizes[index % COUNT(sizes)]);
     status = take(arg, index, buffer_slice(&entry), &error);
     buffer_free(&entry);
     return status;
@@ -157,7 +157,7 @@ compare(void *unused, uint64_t index, struct t4_slice entry, struct error *e)
     (void)unused;
     (void)e;
     assert_int_equal(index, next++);
-    world_entry(&written, index, index, sizes[index]);
+    world_entry(&written, index, index, sizes[index % COUNT(sizes)]);
     assert_true(slice_equal(entry, buffer_slice(&written)));
     buffer_free(&written);
     return T4_OK;
@@ -178,7 +178,7 @@ append(void *unused, uint64_t index, struct t4_slice entry, struct error *e)
 static void
 put(uint64_t index, size_t size)
 {
-    sizes[index] = size;
+    sizes[index % COUNT(sizes)] = size;
     OK(give_entry(index, append, NULL));
 }
 
@@ -244,6 +244,8 @@ static const struct damage {
     unsigned flags;
 } damages[] = {
     {FLIP, 2, SECOND, 5, 9, HAS_END},
+    {FLIP, 2, THIRD, 6, 9, HAS_END},
+    {ZERO, 2, THIRD, 6, 9, HAS_END},
     {NONE, 1, 0, 0, 9, HAS_END},
     {FLIP, 3, THIRD, 0, 8, HAS_END | TORN},
     {ZERO, 3, THIRD, 0, 8, HAS_END | TORN},
@@ -295,7 +297,7 @@ frame_bytes(uint64_t index)
     struct buffer entry = {0};
     size_t n;
 
-    world_entry(&entry, index, index, sizes[index]);
+    world_entry(&entry, index, index, sizes[index % COUNT(sizes)]);
     n = wal_frame_size(entry.len);
     buffer_free(&entry);
     return n;
@@ -398,12 +400,16 @@ each_damage_is_named_and_repaired_as_far_as_possible(void **unused)
         const struct damage *d = &damages[i / 2];
         uint64_t base = i % 2 == 0 ? d->after : d->after > 0 ? 1 : 7;
         bool is_torn = d->flags & (i % 2 == 0 ? TORN : TORN | TORN_AFTER_REBOOT);
+        bool is_tail = d->last == 8 && d->parts == THIRD; /* no later frame covers it */
 
         make_damaged(d);
         disk.has_rebooted = i % 2;
-        assert_int_equal(reopen(0), d->harm == NONE         ? T4_OK
-                                    : d->harm == BAD_SECTOR ? T4_E_IO
-                                                            : T4_E_CORRUPT);
+        options.cuts_damaged_tail = i % 2;
+        assert_int_equal(wal_open(&options, 0, NULL, NULL, &wal, &found, &error),
+                         d->harm == NONE || (is_tail && i % 2) ? T4_OK
+                         : d->harm == BAD_SECTOR               ? T4_E_IO
+                                                               : T4_E_CORRUPT);
+        assert_int_equal(found.damaged, is_tail && i % 2);
         assert_true(d->harm == NONE ||
                     (error_is_in(&error, segment(d->segment)) &&
                      strstr(error.message, segment(d->segment)) != NULL));
@@ -584,6 +590,61 @@ a_log_may_begin_anywhere_only_if_the_caller_says_so(void **unused)
     }
 }
 
+/* The oldest segments may be gone, or the first entries may never have been here. */
+static void
+a_start_frame_stands_for_the_entries_before_it(void **unused)
+{
+    const uint64_t far = 1000000;
+
+    (void)unused;
+    begin();
+    wal_skip(wal, far);
+    OK(wal_start(wal, 2, 6, &error));
+    put(far + 1, 10);
+    put(far + 2, 10);
+    options.begins_anywhere = true;
+    close_log();
+    OK(wal_open(&options, 0, NULL, NULL, &wal, &found, &error));
+    assert_true(found.begins == far + 1 && found.last_index == far + 2);
+    OK(wal_cut(wal, far + 1, &error));
+    OK(wal_start(wal, 2, 7, &error));
+    assert_int_equal(unlink(segment(1)) | unlink(segment(2)), 0);
+    OK(reopen(far + 1));
+    assert_true(found.last_index == far + 1 &&
+                found.last_revision == world_revision(far + 1));
+}
+
+static uint64_t lowest_write;
+
+static t4_status
+disk_write(void *state, struct env_file *file, const void *data, size_t n, uint64_t at,
+           struct error *e)
+{
+    if (at >= SEGMENT_HEADER_BYTES && at < lowest_write)
+        lowest_write = at;
+    return env_posix()->pwrite(state, file, data, n, at, e);
+}
+
+/* After a failed sync, the page cache may hold that group although no sync will save it. */
+static void
+a_start_writes_the_last_group_again(void **unused)
+{
+    (void)unused;
+    for (uint64_t groups = 1; groups <= 3; groups++) {
+        begin();
+        for (uint64_t i = 1; i <= groups; i++)
+            put(i, 100);
+        OK(reopen(0));
+        env.pwrite = disk_write;
+        lowest_write = UINT64_MAX;
+        OK(wal_start(wal, 2, 6, &error));
+        assert_int_equal(
+            lowest_write,
+            SEGMENT_HEADER_BYTES +
+                (groups > 1 ? START_FRAME_BYTES + (groups - 1) * frame_bytes(1) : 0));
+    }
+}
+
 int
 main(void)
 {
@@ -592,6 +653,8 @@ main(void)
         cmocka_unit_test(a_log_that_ends_with_a_sector_may_be_short),
         cmocka_unit_test(a_failed_repair_leaves_the_old_log_or_the_new_one),
         cmocka_unit_test(a_log_may_begin_anywhere_only_if_the_caller_says_so),
+        cmocka_unit_test(a_start_frame_stands_for_the_entries_before_it),
+        cmocka_unit_test(a_start_writes_the_last_group_again),
         cmocka_unit_test(the_log_holds_what_was_neither_cut_nor_skipped),
     };
 
