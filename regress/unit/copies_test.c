@@ -2,7 +2,8 @@
  * copies_test.c - copies_compare() against a model that knows the truth.
  *
  * Two copies begin with one log.  The test tries all short sequences of operations on them, and
- * after each step compares the copies, and also their checkpoints.
+ * after each step compares the copies, and also their checkpoints.  Of the longest sequences it
+ * tries a sample, unless T4_EXHAUSTIVE is set.  A table adds the answers that must not be "unknown".
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -10,6 +11,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include <cmocka.h>
 
@@ -69,6 +71,7 @@ static const char *const operation_name[] = {
     "jump",  "voters jump", "restore",          "promote", "re-seed",  "adopt"};
 
 static int path[DEPTH];
+static unsigned stride; /* one in so many sequences gets its last step */
 static uint64_t answers[COPY_FORKED + 1];
 
 /* --- operations --------------------------------------------------------------------- */
@@ -290,6 +293,22 @@ fault_of(const struct world *w, const struct view *a, const struct view *b,
     }
 }
 
+static enum copy_relation
+reverse(enum copy_relation r)
+{
+    return r == COPY_AHEAD ? COPY_BEHIND : r == COPY_BEHIND ? COPY_AHEAD : r;
+}
+
+static struct copy_comparison
+compare_both_ways(const struct copy_summary *a, const struct copy_summary *b)
+{
+    struct copy_comparison c = copies_compare(a, b), back = copies_compare(b, a);
+
+    assert_true(back.relation == reverse(c.relation) && back.common == c.common &&
+                back.fork == c.fork && back.succession == reverse(c.succession));
+    return c;
+}
+
 static void
 judge(const struct world *w, int depth)
 {
@@ -301,7 +320,7 @@ judge(const struct world *w, int depth)
 
         describe(w, 0, kind & 1, &a);
         describe(w, 1, kind & 2, &b);
-        c = copies_compare(&a.summary, &b.summary);
+        c = compare_both_ways(&a.summary, &b.summary);
         answers[c.relation]++;
         if ((fault = fault_of(w, &a, &b, c)) == NULL)
             continue;
@@ -315,7 +334,12 @@ judge(const struct world *w, int depth)
 static void
 explore(const struct world *w, int depth, int limit)
 {
-    judge(w, depth);
+    static unsigned turn;
+
+    if (depth == limit)
+        judge(w, depth);
+    if (depth == DEPTH - 1 && limit == DEPTH && turn++ % stride != 0)
+        return;
     for (int step = 0; depth < limit && step < 2 * N_OPERATIONS; step++) {
         struct world next = *w;
 
@@ -342,10 +366,11 @@ explore_all(bool has_eras)
     w.copy[0].leads_term = 2;
     assert_true(carry_out(&w, 0, WRITE));
     memset(answers, 0, sizeof answers);
+    stride = getenv("T4_EXHAUSTIVE") != NULL ? 1 : 17;
     for (int limit = 0; limit <= DEPTH; limit++)
         explore(&w, 0, limit);
     for (enum copy_relation r = COPY_SAME; r <= COPY_FORKED; r++)
-        assert_true(answers[r] > 10000);
+        assert_true(answers[r] > 1000);
 }
 
 /* --- the cases ---------------------------------------------------------------------- */
@@ -362,7 +387,7 @@ older_formats_never_guess_wrong(void **state)
 {
     (void)state;
     explore_all(false);
-    assert_true(answers[COPY_UNKNOWN] > 10000);
+    assert_true(answers[COPY_UNKNOWN] > 1000);
 }
 
 static void
@@ -432,15 +457,119 @@ only_a_deliberate_step_succeeds_a_copy(void **state)
     assert_int_equal(copies_compare(&a, &b).succession, COPY_UNKNOWN);
 }
 
+#define JUMPED (INT64_C(1) << 37)
+#define RESEEDED (UINT64_C(1) << 32)
+/* The last index, the committed one and the last term, and then the other fields. */
+#define COPY(list, ...)                                                                  \
+    {                                                                                    \
+        list, .last_index = __VA_ARGS__                                                  \
+    }
+#define NEW(...) COPY(&founded, __VA_ARGS__)
+#define OLD(...) COPY(NULL, __VA_ARGS__)
+
+/* The model accepts "unknown" in most cases, but each such answer makes a command refuse. */
+static void
+each_piece_of_evidence_counts(void **state)
+{
+    static struct era_list founded, reseeded, in_doubt, adopted;
+    /* clang-format off */
+    static const struct {
+        struct copy_summary a, b;
+        enum copy_relation relation;
+        uint64_t common;
+        enum copy_relation succession;
+    } cases[] = {
+        {NEW(0), OLD(0), COPY_SAME, 0, 0},
+        {NEW(0), NEW(10, 10, 2), COPY_BEHIND, 0, 0},
+        /* Within one era. */
+        {NEW(10, 10, 2), NEW(10, 5, 3), COPY_FORKED, 0, 0},
+        {NEW(12, 5, 2), NEW(10, 5, 3), COPY_BEHIND, 5, 0},
+        {NEW(10, 5, 2), NEW(12, 5, 2), COPY_BEHIND, 10, 0},
+        {NEW(10, 5, 0, 2), NEW(12, 5, 2), COPY_BEHIND, 5, 0},
+        {NEW(10, 5), NEW(12, 10), COPY_BEHIND, 5, 0},
+        {NEW(10, 10), NEW(12, 10), COPY_BEHIND, 10, 0},
+        {NEW(10, 10, 2, 2, {8, 20}), NEW(12, 12, 2, 2, {8, 21}), COPY_FORKED, 0, 0},
+        {NEW(10, 5, 2, 2, {8, 20}), NEW(12, 5, 2, 2, {8, 21}), COPY_UNKNOWN, 5, 0},
+        {NEW(10, 5, 0, 0, {10, 20, 7}), NEW(12, 5, 0, 0, {10, 20, 7}), COPY_BEHIND, 10, 0},
+        {NEW(10, 5, 0, 0, {10, 20, 7}), NEW(12, 5, 0, 0, {10, 20, 8}), COPY_UNKNOWN, 5, 0},
+        {NEW(10, 5, 0, 0, {10, 20, 0}), NEW(12, 5, 0, 0, {10, 20, 0}), COPY_UNKNOWN, 5, 0},
+        {NEW(10, 5, 0, 0, {9, 20, 7}), NEW(12, 5, 0, 0, {9, 20, 7}), COPY_UNKNOWN, 5, 0},
+        {OLD(10, 5, 0, 0, {10, 20, 7}), OLD(12, 5, 0, 0, {10, 20, 7}), COPY_BEHIND, 10, 0},
+        {OLD(10, 5, 0, 0, {10, 20, 7}), OLD(12, 5, 0, 0, {10, 21, 7}), COPY_UNKNOWN, 0, 0},
+        {OLD(10, 5, 0, 0, {10, 20, 7}), OLD(12, 5, 0, 0, {11, 20, 7}), COPY_UNKNOWN, 0, 0},
+        /* The second has begun an era after entry 10. */
+        {NEW(8, 8, 0, 3, {8, 20}), COPY(&in_doubt, 11, 11, 3, 3, {8, 20}), COPY_UNKNOWN, 5, 0},
+        {NEW(8, 8, 0, 3, {8, 20}), COPY(&in_doubt, 11, 11, 3, 3, {8, 21}), COPY_FORKED, 5, COPY_BEHIND},
+        {NEW(10, 10, 1), COPY(&reseeded, 11, 11, 3), COPY_FORKED, 0, COPY_BEHIND},
+        {NEW(12, 12, 2), COPY(&reseeded, 11, 10, 3), COPY_FORKED, 10, COPY_BEHIND},
+        {NEW(12, 12, 4), COPY(&reseeded, 11, 10, 3), COPY_FORKED, 10, COPY_AHEAD},
+        {NEW(12, 12, 4), COPY(&reseeded, 11, 11, 3), COPY_FORKED, 10, COPY_UNKNOWN},
+        {NEW(12, 10, 2), COPY(&adopted, 11, 11, 3), COPY_FORKED, 10, COPY_BEHIND},
+        /* Without eras: generations, jumps of the term or the revision, and chains. */
+        {OLD(10, 5, 2), OLD(12, 5, 2), COPY_BEHIND, 10, 0},
+        {OLD(10, 10, 2), OLD(12, 12, 3, 3, {0}, 1), COPY_UNKNOWN, 0, 0},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 0, 0, {0}, 2), COPY_UNKNOWN, 0, COPY_BEHIND},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(10, 5, 3, 3, {0}, 2), COPY_FORKED, 0, COPY_BEHIND},
+        {OLD(10, 10, 2, 2, {0}, 2), OLD(12, 12, 3, 3, {0}, 1), COPY_UNKNOWN, 0, 0},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 1025, 0, {12, JUMPED}, 1), COPY_BEHIND, 10, 0},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 1026, 0, {0}, 1), COPY_UNKNOWN, 0, COPY_BEHIND},
+        {OLD(10, 10, 0, 0, {10, 20}, 1), OLD(12, 12, 3, 3, {12, 22}, 1), COPY_BEHIND, 10, 0},
+        {OLD(10, 5, 1024, 0, {10, JUMPED}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_UNKNOWN, 0, COPY_BEHIND},
+        {OLD(10, 10, 1024, 0, {10, JUMPED}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_BEHIND, 10, 0},
+        {OLD(10, 5, 1023, 0, {10, JUMPED}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_BEHIND, 5, 0},
+        {OLD(10, 5, 1024, 0, {10, 20}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_BEHIND, 5, 0},
+        {OLD(10, 5, 1024, 0, {10, JUMPED}, 1), OLD(12, 12, 0, 1024, {0}, 1), COPY_BEHIND, 5, 0},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 3, 3, {0}, 1, RESEEDED), COPY_UNKNOWN, 0, COPY_BEHIND},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 0, 3, {0}, 1, RESEEDED), COPY_UNKNOWN, 0, 0},
+        {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 0, 3, {0}, 1, RESEEDED, true), COPY_BEHIND, 10, 0},
+        {OLD(10, 10, 0, 4, {0}, 1), OLD(12, 12, 0, 3, {0}, 1, RESEEDED, true), COPY_UNKNOWN, 0, 0},
+    };
+    /* clang-format on */
+
+    (void)state;
+    eras_found(&founded, 1, 2, 1, 0);
+    reseeded = adopted = founded;
+    add_era(&reseeded, 1, ERA_RESEED, 11);
+    add_era(&adopted, 2, ERA_ADOPTION, 11);
+    in_doubt = reseeded;
+    in_doubt.era[1].committed = 5;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct copy_comparison c = compare_both_ways(&cases[i].a, &cases[i].b);
+
+        if (c.relation != cases[i].relation || c.common != cases[i].common ||
+            c.succession != cases[i].succession)
+            fail_msg("case %zu: %d, %d, %d", i, c.relation, (int)c.common, c.succession);
+    }
+}
+
+static void
+a_manifest_shows_its_log_its_checkpoint_and_its_newest_era(void **state)
+{
+    static struct manifest_object m = {.archive.last_index = 4, .newest.index = 4};
+
+    (void)state;
+    assert_int_equal(copy_of_log_start(&m).last_index, 4);
+    assert_int_equal(copy_of_manifest(&m).last_index, 0);
+    m.n_checkpoints = 1;
+    m.newest.index = 10;
+    eras_found(&m.eras, 1, 2, 1, 0);
+    assert_int_equal(copy_of_log_start(&m).last_index, 4);
+    assert_int_equal(copy_of_manifest(&m).last_index, 10);
+    add_era(&m.eras, 1, ERA_RESTORE, 11);
+    assert_int_equal(copy_of_manifest(&m).last_index, 11);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(eras_always_tell),
-        cmocka_unit_test(older_formats_never_guess_wrong),
         cmocka_unit_test(a_full_list_forgets_its_oldest_era),
         cmocka_unit_test(a_part_before_a_full_list_is_not_guessed),
         cmocka_unit_test(only_a_deliberate_step_succeeds_a_copy),
+        cmocka_unit_test(each_piece_of_evidence_counts),
+        cmocka_unit_test(a_manifest_shows_its_log_its_checkpoint_and_its_newest_era),
+        cmocka_unit_test(eras_always_tell),
+        cmocka_unit_test(older_formats_never_guess_wrong),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
