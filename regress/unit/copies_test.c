@@ -513,6 +513,7 @@ each_piece_of_evidence_counts(void **state)
         {OLD(10, 10, 2, 2, {0}, 2), OLD(12, 12, 3, 3, {0}, 1), COPY_UNKNOWN, 0, 0},
         {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 1025, 0, {12, JUMPED}, 1), COPY_BEHIND, 10, 0},
         {OLD(10, 10, 2, 2, {0}, 1), OLD(12, 12, 1026, 0, {0}, 1), COPY_UNKNOWN, 0, COPY_BEHIND},
+        {OLD(10, 10, 2, 2, {10, 20}, 1), OLD(12, 12, 3, 3, {12, JUMPED}, 1), COPY_UNKNOWN, 0, COPY_BEHIND},
         {OLD(10, 10, 0, 0, {10, 20}, 1), OLD(12, 12, 3, 3, {12, 22}, 1), COPY_BEHIND, 10, 0},
         {OLD(10, 5, 1024, 0, {10, JUMPED}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_UNKNOWN, 0, COPY_BEHIND},
         {OLD(10, 10, 1024, 0, {10, JUMPED}, 1), OLD(12, 12, 1025, 0, {0}, 1), COPY_BEHIND, 10, 0},

@@ -381,7 +381,7 @@ branches_and_attached_databases_stay(void **state)
          side = side == &o.source ? &o.target : NULL) {
         *side = object_view(*side, (struct branch_folder){0, 5});
         assert_int_equal(move_plan(&o, &result, &error), T4_E_INVALID);
-        assert_non_null(strstr(error.message, "branch"));
+        assert_non_null(strstr(error.message, "its parent"));
         object_close(*side);
         o = plain;
     }

@@ -312,6 +312,10 @@ only_a_lost_store_is_filled_and_above_all_its_remains(void **state)
         has_skipped |= epoch_of(lock.counter) > row->epoch + 1;
     }
     assert_true(has_skipped); /* or two seeds from one copy would share their slots */
+    look_at(old);
+    assert_int_equal(manifest_decode(get(MANIFEST_KEY), &last_manifest), T4_OK);
+    assert_int_equal(ASK(old, DESCRIBE, .term = 0), T4_OK);
+    assert_in_range(last_manifest.newest.time_ms, 1, r->held[0]->time_ms);
 }
 
 static void
@@ -354,7 +358,9 @@ a_request_that_does_not_fit_stores_no_lock(void **state)
     FOR_EACH_ROW(path, paths)
     {
         snprintf(url, sizeof url, "file://%s%s", folder, *path);
-        EXPECT(path, paths, EXAMINE(url) == T4_E_INVALID);
+        EXPECT(path, paths,
+               EXAMINE(url) == T4_E_INVALID &&
+                   strstr(error.message, path == &paths[2] ? "plain" : "inside") != NULL);
     }
 }
 
@@ -378,6 +384,7 @@ each_trace_of_later_writes_is_reported(void **state)
         {"touch data/diverged", .is_unusable = true},
     };
     static char x[] = "x";
+    struct era_list eras;
     uint64_t early = last_lock.released_index, late;
 
     (void)state;
@@ -398,6 +405,11 @@ each_trace_of_later_writes_is_reported(void **state)
         EXPECT(row, rows, row->is_unusable || r->last_index / late == row->has_all);
         EXPECT(row, rows, row->is_unusable || (r->lack[0] != '\0') == row->lacks);
         EXPECT(row, rows, row->is_unusable || r->is_uncertain == row->is_uncertain);
+        EXPECT(row, rows, !row->lacks || r->term == lock.term);
+        EXPECT(row, rows,
+               !row->has_all ||
+                   (eras_decode(slice_of(r->eras.data, r->eras.len), &eras) &&
+                    eras.term == lock.term));
         EXPECT(row, rows, r->seen_index == (row->has_seen_all ? late : early));
         EXPECT(row, rows,
                r->seen_term == (row->has_seen_all ? lock.term : last_lock.term));
@@ -405,6 +417,17 @@ each_trace_of_later_writes_is_reported(void **state)
     shell("mkdir -p data/db/0000000000000000.damaged; cp -r late/wal data/db/*");
     assert_int_equal(ASK(old, EXAMINE, .name = x), T4_OK);
     assert_true(r->seen_index == late && r->seen_revision == lock.released_revision);
+}
+
+/* A standby would take a lower counter for damage. */
+static void
+assert_registry_is_in_epoch(void)
+{
+    struct registry registry = {0};
+
+    assert_int_equal(registry_decode(get(REGISTRY_KEY), &registry), T4_OK);
+    assert_int_equal(epoch_of(registry.counter), epoch_of(lock.counter));
+    registry_free(&registry);
 }
 
 static void
@@ -418,7 +441,6 @@ static void
 a_log_of_several_segments_arrives_whole(void **state)
 {
     struct verify_result result;
-    struct registry registry = {0};
 
     serve(data, old, *state, 5, 1 << 20);
     remove_all();
@@ -430,9 +452,7 @@ a_log_of_several_segments_arrives_whole(void **state)
         T4_OK);
     assert_true(result.bad == 0 && result.segments > 1 && read_lock());
     assert_true(lock.released && lock.data_format == last_lock.data_format);
-    assert_int_equal(registry_decode(get(REGISTRY_KEY), &registry), T4_OK);
-    assert_int_equal(epoch_of(registry.counter), epoch_of(lock.counter));
-    registry_free(&registry);
+    assert_registry_is_in_epoch();
     strcat(data, "-empty");
     assert_int_equal(serve(data, old, *state, 0, 0), 8);
 }
@@ -557,6 +577,7 @@ a_branch_keeps_its_line_and_retires_only_a_lost_parent(void **state)
     assert_true(only_branch().state == BRANCH_REMOVING && only_branch().until_ms == 0);
     object_enter(at.store, (struct branch_folder){0, 5});
     assert_true(read_lock() && lock.move == MOVE_REMOVED && get(INHERITS_KEY).len > 0);
+    assert_registry_is_in_epoch();
 }
 
 #define CASE(name, format)                                                               \
