@@ -46,7 +46,7 @@ def add(cluster, new, *options, is_single=False):
 
 
 def words(server, new):
-    return "store", "move", "--online", "--to=" + new.plain_url, endpoints([server])
+    return "store", "move", "--online", "--to=" + new.plain_url, "--dial-timeout=1m", endpoints([server])
 
 
 @contextlib.contextmanager
@@ -209,6 +209,55 @@ def late_write(cluster, new):
     check_alone(cluster, new, {None: {late.result()}})
 
 
+def setbacks(cluster, new, database=None):
+    """a move that is aborted, stopped or refused at any stage fails, and a single server keeps its store"""
+    server = add(cluster, new, *(["--fleet"] if database else []), is_single=True)
+    old, command = Path(cluster.store.path), words(server, new)
+    if database:
+        server.create(database, no_auth=True)
+    written = {upload(server, database) for _ in range(10)}  # so its log is longer than a catalog's
+
+    def refuse(store, request):
+        store.control("fail %s 1000 denied" % request)
+        said = t4(*command, status=1)
+        store.control()
+        assert "has moved" not in said and not any(Path(new.path).glob("catalog/cluster" if database else "cluster")), said
+        assert all(b"\nphase 0\n" in path.read_bytes() for path in old.rglob("transit")), request
+        written.add(upload(server, database))
+
+    refuse(new, "put moving")
+    refuse(new, "list probe/")
+    new.control("hold put wal/")
+    with moving(server, new) as held, concurrent.futures.ThreadPoolExecutor(8) as pool:
+        wait_for("the copy", lambda: any(Path(new.path).rglob("leader-lock")))
+        aborts = [pool.submit(server.t4, *command[:-1], "--abort") for _ in range(8)]  # seven may wait
+        next(concurrent.futures.as_completed(aborts, 120))
+        new.control()
+        assert "was aborted" in (said := held.communicate(timeout=120)[0]), said
+        assert sum(abort.result()[0] == 0 for abort in aborts) >= 7
+    written.add(upload(server, database))
+    new.control("hold put wal/")
+    before = len(new.requests())
+    with moving(server, new) as held:
+        wait_for("its answer", lambda: any(line.startswith("put probe/transit-") for line in new.requests()[before:]))
+        assert server.stop() == 0 and held.wait(120) == 1
+    new.control()
+    server.start()
+    written.add(upload(server, database))
+    refuse(new, "put wal/")
+    assert all(b"\nmoved \n" in path.read_bytes() for path in old.rglob("leader-lock"))
+    # Only during the freeze does a move ask for the slot after the last.
+    refuse(server.store, "get wal/%020d" % (int(max(path.name for path in old.rglob("wal+/0*"))) + 1))
+    t4(*command)
+    shutil.rmtree(old)
+    check_alone(cluster, new, {database: written | {upload(server, database)}}, *(["--fleet"] if database else []))
+
+
+def setbacks_of_fleet(cluster, new):
+    """the same for a fleet"""
+    setbacks(cluster, new, "blue")
+
+
 def fleet(cluster, new):
     """a sealed fleet moves with its sleepers, dropped databases and own keys, while it gets new databases"""
     secrets = Path(cluster.store.folder)
@@ -312,7 +361,7 @@ def run(case):
     return ""
 
 
-CASES = [branches, interrupted, fleet, late_write, providers]
+CASES = [branches, interrupted, fleet, late_write, providers, setbacks, setbacks_of_fleet]
 CASES = [case for case in [*CASES, faults, pause] if case.__name__ in sys.argv] or CASES
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(3) as pool:
