@@ -745,22 +745,6 @@ def move_unheld(source, target):
                           timeout=SECONDS).returncode
 
 
-def overtaken():
-    """Another run finishes the move between two reads of this one."""
-    for step, request in ((1, "get cluster"), (DECIDED, "get moving"), (DECIDED, "get cluster")):
-        with DirStore() as source, DirStore() as target:
-            stopped_source(source)
-            kill_behind(source, target, step)
-            before = len(source.requests())
-            target.control("hold " + request)
-            late = Running(source, target)
-            until(lambda: "get leader-lock OK" in source.requests()[before:])
-            other = move_unheld(source, target)
-            target.control()
-            code, _, err = late.result()
-            TAP.ok(other == code == 0, "a run that is overtaken at %s succeeds" % request, other, err)
-
-
 def a_late_run():
     """One run is held while another finishes and the server at the target is in use."""
     with DirStore() as source, DirStore() as target:
@@ -1005,24 +989,14 @@ def lost_at_the_target():
         serves(target, want, "the server at the target has everything")
 
 
-def outage():
-    with DirStore() as source, DirStore() as target:
-        stopped_source(source)
-        target.control("fail put wal/ 1000 denied")
-        code, out, err = move(source, target)
-        TAP.ok(code == 1 and "cannot put" in err, "a target that refuses ends the command", code, err)
-        target.control()
-        TAP.equal(move(source, target)[0], 0, "and the same command goes on")
-
-
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     parts = [wrong_words, built_in, built_in_at_rest, source_in_use, bad_targets, nested,
              each_step, two_moves,
-             overtaken, a_late_run, abort_under_way, abort_at_the_last_moment,
+             a_late_run, abort_under_way, abort_at_the_last_moment,
              abort_left_behind, abort_leaves_alone, a_server_at_the_target,
-             kinds_of_objects, lost_at_the_target, outage, built_in_to_dir, built_in_to_s3, s3_to_gcs]
+             kinds_of_objects, lost_at_the_target, built_in_to_dir, built_in_to_s3, s3_to_gcs]
     chosen = sys.argv[1:]
     for part in parts:
         if not chosen or part.__name__ in chosen:

@@ -867,6 +867,7 @@ def refusals(cluster):
     wipe(old)
     for url, words in ((cluster.store.plain_url, "another database"), ("other://x/y", "keeps the kind"),
                        ("file://%s/below" % old, "inside the other"), ("file://%s-x\r" % old, "plain"),
+                       ("file://%s-x?a=b" % old, "keeps the kind"), ("seal+file://%s-x" % old, "keeps the kind"),
                        ("file://%s/./%s/below" % os.path.split(old), "plain")):
         assert words in reseed(at, "--to=" + url, status=1)
     assert "is fenced" in reseed(at, target(cluster, "new"))
@@ -1072,15 +1073,15 @@ CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader,
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
          (late_upload,), (late_segments,), (stale_host, "stopped"), (kept_promotion, "stopped"),
-         (left_out_disk, "member", "empty", "lost jump", "kept")]
+         (left_out_disk, "member", "empty", "lost jump", "kept"), (returning_fleet,), (damaged_newest, "engine")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
              (handover,), (dead_follower,), (branch_server,), (with_repairs,), (sealed_remains,),
              (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
-             (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
+             (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (hidden_object,),
              (read_branches, "running"), (read_branches, "stopped"), (damaged_engine, "one page"), (damaged_engine, "many pages"),
-             (damaged_newest, "end"), (damaged_newest, "set aside"), (damaged_newest, "engine"), (damaged_newest, "diverged"),
+             (damaged_newest, "end"), (damaged_newest, "set aside"), (damaged_newest, "diverged"),
              (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
              (empty_log, "blank"), (hidden_jump,), (saved_directory,), (earlier_generation,),
              (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
