@@ -562,6 +562,15 @@ check_free_slot(struct round *r, uint64_t listed)
     return now.floor.next_slot <= d->end.next_slot ? T4_OK : moved_on(r);
 }
 
+/* A restore has no entry. */
+static void
+count_restore(struct database_image *d)
+{
+    if (d->end.next_slot >= d->manifest.newest.place.next_slot &&
+        d->end.last_index < d->manifest.newest.index)
+        d->end.last_index = d->manifest.newest.index;
+}
+
 t4_status
 round_copy_tail(struct round *r)
 {
@@ -570,10 +579,7 @@ round_copy_tail(struct round *r)
     uint64_t listed;
     t4_status status;
 
-    /* A restore has no entry. */
-    if (d->end.next_slot >= d->manifest.newest.place.next_slot &&
-        d->end.last_index < d->manifest.newest.index)
-        d->end.last_index = d->manifest.newest.index;
+    count_restore(d);
     if (r->wanted != NULL) {
         status = round_copy_slots(r, r->wanted->end.next_slot);
         return status == T4_OK && contradicts(&d->end, &r->wanted->end) ? moved_on(r)
@@ -596,6 +602,7 @@ round_read_to_end(struct round *r)
         status = copy_until(r, UINT64_MAX, listed, &is_free);
     if ((status = confirm_slots(r, is_free ? T4_OK : status)) != T4_OK)
         return status;
+    count_restore(r->image);
     /* A lost archive is for the scrub to report.  It must not stop the copying. */
     status = round_read_archived_end(r);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
