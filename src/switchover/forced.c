@@ -85,6 +85,11 @@ fence_database(struct visit *v, struct error *error)
     next.move = MOVE_FENCED;
     memcpy(next.moved, old->other, sizeof next.moved);
     status = seize(v, v->other, &next, &c, error);
+    /* Our mark hides that the manifest is missing, which must not end the pass. */
+    if (status == T4_E_INVALID &&
+        objectlog_refresh_manifest(v->other, &(struct error){0}) == T4_E_CORRUPT)
+        status = error_set(error, T4_E_CORRUPT, "the store %s has no " MANIFEST_KEY,
+                           url_of_log(v->other));
     if (status == T4_OK)
         status = drop_holds(v, v->other, false, error);
     next.released = true;
