@@ -151,6 +151,28 @@ test_broken_chain(void **state)
     stock_free(s.target);
 }
 
+/* All hashes and checksums of these sources are valid. */
+static void
+test_a_source_that_contradicts_itself(void **state)
+{
+    static const enum lie lies[] = {
+        LIE_ENTRY_INDEX,  LIE_SEGMENT_FIRST, LIE_SEGMENT_LAST, LIE_SEGMENT_CLUSTER,
+        LIE_ARCHIVE_HASH, LIE_PLACE_HASH,    LIE_FLOOR};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof lies / sizeof *lies; i++) {
+        struct stock *source = stock_new(lies[i]);
+        struct copier *c = copier_new(&(struct copier_options){.source = source->store});
+        struct store_image image = {0};
+
+        if (copier_round(c, NULL, &image, &(struct error){0}) != T4_E_CORRUPT)
+            fail_msg("lie %d was not found", lies[i]);
+        image_free(&image);
+        copier_free(c);
+        stock_free(source);
+    }
+}
+
 static struct mutex one_check;
 
 static t4_status
@@ -339,7 +361,9 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_valid_after_every_request),
-        cmocka_unit_test(test_broken_chain), cmocka_unit_test(test_follower),
+        cmocka_unit_test(test_broken_chain),
+        cmocka_unit_test(test_a_source_that_contradicts_itself),
+        cmocka_unit_test(test_follower),
         cmocka_unit_test(test_a_follower_skips_only_within_its_history)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
