@@ -616,12 +616,14 @@ failing_sync(void *state, struct env_file *file, struct error *why)
     return error_set(why, T4_E_IO, "the disk has failed");
 }
 
+static t4_status write_status;
+
 static t4_status
 failing_write(void *state, struct env_file *file, const void *data, size_t n, uint64_t at,
               struct error *why)
 {
     (void)state, (void)file, (void)data, (void)n, (void)at;
-    return error_set(why, T4_E_NOSPACE, "the disk is full");
+    return error_set(why, write_status, "the file cannot be written");
 }
 
 static void
@@ -662,7 +664,10 @@ a_rescue_saves_exactly_the_lost_writes(void **state)
     EXPECT(promotion_rescue(&sites, &o, &error) == T4_E_IO);
     failing.sync = env.sync;
     failing.pwrite = failing_write;
+    write_status = T4_E_NOSPACE;
     EXPECT(promotion_rescue(&sites, &o, &error) == T4_E_NOSPACE);
+    write_status = T4_E_NOTFOUND; /* of a log, that would only be a warning */
+    EXPECT(promotion_rescue(&sites, &o, &error) == T4_E_NOTFOUND);
 }
 
 int

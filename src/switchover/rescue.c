@@ -26,18 +26,18 @@ struct rescue {
     const struct rescue_options *options;
     struct old_directory *directory;
     size_t n;
-    const char *parent; /* that is being listed */
+    const char *parent;      /* that is being listed */
+    _Atomic bool has_failed; /* to write a file, as opposed to reading a log */
 };
 
 /* One log's entries from `next` on. */
 struct tail_file {
-    const struct rescue *rescue;
+    struct rescue *rescue;
     struct lost_writes facts;
     char *path;
     struct env_file *file;    /* NULL until the first entry */
     uint64_t lineage, origin; /* for its name */
     uint64_t next, offset;
-    bool has_failed; /* the file, not the log */
     struct buffer bytes;
 };
 
@@ -74,6 +74,7 @@ close_file(struct tail_file *f, struct error *error)
         status = env->sync_dir(env->state, o->folder, error);
     if (status == T4_OK)
         o->found(o->arg, &f->facts);
+    f->rescue->has_failed |= status != T4_OK;
     f->file = NULL;
     return status;
 }
@@ -126,7 +127,7 @@ save_entry(void *file, uint64_t index, struct t4_slice entry, struct error *erro
     if (status == T4_OK)
         status = env->pwrite(env->state, f->file, f->bytes.data, f->bytes.len, f->offset,
                              error);
-    f->has_failed = status != T4_OK;
+    f->rescue->has_failed |= status != T4_OK;
     f->offset += f->bytes.len;
     f->facts.entries++;
     f->facts.last_revision = e.revision;
@@ -140,7 +141,7 @@ end_log(struct tail_file *f, t4_status status, struct error *error)
 {
     struct env *env = f->rescue->env;
 
-    if (!f->has_failed &&
+    if (!f->rescue->has_failed &&
         (status == T4_E_CORRUPT || status == T4_E_INVALID || status == T4_E_NOTFOUND)) {
         tell_problem(f, error->message);
         status = T4_OK;
@@ -157,7 +158,7 @@ end_log(struct tail_file *f, t4_status status, struct error *error)
 /* --- one database ------------------------------------------------------------------- */
 
 static t4_status
-save_directory(const struct rescue *r, const struct old_directory *d, uint64_t next,
+save_directory(struct rescue *r, const struct old_directory *d, uint64_t next,
                struct error *error)
 {
     struct tail_file f = {.rescue = r,
@@ -175,8 +176,7 @@ save_directory(const struct rescue *r, const struct old_directory *d, uint64_t n
 }
 
 static t4_status
-save_directories(const struct rescue *r, uint64_t lineage, uint64_t next,
-                 struct error *error)
+save_directories(struct rescue *r, uint64_t lineage, uint64_t next, struct error *error)
 {
     t4_status status = T4_OK;
 
@@ -192,7 +192,7 @@ save_directories(const struct rescue *r, uint64_t lineage, uint64_t next,
 static t4_status
 save_database(struct visit *v, struct error *error)
 {
-    const struct rescue *r = v->pass->arg;
+    struct rescue *r = v->pass->arg;
     struct tail_file f = {.rescue = r,
                           .facts.source = url_of_log(v->other),
                           .origin = v->pass->hold->site.change};

@@ -31,7 +31,7 @@ struct pass {
     /* Optional.  A damaged branch or tenant is then logged and counted, and the pass goes on. */
     _Atomic uint64_t *n_damaged;
     uint64_t deadline_ns;
-    const void *arg;
+    void *arg;
 };
 
 /* One database during a pass. */
