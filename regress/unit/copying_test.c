@@ -185,7 +185,7 @@ static t4_status
 round_to(const struct store_image *previous, struct store_image *out)
 {
     struct copier *c =
-        copier_new(&(struct copier_options){east.store, west.store, .is_unread = true});
+        copier_new(&(struct copier_options){.source = east.store, .target = west.store});
     t4_status status = copier_round(c, previous, out, &error);
 
     copier_free(c);

@@ -382,8 +382,7 @@ take_slot(struct round *r, const char *key)
     if (contradicts(&d->end, &d->manifest.newest.place))
         return round_damaged(r, key);
     status = round_put(r, d->folder, key);
-    if (r->copier->options.is_unread ||
-        (r->is_following && ++r->n_in_flight < SITE_SLOTS_AHEAD))
+    if (!r->is_following || ++r->n_in_flight < SITE_SLOTS_AHEAD)
         return status;
     return confirm_slots(r, status);
 }

@@ -19,8 +19,6 @@ struct copier_options {
     struct object_store *target; /* NULL: only read and check */
     uint64_t timeout_ns;         /* of one request */
     uint64_t memory_bytes;       /* for queued objects; 0: 256 MiB */
-    bool
-        is_unread; /* nobody reads the target during a round, so slots may overtake each other */
     const char *const
         *extras; /* NULL, or keys up to a NULL: a round puts these into its image */
     /* Optional.  Gets each object that is in place, from several threads at once. */

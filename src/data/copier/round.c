@@ -1,5 +1,5 @@
 /*
- * round.c - the order of a round, which keeps the target valid after every request.
+ * round.c - the order of a round.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -137,34 +137,13 @@ publish(struct round *r, struct published *p, const struct manifest_object *m)
                        buffer_slice(&p->text), &p->version, r->error);
 }
 
-/*
- * The next slots may not follow the target's last one: those between are archived, or a restore
- * lies there.  So the target first skips to the newest checkpoint, and gets its history afterwards.
- */
-static t4_status
-skip_gap(struct round *r, struct published *p)
-{
-    struct manifest_object m = r->image->manifest;
-    uint64_t end = r->previous != NULL ? r->previous->end.next_slot
-                                       : p->manifest.newest.place.next_slot;
-
-    if (r->copier->options.is_unread || p->manifest.counter == 0 ||
-        (end >= m.floor.next_slot &&
-         manifest_restore_after(&m, p->manifest.newest.index) == NULL))
-        return T4_OK;
-    m.floor = m.archive = m.newest.place;
-    return publish(r, p, &m);
-}
-
 static t4_status
 copy_log(struct round *r, struct published *p)
 {
     struct database_image *d = r->image;
     struct lock_object now;
-    t4_status status = skip_gap(r, p);
+    t4_status status = round_copy_archives(r);
 
-    if (status == T4_OK)
-        status = round_copy_archives(r);
     if (status == T4_OK)
         status = round_copy_slots(r, d->manifest.newest.place.next_slot);
     if (status == T4_OK)

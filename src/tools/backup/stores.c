@@ -144,7 +144,7 @@ pair_set_direction(struct backup_pair *p, struct object_store *from,
                                  .target = to,
                                  .timeout_ns = b->options.set->lead.timeout_ns,
                                  .memory_bytes = MEMORY_BYTES,
-                                 .is_unread = true,
+
                                  .extras = from == b->catalog ? of_catalog : of_tenant,
                                  .copied = count_object,
                                  .arg = b});
