@@ -282,7 +282,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
         f->n_fences += s.fence;
         if (s.fence || s.term < f->tail.term)
             continue; /* no evidence, or a leftover */
-        if (!released && f->behind[i] - f->free < WINDOW_MAX &&
+        /* A later term's segment was sent only after its fence had filled the gap. */
+        if (!released && s.term == f->tail.term && f->behind[i] - f->free < WINDOW_MAX &&
             !segment_was_sent_after(&s, f->tail.last_index))
             continue;
         note_known(f, s.last_index, 0, f->behind[i], "%s exists and was written after it",
