@@ -290,7 +290,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
                    key);
     }
     buffer_free(&object);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+    /* If it was archived meanwhile, the next listing lacks it too. */
+    return status == T4_E_NOTFOUND ? (error->status = T4_E_UNAVAILABLE) : status;
 }
 
 /* --- the check ------------------------------------------------------------------------------------------ */
