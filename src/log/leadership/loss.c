@@ -34,7 +34,7 @@
 #include "base/log.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
-#include "log/leadership/leadership_int.h"
+#include "log/leadership/join_int.h"
 
 #define BEHIND_MAX 64u /* slots to examine after the gap */
 #define LOOKS 3u       /* reads of a slot before we call it lost */
@@ -955,6 +955,8 @@ pass_damage(struct leadership *l, struct chain_floor from)
 
     if (f.from.next_slot < m->newest.place.next_slot) {
         remember_checkpoint(l);
+        if (!l->is_clustered)
+            join_skip_to_checkpoint(l);
         l->gap_end = m->newest.place.next_slot;
         return true;
     }
