@@ -150,6 +150,9 @@ put_back_faults(struct pair *p, struct error *error)
     t4_status status = T4_OK;
     const struct fault *f;
 
+    /* Without it, none of a branch's files can be read, not even to put one back. */
+    if (object_folder(r->store).id != 0)
+        status = put_back(p, INHERITS_KEY, error);
     for (unsigned i = 0; i < (r->options->dry_run ? 1 : PASSES) && status == T4_OK &&
                          changes != r->run->result->changes;
          i++) {
