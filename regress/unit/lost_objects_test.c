@@ -387,6 +387,7 @@ lead(const char *s)
 
 static const char *branch[3]; /* the prefixes of the forks */
 static int n_branches;
+static bool repair(unsigned flags);
 
 static void
 note_branch(void *arg, const struct branch_info *b)
@@ -465,6 +466,8 @@ act(const char *words)
             lead(arg);
         } else if (*word == '\0') {
             lead(arg);
+        } else if (strcmp(word, "repair") == 0) {
+            repair(0);
         } else if (strcmp(word, "in") == 0) {
             place = *arg <= '9' ? branch[atoi(arg)] : TEXT("%s", arg);
         } else if (strcmp(word, "fork") == 0) {
@@ -564,8 +567,9 @@ describe_store(void)
     if (lock_decode(get(LOCK_KEY), &l) == T4_OK) {
         SAY("lock of %d term %d format %u; %s%s%s at %d/%d; by %s; mark %d %s;",
             (int)l.holder, (int)l.term, l.data_format, lock_rule_name(&l),
-            l.lease_ms > 0 ? " leased" : "", l.released ? " released" : "",
-            (int)l.released_index, (int)l.released_revision, l.address, l.move, l.moved);
+            l.lease_ms > 0 && l.is_watched ? " leased" : "",
+            l.released ? " released" : "", (int)l.released_index,
+            (int)l.released_revision, l.address, l.move, l.moved);
         for (uint32_t i = 0; i < l.n_members; i++)
             SAY(" %d=%d", (int)l.member[i].id, (int)l.member[i].incarnation);
     }
@@ -676,7 +680,10 @@ step(struct scrub *s)
 {
     static uint64_t pause_ns;
     enum loss_level before = view.loss.level;
+    int left = countdown;
 
+    if (s != NULL && pause_ns > 0) /* a step that comes early does nothing */
+        EXPECT(scrub_step(s, &(struct scrub_view){0}) == pause_ns && countdown == left);
     now_ns += s != NULL ? pause_ns : 0;
     pause_ns = s != NULL ? scrub_step(s, &view) : 0;
     EXPECT(s == NULL || view.status == T4_OK ||
@@ -697,7 +704,8 @@ check_scrub(unsigned flags, const char *facts, int failing, struct bucket *whole
     buffer_clear(&said);
     countdown = failing;
     step(NULL);
-    STEP_UNTIL(s, view.is_idle || view.loss.level != LOSS_NONE);
+    STEP_UNTIL(s, view.is_idle || view.loss.level != LOSS_NONE || said.len > 0);
+    EXPECT((said.len > 0) == ((flags & LEADS) && view.loss.level != LOSS_NONE));
     EXPECT(view.loss.level == LOSS_NONE || now_ns - since >= 2 * SECOND);
     if (!view.is_idle)
         STEP_UNTIL(s, view.is_idle);
@@ -719,6 +727,7 @@ check_scrub(unsigned flags, const char *facts, int failing, struct bucket *whole
         STEP_UNTIL(s, view.is_idle);
         EXPECT(strcmp(view.loss.what, loss.what) == 0 &&
                (loss.level != LOSS_NONE || file_reads == 0));
+        countdown = 0, step(s), countdown = -1;
         bucket = *whole, since = now_ns;
         STEP_UNTIL(s, view.loss.level < loss.level || loss.level == LOSS_NONE);
         EXPECT(now_ns - since <= (loss.level == LOSS_OF_RECOVERY ? MINUTE : 2 * HOUR));
@@ -758,10 +767,10 @@ test_the_schedule_of_the_scrub(void **state)
 
     scrub_record_encode(&said,
                         &(struct scrub_record){now_ns / MILLISECOND, "wal/", .n = 0});
-    put_said(SCRUB_KEY), act("~@4 ~sst/");
+    put_said(SCRUB_KEY), act("~@3 ~sst/");
     s = new_scrub(0, store, NULL), step(NULL); /* continues that pass */
     STEP_UNTIL(s, view.is_idle);
-    EXPECT(file_reads == 0 && strstr(view.loss.what, "04 is damaged") != NULL);
+    EXPECT(file_reads == 0 && strstr(view.loss.what, "03 is damaged") != NULL);
     scrub_free(s);
 
     newest_manifest_init(&newest);
@@ -781,8 +790,9 @@ test_the_schedule_of_the_scrub(void **state)
 /* Fences in the slots 0 and 2, a leftover in 3, archives up to 4 and 6, and the last segment in 10. */
 #define PAST "T4wTlwacwwacwcfwcww"
 #define ALL "list 9 8 7 5; "
-#define FAMILY "new:T4wcwcws fork:a in:0 :Twcws fork:a/deep in:db :Tww fork:b"
+#define FAMILY "new:T4wcwcws fork:a in:0 :Twcws fork:a/deep in:db :Twcws fork:b"
 #define STANDBY " mark:6"
+#define MANY "wwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwww"
 
 /* `past` lasts, and `harm` does not.  A row without `harm` is the name of a test. */
 static const struct row {
@@ -802,13 +812,17 @@ static const struct row {
     {"", "~cluster -manifest", 0, "cluster is damaged|term 10010 "},
     {"new:To", ROOTS, 0, "format 3"},
     {"new:Tpwp", ROOTS, 0, "format 4"},
-    {"new:Tew", ROOTS, 0, "format 6|eras 1"},
+    {"new:T4wcew", ROOTS, 0, "format 6|eras 1"},
     {"new:T6eacw", ROOTS "-cluster", FAILS, "format 6|list 2; log 0 floor 2|eras 1"},
     {"new:T6ewcwcw", "-leader", 0, "format 6|eras 1"},
     {"", "-manifest", 0, "eras 1"},
     {"", ROOTS "~@4", 0, "BAD|format 6|eras 1"},
-    {"new:TwLw", "-leader", 0, "data directory may lead|local at 2/3|^waits"},
+    {"", ROOTS "-run/", 0, "rebuilt|format 6"},
+    {"new:TwLw servers:3", "", ACCEPT, "^repair |^waits"},
+    {"", "mark:4", FORCE | ACCEPT, "mark 4 b;\n|^note|^fence 3|^waits"},
+    {"", "-leader", 0, "data directory may lead|local at 2/3|^waits"},
     {"", "-leader", ACCEPT, "local released"},
+    {"-leader repair", "", ACCEPT | DRY, "local at|^waits"},
     {"new:T", ROOTS, 0, "local at 0/1|^waits"},
     {"new:Tvw", ROOTS, 0, "2 voters|format 5; votes|7=7 8=9|^waits"},
     {"", "-manifest", 0, "^votes"},
@@ -827,7 +841,7 @@ static const struct row {
     {"", "addresses:x endpoints:x !addresses", 0, "addresses is damaged|^endpoints"},
     {"", "-cluster restoring:x", 0, "BAD the object restoring|^repair th"},
     {"", "-manifest mark:2", 0, "BAD|was moved|^list"},
-    {"", "mark:4", FORCE | ACCEPT, "mark 4 b;\n|^note|^fence 4|^waits"},
+    
     {"", "-manifest mark:5", 0, "^list"},
 
     {.past = "a new manifest keeps what the log continues"},
@@ -836,6 +850,7 @@ static const struct row {
     {"", ROOTS "~checkpoint/#3", 0, "list 8 7 5; log 0"},
     {"", ROOTS ">checkpoint/#1", 0, "list 9 8 5; log 0|is damaged: deleted"},
     {"", ROOTS "-log/#1", 0, ALL "log 0 floor 5"},
+    {"", ROOTS "-log/#0", 0, ALL "log 0 floor 0"},
     {"", ROOTS "~log/#0 -@1", 0, ALL "log 5"},
     {"", ROOTS ">log/#0 -@1", 0, ALL "log 5"},
     {"", ROOTS "-log/#0 -@2", 0, ALL "log 5"},
@@ -844,6 +859,8 @@ static const struct row {
     {"", ROOTS "~@7", 0, "list 9 8; log 8 floor 8"},
     {"", "-@8", FORCE, ALL "log 9 floor 9"},
     {"", ROOTS "-checkpoint/ -log/#0 -@1", 0, "BAD too little is left|^lock of"},
+    {"new:T4wacwacg", ROOTS "-checkpoint/ -log/#0", 0, "BAD too little is left"},
+    {"new:T4wTTTw", ROOTS "-@2 ~@3", 0, "fence 2 of 4 term 5|fence 3 of 4 term 5"},
     {"new:T4wTTwTlwTw", ROOTS "-@2 -@0", 0, "fence 0 of 1 term 2|fence 2 of 3 term 4|at 3/5"},
     {"new:T4wc.wacgws", "<manifest", 0, "older than|list 3 2; log 0 floor 3"},
     {"new:T4wc.wacgw", "<manifest", 0, "BAD|leader holds the lock|list 2;"},
@@ -868,6 +885,7 @@ static const struct row {
     {"new:T4wcwxT", ROOTS, 0, "list 2;|at 1/3"},
     {"new:T4wcwxs", "-manifest", 0, "list 2;|generation 1"},
     {"new:T4wcwxTr", ROOTS, 0, "list 4r 2;|generation 2"},
+    {"new:T4wcwxTrw", ROOTS, 0, "list 4r 2;|generation 2"},
 
     {.past = "files are rebuilt, or their history is given up"},
     {"new:T4wacwacs", "~sst/#0 ~log/#0 -run/#1", FAILS, "list 3 2; log 0"},
@@ -881,11 +899,13 @@ static const struct row {
     {"", "-run/#4", 0, ALL "log 0"},
     {"", "-log/ -@2 ~@0", 0, ALL "log 0"},
     {"", ">log/#0", 0, ALL "log 0"},
+    {"", ">@2", 0, ALL "log 0|fence 2 of 0 term 3"},
+    {"", ">@7", 0, ALL "log 8"},
     {"", "-checkpoint/#0", 0, "list 9 8 7; log 0"},
     {"", "-log/#1 -@6", 0, ALL "log 7 floor 7"},
     {"", "-log/#0 -@4 -checkpoint/#0", 0, "list 9 8 7; log 7"},
     {"", "-sst/", DRY, "BAD sst/|would try|^holds the lock"},
-    {"", "-sst/ -log/ -@7", 0, "BAD sst/|^note"},
+    {"", "-sst/ -log/ -@7", 0, "BAD sst/|^note|^repair sst"},
     {"in:other :X" PAST " in:db", "=leader", 0, "BAD|different databases|^repair l"},
     {"", "=@0", 0, "00 is not the object|" ALL "log 0"},
     {"", "", COPY, "BAD|another database"},
@@ -904,14 +924,21 @@ static const struct row {
     {"", "-branches/latest in:0 -checkpoint/#0 in:db", 0, "BAD the first checkpoint"},
     {"", "-branches/latest in:0 -inherits in:db", 0, "line found state 1"},
     {"", "-branches/latest in:2 mark:5 in:db", 0, "line b state 3|^found the branch b"},
+    {"", "-branches/latest in:2 mark:5 -inherits in:db", 0, "state 3|^inherits is"},
+    {"", "-checkpoint/#0 -checkpoint/#0", 0, "list 6; log 0|needs 2"},
     {"in:0", "-branches/latest", 0, "line deep state 1 at 6 needs 5;|line  state 4 at 4 needs 4;"},
     {"", ROOTS, 0, "list 2 0; log 0|by t4 store repair (hosted)|local released"},
     {"", "-manifest -checkpoint/", 0, "BAD too little is left"},
     {"", "-inherits", DRY, "inherits is missing|cannot be checked"},
     {"", "-inherits -checkpoint/#0", 0, "BAD|^inherits is missing: made"},
+    {"", "-branches/latest in:1 -checkpoint/ -inherits in:0", 0, "^line deep|^inherits"},
     {"", "-branches/latest -leader", HERE, "line deep|line  state 4|released"},
-    {"in:1", "-leader ~inherits", 0, "inherits is damaged|format 4; local released"},
+    {"in:1", ROOTS "~inherits", 0, "inherits is damaged|format 4; local released"},
+    {":T", "-leader", 0, "local released"},
+    {"", "-leader in:db servers:3 in:1", 0, "(hosted)|; 5=-1 6=-1"},
+    {"", "-manifest -checkpoint/ -branches/latest", 0, "BAD too little is left"},
     {"in:db mark:4", "-branches/latest", 0, "line b state 2|line a state 1"},
+    {"-branches/latest repair", "-leader", 0, "mark 4 b;"},
     {"new:T4wcs fork:a", "-branches/latest", FAILS, "line a state 1 at 2 needs 1"},
 
     {.past = "the other site puts objects back"},
@@ -924,11 +951,14 @@ static const struct row {
     {"", ">@9 -@10", COPY, "BAD|another history|^taken"},
     {"", "-@10 in:other ~@10 in:db", COPY, "BAD|^taken"},
     {"", "in:other ~@10 in:db", COPY, "^repair "},
+    {"", "-sst/ mark:7", COPY, "BAD|is fenced|^taken"},
+    {"", "-sst/ in:other -sst/ in:db", COPY, "rebuilt"},
     
     {"", "in:0 -@1 -inherits", COPY, "01 is missing: taken|inherits is missing: taken"},
     {"", "in:0 ~inherits", COPY, "inherits is damaged"},
     {"new:" PAST "gww &" STANDBY, "-sst/", 0, "BAD|add --from-copy|^repair sst"},
-    {"", "-sst/ -@9 -@12", COPY, "09 is missing: taken|^12 is missing"},
+    {"", "-sst/", COPY | DRY, "taken"},
+    {"", "-sst/ -@9 -@12 site:", COPY, "09 is missing: taken|^12 is missing"},
     
     {"", "-leader", COPY, "BAD|standby of " URL "other|^lock of"},
     {"", "-leader site:", 0, "BAD|restart the standby's servers|^lock of"},
@@ -940,6 +970,7 @@ static const struct row {
     {"new:T - in:db/catalog :TdDs in:db/db/D :XTps fleet:../.. in:db/db/d :YTps fleet:../..", "", 0, ""},
     {"", "-leader", 0, "format 3; local released|(hosted)"},
     {"", "-leader", HERE | OWN, "lock of 1|local released|(hosted)"},
+    {"", "-leader in:db/catalog servers:3 in:db/db/d", HERE, "(hosted)|; 5=-1 6=-1"},
     {"", "-fleet -cluster " ROOTS, 0, "fleet is missing"},
     {"", "-manifest", FAILS, "list; log 0"},
     {"", "fleet:./x", 0, "fleet is damaged"},
@@ -959,7 +990,7 @@ static const struct row {
     {"new:" PAST "gs in:other :X" PAST "gs in:db", "", SCRUB | LEADS, "whole|read 5 files, saved"},
     
     {"", "~sst/ ~@10 -log/ -checkpoint/", SCRUB | BRIEF, "BAD recovery wal|read 0 files|^saved"},
-    {"", "-sst/", SCRUB | BRIEF, "BAD recovery sst/|is missing (and at least 1 more)|^mend"},
+    {"", "-sst/ -checkpoint/", SCRUB | BRIEF, "BAD recovery sst/|is missing (and at least 1 more)|^mend"},
     {"", "~log/#1", SCRUB | LEADS, "BAD history log/|^more|mend 2 slot 5|^record"},
     {"", "-log/#0", SCRUB | LEADS, "BAD history log/00000000000000000000-* is missing|mend 2 slot 0"},
     {"", "=log/#0", SCRUB, "BAD history log/|is damaged"},
@@ -982,6 +1013,9 @@ static const struct row {
     {"", "", SCRUB | FAILS, "whole"},
     {"new:T4wcwwawas", "-log/#0", SCRUB | BRIEF, "BAD recovery log/"},
     {"", "~log/#1", SCRUB, "BAD recovery log/"},
+    {"new:T4wac.was", "<manifest ~log/#1", SCRUB, "whole"},
+    {"new:T4ws fork:a", "", SCRUB, "whole"},
+    {"new:T4" MANY MANY "cs", "-wal/", SCRUB, "BAD history wal/|at least 63 more"},
     {FAMILY, "~branches/latest", SCRUB, "BAD history branches/latest is damaged|record"},
     {"in:0", "", SCRUB | HOSTED, "whole|read 2 files"},
     {"", "in:db -branches/latest in:0", SCRUB, "BAD recovery branches/latest is missing"},
