@@ -530,10 +530,8 @@ sweep(struct server *s, const char *flags, const char *expected)
             is_met = fault < POWER_CUT ? plan.requests >= n
                                        : simdisk_operations(used) >= operation;
             plan.fault = NO_FAULT;
-            /* An outage ends a start only if it hides a way past damage. */
-            if (fault == OUTAGE ? has(expected, "gap") && has(outcome, "refuses")
-                                : fault == POWER_CUT || has(outcome, "refuses") ||
-                                      has(outcome, "waits")) {
+            if (fault != OUTAGE && (fault == POWER_CUT || has(outcome, "refuses") ||
+                                    has(outcome, "waits"))) {
                 kill_server(s);
                 s->dir.disk =
                     fault == POWER_CUT ? simdisk_image(used, 0) : simdisk_kill(used);

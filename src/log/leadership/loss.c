@@ -903,7 +903,7 @@ check_loss(struct leadership *l, struct error *error)
 
 /* Reads the raw slots from f->from on.  True: f->free is damaged, and f->tail ends there. */
 static bool
-find_damage(struct leadership *l, struct findings *f)
+find_damage(struct leadership *l, struct findings *f, bool *is_out)
 {
     struct buffer object = {0};
     struct error error = {0};
@@ -928,7 +928,8 @@ find_damage(struct leadership *l, struct findings *f)
         f->behind[f->n_behind++] = slot;
     }
     buffer_free(&object);
-    return found;
+    *is_out = acquire_is_passing(status);
+    return found && !*is_out;
 }
 
 /* True if the next attempt may restore this damaged slot, or give it up. */
@@ -945,13 +946,16 @@ leave_to_check(struct leadership *l, uint64_t slot)
     return (is_new && l->damaged.is_suspected) || awaits_members(l);
 }
 
-/* True if the next attempt will not meet the damage that follows this place. */
+/*
+ * True if the next attempt will not meet the damage that follows this place.  Sets *is_out if an
+ * outage of the store has kept us from finding that out.
+ */
 static bool
-pass_damage(struct leadership *l, struct chain_floor from)
+pass_damage(struct leadership *l, struct chain_floor from, bool *is_out)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct findings f = {.from = from};
-    struct error error = {0};
+    t4_status status;
 
     if (f.from.next_slot < m->newest.place.next_slot) {
         remember_checkpoint(l);
@@ -970,9 +974,11 @@ pass_damage(struct leadership *l, struct chain_floor from)
         l->gap_end = m->floor.next_slot;
         return true;
     }
-    if (!find_damage(l, &f))
+    if (!find_damage(l, &f, is_out))
         return false;
-    return find_successor(l, &f, &error) == T4_OK || leave_to_check(l, f.free);
+    status = find_successor(l, &f, &(struct error){0});
+    *is_out = acquire_is_passing(status);
+    return status == T4_OK || (!*is_out && leave_to_check(l, f.free));
 }
 
 /* Our place may lie in an end that a later leader has given up.  Its marks then surround it. */
@@ -995,7 +1001,8 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
 {
     struct findings f = {.from = l->memory.place};
     const struct manifest_object *m;
-    bool has_restored;
+    bool has_restored, is_out = false;
+    t4_status read;
 
     if (status != T4_E_CORRUPT || l->chain == NULL || l->found != OBJECTLOG_COMPLETE ||
         l->damaged.is_refused || objectlog_term_was_used(l->chain))
@@ -1006,15 +1013,15 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
     if (l->local_end == 0 || f.from.next_slot < l->damage_end)
         f.from = m->newest.place;
     objectlog_begin_at(l->chain, &f.from);
-    if (objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0}) !=
-        T4_E_CORRUPT)
-        return status; /* the damage is elsewhere */
+    read = objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0});
+    if (read != T4_E_CORRUPT) /* without an outage, the damage is elsewhere */
+        return acquire_is_passing(read) ? T4_E_UNAVAILABLE : status;
     if (acquire_is_passing(
             own_slots_restore(l, l->chain, &has_restored, &(struct error){0})) ||
         has_restored || forget_lost_place(l))
         return T4_E_UNAVAILABLE;
-    if (!pass_damage(l, f.from))
-        return follows ? T4_E_UNAVAILABLE : status;
+    if (!pass_damage(l, f.from, &is_out))
+        return follows || is_out ? T4_E_UNAVAILABLE : status;
     l->damage_end = l->gap_end;
     return T4_E_UNAVAILABLE;
 }
