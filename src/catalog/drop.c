@@ -491,10 +491,15 @@ static t4_status
 bury(struct work *w, const struct record *r, const struct family *f)
 {
     static const char *const for_standby[] = {"url", "path", "seal_key", "lineage"};
-    struct record last = {.json = json_object()};
-    int64_t revision = strtoll(member_text(r->json, "first_revision"), NULL, 16);
-    t4_status status;
+    struct record last = {0};
+    int64_t revision = 0;
+    /* An earlier attempt may have erased the registry, and then `f` lacks the branches. */
+    t4_status status =
+        stored_note_revision(w->catalog->set, r, f->place.store, &revision, &w->error);
 
+    if (status != T4_OK)
+        return status;
+    last.json = json_object();
     member_set_int(last.json, "version", RECORD_VERSION);
     member_set_text(last.json, "name", r->name);
     member_set_id(last.json, "id", r->tenant.id);
