@@ -882,7 +882,7 @@ counted_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
 static void
 flush_keys(struct model *m, unsigned first, unsigned last, size_t value_bytes)
 {
-    static const uint8_t value[2000];
+    static const uint8_t value[3000];
     struct version v = {.stamp = (uint64_t)++m->revision,
                         .create_revision = 1,
                         .value = slice_of(value, value_bytes)};
@@ -1061,6 +1061,28 @@ test_compaction_visits_written_keys(void **unused)
     mem_free(m);
 }
 
+/* A step meets more large values than it verifies at once, and a walk takes several turns. */
+static void
+test_compaction_of_a_large_engine(void **unused)
+{
+    struct model *m = counting_model();
+
+    (void)unused;
+    flush_keys(m, 0, 20999, 1);
+    for (int i = 0; i < 140; i++)
+        flush_keys(m, 999, 999, 3000);
+    mvcc_free(m->mvcc);
+    model_open(m, &(struct mvcc_state){0});
+    mvcc_compact(m->mvcc, m->revision);
+    work(m, 1000);
+    assert_int_equal(mvcc_compacted_physically(m->mvcc), m->revision);
+    assert_int_equal(records_in_engine(m), 21000);
+    mvcc_free(m->mvcc);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
 /* The engine is the bottleneck, so another flush is always due. */
 static void
 test_compaction_keeps_up_with_small_writes(void **unused)
@@ -1233,7 +1255,7 @@ flush_samples(struct mvcc *mvcc, size_t value_bytes)
 
 /* True if the compaction has stopped at the damage. */
 static bool
-compact_with_rot(const struct sample *victim, size_t value_bytes, bool is_second)
+compact_with_rot(const struct sample *victim, size_t value_bytes, bool walks_all)
 {
     struct model *m = mem_zalloc(sizeof *m);
     struct mvcc_options o = {
@@ -1253,9 +1275,9 @@ compact_with_rot(const struct sample *victim, size_t value_bytes, bool is_second
     assert_int_equal(mvcc_open(&o, &m->mvcc, &state, &error), T4_OK);
     flush_samples(m->mvcc, value_bytes);
     work(m, 1000);
-    if (is_second) { /* only the first compaction walks the whole engine */
-        mvcc_compact(m->mvcc, 1);
-        work(m, 1000);
+    if (walks_all) { /* a start forgets which keys were written */
+        mvcc_free(m->mvcc);
+        assert_int_equal(mvcc_open(&o, &m->mvcc, &state, &error), T4_OK);
     }
     rot.reports = 0;
     record_key_encode(&rot.key, slice_str(victim->ikey), (uint64_t)victim->revision);
@@ -1283,10 +1305,10 @@ test_no_delete_rests_on_a_damaged_record(void **unused)
     (void)unused;
     for (const struct sample *s = samples; s < samples + SAMPLES; s++)
         for (unsigned i = 0; i < 3 * 2 * 2; i++) {
-            bool is_second = i & 1;
+            bool walks_all = i & 1;
 
             rot.is_in_key = i & 2;
-            if (!compact_with_rot(s, sizes[i / 4], is_second) &&
+            if (!compact_with_rot(s, sizes[i / 4], walks_all) &&
                 (s->decides || rot.is_in_key))
                 fail_msg("variant %u of damage to %s at %d is not noticed", i, s->ikey,
                          (int)s->revision);
@@ -1305,6 +1327,7 @@ main(void)
         cmocka_unit_test(test_recent_keys_are_cached),
         cmocka_unit_test(test_a_watch_gets_what_its_write_has_read),
         cmocka_unit_test(test_compaction_visits_written_keys),
+        cmocka_unit_test(test_compaction_of_a_large_engine),
         cmocka_unit_test(test_compaction_keeps_up_with_small_writes),
         cmocka_unit_test(test_a_walk_outlasts_a_step_without_memory),
         cmocka_unit_test(test_no_delete_rests_on_a_damaged_record),
