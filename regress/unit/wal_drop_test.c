@@ -15,6 +15,7 @@
 #include <cmocka.h>
 #include <stdio.h>
 
+#include "base/log.h"
 #include "wal_world.h"
 
 #define SEGMENTS 7
@@ -207,17 +208,76 @@ needs_its_syncs(void **state)
 static void
 a_failed_deletion_stops_it(void **state)
 {
+    (void)state;
+    for (uint64_t n = 0; n < 4; n++) { /* each segment takes a deletion and a sync */
+        struct world w;
+
+        fill(&w);
+        simdisk_fail_at(w.disk, simdisk_operations(w.disk) + 1 + n, T4_E_IO);
+        assert_int_equal(drop(&w, w.count, 0), T4_E_IO);
+        assert_int_equal(wal_segments(w.wal), SEGMENTS - n / 2);
+        assert_int_equal(drop(&w, w.count, 0), T4_OK);
+        assert_int_equal(wal_segments(w.wal), 1);
+        assert_int_equal(world_boot(&w, w.count), T4_OK);
+        assert_string_equal(w.why, "");
+        world_free(&w);
+    }
+}
+
+/* Nothing goes before the start, and no segment before its entries are synced. */
+static void
+segments_in_use_stay(void **state)
+{
     struct world w;
 
     (void)state;
-    fill(&w);
-    simdisk_fail_at(w.disk, simdisk_operations(w.disk) + 3, T4_E_IO);
-    assert_int_equal(drop(&w, w.count, 0), T4_E_IO);
-    assert_int_equal(wal_segments(w.wal), SEGMENTS - 1);
+    world_init(&w, simdisk_new(1));
+    assert_int_equal(world_open(&w, 0), T4_OK);
+    assert_int_equal(drop(&w, UINT64_MAX, 0), T4_OK);
+    assert_int_equal(world_boot(&w, 0), T4_OK);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(world_write(&w, SIZES(19000, 19000, 19000)), T4_OK);
     assert_int_equal(drop(&w, w.count, 0), T4_OK);
-    assert_int_equal(wal_segments(w.wal), 1);
-    assert_int_equal(world_boot(&w, w.count), T4_OK);
-    assert_string_equal(w.why, "");
+    assert_true(wal_segments(w.wal) >= 3);
+    assert_int_equal(world_sync(&w), T4_OK);
+    world_free(&w);
+}
+
+static void
+note_flag(void *count, const char *name)
+{
+    *(int *)count += strstr(name, ".damaged") != NULL;
+}
+
+static void
+a_dropped_segment_leaves_no_trace(void **state)
+{
+    static struct metrics metrics;
+    struct t4_slice entry;
+    struct wal_reader *r;
+    struct world w;
+    uint64_t index;
+    size_t size;
+
+    (void)state;
+    fill(&w);
+    w.options.metrics = &metrics;
+    w.options.is_replicated = true; /* so that a reader flags the damage that it finds */
+    assert_int_equal(world_boot(&w, 0), T4_OK);
+    simdisk_file(w.disk, WORLD_DIR "/0000000000000001.wal", &size)[10000] ^= 1;
+    if (wal_reader_open_at(w.wal, 1, &r, &w.error) == T4_OK) {
+        assert_int_equal(wal_reader_next(r, UINT64_MAX, &index, &entry, &w.error),
+                         T4_E_CORRUPT);
+        wal_reader_close(r);
+    }
+    for (int dropped = 0; dropped < 2; dropped++) {
+        int flags = 0;
+
+        assert_int_equal(drop(&w, dropped ? w.count : 0, 0), T4_OK);
+        w.options.env->list(w.options.env->state, WORLD_DIR, note_flag, &flags, NULL);
+        assert_int_equal(flags, !dropped);
+        assert_int_equal(metric_get(&metrics, METRIC_WAL_SEGMENTS), wal_segments(w.wal));
+    }
     world_free(&w);
 }
 
@@ -263,7 +323,10 @@ main(void)
         cmocka_unit_test(survives_every_crash),
         cmocka_unit_test(needs_its_syncs),
         cmocka_unit_test(a_failed_deletion_stops_it),
+        cmocka_unit_test(segments_in_use_stay),
+        cmocka_unit_test(a_dropped_segment_leaves_no_trace),
     };
 
+    log_configure((enum log_level)0, LOG_FORMAT_TEXT); /* damage is expected */
     return cmocka_run_group_tests_name("wal_drop", tests, NULL, NULL);
 }
