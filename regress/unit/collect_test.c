@@ -363,13 +363,13 @@ check_round(enum runner runner)
 
 /* Adds objects that nothing names, as failed attempts of any term leave them. */
 static void
-add_orphans(uint64_t index)
+add_orphans(uint64_t index, int64_t revision)
 {
     char key[SST_KEY_BYTES + CHECKPOINT_KEY_BYTES];
     const uint8_t hash[SHA256_BYTES] = {1};
-    int64_t revision = manifest().newest.revision;
+    uint64_t newest = manifest().newest.term;
 
-    for (uint64_t term = 1; term <= 3; term++) {
+    for (uint64_t term = newest - 1; term <= newest + 1; term++) {
         checkpoint_key(key, term, revision, index);
         if (store_get(store, key).len == 0)
             store_put(store, key, slice_str("orphan"));
@@ -391,9 +391,9 @@ test_exactly_the_garbage_goes(void **unused)
         m = manifest();
         m.term += i / RUNNERS; /* a new leader has no checkpoint yet */
         put_manifest(m);
-        add_orphans(1);
+        add_orphans(branches[0].checkpoint.index, branches[0].checkpoint.revision);
         for (uint64_t index = m.newest.index - 1; index <= m.newest.index + 1; index++)
-            add_orphans(index);
+            add_orphans(index, m.newest.revision);
         check_round(i % RUNNERS);
         assert_true(i % RUNNERS == STANDBY || result.objects > 10);
     }
@@ -408,6 +408,7 @@ test_a_leader_follows_the_registry(void **unused)
         put_registry(10 - n, n);
         check_round(LEADER);
     }
+    store_remove(store, BRANCH "cluster"); /* so that only the counter tells */
     put_registry(8, 0);
     for (int i = 0; i < 2; i++) { /* it does not get used to an older version */
         assert_int_equal(run_round(LEADER), T4_OK);
@@ -432,6 +433,10 @@ do_harm(const char *key, enum harm harm)
     if (harm <= DAMAGED)
         return;
     assert_int_equal(archive_decode(old, &a), T4_OK);
+    other.cluster_id = a.cluster_id + (harm == OF_OTHER_CLUSTER);
+    other.lineage = a.lineage + (harm == OF_OTHER_LINEAGE);
+    other.begin = a.begin;
+    other.end = a.end;
     archive_begin(&object, &other);
     for (struct archive_slot *s = a.slot; s < a.slot + a.n; s++)
         if (s->skipped)
@@ -439,10 +444,6 @@ do_harm(const char *key, enum harm harm)
         else
             archive_add_segment(&object, &other, s,
                                 slice_of(old.data + s->offset, s->length));
-    other.cluster_id = a.cluster_id + (harm == OF_OTHER_CLUSTER);
-    other.lineage = a.lineage + (harm == OF_OTHER_LINEAGE);
-    other.begin = a.begin;
-    other.end = a.end;
     archive_end(&object, &other);
     store_put(store, key, buffer_slice(&object));
     archive_free(&a);
@@ -458,6 +459,7 @@ test_each_object_may_be_lost_damaged_or_foreign(void **unused)
     {
         bool is_archive = key_begins(key, "log/0"), is_slot = key_begins(key, "wal/0");
         unsigned harms = is_archive ? HARMS : is_slot ? 1 : DAMAGED + 1;
+        uint64_t first, last;
 
         if (!is_archive && !is_slot && !key_begins(key, "checkpoint/0") &&
             (!key_begins(key, "run/") || json_object_get(tidied, key) == NULL))
@@ -467,8 +469,12 @@ test_each_object_may_be_lost_damaged_or_foreign(void **unused)
             do_harm(key, harm);
             check_round(harm == DAMAGED ? LEADER : BY_HAND);
         }
-        if (is_archive && json_object_get(tidied, key) != NULL) {
-            set_store(tidied); /* without raw segments, it does not matter */
+        if (archive_key_parse(slice_str(key), &first, &last)) {
+            set_store(littered);
+            for (char slot[SLOT_KEY_BYTES]; first <= last; first++) {
+                slot_key(slot, first); /* without its raw slots, no round needs it */
+                store_remove(store, slot);
+            }
             do_harm(key, DAMAGED);
             check_round(BY_HAND);
         }
@@ -679,7 +685,7 @@ test_which_checkpoints_may_go(void **unused)
 static void
 test_a_full_list_keeps_its_restores(void **unused)
 {
-    struct manifest_object m = list_of(3 * 64, UINT64_C(0x5555555555555555));
+    struct manifest_object m = list_of(3 * 64, UINT64_C(0x3333333333333333));
 
     (void)unused;
     assert_int_equal(m.n_checkpoints, MANIFEST_CHECKPOINTS_MAX);
