@@ -404,7 +404,13 @@ test_a_leader_follows_the_registry(void **unused)
 {
     (void)unused;
     set_store(littered);
-    for (size_t n = 3; n > 0; n--) { /* what a branch has pinned goes after it */
+    branches[2].state = BRANCH_MAKING;
+    put_registry(3, 3);
+    branches[2].state = BRANCH_REMOVING;
+    assert_int_equal(run_round(LEADER), T4_OK);
+    assert_int_equal(result.paused, GC_HELD);
+    assert_int_equal(result.objects, 2); /* only the leftover folder */
+    for (size_t n = 3; n > 0; n--) {     /* what a branch has pinned goes after it */
         put_registry(10 - n, n);
         check_round(LEADER);
     }
