@@ -120,6 +120,7 @@ set_up(void **unused)
     set.place.object_store = fleet_url;
     set.place.data_dir = folder;
     set.fleet.enabled = true;
+    set.lead.sync_upload = false; /* so that no stall lets a lease run out */
     set.wal.segment_bytes = 1 << 20;
     set.wal.reserve_bytes = 0;
     node_options_default(&options);
