@@ -697,17 +697,38 @@ test_each_request_may_fail(void **unused)
             before = store_image(store);
             spy = (struct spy){.act = spy_deny, .at = n};
             if (purge() != T4_OK) {
-                most = n + 1;
                 if (member_bool(record()->json, "deleting"))
                     assert_int_equal(undrop(), T4_E_NOTFOUND);
                 else
                     assert_same_objects(store_image(store), json_copy(before));
                 assert_int_equal(purge(), T4_OK);
             }
-            assert_true(most > n || spy.requests < n);
+            most += spy.requests >= n;
             assert_deleted();
             json_decref(before);
         }
+}
+
+static t4_status
+remove_only_registry(char kind, struct t4_slice key)
+{
+    (void)key;
+    if (kind == 'r')
+        store_remove(store, REGISTRY_KEY);
+    return kind == 'r' ? T4_E_DENIED : T4_OK;
+}
+
+static void
+test_an_interrupted_deletion_knows_the_revisions_of_branches(void **unused)
+{
+    (void)unused;
+    begin();
+    assert_int_equal(drop(false), T4_OK);
+    spy.act = remove_only_registry;
+    assert_int_equal(purge(), T4_E_DENIED);
+    spy.act = NULL;
+    assert_int_equal(purge(), T4_OK);
+    assert_deleted();
 }
 
 /* --- undrop ------------------------------------------------------------------------- */
@@ -775,7 +796,7 @@ test_deleted_data_does_not_come_back(void **unused)
     spy.puts = 0;
     assert_int_equal(purge(), T4_OK);
     assert_int_equal(spy.puts, 0);
-    assert_int_equal(record()->state, RECORD_DELETED);
+    assert_deleted();
     record_free(&dropped);
 }
 
@@ -913,6 +934,7 @@ main(void)
         cmocka_unit_test(test_a_loss_after_the_drop),
         cmocka_unit_test(test_only_unused_data_is_deleted),
         cmocka_unit_test(test_only_own_objects_are_deleted),
+        cmocka_unit_test(test_an_interrupted_deletion_knows_the_revisions_of_branches),
         cmocka_unit_test(test_what_comes_back),
         cmocka_unit_test(test_deleted_data_does_not_come_back),
         cmocka_unit_test(test_which_database_a_request_means),
