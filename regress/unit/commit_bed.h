@@ -67,10 +67,10 @@ faulty_pread(void *state, struct env_file *file, void *data, size_t n, uint64_t 
 static inline t4_status
 faulty_datasync(void *state, struct env_file *file, struct error *error)
 {
+    while (disk.hangs && !disk.awaits_mark)
+        usleep(500);
     if (disk.awaits_mark)
         return env_posix()->datasync(state, file, error);
-    while (disk.hangs)
-        usleep(500);
     return test_datasync(state, file, error);
 }
 

@@ -233,6 +233,8 @@ test_a_read_waits_for_its_index(void **unused)
     append(5, 5005, 0, 4);
     assert_true(proof_end(&revision));
 
+    store_control("denied"); /* or it could take the lock from its silent leader */
+
     /* Wherever it waits, it ends after five seconds, or with a stop. */
     for (int stops = 0; stops <= 1; stops++) {
         proof_begin(&late[0]);

@@ -223,6 +223,7 @@ test_a_deposed_server_ends_its_waits(void **unused)
     (void)unused;
     prepare(RULE_OBJECT);
     start();
+    pass(0); /* a new leader may still be writing its rule into the lock */
     store_control("hold any " LOCK_KEY);
     change_lock(RIVAL);
     proof_begin(&proof);
@@ -349,6 +350,7 @@ test_a_write_waits_for_its_disk(void **unused)
         AWAIT(!nospace(&here) && !wal_wants_segment(here.node->core.wal));
         node_hold_sync(here.node, true);
         put_begin(&c, 2, false);
+        AWAIT(here.node->log_buffer.unsynced_bytes > 0);
         disk.is_full = true;
         node_hold_sync(here.node, false);
         AWAIT(wal_nospace(here.node->core.wal) || nospace(&here));
