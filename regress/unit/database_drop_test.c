@@ -48,6 +48,14 @@ note_event(void *unused, enum log_level level, const char *event)
     mutex_unlock(&events.lock);
 }
 
+static void
+forget_events(void)
+{
+    mutex_lock(&events.lock);
+    buffer_clear(&events.text);
+    mutex_unlock(&events.lock);
+}
+
 static bool
 has_event(const char *words, bool waits)
 {
@@ -322,9 +330,7 @@ begin(void)
         .op = SERVICE_DELETE_RANGE,
         .node.delete_range = {.key = slice_str("d"), .range_end = slice_str("e")}});
     create();
-    mutex_lock(&events.lock);
-    buffer_clear(&events.text);
-    mutex_unlock(&events.lock);
+    forget_events();
 }
 
 /* What may happen to a database. */
@@ -759,6 +765,10 @@ test_what_comes_back(void **unused)
         begin();
         happen(c->before);
         assert_int_equal(drop(true), T4_OK);
+        /* Late news of the drop would cancel the wake, and a request waits only 5 s for it. */
+        while (!follow_await(catalog, record()->revision))
+            continue;
+        forget_events();
         if (c->deleting > 0)
             edit_record("deleting", json_true());
         if (c->deleting == 1)
