@@ -54,6 +54,8 @@ static int64_t
 serve(const char *dir, const char *url, const char *format, unsigned n, size_t bytes)
 {
     static char value[1 << 20] = "precious";
+    /* Any other read fails if the store's thread stalls for 5 s. */
+    const t4_read_options local = {.size = sizeof local, .flags = T4_SERIALIZABLE};
     t4_options *o = t4_options_new();
     t4_error why = {0};
     int64_t version;
@@ -69,7 +71,7 @@ serve(const char *dir, const char *url, const char *format, unsigned n, size_t b
     while (n-- > 0)
         assert_int_equal(
             t4_put(db, t4_text("key"), t4_bytes(value, bytes), NULL, NULL, NULL), T4_OK);
-    assert_int_equal(t4_get(db, t4_text("key"), NULL, &kv, NULL), T4_OK);
+    assert_int_equal(t4_get(db, t4_text("key"), &local, &kv, NULL), T4_OK);
     version = kv->version;
     t4_free(kv);
     assert_int_equal(t4_close(db), T4_OK);
@@ -454,7 +456,7 @@ a_log_of_several_segments_arrives_whole(void **state)
     assert_true(lock.released && lock.data_format == last_lock.data_format);
     assert_registry_is_in_epoch();
     strcat(data, "-empty");
-    assert_int_equal(serve(data, old, *state, 0, 0), 8);
+    assert_int_equal(serve(data, old, *state, 1, 1), 9);
 }
 
 static void
