@@ -15,6 +15,8 @@
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -86,21 +88,33 @@ static void after_pause(void);
 
 /* --- time, chance and disks --------------------------------------------------------- */
 
-/* This replaces the C library's function.  Only waits for another thread take real time. */
+static _Thread_local struct timespec last_reading;
+
+/* A wait's length follows from the reading that gave its deadline, whatever stalls come between. */
+int
+clock_gettime(clockid_t clock, struct timespec *now)
+{
+    int result = (int)syscall(SYS_clock_gettime, clock, now);
+
+    if (clock == CLOCK_MONOTONIC)
+        last_reading = *now;
+    return result;
+}
+
+/* This too replaces the C library's function.  Only waits for another thread take real time. */
 int
 pthread_cond_timedwait(pthread_cond_t *c, pthread_mutex_t *m,
                        const struct timespec *until)
 {
     struct server *s = is_test_thread || was_refused ? acting : NULL;
     bool is_pause = s != NULL && c == &s->l->wake.c;
-    struct timespec now;
+    struct timespec now = last_reading;
     int64_t ms;
 
     if (s == NULL || (is_pause && s->l->sleeping))
         return pthread_cond_clockwait(c, m, CLOCK_MONOTONIC, until);
-    clock_gettime(CLOCK_MONOTONIC, &now);
     ms = (until->tv_sec - now.tv_sec) * 1000 + (until->tv_nsec - now.tv_nsec) / 1000000;
-    world.now_ns += (uint64_t)(ms > 0 ? ms + 1 : 1) * MILLISECOND;
+    world.now_ns += (uint64_t)(ms > 0 ? ms : 1) * MILLISECOND;
     was_refused = false;
     if (is_pause && world.now_ns > s->until_ns) {
         s->l->stopping = s->l->finish = true;

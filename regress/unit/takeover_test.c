@@ -747,8 +747,7 @@ play_step(const char *step)
     } else if (IS("sleep")) {
         world.now_ns += strtoul(words, NULL, 10) * SECOND;
     } else if (IS("took") && sscanf(words, "%u %u", &low, &high) == 2) {
-        /* A stall shortens a pause, so the last one may end that much later. */
-        assert_in_range(took_ns / MILLISECOND, low, high > 0 ? high + 600 : 0);
+        assert_in_range(took_ns / MILLISECOND, low, high);
     } else if (IS("says") || IS("once") || IS("never")) {
         low = (unsigned)times_said(0, words);
         if (IS("says") ? low == 0 : low != IS("once"))
