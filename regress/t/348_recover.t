@@ -392,6 +392,26 @@ def lost_twice(d):
 
 
 @case("single")
+def lost_fence(d):
+    east = d.world.primary
+    machine, = east.machines
+    slots = path_of(east.store) + "/wal+/*"
+    machine.stop()
+    fence = len(glob.glob(slots))
+    machine.start()
+    yield serves(d, machine), "a new term has one write"
+    machine.kill()
+    os.unlink(sorted(glob.glob(slots))[fence])
+    yield d.world.t4("verify", "--object-store=" + east.store).returncode != 0, "without its fence, the store does not pass a check"
+    plan = look(d, east.store)
+    yield commands(plan) == [("run", "store", "repair")], "the plan has the fence made anew", plan
+    machine.swap_disk()
+    d.world.t4(*plan["steps"][0]["words"], "--leadership-lease=1s")
+    machine.start()
+    yield serves(d, machine), "and an empty disk then has that write"
+
+
+@case("single")
 def lost_restore(d):
     east = d.world.primary
     restore_in_place(d)

@@ -125,9 +125,9 @@ segment_decode(struct t4_slice object, struct segment *s)
 }
 
 bool
-segment_was_sent_after(const struct segment *s, uint64_t index)
+segment_was_sent_after(const struct segment *s, uint64_t term, uint64_t index)
 {
-    return s->committed < s->first_index && s->committed > index;
+    return s->term > term || (s->committed < s->first_index && s->committed > index);
 }
 
 void

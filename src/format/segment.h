@@ -39,10 +39,11 @@ void segment_encode(struct buffer *out, const struct segment *s);
 t4_status segment_decode(struct t4_slice object, struct segment *s);
 
 /*
- * Was the segment that follows entry `index` stored when this one was sent?  Also false
- * for segments written by t4 0.1.0, which did not record it.
+ * Was the slot after a log's end filled when this segment was sent?  The log ends with entry
+ * `index`, and `term` is the highest in it, fences included.  A later term sends nothing before
+ * its fence is stored.  Within a term, segments of t4 0.1.0 do not tell.
  */
-bool segment_was_sent_after(const struct segment *s, uint64_t index);
+bool segment_was_sent_after(const struct segment *s, uint64_t term, uint64_t index);
 
 /* May the segment follow entry `index`?  A restore skips one, and raises the generation. */
 static inline bool

@@ -615,6 +615,8 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     bool is_repairable =
         is_ours &&
         (own->state == STATE_DAMAGED ||
+         (own->has_lost_fence && own->state == STATE_SOUND &&
+          inventory_check_store(p->inventory, p->primary, NULL)->repairs > 0) ||
          (own->state == STATE_ROOTLESS &&
           !(own->has_reseed_mark && best_directory(p, "") != NULL) &&
           inventory_check_store(p->inventory, p->primary, NULL)->problems == 0 &&
@@ -698,7 +700,8 @@ refill_hosted(struct recovery_plan *p)
 
         if (d->name[0] != '\0' && d->state == STATE_SOUND && refill_set_back(p, d))
             return true;
-        needs_repair |= d->state != STATE_SOUND && d->state != STATE_SILENT;
+        needs_repair |=
+            d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
         needs_reseed |= is_gone(d) && best != NULL;
         only_directory_has_all |=
             d->state == STATE_EMPTY && best != NULL && p->standby != NULL &&

@@ -520,7 +520,7 @@ may_have_overtaken(const struct log_walk *l, uint64_t slot, const struct segment
         slot <= v->manifest.barrier)
         return true;
     return !v->leader.released && slot - l->hole < WINDOW_MAX &&
-           !segment_was_sent_after(s, l->walk.at.last_index);
+           !segment_was_sent_after(s, l->walk.at.term, l->walk.at.last_index);
 }
 
 static t4_status

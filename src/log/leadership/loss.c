@@ -277,20 +277,25 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
 
         slot_key(key, f->behind[i]);
         status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, &object, error);
+        if (status == T4_E_NOTFOUND && l->options.set.accept_loss) {
+            note_known(f, f->tail.last_index + 1, 0, f->behind[i],
+                       "%s is listed, but missing", key);
+            status = T4_OK;
+            continue;
+        }
         if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK)
             continue;
         f->n_fences += s.fence;
         if (s.fence || s.term < f->tail.term)
             continue; /* no evidence, or a leftover */
-        /* A later term's segment was sent only after its fence had filled the gap. */
-        if (!released && s.term == f->tail.term && f->behind[i] - f->free < WINDOW_MAX &&
-            !segment_was_sent_after(&s, f->tail.last_index))
+        if (!released && f->behind[i] - f->free < WINDOW_MAX &&
+            !segment_was_sent_after(&s, f->tail.term, f->tail.last_index))
             continue;
         note_known(f, s.last_index, 0, f->behind[i], "%s exists and was written after it",
                    key);
     }
     buffer_free(&object);
-    /* If it was archived meanwhile, the next listing lacks it too. */
+    /* It may be the only proof.  If it was archived meanwhile, the next listing lacks it too. */
     return status == T4_E_NOTFOUND ? (error->status = T4_E_UNAVAILABLE) : status;
 }
 
@@ -959,7 +964,8 @@ pass_damage(struct leadership *l, struct chain_floor from, bool *is_out)
 
     if (f.from.next_slot < m->newest.place.next_slot) {
         remember_checkpoint(l);
-        if (!l->is_clustered)
+        /* A place beyond it may be the only proof of a loss. */
+        if (!l->is_clustered && l->memory.place.next_slot < m->newest.place.next_slot)
             join_skip_to_checkpoint(l);
         l->gap_end = m->newest.place.next_slot;
         return true;

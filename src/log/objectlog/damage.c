@@ -199,7 +199,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     char after[SLOT_KEY_BYTES] = "wal/";
     struct listed_slots listed = {.end = e};
     struct segment newest = {0}; /* only its numbers stay valid */
-    uint64_t marked_term = 0;
+    uint64_t marked_term = 0, fenced_term = 0, resumes_at = UINT64_MAX;
     t4_status status;
 
     *e = (struct chain_end){.intact = m->floor, .revision = 1};
@@ -219,6 +219,12 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
         status = read_slot(c, slot, &state, &s, error);
         if (status == T4_OK && state != SLOT_DAMAGED && s.term > e->highest_term)
             e->highest_term = s.term;
+        if (status == T4_OK && state != SLOT_DAMAGED && slot < e->first &&
+            s.term > fenced_term)
+            fenced_term = s.term;
+        if (status == T4_OK && state == SLOT_SEGMENT && slot > e->first &&
+            s.first_index < resumes_at)
+            resumes_at = s.first_index;
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
             newest = s;
@@ -243,8 +249,12 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     }
     /* The leader that put the marks may have gone on in a free slot below them. */
     e->is_marked = marked_term > e->intact.term;
-    e->has_proven_gap = !newest.fence && newest.term >= e->intact.term &&
-                        segment_was_sent_after(&newest, e->intact.last_index);
+    e->has_proven_gap =
+        !newest.fence && newest.term >= e->intact.term &&
+        segment_was_sent_after(
+            &newest, fenced_term > e->intact.term ? fenced_term : e->intact.term,
+            e->intact.last_index);
+    e->has_empty_gap = resumes_at == e->intact.last_index + 1;
     buffer_free(&listed.numbers);
     buffer_free(&c->object);
     return status;

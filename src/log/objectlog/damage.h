@@ -38,8 +38,10 @@ struct chain_end {
     /* The chain before them.  Its hash is not set. */
     struct chain_floor intact;
     int64_t revision;
-    uint64_t known_index;  /* the newest entry of any intact segment */
-    bool has_proven_gap;   /* one was sent only after a missing slot had been filled */
+    uint64_t known_index; /* the newest entry of any intact segment */
+    bool has_proven_gap;  /* one was sent only after a missing slot had been filled */
+    bool
+        has_empty_gap; /* one continues the log, so the slots before it held only fences */
     uint64_t highest_term; /* of the intact slots */
     uint64_t last_term; /* of the intact segments after all damage; 0: there are none */
 };

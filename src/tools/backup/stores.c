@@ -144,7 +144,6 @@ pair_set_direction(struct backup_pair *p, struct object_store *from,
                                  .target = to,
                                  .timeout_ns = b->options.set->lead.timeout_ns,
                                  .memory_bytes = MEMORY_BYTES,
-
                                  .extras = from == b->catalog ? of_catalog : of_tenant,
                                  .copied = count_object,
                                  .arg = b});
