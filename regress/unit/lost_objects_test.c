@@ -529,9 +529,9 @@ static struct repair_result told;
 static void
 tell(void *arg, const char *database, enum repair_news kind, const char *text)
 {
-    SAY("%s %s\n", (const char *[]){"repair", "note", "BAD"}[kind], text);
+    SAY("%s %s\n", (const char *[]){"repair", "note", "BAD", "BAD"}[kind], text);
     told.changes += kind == REPAIR_CHANGE;
-    told.losses += kind == REPAIR_LOSS;
+    told.losses += kind >= REPAIR_LOSS;
 }
 
 static void
