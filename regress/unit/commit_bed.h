@@ -21,6 +21,7 @@
     } while (0)
 
 static struct place here;
+static const char *engine_kind = "memory";
 static struct object_store *bucket; /* the node's store, without its faults */
 static _Atomic unsigned deposals, vacancies, handovers, lock_wishes;
 
@@ -201,7 +202,7 @@ count_deposal(void *arg, const struct error *why)
 static inline void
 prepare(enum commit_rule rule)
 {
-    place_init(&here, "memory");
+    place_init(&here, engine_kind);
     disk = (struct test_disk){0};
     deposals = vacancies = handovers = lock_wishes = 0;
     test_env.boot_ns = still_boot_ns;

@@ -5,15 +5,19 @@
  */
 #include "commit_bed.h"
 
+#include <glob.h>
+
 #include "data/watch/watch_int.h"
 #include "format/segment.h"
 
 #define PEER 42u
 
 static struct peer_news news; /* what the peer tells */
+static struct t4_slice value; /* of the keys that it puts */
 static _Atomic uint64_t acknowledged, synced_term, read_id;
 static _Atomic unsigned elections;
 COUNTING(count_election, elections)
+static void (*hear_of_copy)(uint64_t peer, struct catchup_message m);
 
 /* --- the peer ----------------------------------------------------------------------- */
 
@@ -26,9 +30,12 @@ position(uint64_t term, uint64_t index)
 static void
 hear(void *arg, uint64_t peer, struct t4_slice message)
 {
+    struct catchup_message part;
     struct peer_message m;
 
-    (void)arg, (void)peer;
+    (void)arg;
+    if (catchup_message_decode(message, &part))
+        hear_of_copy(peer, part);
     if (peer_message_decode(message, &m) != T4_OK)
         return;
     if (m.msg.kind == MSG_ACK && m.msg.matched)
@@ -58,7 +65,7 @@ say(struct cluster_msg m, unsigned n)
         entry_encode_head(&entry, &(struct entry){i, m.term, (int64_t)i + 1,
                                                   .kind = ENTRY_NORMAL, .mutations = 1});
         entry_add(&entry,
-                  &(struct mutation){SPACE_KEYS, .key = slice_str(key),
+                  &(struct mutation){SPACE_KEYS, .key = slice_str(key), .value = value,
                                      .create_revision = (int64_t)i + 1, .version = 1});
         segment_entry_append(&message, buffer_slice(&entry));
     }
@@ -458,6 +465,342 @@ test_what_a_server_makes_of_the_lock(void **unused)
     }
 }
 
+/* --- copying a peer's data ---------------------------------------------------------- */
+
+enum { OFFER, RECORDS, ENTRIES, END, PARTS, OTHER = 41 };
+/* The first test records their bodies for the others.  Then comes that of the last answer. */
+static struct buffer part[PARTS + 1];
+static struct copy_description copy;
+static _Atomic enum catchup_kind last_kind;
+static _Thread_local uint8_t seed, time_flies;
+
+static void
+deliver(uint64_t peer, struct catchup_message m)
+{
+    struct buffer message = {0};
+
+    catchup_message_encode(&message, &m);
+    CHECK(node_peer_message(here.node, peer, buffer_slice(&message)));
+    buffer_free(&message);
+}
+
+static void
+keep_answer(uint64_t peer, struct catchup_message m)
+{
+    (void)peer, last_kind = m.kind;
+    key_assign(&part[PARTS], m.body);
+}
+
+/* Returns the number of the part that answers, or -1 for a refusal. */
+static int
+ask(uint64_t peer, uint64_t id, uint64_t number, uint64_t generation, uint64_t least)
+{
+    struct buffer wish = {0};
+
+    copy_description_append(
+        &wish, &(struct copy_description){.generation = generation, .last = least});
+    deliver(peer, (struct catchup_message){CATCHUP_ASK, id, number, buffer_slice(&wish)});
+    buffer_free(&wish);
+    last_kind = 0;
+    catchup_source_turn(&here.node->core.member->catchup);
+    return (int)last_kind - CATCHUP_OFFER;
+}
+
+/* It gives each new database the same ids. */
+static void
+seeded_random(void *state, void *out, size_t n)
+{
+    env_posix()->random(state, out, n);
+    if (seed != 0)
+        memset(out, seed++, n);
+}
+
+static void
+prepare_voter(void)
+{
+    engine_kind = "lmdb";
+    prepare_member();
+    engine_kind = "memory";
+    test_env.random = seeded_random;
+    seed = 1;
+    here.options.wants_majority = true;
+    here.options.database.data_format = DATA_FORMAT_VOTES - 1;
+}
+
+/* The engine has three entries, the store two, and the log six, of which five are committed. */
+static void
+test_a_source_sends_what_is_committed(void **unused)
+{
+    enum { GOES_ON, SKIPS, CLOSES, BEGINS_ANEW, IS_SILENT, RESTORED, FETCHES, EVENTS };
+    static char large[65536 + 1024]; /* it fills the memtable */
+    struct member *m;
+
+    (void)unused;
+    prepare_voter();
+    hear_of_copy = keep_answer;
+    start_follower();
+    m = here.node->core.member;
+    lazy_stop(&m->catchup.source); /* ask() takes its turns */
+    assert_int_equal(ask(PEER, 1, 0, 1, 1), -1);
+    news.data_format = DATA_FORMAT_VOTES;
+    news.place = (struct chain_floor){.next_slot = 9, .term = 5, .last_index = 2};
+    news.covered = 1;
+    value = slice_of(large, sizeof large);
+    append(5, 5002, 1, 3);
+    value = (struct t4_slice){0};
+    AWAIT(mvcc_flushed_index(m->core->mvcc) == 3 && m->publication->covered == 1);
+    node_peer_up(here.node, OTHER);
+    append(5, 5003, 3, 5);
+    AWAIT(acknowledged == 5006 && status_now().index == 5);
+    for (int i = 0; i < 2 * PARTS; i++) { /* each answer is lost once */
+        assert_int_equal(ask(PEER, 1, i / 2, 1, 5), i / 2);
+        key_assign(&part[i / 2], buffer_slice(&part[PARTS]));
+        assert_int_equal(ask(OTHER, 1, 0, 0, 99), OFFER);
+    }
+    assert_true(copy_description_decode(buffer_slice(&part[END]), &copy));
+    assert_true(copy.base == 1 && copy.flushed == 3 && copy.last == 5);
+
+    store_control("outage"); /* or it could take the lock from its silent leader */
+    assert_true(ask(PEER, 2, 0, 1, 6) == -1 && ask(PEER, 2, 0, 2, 1) == -1);
+    assert_int_equal(ask(PEER, 2, 0, 0, UINT64_MAX), -1); /* malformed */
+    for (int event = 0; event < EVENTS; event++) {
+        assert_int_equal(ask(PEER, 10 + event, 0, 1, 5), OFFER);
+        if (event == CLOSES)
+            deliver(PEER, (struct catchup_message){CATCHUP_CLOSE, .id = 10 + event});
+        if (event == BEGINS_ANEW)
+            assert_int_equal(ask(PEER, 3, 0, 1, 5), OFFER);
+        clock_ahead += CATCHUP_SILENCE_NS - (event != IS_SILENT);
+        catchup_source_turn(&m->catchup);
+        mutex_lock(&m->lock);
+        m->own.generation += event == RESTORED;
+        mutex_unlock(&m->lock);
+        m->catchup.is_fetching = event == FETCHES;
+        assert_int_equal(ask(PEER, 10 + event, 1 + (event == SKIPS), 0, 0),
+                         event == GOES_ON ? RECORDS : -1);
+    }
+    clean_up(0);
+}
+
+/* The flaws of any part, and then those of a description. */
+enum { WHOLE, REFUSED, LOST_ONCE, SILENT, CUT, MISPLACED, NO_ROOM, CLUSTER };
+enum { LINEAGE = CLUSTER + 1, FORMAT, BASE, FLUSHED, PLACE, TERM, SWITCHING, HASH, LONG };
+static _Atomic unsigned flaw, flawed_part, attempts[2], questions;
+
+static uint64_t
+flying_boot_ns(void *state)
+{
+    clock_ahead += time_flies ? 4 * SECOND : 0;
+    return still_boot_ns(state);
+}
+
+static t4_status
+scarce_space(void *state, const char *path, uint64_t *bytes, struct error *error)
+{
+    *bytes = copy.bytes + copy.bytes / 8 - 1;
+    return flaw == NO_ROOM && strcmp(strrchr(path, '/'), "/engine") == 0
+               ? T4_OK
+               : env_posix()->free_space(state, path, bytes, error);
+}
+
+/* Plays the source of the test above.  Refusals that concern something else follow each part. */
+static void
+send_part(uint64_t peer, struct catchup_message m)
+{
+    unsigned f = m.number == flawed_part ? flaw : WHOLE;
+    struct copy_description d = copy;
+    struct buffer text = {0};
+
+    last_kind = m.kind;
+    time_flies =
+        m.kind == CATCHUP_ASK && (f == SILENT || (f == LOST_ONCE && questions++ == 0));
+    if (m.kind != CATCHUP_ASK || time_flies)
+        return;
+    attempts[peer == OTHER] += m.number == 0;
+    d.cluster_id += f == CLUSTER;
+    d.lineage += f == LINEAGE;
+    d.data_format += f == FORMAT ? 100 : 0;
+    d.base += f == BASE ? 3 : 0;
+    d.place.last_index += f == PLACE ? 4 : 0;
+    d.flushed += f == FLUSHED ? 3 : 0;
+    d.last_term = f == TERM;
+    d.is_switching = f == SWITCHING;
+    d.hash += f == HASH;
+    d.last += f == LONG;
+    copy_description_append(&text, &d);
+    m.kind = f == REFUSED ? CATCHUP_CLOSE
+                          : CATCHUP_OFFER + (m.number + (f == MISPLACED)) % PARTS;
+    m.body = buffer_slice(m.number == OFFER || m.number == END ? &text : &part[m.number]);
+    m.body.len -= f == CUT;
+    deliver(peer, m);
+    deliver(peer + 9, (struct catchup_message){CATCHUP_CLOSE, m.id, .number = m.number});
+    deliver(peer, (struct catchup_message){CATCHUP_CLOSE, m.id + 2, .number = m.number});
+    deliver(peer, (struct catchup_message){CATCHUP_CLOSE, m.id, .number = m.number + 1});
+    buffer_free(&text);
+}
+
+/* It has n entries of one term, and has lost its leader and the store. */
+static void
+start_receiver(uint64_t term, unsigned n, uint64_t commit)
+{
+    prepare_voter();
+    test_env.boot_ns = flying_boot_ns;
+    test_env.free_space = scarce_space;
+    hear_of_copy = send_part;
+    flaw = attempts[0] = attempts[1] = 0;
+    start();
+    join(false);
+    append(term, 0, n, commit);
+    AWAIT(acknowledged == position(term, n) && status_now().index == commit);
+    store_control("outage");
+    clock_ahead += 9 * SECOND;
+    say((struct cluster_msg){MSG_READ_OK, .term = term}, 0);
+}
+
+static t4_status
+receive(void)
+{
+    return catchup_receive(&here.node->core.member->catchup, PEER, 2, &(uint64_t){0},
+                           &(struct error){0});
+}
+
+static size_t
+count_files(const char *pattern)
+{
+    char path[PATH_MAX + 32];
+    glob_t found = {0};
+    size_t n;
+
+    snprintf(path, sizeof path, "%s/%s", here.bed.dir, pattern);
+    n = glob(path, 0, NULL, &found) == 0 ? found.gl_pathc : 0;
+    globfree(&found);
+    return n;
+}
+
+static void
+test_a_flawed_copy_leaves_nothing_behind(void **unused)
+{
+    t4_status status;
+
+    (void)unused;
+    start_receiver(5, 2, 1);
+    for (flaw = REFUSED; flaw <= LONG; flaw++)
+        for (flawed_part = 0; flawed_part < PARTS; flawed_part++) {
+            if ((flaw >= CLUSTER && flawed_part != END) ||
+                ((flaw == LOST_ONCE || flaw == SILENT) && flawed_part != RECORDS))
+                continue;
+            status = receive();
+            assert_int_equal(last_kind, CATCHUP_CLOSE);
+            assert_int_equal(status == T4_OK, flaw == LOST_ONCE);
+            assert_int_equal(status == T4_E_NOTFOUND,
+                             flaw == REFUSED && flawed_part == OFFER);
+            if (flaw == LOST_ONCE)
+                catchup_discard(&here.node->core);
+            assert_int_equal(count_files("*incoming") + count_files(ENGINE_INCOMING), 0);
+        }
+    for (int fd = 0; fd < 256; fd++) {
+        char link[32], file[PATH_MAX] = "";
+
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        CHECK(readlink(link, file, PATH_MAX - 1) < 0 || !strstr(file, "incoming"));
+    }
+    assert_int_equal(status_now().data_format, DATA_FORMAT_VOTES);
+    clean_up(0);
+}
+
+static void
+test_what_stays_of_the_old_log(void **unused)
+{
+    static const struct {
+        unsigned term, entries, commit, last, is_saved;
+        const char *lost; /* before the restart */
+    } cases[] = {
+        {5, 2, 1, 5, false, "/wal"},
+        {5, 7, 1, 7, false, NULL}, /* its entries continue the copy */
+        {4, 7, 0, 5, true, NULL},  /* they belong to another leader */
+        {9, 2, 0, 5, false, NULL}, /* its promise stays */
+        {5, 2, 1, 2, false, "/wal.incoming"},
+    };
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        unsigned term = cases[i].term > 5 ? cases[i].term : 5, last = cases[i].last;
+        char keys[] = "5001 5002 5003 5004 5005 5006 5007 ";
+
+        start_receiver(cases[i].term, cases[i].entries, cases[i].commit);
+        assert_int_equal(receive(), T4_OK);
+        stop_in_term(term);
+        if (cases[i].lost != NULL)
+            place_remove(&here, cases[i].lost);
+        store_control("");
+        start();
+        assert_int_equal(wal_last_index(here.node->core.wal), last);
+        assert_int_equal(status_now().term, term);
+        assert_int_equal(count_files("*/wal"), cases[i].is_saved);
+        assert_int_equal(count_files("*incoming") + count_files(WAL_INCOMPLETE), 0);
+        join(false);
+        append(term, 5000 + last, 0, last);
+        AWAIT(status_now().index == last);
+        keys[5 * last] = '\0';
+        check_keys(keys);
+        clean_up(0);
+    }
+}
+
+/* The leader says again that it lacks our next entry.  True once the server gives this reason. */
+static bool
+is_behind_because(const char *why)
+{
+    struct cluster_msg m = {MSG_APPEND, .term = 5, .prev = 9, .install = true};
+    struct node_cluster_view view;
+
+    usleep(5000);
+    say(m, 0);
+    node_cluster_look(here.node, &view);
+    return strstr(view.why, why) != NULL;
+}
+
+static void
+test_a_server_that_is_behind_picks_a_source(void **unused)
+{
+    (void)unused;
+    start_receiver(5, 2, 1);
+    node_peer_up(here.node, OTHER);
+    flaw = NO_ROOM;
+    AWAIT(is_behind_because("MiB more"));
+    flaw = WHOLE;
+    for (unsigned looks = requests("head"), i = 1; i <= 2; i++)
+        AWAIT(requests("head") >= looks + i); /* it pauses, and then asks the other */
+    assert_true(attempts[0] == 1 && attempts[1] == 0 && vacancies == 0);
+    clock_ahead += SECOND;
+    AWAIT(vacancies == 1);
+    assert_true(attempts[0] == 1 && attempts[1] == 1 && count_files("incoming") == 1);
+    clean_up(0);
+}
+
+/* A leader adopts it.  A follower that must fetch from a store of an unknown format exits. */
+static void
+test_the_lock_gets_a_newer_format(void **unused)
+{
+    (void)unused;
+    for (int leads = 0; leads <= 1; leads++) {
+        struct lock_object lock;
+
+        prepare_member();
+        here.options.database.data_format = 4;
+        start();
+        join(leads);
+        AWAIT(!leads || (elections == 1 && put(&here, 1, 10, 0) == ETCD_OK &&
+                         has_judged(here.node->core.member, &(enum reaction){0})));
+        lock = stored_lock();
+        lock.data_format = leads ? 5 : 100;
+        store_lock(lock);
+        clock_ahead += leads ? 3 * SECOND : 0;
+        AWAIT(leads ? status_now().data_format == 5
+                    : is_behind_because("") && here.fatals == 1);
+        clean_up(!leads);
+    }
+}
+
 int
 main(void)
 {
@@ -468,6 +811,11 @@ main(void)
         cmocka_unit_test(test_a_follower_takes_the_leaders_news),
         cmocka_unit_test(test_a_leader_steps_down),
         cmocka_unit_test(test_what_a_server_makes_of_the_lock),
+        cmocka_unit_test(test_a_source_sends_what_is_committed),
+        cmocka_unit_test(test_a_flawed_copy_leaves_nothing_behind),
+        cmocka_unit_test(test_what_stays_of_the_old_log),
+        cmocka_unit_test(test_a_server_that_is_behind_picks_a_source),
+        cmocka_unit_test(test_the_lock_gets_a_newer_format),
     };
 
     node_bed_init();
