@@ -85,6 +85,7 @@ static _Thread_local bool is_test_thread, was_refused;
 /* The test defines these.  A request is named like "put:leader-lock" or "get:slot3". */
 static t4_status before_request(const char *name);
 static void after_pause(void);
+static void before_storing(const struct t4_put *put);
 
 /* --- time, chance and disks --------------------------------------------------------- */
 
@@ -273,6 +274,7 @@ store_put(struct t4_store *s, struct t4_call *c, const struct t4_put *put,
             ? !exists || !slice_equal(put->if_match, slice_str(info->tag))
             : exists && put->condition == T4_PUT_IF_ABSENT)
         return T4_E_PRECONDITION;
+    before_storing(put);
     return describe(keep(&world.bucket, put->key, put->body), info);
 }
 
@@ -328,6 +330,17 @@ open_bucket(struct env *env, const char *url)
 
 /* --- what a node would do ----------------------------------------------------------- */
 
+static int64_t
+compacted_by(struct byte_reader r)
+{
+    struct mutation m = {0};
+
+    while (!slice_equal(m.key, slice_str(COMPACTED_KEY)))
+        assert_true(entry_next(&r, &m));
+    r = reader_of(m.value);
+    return (int64_t)reader_varint(&r);
+}
+
 static t4_status
 apply_entry(void *state, uint64_t index, struct t4_slice bytes, struct error *error)
 {
@@ -343,6 +356,7 @@ apply_entry(void *state, uint64_t index, struct t4_slice bytes, struct error *er
         assert_int_equal(e.reset.base_revision, t->revision);
         assert_int_equal(e.origin.via != VIA_NONE, world.format >= DATA_FORMAT_ORIGINS);
         assert_true(e.reset.generation > 1 && e.reset.generation >= t->generation);
+        assert_true(e.compact_revision == e.revision && compacted_by(r) == e.revision);
         t->generation = e.reset.generation;
         t->jumped_to = e.revision;
     }

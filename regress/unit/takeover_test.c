@@ -179,6 +179,8 @@ edit_lock(const char *words)
     lock.term = number_in(words, "term=", lock.term);
     lock.lease_ms = number_in(words, "lease=", lock.lease_ms);
     lock.released_index = number_in(words, "index=", lock.released_index);
+    lock.released_revision =
+        (int64_t)number_in(words, "revision=", (uint64_t)lock.released_revision);
     lock.data_format = (uint32_t)number_in(words, "format=", lock.data_format);
     if (has(words, "foreign"))
         lock.holder = 99;
@@ -312,6 +314,66 @@ harm_log(struct server *s, char letter, bool whole)
     }
 }
 
+/* --- what a server may store -------------------------------------------------------- */
+
+static const char
+    *_Atomic broken_rule; /* uploads have threads, which cannot fail a test */
+
+#define RULE(condition) ((condition) ? (void)0 : (void)(broken_rule = #condition))
+
+/* Only its put id tells a writer whose response was lost that an object is its own. */
+static bool
+is_new_id(const uint8_t *id, const uint8_t *old)
+{
+    return memcmp(id, old, PUT_ID_BYTES / 2) != 0;
+}
+
+static void
+check_new_lock(const struct server *s, struct t4_slice body)
+{
+    struct lock_object old = {0}, new = {0};
+    bool has_old = READ(lock, LOCK_KEY, &old), has_lease;
+
+    RULE(lock_decode(body, &new) == T4_OK);
+    RULE(new.counter > old.counter &&is_new_id(new.put_id, old.put_id));
+    RULE(new.term >= old.term &&new.data_format >= old.data_format);
+    RULE(new.released_revision >= old.released_revision);
+    if (!has_old || new.claimant != 0 || new.n_members > 0)
+        return;
+    has_lease = new.rule == RULE_OBJECT && !new.released;
+    RULE(new.is_watched == (has_lease && new.data_format >= DATA_FORMAT_CLAIMS));
+    RULE(has_lease || new.lease_ms == 0);
+    if (has_lease && old.rule == RULE_LOCAL && s != NULL)
+        RULE(new.lease_ms == 6000 || s->l->options.rule == RULE_LOCAL);
+    if (new.term == old.term || s == NULL)
+        return;
+    RULE(new.holder == s->dir.incarnation &&strcmp(new.address, s->l->address) == 0);
+    RULE(new.data_format >= s->l->ids.data_format);
+}
+
+static void
+before_storing(const struct t4_put *put)
+{
+    static struct manifest_object old, new;
+    struct segment s = {0};
+
+    if (is_sweeping)
+        return;
+    if (slice_equal(put->key, slice_str(LOCK_KEY))) {
+        check_new_lock(acting, put->body);
+    } else if (slice_equal(put->key, slice_str(MANIFEST_KEY))) {
+        RULE(manifest_decode(put->body, &new) == T4_OK);
+        if (READ(manifest, MANIFEST_KEY, &old))
+            RULE(new.counter > old.counter &&is_new_id(new.put_id, old.put_id) &&
+                 new.term >= old.term &&new.barrier >= old.barrier);
+    } else if (slot_key_parse(put->key, &(uint64_t){0})) {
+        RULE(segment_decode(put->body, &s) == T4_OK && s.cluster_id == CLUSTER);
+        if (s.fence && acting != NULL && s.term == acting->l->memory.term &&
+            put->condition == T4_PUT_IF_ABSENT)
+            RULE(is_new_id(s.put_id, (uint8_t[PUT_ID_BYTES]){0}));
+    }
+}
+
 /* --- starts ------------------------------------------------------------------------- */
 
 static t4_status
@@ -374,6 +436,42 @@ run(struct server *s, const char *flags)
     return run(s, flags);
 }
 
+/* The place must name the last segment with entries before it, unless that one is gone. */
+static void
+check_place(const struct chain_floor *place)
+{
+    struct segment s;
+    char slot[24];
+
+    for (uint64_t i = place->next_slot; i-- > manifest.floor.next_slot;) {
+        sprintf(slot, "%u", (unsigned)i);
+        if (!READ(segment, slot, &s))
+            return;
+        assert_true(s.term <= place->term);
+        if (sha256_is(body_of(slot), place->hash))
+            return;
+        assert_true(s.fence || s.term < place->term || s.last_index > place->last_index);
+    }
+}
+
+/* What the next start will find in store-memory. */
+static void
+check_memory(struct server *s)
+{
+    static struct leadership next;
+    const struct store_memory *m = &next.memory;
+
+    next.options.env = &s->env, next.data_dir = s->l->data_dir;
+    OK(store_memory_read(&next, IGNORED));
+    assert_string_equal(m->url, object_url(s->store));
+    assert_true(m->incarnation == s->dir.incarnation && m->cluster_id == CLUSTER &&
+                m->lineage == s->dir.lineage);
+    assert_true(m->led_term == s->acquired.term && !m->joining);
+    /* A change of the rule and an accepted loss each write the lock once more. */
+    assert_in_range(lock.counter - m->lock_counter, 0, 2);
+    assert_memory_equal(&m->place, &s->acquired.place, sizeof m->place);
+}
+
 /* What leadership.h and the manual promise of every start that succeeds. */
 static void
 check_start(struct server *s, const char *flags, const struct state *t, uint64_t old_term)
@@ -389,10 +487,14 @@ check_start(struct server *s, const char *flags, const struct state *t, uint64_t
     if (a->all_leases_full)
         assert_true(t->jumped_to == t->revision && t->revision > world.issued);
     assert_true(s->dir.format >= lock.data_format);
+    if (!is_sweeping)
+        check_place(&a->place);
     if (!s->l->is_clustered || has(flags, "wins"))
         assert_true(a->term > old_term && a->term >= t->eras.term);
     if (!is_single)
         return;
+    if (!is_sweeping)
+        check_memory(s);
     OK(leadership_recall(&s->env, "/d", &memory, IGNORED));
     assert_true(a->object_frontier == log_end(s) && a->object_revision == t->revision);
     assert_true(lock.term == a->term && manifest.term == a->term &&
@@ -430,6 +532,64 @@ describe_saved_tails(struct server *s, struct buffer *out)
     }
 }
 
+static struct names
+files_of(const struct server *s)
+{
+    struct names names = {0};
+
+    simdisk_env(s->dir.disk)->list(s->dir.disk, "/d", note_name, &names, NULL);
+    return names;
+}
+
+/* The operator must hear of each tail that a start has saved, and of no other tail or jump. */
+static void
+check_reports(struct server *s, const struct names *before, const struct state *t,
+              size_t from)
+{
+    struct names names = files_of(s);
+    int saved = 0;
+
+    for (size_t i = 0; i < names.n; i++) {
+        struct entry first = {0}, last = {0};
+        struct buffer file = {0};
+        char report[200];
+
+        if (!has(names.at[i], "divergent-") ||
+            memmem(before->at, sizeof before->at, names.at[i], strlen(names.at[i])))
+            continue;
+        OK(env_read_file(&s->env, "/d", names.at[i], 9999, &file, IGNORED));
+        for (size_t at = 0; at < file.len; at += 4 + get_u32le(file.data + at)) {
+            struct byte_reader r =
+                reader_of(slice_of(file.data + at + 4, get_u32le(file.data + at)));
+
+            assert_true(entry_decode_head(&r, &last));
+            first = at == 0 ? last : first;
+        }
+        buffer_free(&file);
+        sprintf(report, "entries=%d saved=/d/%s revisions=%lld-%lld",
+                (int)(last.index + 1 - first.index), names.at[i],
+                (long long)first.revision, (long long)last.revision);
+        assert_int_equal(times_said(from, report), 1);
+        saved++;
+    }
+    assert_int_equal(times_said(from, "saved="), saved);
+    assert_true(has(t->text, "^") || times_said(from, "newest_kept") == 0);
+    assert_int_equal(times_said(from, "missing=wal/") +
+                         times_said(from, "missing=\"wal/"),
+                     times_said(from, "known_by="));
+}
+
+/* The cause decides the exit status, and what `t4 recover` offers. */
+static void
+check_cause(const struct error *e)
+{
+    assert_int_equal(e->cause == CAUSE_LOG_LOST, has(e->message, "lost a part"));
+    assert_int_equal(e->cause == CAUSE_DIVERGENT_TAIL,
+                     has(e->message, "acknowledged writes"));
+    assert_int_equal(e->cause == CAUSE_STORE_IN_USE,
+                     has(e->message, "in use by") && !lock_is_hosted(&lock));
+}
+
 /* Returns the outcome in the words of a story.  The caller frees it. */
 static char *
 start(struct server *s, const char *flags)
@@ -438,6 +598,7 @@ start(struct server *s, const char *flags)
     struct server *before = acting;
     struct buffer out = {0};
     size_t from = said.len;
+    struct names files = files_of(s);
     t4_status status;
 
     if (!has(flags, "running"))
@@ -465,11 +626,15 @@ start(struct server *s, const char *flags)
         buffer_printf(&out, "waits %s %s", s->l->why.message, s->l->degraded_why);
     } else if (status != T4_OK || simdisk_crashed(s->dir.disk)) {
         buffer_printf(&out, "refuses %s; %s", s->error.message, s->error.hint);
+        if (!is_sweeping)
+            check_cause(&s->error);
     } else {
         struct state t = state_at(s, log_end(s));
         uint64_t frontier = s->acquired.object_frontier;
 
         check_start(s, flags, &t, old_term);
+        if (!is_sweeping && plan.n_events == 0)
+            check_reports(s, &files, &t, from);
         for (size_t i = 0; t.text[i] != '\0'; i++)
             buffer_printf(&out, "%s%s%c%s", i == 0 && s->rebased_at ? "[" : "",
                           i == frontier ? "+" : "", t.text[i],
@@ -547,7 +712,8 @@ sweep(struct server *s, const char *flags, const char *expected)
                 has(got, "^"))
                 memmove(strchr(got, '^'), strchr(got, '^') + 1, strlen(strchr(got, '^')));
             if (strcmp(got, wanted) != 0)
-                fail_msg("%s at step %d leads to: %s", fault_name[fault], n, outcome);
+                fail_msg("%s at step %d leads to: %s\n%.*s", fault_name[fault], n,
+                         outcome, (int)said.len, (char *)said.data);
             mem_free(outcome);
             kill_server(s);
             copy_bucket(&world.bucket, &bucket);
@@ -609,6 +775,21 @@ plan_event(const char *verb, const char *words)
     strcpy(e->step, strchr(words, ' ') + 1);
 }
 
+static t4_status
+refill(struct server *s, const char *key, struct error *error)
+{
+    struct segment fence = {CLUSTER, lock.lineage, 1, .writer = 99, .fence = true};
+    struct buffer body = {0};
+    t4_status status;
+
+    segment_encode(&body, &fence);
+    status =
+        objectlog_refill(s->l->chain, s->acquired.term, key, buffer_slice(&body), error);
+    assert_true(status != T4_OK || slice_equal(body_of(key), buffer_slice(&body)));
+    buffer_free(&body);
+    return status;
+}
+
 /* A call of objectlog.h on the server's handle. */
 static t4_status
 call(struct server *s, const char *words, struct error *error)
@@ -618,7 +799,11 @@ call(struct server *s, const char *words, struct error *error)
 
     slot_key(key, 1);
     if (has(words, "refill"))
-        return objectlog_refill(c, s->acquired.term, key, slice_str("new"), error);
+        return refill(s, key, error);
+    if (has(words, "put-back"))
+        return objectlog_put_lock_back(c, NULL, s->l->uploaded, s->l->revision, error);
+    if (has(words, "rewrite"))
+        return objectlog_rewrite_lock(c, NULL, error);
     if (has(words, "manifest"))
         return objectlog_write_manifest(c, s->acquired.term, objectlog_manifest(c),
                                         error);
@@ -758,11 +943,43 @@ play_step(const char *step)
                     manifest.barrier == number_in(words, "barrier=", manifest.barrier) &&
                     manifest.floor.next_slot ==
                         number_in(words, "floor=", manifest.floor.next_slot));
+        assert_true(lock.released_index ==
+                        number_in(words, "index=", lock.released_index) &&
+                    s->dir.format >= number_in(words, "format=", 0));
+        assert_true((uint64_t)lock.released_revision >= number_in(words, "revision=", 0));
         assert_true(!has(words, "fence=") ||
                     s->l->memory.place.next_slot == number_in(words, "fence=", 0) + 1);
     } else if (*verb != '\0') {
         fail_msg("unknown step: %s", step);
     }
+}
+
+/* The lock is the witness that tells a later server how long the log must be. */
+static void
+check_lock_names_end(struct server *s)
+{
+    read_store();
+    assert_int_equal(lock.released_index, log_end(s));
+    assert_int_equal(lock.released_revision, state_at(s, log_end(s)).revision);
+}
+
+/* A restart goes by the term, the generation and the frontier that the log's frames have. */
+static void
+check_frames(struct server *s)
+{
+    struct simdisk *copy = simdisk_kill(s->dir.disk);
+    struct env env = *simdisk_env(copy);
+    struct wal_options o = {&env,           "/d/wal", CLUSTER,
+                            s->dir.lineage, 65536,    .begins_anywhere = true};
+    struct wal_recovered r;
+    struct wal *wal;
+
+    OK(wal_open(&o, strlen(s->dir.engine.text), NULL, NULL, &wal, &r, IGNORED));
+    assert_true(r.last_term == s->acquired.term);
+    assert_true(r.generation == s->acquired.generation || s->acquired.all_leases_full);
+    assert_true(s->l->is_clustered || r.object_frontier >= s->acquired.object_frontier);
+    wal_close(wal);
+    simdisk_free(copy);
 }
 
 /* If the subject leads at the end, then its next write must reach a new server, without a jump. */
@@ -777,16 +994,27 @@ play_epilogue(struct server *s)
         (read_store(), lock.term != s->acquired.term) ||
         lock.holder != s->dir.incarnation)
         return;
+    if (!l->is_clustered && !l->options.built_in) {
+        play_step("call renew");
+        check_lock_names_end(s);
+    }
     play_step("put z");
+    if (!l->options.built_in)
+        check_frames(s);
     if (s->acquired.gap_end != 0)
         play_step("checkpoint");
     t = state_at(s, log_end(s));
-    if (!l->is_clustered)
+    if (!l->is_clustered) {
         play_step("stop");
+        check_lock_names_end(s);
+    }
     outcome = start(&world.server[3], l->is_clustered ? "member" : "");
     essence(outcome, got), essence(t.text, wanted);
     if (strcmp(got, wanted) != 0 || world.server[3].acquired.all_leases_full)
         fail_msg("a new server gets: %s", outcome);
+    if (world.server[3].rebased_at == 0 && !l->is_clustered)
+        assert_int_equal(world.server[3].l->compacted,
+                         t.jumped_to > 0 ? t.jumped_to : -1);
     mem_free(outcome);
 }
 
@@ -801,6 +1029,7 @@ play_story(void **story)
     world.now_ns = HOUR;
     world.format = DATA_FORMAT_NEWEST;
     acting = NULL;
+    broken_rule = NULL;
     subject = world.server, depth = 0, is_sweeping = false;
     for (uint64_t i = 0; i < 4; i++) {
         struct simdisk *disk = simdisk_new(i);
@@ -820,6 +1049,8 @@ play_story(void **story)
     }
     if (ends_with_start)
         subject->error.status = T4_OK, play_epilogue(subject);
+    if (broken_rule != NULL)
+        fail_msg("a stored object breaks the rule %s", broken_rule);
     for (struct server *s = world.server; s < world.server + 4; s++) {
         kill_server(s);
         simdisk_free(s->dir.disk), simdisk_free(s->snapshot.disk);
