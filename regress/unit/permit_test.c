@@ -734,6 +734,10 @@ a_script_has_the_rights_of_its_caller(void **unused)
         assert_int_equal(seen.n_roles, w != NOBODY);
         assert_true(w == NOBODY ||
                     slice_equal(seen.roles[0], slice_str(w == ROOT ? "root" : "staff")));
+        /* A request loses its user, and so its roles, if authentication ends meanwhile. */
+        seen = (struct t4_caller){0};
+        service_guard.describe(&r.node, NULL, &seen);
+        assert_int_equal(seen.n_roles, 0);
         for (size_t i = 0; i < COUNT(cases); i++) {
             bool is_refused = w >= ANN && cases[i].refusal != NULL;
 
