@@ -7,6 +7,7 @@
 
 #include "catalog/stored.h"
 #include "format/servers.h"
+#include "holdings.h"
 #include "site_bed.h"
 #include "tools/backup/backup.h"
 
@@ -19,7 +20,10 @@ static struct backup_result result;
 static struct object_store *backups; /* that folder as a whole */
 static struct db catalog;
 static char told[200];
+static struct error last_told;
 static uint64_t attached_id, tick_ns;
+static const char *more = "";        /* members of the next records */
+static uint8_t era_id[ERA_ID_BYTES]; /* of the last restored database */
 
 static void
 note_progress(void *arg, const struct backup_progress *p)
@@ -33,6 +37,7 @@ static void
 note_told(void *arg, const char *database, const struct error *what)
 {
     (void)arg;
+    last_told = *what;
     sprintf(strchr(told, '\0'), "%s%c", database != NULL ? database : "",
             what->status != T4_OK ? '!' : '?');
 }
@@ -55,6 +60,8 @@ attach(void *arg, const struct record *r, struct error *why)
 {
     (void)arg, (void)why;
     attached_id = r->tenant.id;
+    if (json_object_get(r->json, "path") != NULL)
+        return T4_E_INVALID;
     return member_int(r->json, "created") == 2 ? T4_OK : T4_E_INVALID;
 }
 
@@ -69,6 +76,7 @@ run(t4_status (*command)(struct backup *, struct error *), const char *fleet,
     uint64_t number)
 {
     char url[SCRATCH_ROOM + 32];
+    const long held = holdings();
     struct backup *b;
     t4_status status;
 
@@ -79,6 +87,7 @@ run(t4_status (*command)(struct backup *, struct error *), const char *fleet,
     if ((status = backup_open(&options, &b, &error)) == T4_OK)
         status = command(b, &error);
     backup_close(b, &result);
+    assert_true(holds_at_most(held));
     return status;
 }
 
@@ -98,8 +107,9 @@ add_record(const char *key, const char *name, unsigned id, const char *state, in
 
     snprintf(json, sizeof json,
              "{\"version\":1,\"name\":\"%s\",\"id\":\"%016x\",\"state\":\"%s\","
-             "\"created\":%d,\"forced\":%s}",
-             name, id, state, created, id != 0xb1 && state[0] == 'd' ? "true" : "false");
+             "\"created\":%d,\"forced\":%s%s}",
+             name, id, state, created, id != 0xb1 && state[0] == 'd' ? "true" : "false",
+             more);
     db_write(&catalog, key, json);
 }
 
@@ -121,7 +131,8 @@ new_fleet(const char *story, uint32_t data_format)
                                       .progress = note_progress,
                                       .tell = note_told};
     options.fleet_objects = options.objects;
-    tick_ns = 0;
+    tick_ns = attached_id = 0;
+    more = "";
 }
 
 static int
@@ -153,6 +164,10 @@ expect_restored(const char *path, const struct db *d)
     EXPECT(manifest_decode(fetch(s, KEY(d->folder, MANIFEST_KEY)), &m) == T4_OK);
     EXPECT(m.eras.n == d->m.eras.n + (d->m.eras.n > 0) &&
            l.data_format == d->lock.data_format);
+    if (m.eras.n > 0) {
+        EXPECT(memcmp(era_id, m.eras.era[m.eras.n - 1].id, ERA_ID_BYTES) != 0);
+        memcpy(era_id, m.eras.era[m.eras.n - 1].id, ERA_ID_BYTES);
+    }
     EXPECT(fetch(s, RESTORING_KEY).len == 0 &&
            (fetch(s, FLEET_KEY).len > 0) == (path[0] == 'n'));
     object_close(s);
@@ -257,6 +272,14 @@ a_bad_index_costs_only_its_own_backup(void **state)
     EXPECT(run(backup_save, "fleet", 0) == T4_OK && result.counts.unchanged == 1);
     EXPECT(run(backup_save, "fleet", 0) == T4_OK && result.counts.unchanged == 0);
     object_close(index);
+
+    /* A copy that has lost its state is made anew. */
+    erase_below(index = open_folder("backups/db/00000000000000b1.6"), "states/", 0);
+    options.is_full = false;
+    play(&family, "lws");
+    EXPECT(run(backup_save, "fleet", 0) == T4_OK && strcmp(told, "blue?") == 0);
+    EXPECT(run(backup_verify, NULL, 0) == T4_OK && told[0] == '\0');
+    object_close(index);
 }
 
 static void
@@ -287,6 +310,7 @@ a_database_without_a_copy_is_told(void **state)
     options.above_revision = 0;
     EXPECT(run(backup_restore, "new", 1) == T4_OK && fetch(s, RESTORING_KEY).len == 0 &&
            fetch(s, FLEET_KEY).len == 0);
+    EXPECT(strcmp(told, "empty!") == 0); /* the first run has finished the other one */
     EXPECT(stored_records_read(&set, s, scratch, 0, &r, &error) == T4_OK && r.n == 5);
     for (size_t i = 0; i < r.n; i++) {
         bool is_ready = r.at[i].is_valid && r.at[i].record.state == RECORD_READY;
@@ -332,10 +356,93 @@ one_database_continues_above_its_namesakes(void **state)
     }
 }
 
+static void
+records_decide_what_is_saved_and_where_it_returns(void **state)
+{
+    struct stored_records r = {0};
+    struct object_store *s;
+
+    (void)state;
+    new_fleet("wcwfW", DATA_FORMAT_NEWEST);
+    db_mark(&family.main, MOVE_PROMOTING);
+    add_record("databases/blue", "other", 0xb1, "ready", 2);
+    EXPECT(run(backup_save, "fleet", 0) == T4_OK &&
+           run(restore_blue, "fleet", 0) == T4_E_NOTFOUND);
+
+    /* The order of the names is not that of the ids.  Two places are not allowed. */
+    more = ",\"path\":\"" BLUE "\"";
+    add_record("databases/blue", "blue", 0xb1, "ready", 2);
+    more = ",\"path\":\"catalog\"";
+    add_record("databases/alien", "alien", 0xf1, "ready", 1);
+    add_record("dropped/old.00000000000000f2", "old", 0xf2, "dropped", 1);
+    db_release(&catalog);
+    for (int i = 0; i < 2; i++)
+        EXPECT(run(backup_save, "fleet", 0) == T4_OK && result.counts.failed == 2 &&
+               strstr(last_told.message, "overlaps") != NULL);
+
+    /* One database returns to a new place, above the first revision of its namesake. */
+    more = ",\"first_revision\":\"0080000000000000\"";
+    add_record("dropped/blue.00000000000000a1", "blue", 0xa1, "dropped", 1);
+    EXPECT(run(restore_blue, "fleet", 0) == T4_OK && result.revision > HIGH);
+
+    set.lead.accept_loss = true;
+    EXPECT(run(backup_restore, "new", 0) == T4_OK);
+    EXPECT(lock_of(s = open_folder("new/" BLUE), MAIN).move == MOVE_PROMOTING);
+    object_close(s);
+    EXPECT(stored_records_read(&set, s = open_folder("new/catalog"), scratch, 0, &r,
+                               &error) == T4_OK &&
+           r.n == 3);
+    for (size_t i = 0; i < r.n; i++)
+        EXPECT(json_object_get(r.at[i].record.json, "path") == NULL);
+    stored_records_free(&r);
+    object_close(s);
+
+    /* A database that has got a seal key since then must not return without a seal. */
+    more = ",\"seal_key\":\"own\"";
+    add_record("databases/blue", "blue", 0xb1, "ready", 2);
+    EXPECT(run(restore_blue, "fleet", 0) == T4_E_INVALID &&
+           strstr(error.message, "seal key") != NULL);
+}
+
+/* Each command must refuse, and leave the object that is in its way as it is. */
+static void
+nothing_that_is_in_the_way_is_replaced(void **state)
+{
+    static const struct {
+        const char *folder, *key;
+        t4_status (*command)(struct backup *, struct error *);
+        t4_status status;
+    } rows[] = {{"new/catalog", "notes", backup_restore, T4_E_EXISTS},
+                {"new/catalog", RESTORING_KEY, backup_restore, T4_E_EXISTS},
+                {"new/" BLUE, LOCK_KEY, backup_restore, T4_E_CORRUPT},
+                {"fleet/catalog", CLUSTER_KEY, backup_save, T4_E_INVALID}};
+
+    (void)state;
+    new_fleet("wcs", DATA_FORMAT_NEWEST);
+    EXPECT(run(backup_save, "fleet", 0) == T4_OK);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct object_store *s;
+
+        CASE("%s of %s", rows[i].key, rows[i].folder);
+        remove_folder("new");
+        object_close(open_folder("new"));
+        object_close(open_folder("new/db"));
+        put(s = open_folder(rows[i].folder), rows[i].key, slice_str("mine"));
+        EXPECT(run(rows[i].command, i < 3 ? "new" : "fleet", 0) == rows[i].status);
+        EXPECT(strstr(error.message, "another fleet") == NULL);
+        EXPECT(slice_equal(fetch(s, rows[i].key), slice_str("mine")));
+        EXPECT(i == 3 || fetch(s, MANIFEST_KEY).len == 0);
+        object_close(s);
+    }
+}
+
 int
 main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(records_decide_what_is_saved_and_where_it_returns,
+                                  remove_fleet),
+        cmocka_unit_test_teardown(nothing_that_is_in_the_way_is_replaced, remove_fleet),
         cmocka_unit_test_teardown(a_database_without_a_copy_is_told, remove_fleet),
         cmocka_unit_test_teardown(one_database_continues_above_its_namesakes,
                                   remove_fleet),

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "engine_bed.h"
 #include "format/servers.h"
+#include "holdings.h"
 #include "plugin/object/redirect.h"
 #include "tools/move/move.h"
 #include "verify_bed.h"
@@ -275,6 +276,7 @@ static void
 move_with_event(int n)
 {
     bool is_foreign = event == OTHER_LOCK || event == OTHER_CLAIM;
+    const long held = holdings();
     enum move_state mark;
     t4_status status;
 
@@ -304,6 +306,7 @@ move_with_event(int n)
         assert_true(event != OTHER_CLAIM || has(&target, MOVING_KEY));
         assert_true(is_foreign || event == ABORT || prune(&target, "", "~") == 0);
     }
+    assert_true(holds_at_most(held));
 }
 
 static void
@@ -413,7 +416,7 @@ a_changed_copy_stops_it_and_an_abort_removes_only_known_objects(void **state)
 }
 
 int
-main(void)
+main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_built_in_store_must_be_current_and_gets_released),
@@ -422,5 +425,6 @@ main(void)
         cmocka_unit_test(a_changed_copy_stops_it_and_an_abort_removes_only_known_objects),
         cmocka_unit_test(it_ends_whole_or_can_be_undone_whatever_happens)};
 
+    cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }

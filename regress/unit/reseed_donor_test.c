@@ -13,11 +13,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/memory.h"
+#include "base/env/file.h"
 #include "engine_bed.h"
 #include "format/epoch.h"
+#include "format/servers.h"
+#include "format/text.h"
+#include "holdings.h"
 #include "include/t4.h"
-#include "reseed/reseed.h"
+#include "reseed/online_int.h"
 #include "verify_bed.h"
 
 #define PATH_BYTES (SCRATCH_ROOM + 64)
@@ -87,6 +90,7 @@ ask(const char *url, T4__V1__ReseedRequest q)
     struct backends_options stores = {0};
     struct backends backends = {0};
     struct buffer out = {0};
+    const long held = holdings();
     struct settings set;
     struct donor *d;
     t4_status status;
@@ -112,6 +116,7 @@ ask(const char *url, T4__V1__ReseedRequest q)
     donor_close(d);
     backends_close(&backends);
     backends_options_free(&stores);
+    assert_true(holds_at_most(held));
     return status;
 }
 
@@ -310,6 +315,7 @@ only_a_lost_store_is_filled_and_above_all_its_remains(void **state)
         if (row->epoch == 0)
             continue;
         EXPECT(row, rows, seed(url) == T4_OK && read_lock());
+        assert_true(lock.term > last_lock.term + 1000000 + row->epoch);
         assert_in_range(epoch_of(lock.counter), row->epoch + 1, row->epoch + 4096);
         has_skipped |= epoch_of(lock.counter) > row->epoch + 1;
     }
@@ -421,6 +427,122 @@ each_trace_of_later_writes_is_reported(void **state)
     assert_true(r->seen_index == late && r->seen_revision == lock.released_revision);
 }
 
+static void
+write_file(const char *name, struct buffer *body)
+{
+    char path[2 * PATH_BYTES];
+    FILE *f;
+
+    snprintf(path, sizeof path, "%s/%s", data, name);
+    assert_non_null(f = fopen(path, "w"));
+    assert_true(fwrite(body->data, body->len, 1, f) == 1 && fclose(f) == 0);
+    buffer_free(body);
+}
+
+static void
+a_description_names_its_servers_and_branches(void **state)
+{
+    static struct server_list servers = {
+        1, 3,
+        .server = {{0, "a", "a", "1"},
+                   {2, "b", "b", "2"},
+                   {3, "c", "c", "3", .is_replica = true}}};
+    static char name[] = "x/y", none[] = "";
+    struct hosted_branch branch = {name, {4, 5}, 6, none, none};
+    const T4__V1__ReseedResponse *own;
+    struct buffer b = {0};
+
+    (void)state;
+    assert_int_equal(EXAMINE(old), T4_OK);
+    servers.server[0].id = r->member_id;
+    servers_encode(&b, &servers);
+    write_file(SERVERS_KEY, &b);
+    hosted_list_encode(&b, &(struct hosted_list){&branch, 1});
+    write_file(ENDPOINTS_KEY, &b);
+    assert_true(ASK(old, LIST, .term = 0) == T4_OK && r->n_databases == 1);
+    assert_string_equal(r->databases[0]->branch, name);
+    for (int describes = 0; describes < 2; describes++) {
+        assert_int_equal(describes ? ASK(old, DESCRIBE, .term = 0) : EXAMINE(old), T4_OK);
+        assert_true(r->n_members == 2 && r->members[0] == r->member_id &&
+                    r->members[1] == 2);
+        assert_string_equal(r->peer_address, "a:1");
+        own = describes ? r->held[0]->state : r;
+        assert_true(own->lineage == last_lock.lineage && own->generation == 1 &&
+                    own->committed == last_lock.released_index &&
+                    own->revision == last_lock.released_revision && own->eras.len > 0);
+    }
+    assert_true(r->n_held == 2 && r->held[0]->stored_index == last_lock.released_index);
+    assert_true(strstr(r->held[1]->directory, "db/0000000000000005") != NULL &&
+                strstr(r->held[1]->state->defect, "no copy") != NULL);
+    buffer_append_text(&b, "damage");
+    write_file(ENDPOINTS_KEY, &b);
+    assert_int_equal(ASK(old, LIST, .term = 0), T4_E_CORRUPT);
+}
+
+/* `early` is the directory before the writes that `late` has. */
+static void
+a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
+{
+    static const char *const copies[] = {"rm -r data; cp -r early data",
+                                         "rm -r data; cp -r late data"};
+    struct era_list eras;
+
+    (void)state;
+    shell("cp -r data early");
+    serve(data, old, "6", 2, 1);
+    shell("cp -r data late");
+
+    /* The jump and its era count even if only the log has them. */
+    remove_all();
+    assert_int_equal(seed(old), T4_OK);
+    serve(data, old, "6", 1, 1);
+    shell("rm -r data/engine data/store-*; cp -r early/engine early/store-* data");
+    assert_true(EXAMINE(old) == T4_OK && r->generation > 1 && r->lack[0] == '\0');
+    assert_true(eras_decode(slice_of(r->eras.data, r->eras.len), &eras) && eras.n > 1 &&
+                eras.era[1].cause == ERA_RESEED);
+
+    for (int source = 1; source >= 0; source--) {
+        shell(copies[source]);
+        remove_all();
+        assert_true(seed(old) == T4_OK && read_lock() &&
+                    r->revision == lock.released_revision);
+        for (int i = 0; i < 2; i++) {
+            shell(copies[i]);
+            assert_true(EXAMINE(old) == T4_OK && r->is_stored);
+            assert_int_equal(r->lack[0] != '\0', i > source);
+        }
+    }
+}
+
+/* An unmarked lock may belong to a server that knows nothing of the move. */
+static void
+an_online_move_copies_locks_without_its_mark_and_notices_open_ones(void **state)
+{
+    enum { OPEN, DAMAGED, MARKED, RETIRED };
+
+    (void)state;
+    for (int kind = OPEN; kind <= RETIRED; kind++) {
+        struct lock_object l = {6, 7, 9, 1, .rule = RULE_OBJECT, .released = true};
+        struct shipment *s = shipment_new(NULL);
+        struct buffer body = {0}, wanted = {0};
+
+        if (kind == RETIRED) {
+            l.move = MOVE_PROMOTED;
+            strcpy(l.moved, "x");
+        }
+        lock_encode(&wanted, &l);
+        wanted.len -= kind == DAMAGED;
+        buffer_append_slice(&body, buffer_slice(&wanted));
+        assert_true(kind != MARKED || transit_mark(&body, MOVE_BEGUN, "file:///new"));
+        s->sync.edit(s->sync.arg, slice_str(LOCK_KEY), &body);
+        assert_true(slice_equal(buffer_slice(&body), buffer_slice(&wanted)));
+        assert_int_equal(s->has_open_lock, kind < MARKED);
+        buffer_free(&body);
+        buffer_free(&wanted);
+        shipment_free(s);
+    }
+}
+
 /* A standby would take a lower counter for damage. */
 static void
 assert_registry_is_in_epoch(void)
@@ -486,7 +608,11 @@ the_previous_store_is_fenced_unless_another_uses_it(void **state)
     (void)state;
     assert_true(EXAMINE(new) == T4_OK && r->previous_is_usable);
     assert_string_equal(r->previous, old);
-    assert_true(ASK(new, SWITCH, .term = 0) == T4_OK && seed(new) == T4_OK);
+    assert_int_equal(ASK(new, SWITCH, .term = 0), T4_OK);
+    look_at(new);
+    assert_true(get(CLUSTER_KEY).len > 0); /* so no server makes a new database there */
+    look_at(old);
+    assert_int_equal(seed(new), T4_OK);
     stock_keys(&at, &before);
     assert_int_equal(ASK(new, FENCE, .term = 0), T4_OK);
     stock_keys(&at, &after);
@@ -509,6 +635,17 @@ the_previous_store_is_fenced_unless_another_uses_it(void **state)
     assert_follows(old, third);
     assert_follows(new, third);
     assert_follows(third, "");
+
+    /* A file of a later format may mean something else. */
+    buffer_clear(&after);
+    assert_int_equal(
+        env_read_file(env_posix(), data, "store-moved", SIZE_MAX, &after, &error), T4_OK);
+    after.data[strlen("t4-store-moved ")]++;
+    after.len -= strlen("crc 12345678\n");
+    text_end(&after);
+    write_file("store-moved", &after);
+    assert_true(ASK(third, FENCE, .term = 0) == T4_OK && r->previous[0] == '\0');
+    assert_follows(new, "");
     buffer_free(&before);
     buffer_free(&after);
 }
@@ -573,6 +710,8 @@ a_branch_keeps_its_line_and_retires_only_a_lost_parent(void **state)
                    (row->status == T4_OK ? BRANCH_PROMOTED : BRANCH_READY));
         assert_int_equal(only_branch().until_ms, far_ms);
     }
+    leave(&(struct remains){.has = "clm"});
+    assert_true(ask_branch(STEP(REGISTER), 5, 0) == T4_OK && only_branch().until_ms == 0);
     assert_int_equal(ask_branch(STEP(REGISTER), 6, 0), T4_E_EXISTS);
     leave(&(struct remains){.has = "clm"});
     assert_int_equal(ask_branch(STEP(BURY), 5, 0), T4_OK);
@@ -586,17 +725,22 @@ a_branch_keeps_its_line_and_retires_only_a_lost_parent(void **state)
     cmocka_unit_test_prestate_setup_teardown(name, set_up, tear_down, format)
 
 int
-main(void)
+main(int argc, char **argv)
 {
     static char oldest_seed[] = "3"; /* a format, which also selects the memory engine */
     const struct CMUnitTest tests[] = {
         CASE(only_a_lost_store_is_filled_and_above_all_its_remains, NULL),
         CASE(a_request_that_does_not_fit_stores_no_lock, NULL),
         CASE(each_trace_of_later_writes_is_reported, NULL),
+        CASE(a_description_names_its_servers_and_branches, NULL),
+        CASE(a_copy_is_told_whether_a_reseeded_store_has_its_writes, NULL),
+        cmocka_unit_test(
+            an_online_move_copies_locks_without_its_mark_and_notices_open_ones),
         CASE(a_log_of_several_segments_arrives_whole, oldest_seed),
         CASE(the_previous_store_is_fenced_unless_another_uses_it, NULL),
         CASE(a_branch_keeps_its_line_and_retires_only_a_lost_parent, NULL)};
 
+    cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
     setenv("T4_PLUGIN_DIR", build_folder("plugins"), 0);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
