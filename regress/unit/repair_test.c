@@ -20,6 +20,7 @@
 #include "checkpoint_bed.h"
 #include "data/scrub/scrub.h"
 #include "log/wal/wal.h"
+#include "spy_store.h"
 
 #define SLOT(nn) "wal/000000000000000000" nn
 #define WAIT_NS (20 * MINUTE) /* before history is given up */
@@ -43,6 +44,9 @@ struct site {
     struct lead lead;
     struct wal *wal;
     _Atomic uint64_t end_slot, spent_until_ns;
+    uint64_t engine_index, remembered;
+    unsigned bases, suspicions;
+    bool uploads_stall;
 };
 
 static struct error error;
@@ -139,7 +143,57 @@ seal(struct lead *l, const char *name)
     l->options.store = l->check.store = l->store;
 }
 
-enum { WITH_LOCAL_LOG = 1, SEALED = 2 };
+static t4_status
+read_engine(void *site, engine_state_fn *fn, void *arg, struct error *e)
+{
+    struct site *s = site;
+    struct checkpoint_seed state = {.index = s->engine_index,
+                                    .revision = s->model.revision[s->engine_index - 1]};
+    struct records records = {0};
+    struct array_source array;
+    t4_status status;
+
+    s->bases++;
+    log_model_state(&s->model, state.index, &records);
+    status = fn(arg, &state, array_source(&array, &records), e);
+    records_free(&records);
+    return status;
+}
+
+static void
+advance(void *site, uint64_t index)
+{
+    struct site *s = site;
+
+    if (s->uploads_stall)
+        skipped_ns += 2 * MINUTE;
+    else if (s->model.n < index)
+        write_segment(s);
+}
+
+static void
+suspects(void *site)
+{
+    ((struct site *)site)->suspicions++;
+}
+
+static uint64_t
+remembered(void *site)
+{
+    return ((struct site *)site)->remembered;
+}
+
+static void
+spy_on(struct object_store *store)
+{
+    struct t4_object_ops *ops = (void *)object_table(store, &(struct t4_store *){NULL});
+
+    if (ops->put != spy_put)
+        spied_ops = *ops;
+    ops->put = spy_put, ops->get = spy_get, ops->list = spy_list;
+}
+
+enum { WITH_LOCAL_LOG = 1, SEALED = 2, WITH_ENGINE = 4 };
 
 /*
  * Slots 0 and 2 are fences.  The archives have the slots 0 to 4 and 5 to 6, and their raw
@@ -164,6 +218,15 @@ site_open(struct site *s, unsigned flags)
     lead_init(&s->lead, s->name, NULL, &s->model, 1);
     if (flags & SEALED)
         seal(&s->lead, s->name);
+    else
+        spy_on(s->lead.store);
+    if (flags & WITH_ENGINE) {
+        s->lead.check.arg = s;
+        s->lead.check.read_engine = read_engine;
+        s->lead.check.advance = advance;
+        s->lead.check.suspects = suspects;
+        s->lead.check.remembered = remembered;
+    }
     s->lead.check.env = &env;
     s->lead.check.wal = flags & WITH_LOCAL_LOG ? s->wal : NULL;
     s->lead.check.least_interval_ns = MINUTE;
@@ -249,6 +312,19 @@ nth_key(struct site *s, const char *prefix, unsigned n, char key[SCRUB_KEY_BYTES
     return len > 0;
 }
 
+/* Its key is in s->harmed.  `body` may be NULL. */
+static void
+harm_nth(struct site *s, const char *prefix, unsigned n, enum harm how,
+         struct buffer *body)
+{
+    char key[SCRUB_KEY_BYTES];
+    struct buffer unused = {0};
+
+    assert_true(nth_key(s, prefix, n, key));
+    harm(s, key, how, body != NULL ? body : &unused);
+    buffer_free(&unused);
+}
+
 /* --- the scrub and the repair ------------------------------------------------------- */
 
 static void
@@ -311,6 +387,21 @@ repair_fails(struct site *s, const char *control)
     if (repair(s) == T4_OK)
         fail_msg("a repair of %s has succeeded despite: %s", s->harmed, control);
     lead_control(&s->lead, "");
+}
+
+/* Fails the first request of a pass, then the second of the next, until a pass succeeds. */
+static void
+repair_despite_each_failure(struct site *s)
+{
+    t4_status status = T4_E_DENIED;
+
+    for (unsigned n = 1; status != T4_OK; n++) {
+        assert_int_equal(status, T4_E_DENIED);
+        assert_in_range(n, 1, 200);
+        spy = (struct spy){spy_deny, .at = n};
+        status = repair(s);
+        spy.act = NULL;
+    }
 }
 
 /* The status page names this object.  NULL: none. */
@@ -499,6 +590,7 @@ give_up(const struct hopeless *h, enum harm how)
 {
     char key[SCRUB_KEY_BYTES];
     struct buffer body = {0};
+    struct checkpoint_view view;
     uint64_t counter, since;
     struct site s;
 
@@ -530,6 +622,8 @@ give_up(const struct hopeless *h, enum harm how)
     assert_true(env_now_ns(&env) - since >= WAIT_NS);
     assert_int_equal(manifest(&s)->archive.next_slot, h->first_slot);
     assert_int_equal(manifest(&s)->n_checkpoints, h->checkpoints);
+    checkpointer_look(s.lead.checkpointer, &view);
+    assert_int_equal(view.archived, h->first_slot > 7 ? h->first_slot : 7);
     assert_awaited(&s, NULL);
     assert_string_equal(scrub_all(&s).what, "");
     buffer_free(&body);
@@ -588,6 +682,150 @@ test_a_deposed_leader_repairs_nothing(void **state)
     site_close(&s);
 }
 
+static void
+test_a_failed_request_only_delays_a_repair(void **state)
+{
+    static const char *const prefixes[] = {"log/", SLOT("08"), SLOT("02"), "run/"};
+    struct site s;
+
+    (void)state;
+    site_open(&s, WITH_LOCAL_LOG);
+    for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
+        harm_nth(&s, prefixes[i], i == 0, FLIPPED, NULL);
+        /* Neither a record nor repeated reports may keep the others out. */
+        checkpointer_mend(s.lead.checkpointer, &(struct store_damage){DAMAGED_RECORD});
+        assert_false(repair_is_planned(&s));
+        for (unsigned n = 0; n < REPORTED_SLOTS_MAX; n++)
+            report(&s, &(struct store_damage){DAMAGED_SEGMENT, .slot = 12});
+        scrub_all(&s);
+        repair_despite_each_failure(&s);
+        assert_false(repair_is_planned(&s));
+    }
+    assert_repaired(&s);
+    site_close(&s);
+}
+
+/* The first file is in each checkpoint, and only the first archive has its entries. */
+static void
+test_the_engine_gives_a_new_base(void **state)
+{
+    struct site s;
+
+    (void)state;
+    for (unsigned ahead = 0; ahead <= 4; ahead += 4) {
+        uint64_t counter;
+
+        site_open(&s, WITH_ENGINE);
+        counter = manifest(&s)->counter;
+        while (count_objects(s.lead.store, "sst/") > 0)
+            harm_nth(&s, "sst/", 0, REMOVED, NULL);
+        harm_nth(&s, "log/", 0, REMOVED, NULL);
+        assert_int_equal(scrub_all(&s).level, LOSS_OF_RECOVERY);
+        s.engine_index = manifest(&s)->newest.index - 1;
+        assert_int_equal(repair(&s), T4_E_UNAVAILABLE);
+        assert_non_null(strstr(error.message, "sst/"));
+        assert_int_equal(manifest(&s)->counter, counter);
+        s.engine_index += 1 + ahead;
+        succeeds(repair(&s));
+        assert_int_equal(s.bases, 2);
+        assert_int_equal(s.suspicions, 2);
+        assert_int_equal(manifest(&s)->n_checkpoints, 5);
+        assert_int_equal(scrub_all(&s).level, LOSS_OF_HISTORY);
+
+        /* The log stays until this server would find its place in the rest of it. */
+        skipped_ns += WAIT_NS;
+        s.uploads_stall = true;
+        s.remembered = 5;
+        assert_int_equal(repair(&s), T4_E_TIMEOUT);
+        assert_int_equal(manifest(&s)->n_checkpoints, 5);
+        s.uploads_stall = ahead > 0;
+        s.remembered += ahead > 0 ? 100 : 0;
+        succeeds(repair(&s));
+        assert_int_equal(s.end_slot, ahead > 0 ? 13 : 14);
+        assert_int_equal(manifest(&s)->n_checkpoints, 1);
+        assert_int_not_equal(manifest(&s)->archive.next_slot, 0);
+        assert_repaired(&s);
+        site_close(&s);
+    }
+}
+
+static t4_status
+upload_slowly(char kind, struct t4_slice key)
+{
+    (void)key;
+    skipped_ns += kind == 'p' ? MINUTE : 0;
+    return T4_OK;
+}
+
+/* After a fold, only older checkpoints need the first files. */
+static void
+test_history_waits_and_yields(void **state)
+{
+    char key[2][SCRUB_KEY_BYTES];
+    struct buffer body = {0};
+    struct site s;
+    size_t files;
+
+    (void)state;
+    site_open(&s, 0);
+    assert_true(nth_key(&s, "sst/", 0, key[0]) && nth_key(&s, "sst/", 1, key[1]));
+    lead_do(&s.lead, WORK_FOLD);
+    write_segments(&s, 1, WORK_CHECKPOINT);
+    files = count_objects(s.lead.store, "sst/");
+    for (unsigned i = 0; i < 2; i++)
+        harm(&s, key[i], REMOVED, &body);
+    repair_suspect(s.lead.checkpointer, WORK_COLLECT); /* a listing finds them */
+    for (unsigned i = 0; i < 3; i++, skipped_ns += WAIT_NS) {
+        repair_fails(&s, "fail get log/ 1000 denied\nfail get wal/ 1000 denied\n");
+        assert_int_equal(error.status, T4_E_DENIED);
+    }
+    for (size_t back = files - 1; back <= files; back++) {
+        spy = (struct spy){.act = upload_slowly};
+        succeeds(repair(&s));
+        assert_int_equal(count_objects(s.lead.store, "sst/"), back);
+    }
+    spy.act = NULL;
+    succeeds(repair(&s));
+    assert_repaired(&s);
+    assert_int_equal(manifest(&s)->n_checkpoints, 5);
+    buffer_free(&body);
+    site_close(&s);
+}
+
+/* Only the registry names the oldest checkpoint. */
+static void
+test_a_pinned_checkpoint_is_repaired(void **state)
+{
+    struct branch_line line = {.id = 1, .state = BRANCH_KEPT};
+    struct buffer body = {0};
+    struct manifest_object next;
+    struct site s;
+
+    (void)state;
+    site_open(&s, 0);
+    next = *manifest(&s);
+    line.checkpoint = next.checkpoint[3];
+    registry_encode(&body, &(struct registry){.counter = 9, .line = &line, .n = 1});
+    put(&s, REGISTRY_KEY, &body);
+    list_take_off(&next, 3);
+    succeeds(publish_manifest(s.lead.checkpointer, &next, &error));
+    lead_do(&s.lead, WORK_COLLECT);
+    harm_nth(&s, "checkpoint/", 0, FLIPPED, &body);
+    repair_suspect(s.lead.checkpointer, WORK_COLLECT);
+    repair_despite_each_failure(&s);
+    assert_true(slice_equal(store_get(s.lead.store, s.harmed), buffer_slice(&body)));
+
+    /* The next leader has no copy of it, but must still be able to collect garbage. */
+    harm_nth(&s, "checkpoint/", 0, REMOVED, NULL);
+    take_term(&s);
+    assert_int_equal(lead_work(&s.lead, WORK_COLLECT, &error), T4_E_CORRUPT);
+    repair_suspect(s.lead.checkpointer, WORK_COLLECT);
+    succeeds(repair(&s));
+    lead_do(&s.lead, WORK_COLLECT);
+    buffer_free(&body);
+    site_close(&s);
+}
+
 int
 main(void)
 {
@@ -599,6 +837,10 @@ main(void)
         cmocka_unit_test(test_only_a_lasting_loss_costs_history),
         cmocka_unit_test(test_the_present_is_never_given_up),
         cmocka_unit_test(test_a_deposed_leader_repairs_nothing),
+        cmocka_unit_test(test_a_failed_request_only_delays_a_repair),
+        cmocka_unit_test(test_the_engine_gives_a_new_base),
+        cmocka_unit_test(test_history_waits_and_yields),
+        cmocka_unit_test(test_a_pinned_checkpoint_is_repaired),
     };
     int failed;
 
