@@ -21,6 +21,7 @@
 #include "data/scrub/scrub.h"
 #include "format/servers.h"
 #include "format/site.h"
+#include "format/text.h"
 #include "format/voters.h"
 #include "log/objectlog/newest.h"
 #include "tools/repair/repair.h"
@@ -66,6 +67,8 @@ static pthread_mutex_t lock = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 static struct object_options objects;
 static const char *place; /* the prefix that is harmed and described */
 static int countdown, races, file_reads;
+static _Thread_local int rival_at; /* another repair runs before this read of the lock */
+static void run_rival(void);
 
 static char *
 keep(const void *data, size_t n)
@@ -184,8 +187,11 @@ on_get(struct t4_store *s, struct t4_call *c, struct t4_slice key, uint64_t at,
        uint64_t n, t4_sink_fn *sink, void *arg, struct t4_object_info *info)
 {
     struct object o = {0};
-    t4_status status = request('g', s, key, NULL, info, &o);
+    t4_status status;
 
+    if (rival_at > 0 && slice_equal(key, slice_str(LOCK_KEY)) && --rival_at == 0)
+        run_rival();
+    status = request('g', s, key, NULL, info, &o);
     if (at >= o.body.len || o.is_unreadable)
         return o.is_unreadable ? T4_E_CORRUPT : status;
     return sink(arg,
@@ -432,6 +438,32 @@ harm(char how, const char *name)
     EXPECT(n > (nth != NULL ? atoi(nth + 1) : 0));
 }
 
+/* Gives a text object the format 99 or more.  Without a new checksum, that is damage. */
+static void
+raise_format(const char *key, bool is_damage)
+{
+    const char *text = (const char *)get(key).data, *number = strchr(text, ' ') + 1;
+
+    buffer_clear(&said);
+    SAY("%.*s99%s", (int)(number - text), text, number);
+    if (!is_damage)
+        said.len -= strlen("crc 12345678\n"), text_end(&said);
+    put_said(key);
+}
+
+/* Turns the newest line of the registry back into the hold that its fork began with. */
+static void
+hold_line(void)
+{
+    struct registry r = {0};
+
+    MUST(registry_decode(get(REGISTRY_KEY), &r));
+    r.line[r.n - 1].state = BRANCH_MAKING, r.line[r.n - 1].name[0] = '\0';
+    registry_encode(&said, &r);
+    put_said(REGISTRY_KEY);
+    registry_free(&r);
+}
+
 static void
 edit_lock(const char *how, int n)
 {
@@ -468,6 +500,10 @@ act(const char *words)
             lead(arg);
         } else if (strcmp(word, "repair") == 0) {
             repair(0);
+        } else if (strcmp(word, "newer") == 0 || strcmp(word, "garbled") == 0) {
+            raise_format(arg, *word == 'g');
+        } else if (strcmp(word, "hold") == 0) {
+            hold_line();
         } else if (strcmp(word, "in") == 0) {
             place = *arg <= '9' ? branch[atoi(arg)] : TEXT("%s", arg);
         } else if (strcmp(word, "fork") == 0) {
@@ -525,11 +561,38 @@ has_changed(struct bucket *b, const char *prefix)
 /* --- the command -------------------------------------------------------------------- */
 
 static struct repair_result told;
+static bool is_dry, ends_at_wait;
+static uint64_t awaited_term;
+
+/* Later steps would hide a wrong choice, by giving up the log that the manifest names in vain. */
+static void
+assert_manifest_names_no_gap(void)
+{
+    struct manifest_object m;
+
+    MUST(manifest_decode(get(MANIFEST_KEY), &m));
+    for (int slot = (int)m.archive.next_slot; slot < (int)m.newest.place.next_slot;
+         slot++) {
+        bool is_archived = false;
+        uint64_t first, last;
+
+        EACH_OBJECT(o, bucket)
+        is_archived |= strncmp(o->key, "db/", 3) == 0 &&
+                       archive_key_parse(slice_str(o->key + 3), &first, &last) &&
+                       (int)first <= slot && slot <= (int)last;
+        EXPECT(slot < (int)m.floor.next_slot ? is_archived
+                                             : get(TEXT("wal/%020d", slot)).len > 0);
+    }
+}
 
 static void
 tell(void *arg, const char *database, enum repair_news kind, const char *text)
 {
     SAY("%s %s\n", (const char *[]){"repair", "note", "BAD", "BAD"}[kind], text);
+    if (!is_dry && kind == REPAIR_CHANGE && strcmp(database, URL "db") == 0 &&
+        strcmp(place, "db") == 0 && strstr(text, MANIFEST_KEY) == text &&
+        strstr(text, "made anew") != NULL)
+        assert_manifest_names_no_gap();
     told.changes += kind == REPAIR_CHANGE;
     told.losses += kind >= REPAIR_LOSS;
 }
@@ -537,7 +600,13 @@ tell(void *arg, const char *database, enum repair_news kind, const char *text)
 static void
 wait_second(unsigned left)
 {
+    struct lock_object l;
+
     SAY("waits %u\n", left);
+    if (ends_at_wait)
+        countdown = 0;
+    else if (lock_decode(get(LOCK_KEY), &l) == T4_OK)
+        awaited_term = l.term;
 }
 
 /* A checkpoint appears as the slot that follows it, and the lock's position as index/revision. */
@@ -596,7 +665,7 @@ repair(unsigned flags)
     set.lead.lease_ns = 3 * SECOND, set.lead.timeout_ns = MINUTE;
     set.lead.accept_loss = flags & ACCEPT;
     buffer_clear(&said);
-    told = (struct repair_result){0};
+    told = (struct repair_result){0}, is_dry = flags & DRY;
     if (repair_store(
             &(struct repair_options){
                 env_posix(), &set, &objects, object_url(store), scratch_parent(),
@@ -628,6 +697,55 @@ check_repair(unsigned flags, const char *facts, int failing)
         EXPECT(!repair(flags & ~FORCE) && strstr(SAID, "note") == NULL &&
                strstr(SAID, "waits") == NULL);
     countdown = left;
+}
+
+static unsigned rival_flags;
+static uint64_t rival_term;
+
+static uint64_t
+lock_term(bool *is_released)
+{
+    struct lock_object l;
+
+    MUST(lock_decode(get(LOCK_KEY), &l));
+    *is_released = l.released;
+    return l.term;
+}
+
+/* A forced rival leaves a lock of its own, and ends before it can release that. */
+static void
+run_rival(void)
+{
+    struct repair_result own = told;
+
+    ends_at_wait = rival_flags & FORCE;
+    repair(rival_flags);
+    rival_term = lock_term(&(bool){false});
+    told = own, ends_at_wait = false, countdown = -1;
+}
+
+/* The term never falls, and a run releases only the lock that it has waited for. */
+static void
+test_two_repairs_race(void **state)
+{
+    for (int i = 0; i < 4; i++) {
+        struct bucket harmed =
+            (act(i < 2 ? "new:Tpp -leader" : "new:Tppp -leader -@2"), bucket);
+
+        rival_flags = i % 2 * FORCE;
+        for (int n = 1; rival_at == 0; n++) {
+            bool is_released;
+            uint64_t term;
+
+            bucket = harmed, rival_at = n, rival_term = awaited_term = 0;
+            repair(RACE);
+            term = lock_term(&is_released);
+            EXPECT(term >= rival_term && (!is_released || term == awaited_term));
+            EXPECT(is_released || rival_flags == FORCE);
+            EXPECT(i >= 2 || told.losses == 0);
+        }
+        rival_at = 0;
+    }
 }
 
 /* --- the scrub ---------------------------------------------------------------------- */
@@ -858,6 +976,8 @@ static const struct row {
     {"", ROOTS "-log/#1 -@5", 0, "list 9 8 7; log 7 floor 7"},
     {"", ROOTS "~@7", 0, "list 9 8; log 8 floor 8"},
     {"", "-@8", FORCE, ALL "log 9 floor 9"},
+    {"", "-@8 -checkpoint/#3", FORCE, "BAD|^made anew"},
+    {"", "-log/#1 -@5", FORCE, ALL "log 7 floor 7|^no longer needed"},
     {"", ROOTS "-checkpoint/ -log/#0 -@1", 0, "BAD too little is left|^lock of"},
     {"new:T4wacwacg", ROOTS "-checkpoint/ -log/#0", 0, "BAD too little is left"},
     {"new:T4wTTTw", ROOTS "-@2 ~@3", 0, "fence 2 of 4 term 5|fence 3 of 4 term 5"},
@@ -886,6 +1006,14 @@ static const struct row {
     {"new:T4wcwxs", "-manifest", 0, "list 2;|generation 1"},
     {"new:T4wcwxTr", ROOTS, 0, "list 4r 2;|generation 2"},
     {"new:T4wcwxTrw", ROOTS, 0, "list 4r 2;|generation 2"},
+
+    {.past = "a newer format is not damage"},
+    {"new:T4wcs servers:3 fork:a", "newer:leader-lock", FORCE, "BAD leader-lock was written by a newer|^made anew"},
+    {"", "newer:manifest/latest", 0, "BAD manifest/latest was written by a newer|^made anew"},
+    {"", "newer:cluster", 0, "BAD cluster was written by a newer|^made anew"},
+    {"", "newer:branches/latest", 0, "BAD branches/latest was written by a newer|^made anew"},
+    {"", "in:0 newer:inherits", 0, "BAD inherits was written by a newer|^made anew"},
+    {"", "garbled:manifest/latest", 0, "manifest/latest is damaged|list 2;"},
 
     {.past = "files are rebuilt, or their history is given up"},
     {"new:T4wacwacs", "~sst/#0 ~log/#0 -run/#1", FAILS, "list 3 2; log 0"},
@@ -918,6 +1046,7 @@ static const struct row {
     {FAMILY, "<branches/latest", 0, "^line b"}, /* an unfinished fork looks the same */
     {"", "<branches/latest", FORCE, "found the branch b"},
     {"in:2 :Tws in:db", "<branches/latest", 0, "found the branch b|^branch a"},
+    {"", "hold", 0, "found the branch b|line b state 1 at 6|^state 0"},
     {"", "~branches/latest", 0, "line a state 1 at 4 needs 2;|line b state 1 at 6|^line deep|^state 4"},
     {"", "-branches/latest", DRY, "branches/latest is missing"},
     {"", "-branches/latest -checkpoint/", 0, "BAD|forked from is lost too"},
@@ -939,6 +1068,7 @@ static const struct row {
     {"", "-manifest -checkpoint/ -branches/latest", 0, "BAD too little is left"},
     {"in:db mark:4", "-branches/latest", 0, "line b state 2|line a state 1"},
     {"-branches/latest repair", "-leader", 0, "mark 4 b;"},
+    {"new:T4wcs fork:x fork:a in:1 :Tws in:db <branches/latest fork:a", "", 0, "line a state 1|line found state 1"},
     {"new:T4wcs fork:a", "-branches/latest", FAILS, "line a state 1 at 2 needs 1"},
 
     {.past = "the other site puts objects back"},
@@ -1050,9 +1180,10 @@ test_rows(void **state)
 int
 main(void)
 {
-    struct CMUnitTest tests[20] = {cmocka_unit_test(test_the_schedule_of_the_scrub)};
+    struct CMUnitTest tests[20] = {cmocka_unit_test(test_the_schedule_of_the_scrub),
+                                   cmocka_unit_test(test_two_repairs_race)};
     static struct plugin *plugin; /* stays loaded */
-    size_t n = 1;
+    size_t n = 2;
 
     log_configure(LOG_LEVEL_ERROR, LOG_FORMAT_TEXT);
     mallopt(M_TRIM_THRESHOLD, 1 << 28),
