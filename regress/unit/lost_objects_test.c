@@ -1011,6 +1011,7 @@ static const struct row {
     {"new:T4wcs servers:3 fork:a", "newer:leader-lock", FORCE, "BAD leader-lock was written by a newer|^made anew"},
     {"", "newer:manifest/latest", 0, "BAD manifest/latest was written by a newer|^made anew"},
     {"", "newer:cluster", 0, "BAD cluster was written by a newer|^made anew"},
+    {"", "newer:servers", 0, "BAD servers was written by a newer|^made anew"},
     {"", "newer:branches/latest", 0, "BAD branches/latest was written by a newer|^made anew"},
     {"", "in:0 newer:inherits", 0, "BAD inherits was written by a newer|^made anew"},
     {"", "garbled:manifest/latest", 0, "manifest/latest is damaged|list 2;"},

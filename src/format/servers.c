@@ -81,9 +81,10 @@ servers_decode(struct t4_slice text, struct server_list *out)
     unsigned format;
 
     memset(out, 0, sizeof *out);
-    if (!text_open(&r, text, KIND, &format) ||
-        (format != FORMAT && format != FORMAT_ANNOUNCED))
+    if (!text_open(&r, text, KIND, &format) || format < FORMAT)
         return T4_E_CORRUPT;
+    if (format > FORMAT_ANNOUNCED)
+        return T4_E_UNSUPPORTED;
     TEXT_READ_LINES(&r, list_lines, out);
     if (out->n > SERVERS_MAX || out->n_removed > SERVERS_REMOVED_MAX)
         return T4_E_CORRUPT;
