@@ -159,7 +159,9 @@ lasting_failures_are_reported(void **state)
         standby_copier_turn(a);
         if (k == 0)
             set_trap((struct trap){.word = LOCK_KEY, T4_E_DENIED});
-        east.items = k == 1 ? older : k == 2 ? (struct items){0} : whole;
+        east.items = k == 1 ? older : whole;
+        if (k == 2)
+            east.items.n = 0;
         for (unsigned i = 1; i <= 12 && !has_changed_hands; i++) {
             uint64_t pause_ns = standby_copier_turn(a);
             struct standby_report r = look(a);
