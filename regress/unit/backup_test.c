@@ -329,6 +329,30 @@ a_database_without_a_copy_is_told(void **state)
     EXPECT(run(backup_restore, "new", 1) == T4_E_INVALID);
 }
 
+/* A newer version may list a database whose record this one does not understand. */
+static void
+a_database_without_a_readable_record_is_told(void **state)
+{
+    static const char key[] = "backups/0000000001";
+    struct object_store *index;
+    struct backup_index x = {0};
+    struct buffer body = {0};
+
+    (void)state;
+    new_fleet("wcs", DATA_FORMAT_NEWEST);
+    EXPECT(run(backup_save, "fleet", 0) == T4_OK);
+    index = open_folder("backups/index");
+    EXPECT(backup_index_decode(fetch(index, key), &x) == T4_OK && x.n == 2);
+    x.at[1].id++; /* no record has that id */
+    backup_index_encode(&body, &x);
+    put(index, key, buffer_slice(&body));
+    object_close(index);
+    EXPECT(run(backup_restore, "new", 0) == T4_E_CORRUPT && strcmp(told, "blue!") == 0);
+    EXPECT(last_told.status == T4_E_UNSUPPORTED && result.counts.failed == 1);
+    backup_index_free(&x);
+    buffer_free(&body);
+}
+
 static void
 one_database_continues_above_its_namesakes(void **state)
 {
@@ -445,6 +469,8 @@ main(int argc, char **argv)
         cmocka_unit_test_teardown(nothing_that_is_in_the_way_is_replaced, remove_fleet),
         cmocka_unit_test_teardown(a_database_without_a_copy_is_told, remove_fleet),
         cmocka_unit_test_teardown(one_database_continues_above_its_namesakes,
+                                  remove_fleet),
+        cmocka_unit_test_teardown(a_database_without_a_readable_record_is_told,
                                   remove_fleet),
         cmocka_unit_test_teardown(a_bad_index_costs_only_its_own_backup, remove_fleet),
         cmocka_unit_test_teardown(each_backup_restores_its_own_state, remove_fleet),

@@ -902,6 +902,31 @@ test_the_schedule_of_the_scrub(void **state)
     object_close(store);
 }
 
+/* An old loss is checked only once a minute.  A new one must not inherit that pace. */
+static void
+test_a_second_loss_is_confirmed_quickly(void **state)
+{
+    static const char *const harms[] = {"-sst/", "-@2"};
+
+    for (int first = 0; first < 2; first++) {
+        struct object_store *store =
+            (countdown = -1, act("new:T4wcwws"), open_store("db"));
+        struct scrub *s = new_scrub(BRIEF, store, NULL);
+        uint64_t since = now_ns;
+
+        act(harms[first]), step(NULL);
+        STEP_UNTIL(s, now_ns - since > 10 * MINUTE);
+        EXPECT(view.is_certain && view.loss.level == LOSS_OF_RECOVERY);
+        act(harms[!first]);
+        STEP_UNTIL(s, !view.is_certain);
+        since = now_ns;
+        STEP_UNTIL(s, view.is_certain);
+        EXPECT(now_ns - since < MINUTE && strstr(view.loss.what, "1 more") != NULL);
+        scrub_free(s);
+        object_close(store);
+    }
+}
+
 /* --- the cases ---------------------------------------------------------------------- */
 
 #define ROOTS "-leader -manifest "
@@ -1204,6 +1229,8 @@ main(void)
                                on_head,
                                on_remove,
                                on_list};
+    tests[n++] =
+        (struct CMUnitTest)cmocka_unit_test(test_a_second_loss_is_confirmed_quickly);
     for (const struct row *r = rows; r->past != NULL; r++)
         if (r->harm == NULL)
             tests[n++] =
