@@ -989,6 +989,7 @@ static const struct row {
 
     {.past = "a new manifest keeps what the log continues"},
     {"new:" PAST "s", "-manifest", 0, ALL "log 0 floor 7|fence 11 of 2|released at 8/9"},
+    {"", "-leader", 0, ALL "log 0 floor 7"},
     {"", ROOTS "-cluster", 0, ALL "log 0 floor 7|local released"},
     {"", ROOTS "~checkpoint/#3", 0, "list 8 7 5; log 0"},
     {"", ROOTS ">checkpoint/#1", 0, "list 9 8 5; log 0|is damaged: deleted"},
