@@ -753,7 +753,6 @@ is_behind_because(const char *why)
     struct cluster_msg m = {MSG_APPEND, .term = 5, .prev = 9, .install = true};
     struct node_cluster_view view;
 
-    usleep(5000);
     say(m, 0);
     node_cluster_look(here.node, &view);
     return strstr(view.why, why) != NULL;

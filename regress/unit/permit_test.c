@@ -810,7 +810,7 @@ a_failing_audit_log_stops_only_new_writes(void **unused)
     assert_int_equal(arrives(REQUEST(PUT, .node.put.key = S("r"))), DENIED);
     assert_int_equal(arrives(REQUEST(PUT, .node.put.key = S("a"), .running = true)),
                      ETCD_OK);
-    mode &= ~(unsigned)AUDITED; /* there is no file to compare */
+    mode &= ~(unsigned)AUDITED; /* the audit log is gone, so stop() cannot check it */
     stop();
 }
 

@@ -78,7 +78,7 @@ pick(unsigned *n, unsigned choices)
     return choice;
 }
 
-/* Follows request number n through the stages.  Returns false if there is no such request. */
+/* Checks the nth kind of request at each stage of a commit.  Returns false when n is past the last kind. */
 static bool
 follow_request(unsigned n)
 {

@@ -425,8 +425,8 @@ each_damage_is_named_and_repaired_as_far_as_possible(void **unused)
             assert_repaired(&r, base);
         }
     }
-    for (unsigned part = HEADER; part <= THIRD;
-         part *= 16) { /* a shortage is no damage */
+    /* Running out of memory must not be mistaken for a damaged log. */
+    for (unsigned part = HEADER; part <= THIRD; part *= 16) {
         make_damaged(&(struct damage){NO_MEMORY, 2, .parts = part});
         assert_int_not_equal(wal_find_remains(&options, &r, &error), T4_OK);
     }
