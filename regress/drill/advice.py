@@ -177,6 +177,8 @@ class Operator:
             self.forget(lambda disk: disk.path == place)
         elif action == "clear" and os.path.exists(file_of(place)):
             move_away(file_of(place), world.new_name("aside"))
+            if place == world.other.store != world.primary.store:
+                self.drill.forget_copies()
         elif action == "wait":
             self.wait(step)
         elif action == "other" and step["standby"] and world.other is not world.primary:
@@ -203,6 +205,7 @@ class Operator:
             machine.swap_disk()
         self.forget(lambda disk: disk.machine.site is site)
         site.store, site.standby_of = site.new_store(), self.world.primary.store
+        self.drill.forget_copies()
         site.start()
 
     def follow_plan(self) -> bool:

@@ -145,6 +145,8 @@ check_response(struct request *r, uint64_t index, uint64_t hash)
     r->open = false;
     if (r->write) {
         S.acknowledged++;
+        if (S.now - r->began > S.slowest_write)
+            S.slowest_write = S.now - r->began;
         if (S.gap_from != 0 && S.now - S.gap_from > S.longest_gap)
             S.longest_gap = S.now - S.gap_from;
         S.gap_from = S.last_ack = S.now;

@@ -144,8 +144,18 @@ inject_fault(void)
     case 15: memset(S.cut, 0, sizeof(S.cut)); break;
     case 16: S.store_down = S.n[i].store_in = S.n[i].store_out = false; break;
     case 17: heal(); break;
-    case 18: node_move_leader(i, k); break;
-    case 19: S.n[i].full = !S.n[i].full; break;
+    case 18:
+        if (chance(700))
+            node_move_leader(i, k);
+        else
+            node_announce_long_write(i, random_below(5 * SEC));
+        break;
+    case 19:
+        if (chance(500))
+            S.n[i].full = !S.n[i].full;
+        else
+            S.n[i].trouble ^= chance(500) ? TROUBLE_STORE : TROUBLE_KEYS;
+        break;
     case 20:
     case 21:
     case 22:

@@ -33,7 +33,7 @@ expect_voters(void)
     sim_run(200 * MS);
 }
 
-static void
+void
 voters_of(uint64_t seed, int n)
 {
     S.uses_votes = true;

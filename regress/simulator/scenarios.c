@@ -1118,7 +1118,7 @@ const struct scenario *
 scenario_after(const struct scenario *s)
 {
     static const struct scenario *const tables[] = {SCENARIOS, BAD_DISK_SCENARIOS,
-                                                    MAJORITY_SCENARIOS};
+                                                    MAJORITY_SCENARIOS, SICK_SCENARIOS};
     const struct scenario *previous = NULL;
 
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)

@@ -15,8 +15,10 @@ struct scenario {
     void (*run)(uint64_t seed);
 };
 
-extern const struct scenario BAD_DISK_SCENARIOS[], MAJORITY_SCENARIOS[];
+extern const struct scenario BAD_DISK_SCENARIOS[], MAJORITY_SCENARIOS[], SICK_SCENARIOS[];
 
+/* `n` voters under load. */
+void voters_of(uint64_t seed, int n);
 /* Ends the faults but for the store and some servers. A majority of voters must commit. */
 void must_commit_without_store(void);
 /* Changes, restarts and replaces voters, and splits the network as their lists are written. */

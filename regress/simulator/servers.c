@@ -320,6 +320,15 @@ node_move_leader(int from, int to)
                   NULL);
 }
 
+void
+node_announce_long_write(int i, uint64_t allowance)
+{
+    if (S.n[i].up && S.n[i].paused <= S.now)
+        node_step(
+            i, (struct cluster_event){.kind = EV_LONG_WRITE, .count = 1, .id = allowance},
+            NULL);
+}
+
 int
 leader(void)
 {
@@ -516,9 +525,12 @@ at_server(struct event *e)
         for (int k = 0; k < S.nodes; k++)
             n->c.o.may_vote[k] = !S.n[k].is_unlisted;
         note_named(n);
-        node_step(
-            i, (struct cluster_event){.kind = EV_TICK, .full = n->full, .busy = n->hangs},
-            NULL);
+        node_step(i,
+                  (struct cluster_event){.kind = EV_TICK,
+                                         .full = n->full,
+                                         .trouble = n->trouble,
+                                         .busy = n->hangs},
+                  NULL);
         if (n->up && n->life == e->life)
             event_after(50 * MS, E_TICK, i);
         break;

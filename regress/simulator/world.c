@@ -132,6 +132,7 @@ heal(void)
     for (int i = 0; i <= S.nodes; i++) {
         S.n[i].full = S.n[i].hangs = S.n[i].store_in = S.n[i].store_out = false;
         S.n[i].sync_cost = 2 * MS;
+        S.n[i].trouble = 0;
         S.n[i].needs_lock = false;
         if (S.n[i].paused > S.now || (S.n[i].up && S.n[i].c.leaving))
             node_kill(i);

@@ -82,6 +82,7 @@ struct node {
     bool up_open;
     struct segment seg;
     bool full;
+    uint32_t trouble; /* that it knows of */
     bool wants_votes, needs_lock;
     bool is_unlisted;     /* the list of servers does not let it vote */
     bool is_attached;     /* this leader has fenced the chain */
@@ -130,7 +131,7 @@ struct sim {
     uint64_t last_committed, floor; /* newest index that any client has seen */
     struct request client[CLIENTS];
     uint64_t values, ids, acknowledged, reads, leaders, faults, swaps, requests;
-    uint64_t last_ack, longest_gap, gap_from;
+    uint64_t last_ack, longest_gap, gap_from, slowest_write;
     uint64_t lost;       /* committed entries that a jump has given up */
     uint64_t stale;      /* responses from before a jump, given after it */
     uint64_t calm_since; /* no fault has begun or ended since */
@@ -163,6 +164,7 @@ void node_lose_disk(int i); /* restarts empty, as a new incarnation */
 void node_pause(int i, uint64_t time);
 void node_leave(int i);
 void node_move_leader(int from, int to);
+void node_announce_long_write(int i, uint64_t allowance);
 void node_isolate(int i, bool on); /* from its peers */
 void heal(void);
 void node_snapshot(int i);

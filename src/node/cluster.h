@@ -83,6 +83,7 @@ struct node_cluster_view {
     bool has_left;    /* after node_cluster_leave(): no other server needs this one */
     bool is_diverged; /* as node_is_diverged(); then it is not ready */
     bool is_replica;
+    bool is_slow; /* it stores writes far more slowly than a majority of the servers */
     /* On the leader: the servers that must sync a write. None: the store commits it. */
     uint64_t member[NODE_SERVERS_MAX];
     uint32_t n_members;

@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/log.h"
 #include "base/memory.h"
@@ -387,6 +388,19 @@ filling_advances(const struct filling *f)
     return !filling_is_complete(f) &&
            core_now(f->core) < atomic_load(&f->advanced_ns) +
                                    STALLED_TIMEOUTS * f->core->options.lead.timeout_ns;
+}
+
+bool
+filling_fails(const struct filling *f, char *why, size_t size)
+{
+    struct hydration_view v;
+
+    if (filling_is_complete(f) || !mvcc_pin(f->core->mvcc))
+        return false;
+    hydration_look(f->hydration, &v);
+    mvcc_unpin(f->core->mvcc);
+    snprintf(why, size, "%s", v.why);
+    return v.why[0] != '\0';
 }
 
 uint64_t

@@ -45,6 +45,8 @@ void filling_free(struct filling *f);
 bool filling_is_complete(const struct filling *f);
 /* True while it is incomplete and records keep arriving.  Takes no lock. */
 bool filling_advances(const struct filling *f);
+/* True if the last attempt to fetch a part has failed.  `size` may be 0. */
+bool filling_fails(const struct filling *f, char *why, size_t size);
 /* The bytes still to be fetched. */
 uint64_t filling_missing_bytes(const struct filling *f);
 

@@ -18,7 +18,8 @@ explain(struct node_health *h, const char *subject, const char *reason)
     snprintf(h->why, sizeof h->why, "%s%s", subject, reason);
 }
 
-static void
+/* Returns true if this server is slow. */
+static bool
 look_at_cluster(struct node *n, struct node_health *h)
 {
     struct node_cluster_view v;
@@ -30,6 +31,7 @@ look_at_cluster(struct node *n, struct node_health *h)
     h->is_ready = v.is_ready && v.leader != 0;
     h->holds_writes = v.leader == n->core.identity.member_id && v.why[0] != '\0';
     explain(h, "", v.why[0] != '\0' || h->is_ready ? v.why : "waiting for a leader");
+    return v.is_slow;
 }
 
 static void
@@ -146,15 +148,10 @@ look_at_limits(struct node *n, struct node_health *h)
 static void
 look_at_hydration(struct node *n, struct node_health *h)
 {
-    struct hydration_view v;
+    char why[sizeof h->why];
 
-    if (filling_is_complete(&n->filling) || !mvcc_pin(n->core.mvcc))
-        return;
-    hydration_look(n->filling.hydration, &v);
-    mvcc_unpin(n->core.mvcc);
-    h->lacks_keys = v.why[0] != '\0';
-    if (h->lacks_keys)
-        explain(h, "some keys are not on this disk yet, and cannot be fetched: ", v.why);
+    if (filling_fails(&n->filling, why, sizeof why))
+        explain(h, "some keys are not on this disk yet, and cannot be fetched: ", why);
 }
 
 static void
@@ -187,9 +184,11 @@ look_at_checkpoints(struct node *n, struct node_health *h)
 void
 node_health(struct node *n, struct node_health *out)
 {
+    bool is_slow = false;
+
     *out = (struct node_health){0};
     if (node_is_clustered(n))
-        look_at_cluster(n, out);
+        is_slow = look_at_cluster(n, out);
     else if (n->core.options.standby != NULL)
         look_at_standby(n, out);
     else
@@ -220,6 +219,9 @@ node_health(struct node *n, struct node_health *out)
         metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(out, "clients are not reading their responses: ",
                 "long reads wait for memory");
+    if (out->why[0] == '\0' && out->is_ready && is_slow)
+        explain(out, "this server stores writes far more slowly than the others; ",
+                "check its disk, its network and its load");
     core_look_at_clock(&n->core, &out->clock);
     out->blames_clock =
         out->why[0] == '\0' && out->is_ready && out->clock.problem != CLOCKS_AGREE;

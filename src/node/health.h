@@ -19,7 +19,6 @@ struct node_health {
     bool leads;        /* that is this server */
     bool is_ready;     /* it can answer or forward every request, or is a standby */
     bool holds_writes; /* it leads, and `why` keeps it from taking some or all writes */
-    bool lacks_keys;   /* `why` is that it cannot fetch a part of its checkpoint */
     bool blames_clock; /* `why` is about clocks, so any other problem matters more */
     char why[600];     /* why it is not ready. If it is: what is degraded, or empty */
     struct clock_view clock;

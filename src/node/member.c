@@ -140,6 +140,7 @@ look(struct member *m, struct node_cluster_view *out)
                                       .is_ready = m->is_ready,
                                       .may_serve = m->may_serve,
                                       .has_left = m->has_left,
+                                      .is_slow = cluster_is_slow(c, SELF),
                                       .is_replica = c->o.replica};
     for (uint32_t i = 0; i < c->o.nodes && out->n_members < NODE_SERVERS_MAX; i++)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
@@ -394,20 +395,12 @@ exchange_watch_rates(struct member *m)
     watch_rate_set(&m->limits->peer_watchers, rate, now);
 }
 
-/* [lock] Most writes then wait for a thread, so another server should lead. */
-static bool
-lacks_thread(struct member *m)
-{
-    if (!atomic_load(&m->intake->drain_queued) || !shortage_of(RESOURCE_THREADS))
-        m->had_thread_at = m->machine.now;
-    return m->machine.now - m->had_thread_at > m->machine.o.wait;
-}
-
 /* [lock] */
 static void
-tick(struct member *m)
+tick(struct member *m, bool cannot_fetch)
 {
     const struct cluster *c = &m->machine;
+    struct cluster_event event = {.kind = EV_TICK, .busy = m->sync_writes};
 
     /* The log thread may be waiting for space, which only dropping old segments frees. */
     if (c->role == CLUSTER_FOLLOWER && atomic_load(&m->limits->disk_low) &&
@@ -426,12 +419,9 @@ tick(struct member *m)
     look_at_old_log(m);
     update_wishes(m);
     attach_to_store(m);
-    member_step(m,
-                (struct cluster_event){.kind = EV_TICK,
-                                       .full = lacks_thread(m) ||
-                                               atomic_load(&m->limits->disk_full),
-                                       .busy = m->sync_writes},
-                NULL);
+    member_examine(m, cannot_fetch, &event);
+    member_step(m, event, NULL);
+    member_log_fitness(m);
     /* A reader keeps segments on the disk. */
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (!member_leads(m) || c->now - c->peer[i].kept > c->o.drop)
@@ -464,13 +454,14 @@ on_timer(struct timer *t)
     struct member *m = container_of(t, struct member, timer);
     uint64_t now = core_now(m->core), interval;
     bool is_due = keeper_tick(m->keeper, now), has_changed, has_led, is_comparing;
+    bool cannot_fetch = m->core->leading && filling_fails(m->lead->filling, NULL, 0);
 
     mutex_lock(&m->lock);
     if (!m->is_running) {
         mutex_unlock(&m->lock);
         return;
     }
-    tick(m);
+    tick(m, cannot_fetch);
     interval = tick_period(m);
     is_comparing = m->machine.role == CLUSTER_COMPARING;
     has_led = is_due && m->applied != m->ticked_index && member_leads(m);
@@ -519,6 +510,8 @@ node_peer_down(struct node *n, uint64_t peer)
     if (i < CLUSTER_MAX) {
         m->peer[i].is_up = false;
         m->peer[i].era_tag = 0; /* it may come back with another disk */
+        if (i == m->machine.leader)
+            cluster_end_allowance(&m->machine);
         member_update_view(m);
         if (m->core->options.hand_over == NULL && member_leads(m)) {
             m->reader.must_mark = true;

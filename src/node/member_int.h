@@ -5,6 +5,7 @@
  *   member_eras.c   keeps out peers of another history
  *   member_step.c   feeds the state machine, and performs or queues its actions
  *   member_waits.c  requests that wait for a read index
+ *   member_fitness.c finds out what keeps this server from leading well
  *   member_lock.c   the threads that read and swap the lock
  *   member_log.c    the log thread: writes and applies a leader's entries, changes roles
  *   member.c        the interface in cluster.h, and the tick
@@ -41,6 +42,7 @@
 struct member_peer {
     uint64_t id;
     bool is_up, is_filling;
+    bool is_dropped; /* it is leaving the sync set, and we have logged that */
     uint64_t watch_rate, era_tag; /* as in its last message */
     size_t sent_bytes;            /* since it was last paused or idle */
     struct wal_reader *reader;    /* while it catches up */
@@ -75,8 +77,18 @@ struct lock_worker {
     bool is_due;         /* [lock] */
     uint64_t refused_ns; /* [lock] see node_peer_refused() */
     bool must_mark;      /* [lock] see mark_prefix() */
+    bool must_test;      /* [lock] see test_store() */
     uint32_t n_misses;   /* [thread] reads in a row that found no usable lock */
     uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */
+};
+
+/* Its times are on the machine's clock. */
+struct member_fitness {
+    uint64_t had_thread_at; /* when no write last waited for a thread */
+    uint64_t fetched_at;    /* when no part of the checkpoint last failed to arrive */
+    int tests; /* of the store: so many in a row have passed; negative: failed */
+    uint64_t tested_at, test_at; /* the last one; the earliest time for the next */
+    uint64_t gave_way_in;        /* the last term whose handover we have logged */
 };
 
 struct wait_list {
@@ -131,6 +143,7 @@ struct member {
     uint64_t last_leader;
     uint64_t heard_term, heard_at; /* of its last message */
     struct log_task *tasks, *last_task;
+    struct member_fitness fitness;
 
     /* Leading */
     uint64_t led_term;   /* the evaluation is a leader's of this term, or 0 */
@@ -154,7 +167,6 @@ struct member {
     bool leader_has_votes;      /* as last heard */
     uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
     uint64_t suspended_until; /* on the machine's clock; see member_suspend_votes() */
-    uint64_t had_thread_at;   /* on that clock: when no write last waited for a thread */
     uint32_t lock_holds;      /* see node_cluster_hold_lock() */
 
     /* The lock */
@@ -241,6 +253,8 @@ void wait_list_move(struct wait_list *to, struct wait_list *from);
  * or zeros.
  */
 bool member_begin_write(struct member *m, const struct log_group *g);
+/* Before it, and sent before it: a long group takes the servers a while to copy. */
+void member_announce_write(struct member *m, const struct log_group *g);
 void member_end_write(struct member *m, const struct log_group *g);
 
 /* The store thread's events, without the lock. NULL: another leader fenced the chain. */
@@ -262,6 +276,17 @@ void member_ask(struct deferred *d);
 void member_release(struct member *m, struct published now);
 /* Fails the waits that timed out or cannot succeed any more. */
 void member_expire(struct member *m);
+
+/* member_fitness.c; all but the first need the lock */
+
+/* Writes a scratch object to the store, and removes it. */
+t4_status member_test_write(struct member *m);
+/* 1: a test of the store has passed; -1: it has failed; 0: it says nothing about this server. */
+void member_note_test(struct member *m, int result);
+/* Fills in the tick's `full`, `trouble` and `doubts`. */
+void member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick);
+/* Logs why this leader hands over, or drops a member. */
+void member_log_fitness(struct member *m);
 
 /* member_lock.c */
 uint64_t member_lock_turn(void *worker);

@@ -14,6 +14,7 @@
 
 #define FLIGHT_BYTES (4u << 20) /* unacknowledged per peer, plus one entry of any size */
 #define LAG_MAX_US 5000000u     /* a server that is further behind is not ready */
+#define COPY_BYTES_PER_US 4u    /* even a busy server copies a long write this fast */
 #define BUFFER_KEEP (16u << 20)
 #define READERS_MIN 8u /* fewer never wait for each other */
 
@@ -433,7 +434,8 @@ member_update_view(struct member *m)
     const struct cluster *c = &m->machine;
     bool leads = c->role != CLUSTER_FOLLOWER && cluster_is_able(c), is_ready;
     bool follows = c->role == CLUSTER_FOLLOWER && c->leader < CLUSTER_MAX &&
-                   m->heard_term == c->term && c->now - m->heard_at < c->o.wait;
+                   m->heard_term == c->term &&
+                   (c->now - m->heard_at < c->o.wait || c->now < c->allowed_until);
     uint64_t leader = 0;
 
     if (leads ? member_leads(m) && m->own.accepts
@@ -629,6 +631,23 @@ propose(struct member *m, const struct log_group *g)
     buffer_append(&m->marks, &g->after, sizeof g->after);
     member_step(m, (struct cluster_event){.kind = EV_PROPOSE, .count = g->wal.entries},
                 NULL);
+}
+
+void
+member_announce_write(struct member *m, const struct log_group *g)
+{
+    if (g == NULL || g->bytes <= FLIGHT_BYTES)
+        return;
+    defer_begin();
+    mutex_lock(&m->lock);
+    member_step(
+        m,
+        (struct cluster_event){.kind = EV_LONG_WRITE,
+                               .count = g->wal.entries,
+                               .id = (g->bytes - FLIGHT_BYTES) / COPY_BYTES_PER_US},
+        NULL);
+    mutex_unlock(&m->lock);
+    defer_end();
 }
 
 bool

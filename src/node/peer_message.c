@@ -23,7 +23,7 @@
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
  * of the flags `lacks_...`, a counted text follows, with `yields` a revision, and with `paces` a
  * rate.  t4 0.4.0 ignores all three.  From DATA_FORMAT_ERAS on, the tag of the eras and their
- * counted list come last, and after a list the applied index.
+ * counted list come next, and after a list the applied index.  An allowance is last, unless it is 0.
  */
 static const size_t flags[] = {
     AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
@@ -33,7 +33,8 @@ static const size_t flags[] = {
     AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
     AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
     AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
-    AT(news.paces)};
+    AT(news.paces),         AT(msg.is_slow),         AT(msg.lacks_keys),
+    AT(msg.has_store)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -92,6 +93,8 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
         if (news->eras.len > 0)
             buffer_append_varint(out, news->applied);
     }
+    if (msg->allowance != 0)
+        buffer_append_varint(out, msg->allowance);
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -158,6 +161,8 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         if (out->news.eras.len > 0)
             out->news.applied = reader_varint(&r);
     }
+    if (reader_left(&r) > 0)
+        out->msg.allowance = reader_varint(&r);
     if (r.bad || out->msg.inc == 0 || out->news.stored_revision > INT64_MAX ||
         out->msg.prev > INDEX_MAX)
         return T4_E_CORRUPT;

@@ -87,6 +87,7 @@ mark_end(struct sync *s, struct error *error)
 static t4_status
 write_in_term(struct sync *s, struct log_group *g, bool *leads, struct error *error)
 {
+    member_announce_write(s->core->member, g);
     defer_begin(); /* so that the group goes to the peers without the member's lock */
     *leads = member_begin_write(s->core->member, g);
     defer_end();

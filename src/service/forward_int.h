@@ -39,9 +39,6 @@ struct router {
     uint64_t leader;      /* [timer] at the last tick, or 0 */
     uint64_t changed_ns;  /* [timer] when that last changed */
     uint64_t reported_ns; /* [timer] when we last broadcast our health */
-    uint64_t
-        hand_over_ns; /* [timer] when to give up the lead, if keys are still lacking */
-    uint32_t next_successor; /* [timer] the members are tried in turn */
     _Atomic bool leaderless;
     _Atomic bool leader_stalls; /* by its last report, it cannot take all writes */
     _Atomic uint64_t next_id;

@@ -22,9 +22,6 @@
 #include "service/forward_int.h"
 
 #define REPORT_NS (500 * MILLISECOND)
-#define LACKING_NS (2 * SECOND) /* until a leader that cannot fetch its keys hands over */
-/* If the store is down for all, a handover fails, and only makes more writes wait. */
-#define HANDOVER_PAUSE_NS (30 * SECOND)
 /* A member that has been silent for this long is unreachable, even if it is connected. */
 #define SILENCE_MS(t) ((4 * REPORT_NS + (t)->peers.election_ns) / MILLISECOND)
 
@@ -62,7 +59,6 @@ look_at_self(const struct service *s, struct member_health *m)
     m->index = status.index;
     m->revision = status.revision;
     m->holds_writes = h.holds_writes;
-    m->lacks_keys = h.lacks_keys;
     m->has_all_keys = !status.began_from_checkpoint || status.hydration.complete;
     if (!h.is_ready)
         set_state(m, MEMBER_NOT_READY, "", slice_str(h.why));
@@ -260,39 +256,6 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
     summarize(out, t != NULL ? t->self : out->member->id);
 }
 
-/* Without the store, a leader cannot add its successor to the sync set. */
-static bool
-can_succeed(const struct cluster_health *c, const struct member_health *m)
-{
-    bool has_set = false;
-
-    for (uint32_t i = 0; i < c->n; i++)
-        has_set |= c->member[i].is_syncing;
-    return m->has_all_keys && m->state < MEMBER_NOT_READY && (m->is_syncing || !has_set);
-}
-
-/* Writes to keys that the leader cannot fetch would wait, although another server has them. */
-static void
-hand_over_if_lacking(struct router *t, const struct cluster_health *c, uint64_t now)
-{
-    bool is_lacking = false;
-
-    for (uint32_t i = 0; i < c->n; i++)
-        is_lacking |= c->member[i].lacks_keys && c->member[i].holds_writes;
-    if (!is_lacking || t->hand_over_ns == 0)
-        t->hand_over_ns = is_lacking ? now + LACKING_NS : 0;
-    for (uint32_t i = 0; is_lacking && now >= t->hand_over_ns && i < c->n; i++) {
-        const struct member_health *m = &c->member[t->next_successor++ % c->n];
-
-        if (can_succeed(c, m) &&
-            node_cluster_move_leader(t->service->node, m->id) == T4_OK) {
-            LOG_WARN("handing over the lead, because this server cannot fetch all keys",
-                     "to", m->name, NULL);
-            t->hand_over_ns = now + HANDOVER_PAUSE_NS;
-        }
-    }
-}
-
 void
 service_roster_changed(struct service *s)
 {
@@ -334,5 +297,4 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
     t->leader_stalls = leader_stalls;
     node_cluster_count(t->service->node, voters, unreachable, leaderless);
     service_roster_changed(t->service);
-    hand_over_if_lacking(t, &c, now);
 }

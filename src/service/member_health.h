@@ -36,7 +36,6 @@ struct member_health {
     bool holds_writes; /* it leads, but cannot take all writes */
     bool has_all_keys; /* it is not loading a checkpoint */
     bool blames_clock; /* it is degraded only because clocks disagree */
-    bool lacks_keys;   /* as in struct node_health; only known of this server */
     bool is_syncing;   /* it is in the sync set */
     int64_t lag;       /* committed entries that it lacks; -1: unknown */
     int64_t revision;  /* 0: unknown */

@@ -26,6 +26,7 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->is_preparing = c->is_preparing;
     m->yields = c->yielded.term != 0 && c->yielded.term + 1 == c->promise &&
                 c->yielded.last == c->log.last;
+    fitness_describe(c, m);
     m->synced = c->synced;
     m->synced_term = log_term(&c->log, c->synced);
     return m;
@@ -139,7 +140,10 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
     }
     if (m->able || m->install || m->last > m->prev)
         c->trial.id = 0;
+    if (m->seq > c->seq)
+        c->allowed_until = c->now + lower(m->allowance, ALLOWANCE_MAX_US);
     c->seq = higher(c->seq, m->seq);
+    fitness_follow(c, m->is_slow);
     /* A candidate stays, because it must release the lock if it wins. */
     if (c->leaving && !m->member && !awaits_removal(c, m) &&
         !(c->swap.open && c->swap.want.term > m->term))

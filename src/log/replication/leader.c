@@ -136,7 +136,9 @@ send_append(struct cluster *c, uint32_t to)
     m->prepare = c->preparing.seq != 0 && c->preparing.peer == to;
     m->yields = m->take_over && members_may_yield(c);
     m->id = m->prepare ? c->lock.version : 0;
-    m->abstains = c->leaving || c->full;
+    m->abstains = c->leaving || c->full || cluster_is_slow(c, c->o.node);
+    m->is_slow = cluster_is_slow(c, to);
+    m->allowance = c->allowed_until - lower(c->allowed_until, c->now);
     m->install = p->sent < sendable_after(c);
     m->last = m->prev = higher(p->sent, sendable_after(c));
     m->prev_term = log_term(&c->log, m->prev);
@@ -186,6 +188,14 @@ cluster_pause_peer(struct cluster *c, uint32_t peer, uint64_t last)
 }
 
 void
+leader_announce(struct cluster *c, uint32_t count, uint64_t allowance)
+{
+    c->allowed_until = c->now + lower(allowance, ALLOWANCE_MAX_US);
+    c->long_index = c->log.last + count;
+    leader_broadcast(c);
+}
+
+void
 leader_propose(struct cluster *c, uint32_t count)
 {
     struct cluster_action *a = step_write(c, ACT_WRITE);
@@ -195,6 +205,7 @@ leader_propose(struct cluster *c, uint32_t count)
     a->index = c->log.last + count;
     a->term = c->term;
     log_grow(&c->log, a->index, c->term);
+    fitness_on_proposal(c);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (can_send_entries(c, i))
             leader_send(c, i);
@@ -211,6 +222,7 @@ note_progress(struct cluster *c, struct cluster_peer *p, const struct cluster_ms
         p->match = m->index;
         p->match_seq = c->ids;
         p->kept = c->now;
+        fitness_on_stored(c, m->from, p->match);
     }
     if (p->match >= c->synced)
         p->kept = c->now;
@@ -284,6 +296,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
         *p = (struct cluster_peer){
             .inc = m->inc, .sent = p->sent, .last_sent = p->last_sent};
     }
+    fitness_on_ack(c, m);
     p->seq = higher(p->seq, m->seq);
     p->heard = c->now;
     p->abstains = m->abstains;
@@ -430,6 +443,8 @@ leader_progress(struct cluster *c)
         CHECK(index <= c->synced && c->term == c->promise);              /* (2) */
         ASSERT(c->by_votes || index <= leader_durable(c, &c->lock.set)); /* (2) */
         step_commit(c, index);
+        if (index >= c->long_index)
+            c->allowed_until = 0;
         if (index == c->log.last) /* no append is coming that would tell them */
             announce_commit(c);
     }
@@ -667,6 +682,7 @@ leader_tick(struct cluster *c, bool is_busy)
         if (i != c->o.node && c->now - c->peer[i].last_sent >= c->o.heartbeat)
             leader_send(c, i);
     if (c->role == CLUSTER_LEADER) {
+        fitness_tick(c);
         (c->by_votes ? voters_choose : members_choose)(c);
         voters_tick(c);
     }

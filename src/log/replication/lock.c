@@ -186,8 +186,10 @@ is_member(const struct cluster *c)
 static bool
 has_timed_out(const struct cluster *c, bool must_compare)
 {
-    return c->now - c->heard >=
-           c->patience * (c->leaving || c->full || must_compare ? 2 : 1);
+    bool holds_back =
+        c->leaving || c->full || cluster_is_slow(c, c->o.node) || must_compare;
+
+    return c->now - c->heard >= c->patience * (holds_back ? 2 : 1);
 }
 
 bool

@@ -8,6 +8,8 @@
 #define QUORUM_MIN 3u     /* so that two members remain after a failure */
 #define FLAPS_MAX 3u      /* doublings of the delay before a dropped member returns */
 #define HANDOVER_WAITS 4u /* election timeouts until a handover is abandoned */
+/* And until the next attempt, if the leader can still serve: each one makes writes wait. */
+#define RETRY_WAITS 40u
 
 bool
 cluster_is_eligible(const struct cluster *c, uint32_t i)
@@ -41,30 +43,58 @@ has_settled(const struct cluster *c, uint32_t i)
            c->now >= p->again;
 }
 
+static bool
+keeps_place(const struct cluster *c, uint32_t i)
+{
+    return stays(c, i) || has_restarted(c, i);
+}
+
+static bool
+may_join(const struct cluster *c, uint32_t i)
+{
+    return cluster_is_eligible(c, i) && has_settled(c, i);
+}
+
+static bool
+is_target(const struct cluster *c, uint32_t i)
+{
+    return i == c->target && cluster_is_eligible(c, i);
+}
+
+/* Adds the servers that `qualify`, until they and the leader are `most`. */
+static void
+fill_set(const struct cluster *c, struct cluster_set *set, uint64_t most, bool takes_slow,
+         bool (*qualify)(const struct cluster *, uint32_t))
+{
+    uint64_t n = cluster_set_count(set) + 1;
+
+    for (uint32_t i = 0; i < c->o.nodes && n < most; i++)
+        if (set->inc[i] == 0 && qualify(c, i) && (takes_slow || !cluster_is_slow(c, i))) {
+            set->inc[i] = c->peer[i].inc;
+            n++;
+        }
+}
+
 static struct cluster_set
 best_set(const struct cluster *c)
 {
     struct cluster_set set = {0};
-    uint64_t servers = 1, n = 1, most;
+    bool wants_all = c->o.mode == CLUSTER_WAIT_ALL;
+    uint64_t servers = 1, least = higher(fitness_majority(c), 2);
 
     /* The majority may take over only once the chain has everything. */
     if (c->o.mode == CLUSTER_WAIT_NONE || c->is_outvoted)
         return set;
-    for (uint32_t i = 0; i < c->o.nodes; i++) {
+    for (uint32_t i = 0; i < c->o.nodes; i++)
         servers += cluster_is_eligible(c, i);
-        if (stays(c, i) || has_restarted(c, i) ||
-            (i == c->target && cluster_is_eligible(c, i))) {
-            set.inc[i] = c->peer[i].inc;
-            n++;
-        }
-    }
-    most = c->o.mode == CLUSTER_WAIT_ALL ? servers : higher(servers / 2 + 1, QUORUM_MIN);
-    for (uint32_t i = 0; i < c->o.nodes && n < most; i++)
-        if (set.inc[i] == 0 && cluster_is_eligible(c, i) && has_settled(c, i)) {
-            set.inc[i] = c->peer[i].inc;
-            n++;
-        }
-    if (n > 1)
+    fill_set(c, &set, CLUSTER_MAX, true, is_target);
+    fill_set(c, &set, CLUSTER_MAX, wants_all, keeps_place);
+    fill_set(c, &set, wants_all ? servers : higher(servers / 2 + 1, QUORUM_MIN),
+             wants_all, may_join);
+    /* Speed is no reason to keep a write on fewer disks than a majority. */
+    fill_set(c, &set, least, true, keeps_place);
+    fill_set(c, &set, least, true, may_join);
+    if (!cluster_set_is_empty(&set))
         set.inc[c->o.node] = c->inc;
     return set;
 }
@@ -101,6 +131,8 @@ is_better(const struct cluster *c, uint32_t i, uint32_t other)
 
     if (a->was_invited != b->was_invited)
         return b->was_invited;
+    if (cluster_trouble(c, i) != cluster_trouble(c, other))
+        return cluster_trouble(c, i) < cluster_trouble(c, other);
     /* Under load they take turns at being ahead. */
     if (c->preparing.seq != 0 && (c->preparing.peer == i || c->preparing.peer == other))
         return c->preparing.peer == i;
@@ -118,7 +150,8 @@ best_successor(struct cluster *c)
         c->peer[c->successor].was_invited = true;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if ((cluster_set_is_empty(&c->set) ? cluster_is_eligible(c, i) : stays(c, i)) &&
-            (c->target == CLUSTER_MAX || c->target == i) &&
+            (c->target != CLUSTER_MAX ? c->target == i
+                                      : c->leaving || fitness_is_better(c, i)) &&
             (best == CLUSTER_MAX || is_better(c, i, best)))
             best = i;
     return best;
@@ -133,13 +166,16 @@ resume(struct cluster *c)
         c->peer[i].was_invited = false;
 }
 
-/* Voters elect the best log, even on a server that should not lead. */
+/*
+ * The leader's trouble may be the very reason why it cannot finish its work.  A successor is then
+ * elected as after a failure, and the requests that are left have an unknown outcome.
+ */
 static bool
-is_unfit(const struct cluster *c)
+cannot_finish(const struct cluster *c)
 {
-    return c->full ||
-           (c->by_votes &&
-            (c->o.replica || !cluster_same_directory(c->set.inc[c->o.node], c->inc)));
+    return cluster_trouble(c, c->o.node) != 0 &&
+           c->now - lower(c->working_at, c->yield_at) >= c->o.wait &&
+           c->now >= c->allowed_until;
 }
 
 /* The last voter to lead uploads what it can, and leaves the lock as it is. */
@@ -187,19 +223,22 @@ void
 members_hand_over(struct cluster *c)
 {
     uint64_t timeout = HANDOVER_WAITS * c->o.wait;
-    uint32_t best;
+    uint32_t best, trouble = cluster_trouble(c, c->o.node);
 
     if (c->swap.open && c->swap.want.lease == 0) /* the release cannot be undone */
         return;
     if (c->target != CLUSTER_MAX && c->now - c->target_at >= timeout)
         c->target = CLUSTER_MAX;
     if (c->yield_at != 0 && c->now - c->yield_at >= timeout) {
-        c->hold_until = c->now + timeout;
+        c->hold_until = c->now + (trouble == 0 || (trouble & TROUBLE_UNABLE)
+                                      ? timeout
+                                      : RETRY_WAITS * c->o.wait);
+        c->held_trouble = trouble;
         /* It then drops its members, and releases the lock. */
         c->has_no_successor |= c->leaving && c->successor != CLUSTER_MAX;
     }
     if (!c->leaving && c->target == CLUSTER_MAX &&
-        (!is_unfit(c) || c->now < c->hold_until)) {
+        (trouble == 0 || (c->now < c->hold_until && trouble <= c->held_trouble))) {
         resume(c);
         return;
     }
@@ -215,8 +254,9 @@ members_hand_over(struct cluster *c)
         c->yield_at = c->now;
         c->drained = false;
     }
-    if (!c->drained || (c->by_votes ? c->has_next : c->swap.open) ||
-        c->commit < higher(c->log.last, c->base))
+    if ((!c->drained || (c->by_votes ? c->has_next : c->swap.open) ||
+         c->commit < higher(c->log.last, c->base)) &&
+        (best == CLUSTER_MAX || !cannot_finish(c)))
         return;
     if (c->by_votes && best != CLUSTER_MAX && c->peer[best].match < c->log.last)
         return;

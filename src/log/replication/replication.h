@@ -116,6 +116,14 @@ enum cluster_majority {
     MAJORITY_UNREACHABLE
 };
 
+/* What keeps a server from leading well.  These are bits, and a lower sum is a fitter server. */
+enum cluster_trouble {
+    TROUBLE_STORE = 1, /* it cannot write to the store */
+    TROUBLE_SLOW = 2,  /* it stores entries far more slowly than a majority does */
+    TROUBLE_KEYS = 4,  /* it cannot fetch a part of its checkpoint */
+    TROUBLE_UNABLE = 8 /* it can take no writes, or may not lead */
+};
+
 /* Consecutive entries of one term, starting at index `first`. */
 struct cluster_run {
     uint64_t first, term;
@@ -179,6 +187,11 @@ struct cluster_msg {
      */
     bool yields;
     uint64_t id; /* READ, READ_OK; APPEND to a successor: the version of the lock */
+
+    /* t4 0.5.0 knows none of these. */
+    bool is_slow;               /* APPEND: the receiver is; ACK: the sender is */
+    bool lacks_keys, has_store; /* ACK: its fitness */
+    uint64_t allowance;         /* APPEND: what is left of that of a long write */
 };
 
 enum cluster_role {
@@ -189,7 +202,11 @@ enum cluster_role {
 };
 
 enum cluster_event_kind {
-    EV_TICK,      /* every 50 ms or so; full: the disk is; busy: a write is under way */
+    /*
+     * Every 50 ms or so.  full: the disk is; busy: a write is under way; trouble: what this
+     * server knows that it has; doubts: what it cannot rule out.
+     */
+    EV_TICK,
     EV_MESSAGE,   /* msg */
     EV_SYNCED,    /* seq, index: writes up to seq are durable and end at index */
     EV_INSTALLED, /* log: the local log now, all synced; writer: the highest term seen */
@@ -204,7 +221,8 @@ enum cluster_event_kind {
     EV_LEAVE,        /* planned stop */
     EV_RESIGN,       /* end the term, and campaign for the next */
     EV_MOVE,         /* peer: hand the lead to it */
-    EV_DRAINED       /* id: yield_at; no more proposals will come */
+    EV_DRAINED,      /* id: yield_at; no more proposals will come */
+    EV_LONG_WRITE    /* count: so many entries come next; id: they may take this long */
 };
 
 /* Outcome of a request to the store. */
@@ -218,7 +236,7 @@ struct cluster_event {
     enum cluster_event_kind kind;
     uint64_t now; /* monotonic, microseconds; read after the event has arrived */
     uint64_t id, seq, index, term, writer, etag;
-    uint32_t count, peer;
+    uint32_t count, peer, trouble, doubts;
     bool full, busy;
     enum cluster_status status;
     const struct cluster_msg *msg;
@@ -305,7 +323,16 @@ struct cluster_answer {
     uint64_t last, term; /* 0: it has nothing that continues our permanent entries */
 };
 
-/* What the leader knows of another server. */
+/* How long a server takes to store the leader's entries. */
+struct cluster_pace {
+    uint64_t index, began; /* the entry that is being timed, or 0; when it was proposed */
+    uint64_t took;         /* the one before; 0: none */
+    uint32_t score;        /* rises with slow writes, and falls with fast ones */
+    uint64_t scored_at;    /* when it last rose from 0 */
+    uint64_t slow_until;
+};
+
+/* What the leader knows of another server.  A server's own row has only `pace`. */
 struct cluster_peer {
     uint64_t inc;               /* the incarnation that the other fields describe */
     uint64_t match, sent;       /* acknowledged; sent at least once */
@@ -315,7 +342,8 @@ struct cluster_peer {
     uint64_t heard, kept;       /* when it last responded; when it last made progress */
     uint64_t kept_since, again; /* since when it keeps up; when it may rejoin */
     uint64_t last_sent, told;   /* told: the commit index in the last message */
-    uint32_t flaps;
+    uint32_t flaps, trouble;
+    struct cluster_pace pace;
     bool abstains, reset, lost_entries, wants_votes, needs_lock;
     bool was_invited; /* in this handover */
     bool is_preparing;
@@ -369,6 +397,9 @@ struct cluster {
     uint32_t leader; /* CLUSTER_MAX: unknown */
     uint64_t commit;
     bool leaving, full;
+    uint32_t trouble, doubts; /* as in the last tick */
+    /* While a long write is on its way, heartbeats are late, so the timeouts stand still. */
+    uint64_t allowed_until, long_index;
 
     /* Follower */
     uint64_t heard;    /* when the election timer started */
@@ -450,6 +481,8 @@ struct cluster {
     /* Handover. CLUSTER_MAX: no such server. */
     uint32_t target, successor; /* requested; invited */
     uint64_t target_at, invited_at, hold_until;
+    uint32_t
+        held_trouble; /* it had this when a handover failed; more ends `hold_until` */
     bool has_no_successor; /* it is leaving, and no invitation was taken up */
     uint64_t yield_at;     /* when it stopped accepting requests, or 0 */
     bool drained;
@@ -513,6 +546,14 @@ bool cluster_is_leaderless(const struct cluster *c);
 
 /* False if this leader has lately been unable to confirm its term, or to sync its log. */
 bool cluster_is_able(const struct cluster *c);
+
+/* The leader's connection has closed, so a long write no longer explains its silence. */
+void cluster_end_allowance(struct cluster *c);
+
+/* Whether that server, or this one, stores entries far more slowly than a majority does. */
+bool cluster_is_slow(const struct cluster *c, uint32_t peer);
+/* The trouble that this leader has, or that a peer may have. */
+uint32_t cluster_trouble(const struct cluster *c, uint32_t peer);
 
 /* Whether something waits for this leader's uploads. Otherwise they may be delayed. */
 bool cluster_needs_chain(const struct cluster *c);

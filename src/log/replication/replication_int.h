@@ -9,6 +9,7 @@
 #include "log/replication/replication.h"
 
 #define VOTERS_MIN 3u
+#define ALLOWANCE_MAX_US 30000000u
 
 static inline uint64_t
 higher(uint64_t a, uint64_t b)
@@ -38,6 +39,20 @@ void step_follow(struct cluster *c, uint64_t term, uint32_t leader);
 /* invariants.c */
 /* Asserts what must hold between any two steps. */
 void cluster_check_state(const struct cluster *c);
+
+/* fitness.c */
+/* More than half of the servers, even if some of them are down. */
+uint32_t fitness_majority(const struct cluster *c);
+/* A leader times its proposals.  That server has stored them up to `index`. */
+void fitness_on_proposal(struct cluster *c);
+void fitness_on_stored(struct cluster *c, uint32_t peer, uint64_t index);
+void fitness_tick(struct cluster *c);
+void fitness_describe(const struct cluster *c, struct cluster_msg *ack);
+void fitness_on_ack(struct cluster *c, const struct cluster_msg *m);
+/* A follower stays slow for as long as a leader says so, and tells the next one. */
+void fitness_follow(struct cluster *c, bool is_slow);
+/* Whether this leader should hand over to that peer. */
+bool fitness_is_better(const struct cluster *c, uint32_t peer);
 
 /* follower.c */
 /* Every leader that we may follow has our log up to here. */
@@ -76,6 +91,7 @@ void leader_begin(struct cluster *c, bool alone);
 void leader_on_begun(struct cluster *c, const struct cluster_event *ev);
 void leader_on_stored(struct cluster *c, const struct cluster_event *ev);
 void leader_propose(struct cluster *c, uint32_t count);
+void leader_announce(struct cluster *c, uint32_t count, uint64_t allowance);
 void leader_read(struct cluster *c, uint32_t from, uint64_t id);
 void leader_rule(struct cluster *c, const struct cluster_set *set);
 void leader_send(struct cluster *c, uint32_t to);

@@ -166,7 +166,8 @@ step_follow(struct cluster *c, uint64_t term, uint32_t leader)
         c->yielded.last = c->log.last;
     }
     c->is_preparing = c->inviter_yields = false;
-    c->yield_until = 0;
+    c->yield_until = c->allowed_until = 0;
+    fitness_follow(c, led && cluster_is_slow(c, c->o.node));
     /* The outcome of our swap no longer matters once its term has another leader. */
     if (led || c->swap.want.term <= term)
         c->swap.open = false;
@@ -201,6 +202,7 @@ cluster_start(struct cluster *c, const struct cluster_options *o, uint64_t now,
     c->ticked = now;
     step_restart_timer(c);
     c->look = true;
+    c->doubts = TROUBLE_STORE | TROUBLE_KEYS;
 }
 
 bool
@@ -213,6 +215,12 @@ void
 cluster_defer_election(struct cluster *c)
 {
     step_restart_timer(c);
+}
+
+void
+cluster_end_allowance(struct cluster *c)
+{
+    c->allowed_until = 0;
 }
 
 bool
@@ -271,6 +279,8 @@ on_synced(struct cluster *c, const struct cluster_event *ev)
     if (ev->seq >= c->promise_seq)
         c->promise_seq = 0;
     c->working_at = c->now;
+    if (c->role == CLUSTER_LEADER)
+        fitness_on_stored(c, c->o.node, c->synced);
     if (c->role == CLUSTER_FOLLOWER)
         follower_acknowledge(c);
     else
@@ -278,7 +288,30 @@ on_synced(struct cluster *c, const struct cluster_event *ev)
     votes_on_synced(c);
 }
 
-/* If this process was suspended, its peers' silence meanwhile says nothing about them. */
+static void
+postpone(const struct cluster *c, uint64_t *since, uint64_t time)
+{
+    *since = lower(*since + time, c->now);
+}
+
+/* The peers' silence in this time says nothing about them. */
+static void
+discount(struct cluster *c, uint64_t time)
+{
+    postpone(c, &c->heard, time);
+    postpone(c, &c->working_at, time);
+    if (c->by_votes)
+        postpone(c, &c->confirmed_at, time);
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        postpone(c, &c->peer[i].pace.began, time);
+        if (c->peer[i].heard != 0) {
+            postpone(c, &c->peer[i].heard, time);
+            postpone(c, &c->peer[i].kept, time);
+        }
+    }
+}
+
+/* This process may have been suspended. */
 static void
 discount_pause(struct cluster *c)
 {
@@ -287,15 +320,23 @@ discount_pause(struct cluster *c)
     c->ticked = c->now;
     if (pause < c->o.drop / 2)
         return;
-    c->heard = lower(c->heard + pause, c->now);
-    c->compare.since = lower(c->compare.since + pause, c->now);
-    if (c->by_votes)
-        c->confirmed_at = lower(c->confirmed_at + pause, c->now);
-    for (uint32_t i = 0; i < c->o.nodes; i++)
-        if (c->peer[i].heard != 0) {
-            c->peer[i].heard = lower(c->peer[i].heard + pause, c->now);
-            c->peer[i].kept = lower(c->peer[i].kept + pause, c->now);
-        }
+    postpone(c, &c->compare.since, pause);
+    discount(c, pause);
+}
+
+static void
+advance_clock(struct cluster *c, uint64_t now)
+{
+    uint64_t before = c->now, allowed;
+
+    c->now = higher(before, now);
+    if (before >= c->allowed_until)
+        return;
+    allowed = lower(c->now, c->allowed_until) - before;
+    discount(c, allowed);
+    postpone(c, &c->ticked, allowed);
+    if (!c->by_votes)
+        postpone(c, &c->confirmed_at, allowed);
 }
 
 static void
@@ -304,6 +345,8 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
     switch (ev->kind) {
     case EV_TICK:
         c->full = ev->full;
+        c->trouble = ev->trouble;
+        c->doubts = ev->doubts;
         discount_pause(c);
         lock_tick(c);
         votes_tick(c);
@@ -324,6 +367,10 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
     case EV_PROPOSE:
         if (c->role == CLUSTER_LEADER)
             leader_propose(c, ev->count);
+        break;
+    case EV_LONG_WRITE:
+        if (c->role == CLUSTER_LEADER)
+            leader_announce(c, ev->count, ev->id);
         break;
     case EV_READ: on_read(c, ev->id); break;
     case EV_LEAVE:
@@ -355,7 +402,7 @@ cluster_step(struct cluster *c, const struct cluster_event *ev,
 {
     out->n = 0;
     c->out = out;
-    c->now = higher(c->now, ev->now);
+    advance_clock(c, ev->now);
     if (!c->o.is_halted)
         dispatch(c, ev);
     else if (ev->kind == EV_LEAVE)

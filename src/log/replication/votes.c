@@ -339,7 +339,8 @@ votes_tick(struct cluster *c)
         step_action(c, ACT_LEFT)->alone = true;
     if (!prepare(c))
         return;
-    if ((c->full || c->o.replica || !is_listed(c)) && c->now - c->heard < 2 * c->patience)
+    if ((c->full || cluster_is_slow(c, c->o.node) || c->o.replica || !is_listed(c)) &&
+        c->now - c->heard < 2 * c->patience)
         return;
     c->trial_at = c->now + c->o.drop / 2 + step_random_below(c, c->o.jitter);
     ask_all(c, &c->trial, 0);

@@ -1,0 +1,158 @@
+/*
+ * member_fitness.c - finds out what keeps this server from leading well, and logs what the
+ * protocol makes of it (log/replication/fitness.c).
+ *
+ * Only a leader uses the store all the time.  If it fails, every server makes the same test, so
+ * the lead moves only if the fault is the leader's.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/log.h"
+#include "base/shortage.h"
+#include "base/units.h"
+#include "node/intake_int.h"
+#include "node/lead_int.h"
+#include "node/member_int.h"
+
+#define LACKING_US 2000000u /* until keys that cannot be fetched count as trouble */
+#define TEST_EVERY_US 3000000u
+#define TEST_TIMEOUT_NS (2 * SECOND)
+/* At the end of an outage, one server may pass a test before another does. */
+#define TESTS_IN_A_ROW 3
+#define TEST_VALID_US (4 * TEST_EVERY_US)
+
+/* --- the store ---------------------------------------------------------------------- */
+
+t4_status
+member_test_write(struct member *m)
+{
+    struct object_store *store = m->core->options.store;
+    char key[40];
+    struct t4_put put = {.size = sizeof put, .body = slice_str("test")};
+    t4_status status;
+
+    snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64,
+             m->core->identity.member_id);
+    put.key = slice_str(key);
+    status = object_put(store, &put, TEST_TIMEOUT_NS, NULL, NULL);
+    if (status == T4_OK)
+        object_remove(store, &put.key, 1, TEST_TIMEOUT_NS, NULL);
+    return status;
+}
+
+void
+member_note_test(struct member *m, int result)
+{
+    struct member_fitness *f = &m->fitness;
+
+    ASSERT(mutex_is_held(&m->lock) && result >= -1 && result <= 1);
+    if (f->tests * result <= 0)
+        f->tests = 0;
+    if (f->tests * result < TESTS_IN_A_ROW)
+        f->tests += result;
+    f->tested_at = m->machine.now;
+}
+
+static void
+look_at_store(struct member *m, struct cluster_event *tick)
+{
+    struct member_fitness *f = &m->fitness;
+    uint64_t now = m->machine.now;
+    bool leader_fails = member_leads(m)
+                            ? metric_get(&m->core->metrics, METRIC_STORE_DEGRADED) != 0
+                            : atomic_load(&m->leader_lacks_store);
+
+    if (now - f->tested_at >= TEST_VALID_US)
+        f->tests = 0;
+    if (leader_fails && !m->machine.o.replica && now >= f->test_at) {
+        f->test_at = now + TEST_EVERY_US;
+        m->reader.must_test = true;
+        lazy_wake(&m->reader.thread);
+    }
+    if (leader_fails && f->tests == -TESTS_IN_A_ROW)
+        tick->trouble |= TROUBLE_STORE;
+    if (f->tests < TESTS_IN_A_ROW)
+        tick->doubts |= TROUBLE_STORE;
+}
+
+/* --- the rest ----------------------------------------------------------------------- */
+
+/* Most writes then wait for a thread, so another server should lead. */
+static bool
+lacks_thread(struct member *m)
+{
+    if (!atomic_load(&m->intake->drain_queued) || !shortage_of(RESOURCE_THREADS))
+        m->fitness.had_thread_at = m->machine.now;
+    return m->machine.now - m->fitness.had_thread_at > m->machine.o.wait;
+}
+
+void
+member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick)
+{
+    struct member_fitness *f = &m->fitness;
+
+    ASSERT(mutex_is_held(&m->lock));
+    tick->full = lacks_thread(m) || atomic_load(&m->limits->disk_full);
+    if (!cannot_fetch)
+        f->fetched_at = m->machine.now;
+    if (m->machine.now - f->fetched_at >= LACKING_US)
+        tick->trouble |= TROUBLE_KEYS;
+    if (!filling_is_complete(m->lead->filling))
+        tick->doubts |= TROUBLE_KEYS;
+    look_at_store(m, tick);
+}
+
+/* --- the log ------------------------------------------------------------------------ */
+
+static const char *
+explain_trouble(uint32_t trouble)
+{
+    return trouble & TROUBLE_UNABLE ? "it has no room or no threads, or is not a voter"
+           : trouble & TROUBLE_KEYS ? "it cannot fetch all keys"
+           : trouble & TROUBLE_SLOW ? "its disk is far slower than those of the others"
+                                    : "only it cannot write to the object store";
+}
+
+static const char *
+explain_drop(const struct member *m, uint32_t i)
+{
+    const struct cluster *c = &m->machine;
+
+    return c->peer[i].abstains     ? "it is stopping, or has no room"
+           : cluster_is_slow(c, i) ? "it stores writes far more slowly than the others"
+           : !m->peer[i].is_up || c->now - c->peer[i].heard >= c->o.drop
+               ? "it does not answer"
+           : c->is_outvoted ? "most servers cannot reach this leader"
+                            : "it does not keep up";
+}
+
+void
+member_log_fitness(struct member *m)
+{
+    const struct cluster *c = &m->machine;
+    struct member_fitness *f = &m->fitness;
+    bool has_members = c->role == CLUSTER_LEADER && !c->by_votes;
+    uint32_t trouble = cluster_trouble(c, SELF);
+    bool gives_way = c->role == CLUSTER_LEADER && c->yield_at != 0 && trouble != 0;
+    char id[24];
+
+    ASSERT(mutex_is_held(&m->lock));
+    if (gives_way && f->gave_way_in != c->term) {
+        f->gave_way_in = c->term;
+        LOG_WARN("this server hands over the lead", "reason", explain_trouble(trouble),
+                 NULL);
+    }
+    for (uint32_t i = SELF + 1; i < c->o.nodes; i++) {
+        bool is_dropped = has_members && c->set.inc[i] != 0 && c->wanted.inc[i] == 0;
+
+        if (is_dropped && !m->peer[i].is_dropped) {
+            snprintf(id, sizeof id, "%" PRIx64, m->peer[i].id);
+            LOG_INFO("dropping a member from the sync set", "member", id, "reason",
+                     explain_drop(m, i), NULL);
+        }
+        m->peer[i].is_dropped = is_dropped;
+    }
+}
