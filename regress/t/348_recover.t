@@ -484,9 +484,9 @@ def voters_meet_old_store(d):
     east.kill()
     set_store_back(d)
     east.start()
-    d.must("a verdict", lambda: any("is older than" in machine.last_log() for machine in east.machines))
+    d.must("the leader's verdict", lambda: any(re.search("no server could start|not responding", m.last_log()) for m in east.machines))
     log = "".join(machine.last_log() for machine in east.machines)
-    yield "no server could start from the object store" in log and "not responding" not in log, "the next one does not take its older state for an outage", log
+    yield re.search("no server could start.*is older than", log) and "not responding" not in log, "the next one does not take its older state for an outage", log
 
 
 @case("single", standby=True, hosted="fleet")
@@ -528,6 +528,8 @@ def voters(d):
     yield look(d, "--endpoints=" + second.address, *d.world.login)["steps"] == [], "one voter of a running majority needs nothing"
     yield not commands(look(d, second.disk.path)), "nor does its directory lead to a command while it runs"
     empty(path_of(east.store))
+    d.ledger.write(first, "", durable=True)  # a plan is void once the leader has noticed the loss, and has marked the prefix
+    d.must("the mark", lambda: os.path.exists(path_of(east.store) + "/cluster"))
     text = d.world.t4("recover", "--endpoints=" + ",".join(m.address for m in east.machines), *d.world.login).stdout
     yield "--user=root" in text and "secret" not in text, "a step has the flags that it needs, but no password", text
     d.operator.follow_plan()
