@@ -51,6 +51,7 @@ class Ledger:
         self.may_split = False  # the two copies have no way to learn of each other
         self.from_before_switchover = set()  # stores that an old disk has re-seeded
         self.met_new_database = False
+        self.unaware = set()  # processes that may not have noticed a loss in their store, and so trust it (I16)
 
     def excuse(self, why: str, is_lost: Callable[[Write], bool] = lambda write: True, database: str | None = None) -> None:
         """These writes may now be gone."""
@@ -100,7 +101,8 @@ class Ledger:
         self.check_state(machine, database, state - {key})
         book.states.add(state)
         book.writes[key] = Write(key, revision, state)
-        for earlier in state if durable or self.world.setup.shape == "single" else ():
+        is_stored = (durable or self.world.setup.shape == "single") and machine.process not in self.unaware
+        for earlier in state if is_stored else ():
             book.writes[earlier].is_stored = True
         if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur:
             raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")

@@ -153,6 +153,7 @@ def damage_log(d: "Drill") -> None:
 def note_hurt_store(d: "Drill", site: Site) -> None:
     d.hurt_stores.add(site)
     d.ledger.forget_uploads()
+    d.ledger.unaware |= {machine.process for machine in site.running()}
     d.ledger.may_split |= bool(d.ledger.doomed)  # only that store said that the old site needs a fence (I17)
     if not all(machine.disk.is_used and machine.disk not in d.damaged_disks for machine in site.machines) or d.has_silent_old_disk:
         note_lost_disks(d, site)

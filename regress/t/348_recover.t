@@ -541,6 +541,22 @@ def voters(d):
         "one alone is told of the other two", plan
 
 
+@case("lock")
+def new_disks(d):
+    east = d.world.primary
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    for _ in range(2):  # the second start shows each of them the list with only new servers
+        east.start()
+        d.must("their starts", lambda: all("joining the cluster" in machine.last_log() for machine in east.machines))
+        east.kill()
+    east.cut_off()
+    done = d.world.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines),
+                      "--to=" + d.world.url(d.world.new_name("store")))
+    yield done.returncode == 0 and "later writes" in done.stdout, "disks that have never had a leader do not vouch for the last writes", done
+
+
 @case("single", hosted="fleet")
 def fleet(d):
     east = d.world.primary

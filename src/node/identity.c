@@ -214,14 +214,20 @@ incomplete_text(void *arg, const struct env_stat *st, struct buffer *out)
 {
     (void)arg, (void)st;
     buffer_printf(out,
-                  "The log has lost entries, and no leader has restored them yet.\n");
+                  "The log may lack entries, and has not caught up with a leader yet.\n");
+}
+
+t4_status
+identity_note_incomplete(struct core *c, struct error *error)
+{
+    return env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE, incomplete_text,
+                            NULL, error);
 }
 
 t4_status
 identity_renew(struct core *c, struct error *error)
 {
-    t4_status status = env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE,
-                                        incomplete_text, NULL, error);
+    t4_status status = identity_note_incomplete(c, error);
 
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",

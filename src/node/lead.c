@@ -824,6 +824,9 @@ lead_identify(struct lead *l, struct error *error)
         status = leadership_identify(l->core->leadership, &there, error);
         if (status == T4_OK && !there.found && o->clustered)
             status = create_store(l, &ids, &there, error);
+        else if (status == T4_OK && o->clustered && o->guest == NULL)
+            /* It may replace a lost disk, whose last writes the store lacks. */
+            status = identity_note_incomplete(l->core, error);
         if (status != T4_OK)
             return status;
         if (there.found) {

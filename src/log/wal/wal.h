@@ -108,7 +108,7 @@ t4_status wal_open(const struct wal_options *options, uint64_t flushed,
 /* The names of folders with a saved log begin with these. */
 #define WAL_DAMAGED_PREFIX "damaged-"
 #define WAL_DIVERGED_PREFIX "wal-diverged-"
-/* This file beside a member's log says that it has lost entries. */
+/* This file beside a member's log says that it has lost entries, or is new, and has not caught up. */
 #define WAL_INCOMPLETE "log-incomplete"
 
 /*
