@@ -14,7 +14,7 @@
 
 static struct peer_news news; /* what the peer tells */
 static struct t4_slice value; /* of the keys that it puts */
-static _Atomic uint64_t acknowledged, synced_term, read_id;
+static _Atomic uint64_t acknowledged, synced_term, read_id, announced;
 static _Atomic unsigned elections;
 COUNTING(count_election, elections)
 static void (*hear_of_copy)(uint64_t peer, struct catchup_message m);
@@ -42,6 +42,8 @@ hear(void *arg, uint64_t peer, struct t4_slice message)
         acknowledged = position(m.msg.term, m.msg.index);
     if (m.msg.kind == MSG_ACK)
         synced_term = m.msg.synced_term;
+    if (m.msg.kind == MSG_APPEND && m.entries.len == 0 && m.msg.allowance > announced)
+        announced = m.msg.allowance;
     if (m.msg.kind == MSG_READ)
         read_id = m.msg.id;
 }
@@ -216,6 +218,38 @@ test_a_follower_with_a_bad_disk(void **unused)
     }
 }
 
+static bool
+has_leader_after(uint64_t ns)
+{
+    struct member *m = here.node->core.member;
+
+    clock_ahead += ns;
+    mutex_lock(&m->lock);
+    member_step(m, (struct cluster_event){.kind = EV_TICK}, NULL);
+    mutex_unlock(&m->lock);
+    return node_cluster_leader(here.node) == PEER;
+}
+
+static void
+test_a_follower_waits_for_a_long_write(void **unused)
+{
+    const struct cluster_msg notice = {MSG_APPEND,     .term = 5,   .prev = 2,
+                                       .prev_term = 5, .commit = 1, .allowance = 5000000};
+
+    (void)unused;
+    prepare_member();
+    start_follower();
+    store_control("denied"); /* or it could take the lock from its silent leader */
+    say(notice, 0);
+    assert_true(has_leader_after(4 * SECOND));
+    assert_false(has_leader_after(2 * SECOND));
+    say(notice, 0);
+    node_peer_down(here.node, PEER); /* a leader that has died is not busy */
+    node_peer_up(here.node, PEER);
+    assert_false(has_leader_after(SECOND));
+    clean_up(0);
+}
+
 static void
 test_a_read_waits_for_its_index(void **unused)
 {
@@ -305,6 +339,22 @@ test_a_follower_takes_the_leaders_news(void **unused)
 }
 
 /* --- leading ------------------------------------------------------------------------ */
+
+static void
+test_a_long_write_is_announced(void **unused)
+{
+    (void)unused;
+    prepare_member();
+    start();
+    join(true);
+    AWAIT(elections == 1);
+    say((struct cluster_msg){MSG_ACK, .term = status_now().term, .abstains = true}, 0);
+    assert_int_equal(put(&here, 1, 100000, 0), ETCD_OK);
+    assert_int_equal(announced, 0);
+    assert_int_equal(put(&here, 2, 5000000, 0), ETCD_OK);
+    assert_in_range(announced, 100000, 1000000);
+    clean_up(0);
+}
 
 /* Its requests wait for a confirmation, for the store, and for the disk. */
 static void
@@ -808,6 +858,8 @@ main(void)
         cmocka_unit_test(test_a_follower_with_a_bad_disk),
         cmocka_unit_test(test_a_read_waits_for_its_index),
         cmocka_unit_test(test_a_follower_takes_the_leaders_news),
+        cmocka_unit_test(test_a_follower_waits_for_a_long_write),
+        cmocka_unit_test(test_a_long_write_is_announced),
         cmocka_unit_test(test_a_leader_steps_down),
         cmocka_unit_test(test_what_a_server_makes_of_the_lock),
         cmocka_unit_test(test_a_source_sends_what_is_committed),

@@ -1,0 +1,81 @@
+#!/usr/bin/python3
+"""828_sick.t - a half-broken server leaves the sync set, or gives up the lead.
+
+The simulator has the timing, and the cases in which nothing may move.  Here the election timeout is
+a minute, so only the servers' fitness moves the lead.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from clustertest import Cluster, retry, wait_for
+from diskfault import Disk
+from etcdclient import api
+from fleettest import PATIENT
+from sitetest import t4
+
+tap = t4test.Tap()
+
+
+def write_until(what, server, condition):
+    wait_for(what, lambda: retry(server.client.put, b"k") and condition())
+
+
+def slow_disks(cluster, disks, elections):
+    a, b, c = cluster.settle()
+    disks[a].says("slow")
+    write_until("another leader", b, lambda: b.leads() or c.leads())
+    tap.ok("its disk is far slower" in a.log(), elections + ": a leader with a slow disk hands over, and says why")
+    if elections == "majority":
+        return
+    disks[a].good()
+    leader, other = (b, c) if b.leads() else (c, b)
+    write_until("its return", leader, lambda: leader.status()["sync_members"] == 3)
+
+    disks[other].says("slow")
+    reason = f'member={other.id():x} reason="it stores writes far more slowly'
+    write_until("the drop", leader, lambda: reason in leader.log() and leader.status()["sync_members"] == 2)
+    with other.frozen():
+        tap.ok(leader.client.put(b"k"), "writes do not wait for a slow follower")
+    write_until("its own report", leader, lambda: "far more slowly" in other.page("/readyz")[1])
+    advice = t4("doctor", "--json", "--endpoints=" + leader.address, *PATIENT).stdout
+    tap.ok("sync_set_small" in advice, "t4 doctor reports the smaller sync set", advice)
+
+
+def tests_of(server):
+    return sum(line.startswith("put") and "probe/member-" in line for line in server.store.requests())
+
+
+def refusing_bucket(cluster, _disks, elections):
+    a, b, c = cluster.settle()
+    term = a.client.put(b"k").header.raft_term
+    for server in (a, b, c):
+        server.store.control("readonly")
+    write_until("the tests of the bucket", a, lambda: min(tests_of(server) for server in (a, b, c)) >= 4)
+    tap.equal(a.client.put(b"k").header.raft_term, term, elections + ": the lead stays if the bucket refuses all servers")
+    tap.ok("hands over" not in a.log(), "and writes do not pause for an attempt")
+    c.store.control()
+    wait_for("the handover", c.leads)
+    stored = c.client.call("KV/Put", api.PutRequest(key=b"k"), metadata=[("t4-durability", "object")], timeout=120)
+    tap.equal(stored.header.raft_term, term + 1, "it moves straight to the one server that can upload")
+
+
+def play(part, elections):
+    with Cluster("--election-timeout=60000", "--elections=" + elections, "--upload-max-age=200ms") as cluster:
+        disks = {server: Disk(server) for server in [cluster.add() for _ in range(3)]}
+        for server in disks:
+            server.start(wait=False)
+        wait_for("the voters", lambda: elections == "lock" or cluster.settle()[0].status().get("voters") == 3)
+        part(cluster, disks, elections)
+
+
+with ThreadPoolExecutor(4) as pool:
+    for story in [pool.submit(play, part, elections) for part in (slow_disks, refusing_bucket) for elections in ("lock", "majority")]:
+        story.result()
+tap.done()
