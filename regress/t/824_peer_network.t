@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""824_peer_network.t - the names and addresses of peers, their metrics, and what must not delay a stop.
+"""824_peer_network.t - the names and addresses of peers, their list, their metrics, and what must not delay a stop.
 
 regress/preload/hosts.c stands in for the name server.
 
@@ -10,13 +10,16 @@ import os
 import re
 import sys
 import tempfile
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import metrictest
 import pki
 import t4test
+from authtest import OK, outcome
 from clustertest import Cluster, wait_for
+from outagetest import MAJORITY, put, voters
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
@@ -126,7 +129,49 @@ def same_address():
                "so does the other one")
 
 
+def list_without_bucket():
+    """A member is replaced while the bucket refuses one follower."""
+    def known(server):
+        return set(series(server, "known_peers", "Remote"))
+
+    with Cluster(*MAJORITY) as cluster:
+        a, b, c = voters(cluster)
+        old, stored = c.id(), Path(cluster.store.path, "servers")
+        b.kill()
+        d = cluster.add().start()
+        new, earlier = d.id(), stored.read_bytes()
+        b.store.control("denied")
+        b.start(wait=False)
+        tap.ok(wait_for("the new member", lambda: new in known(b)), "a server that starts without the bucket learns of a new member")
+        wait_for("four voters", lambda: b.is_ready() and b.status().get("voters") == 4)
+        wait_for("the removal", lambda: re.search(OK + "|not found", outcome(a.client, "Cluster/MemberRemove", ID=old)))
+        tap.ok(wait_for("the news", lambda: "removed-server" in Path(b.data_dir, "servers").read_text()),
+               "it learns of a removal too, and keeps the list for its next start")
+        wait_for("the exit", lambda: not c.running())
+        c.kill()
+        wait_for("three voters", lambda: b.status().get("voters") == d.status().get("voters") == 3)
+
+        def as_follower(look):
+            if b.leads():
+                outcome(b.client, "Maintenance/MoveLeader", targetID=new)
+            return "cannot refresh the list of servers" in str(seen := look()) and seen
+
+        code, text = wait_for("a warning", lambda: as_follower(lambda: b.page("/readyz")))
+        tap.ok(code == 200 and text.startswith("degraded") and metrictest.total(b, "t4_store_degraded") == 1,
+               "it stays ready, but /readyz and the metric say degraded", text)
+        tap.ok(wait_for("a finding", lambda: as_follower(lambda: pki.t4("doctor", "--endpoints=" + b.address).stdout)),
+               "so does t4 doctor")
+        a.kill()
+        tap.ok(put(b, b"k"), "it and the new member are a majority")
+        stored.with_name("earlier").write_bytes(earlier)
+        stored.with_name("earlier").rename(stored)
+        b.store.control()
+        tap.ok(wait_for("the bucket's list", lambda: old in known(b)), "the bucket wins once it answers, even with an older list")
+        tap.ok(wait_for("the recovery", lambda: metrictest.total(b, "t4_store_degraded") == 0), "and the metric recovers")
+
+
 metrics_and_removal()
+list_without_bucket()
 stale_names()
 same_address()
 silent_name_server()

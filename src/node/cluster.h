@@ -69,6 +69,9 @@ bool node_peer_message(struct node *n, uint64_t peer, struct t4_slice message);
 /* A greeting has failed. One side may have created a database in the other's emptied prefix. */
 void node_peer_refused(struct node *n);
 
+/* Reports why the store does not give this server the list of servers, or NULL if it does. */
+void node_cluster_note_store(struct node *n, const struct error *why);
+
 /* Part of a long message has arrived. It stands in for the heartbeats behind it. */
 void node_peer_receiving(struct node *n, uint64_t peer);
 

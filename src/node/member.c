@@ -228,6 +228,13 @@ node_cluster_set_servers(struct node *n, const uint64_t *id, uint32_t count)
     mutex_unlock(&m->lock);
 }
 
+/* A leader judges the store by its uploads, and acts on that, so this must not mix in. */
+void
+node_cluster_note_store(struct node *n, const struct error *why)
+{
+    leadership_note_follower(n->core.leadership, n->core.leading ? NULL : why);
+}
+
 uint64_t
 node_cluster_leader(const struct node *n)
 {

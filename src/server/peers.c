@@ -298,6 +298,12 @@ on_roster_changed(void *arg)
     }
 }
 
+static void
+on_store_asked(void *arg, const struct error *failure)
+{
+    node_cluster_note_store(((struct peers *)arg)->node, failure);
+}
+
 /*
  * Such a leader's one read a minute goes to the lock. Its followers watch the list.  After a
  * loss it reads too, because the store may hold another database.
@@ -365,6 +371,7 @@ open_roster(struct peers *p, struct error *error)
                                                   .is_voter = set->peers.elections ==
                                                               NODE_ELECTIONS_MAJORITY,
                                                   .changed = on_roster_changed,
+                                                  .asked = on_store_asked,
                                                   .may_skip_read = leads_followers,
                                                   .has_leader = has_leader,
                                                   .is_own_address = is_own_address,

@@ -44,13 +44,21 @@ dial_soon(struct network *n)
     condition_broadcast(&n->changed);
 }
 
+/* The text is for a peer that cannot read the store. */
 static void
-send_roster_version(struct peer_connection *c)
+send_roster(struct peer_connection *c, bool with_text)
 {
-    uint8_t version[8];
+    struct buffer body = {0}, text = {0};
+    struct server_list list;
 
-    put_u64le(version, roster_version(c->network->options.roster));
-    peer_connection_send(c, FRAME_ROSTER, slice_of(version, sizeof version));
+    roster_list(c->network->options.roster, &list);
+    if (with_text)
+        servers_encode(&text, &list);
+    buffer_append_u64(&body, list.version);
+    buffer_append_slice(&body, buffer_slice(&text));
+    peer_connection_send(c, FRAME_ROSTER, buffer_slice(&body));
+    buffer_free(&text);
+    buffer_free(&body);
 }
 
 /* --- a connection's thread ---------------------------------------------------------- */
@@ -151,6 +159,24 @@ keep_report(struct peer_connection *c, struct t4_slice report)
     mutex_unlock(&c->network->lock);
 }
 
+/* A text is never answered, so the exchange ends.  One in a later format is skipped. */
+static void
+compare_rosters(struct peer_connection *c, struct t4_slice body)
+{
+    struct roster *roster = c->network->options.roster;
+    uint64_t theirs = get_u64le(body.data), ours = roster_version(roster);
+    struct t4_slice text = slice_of(body.data + 8, body.len - 8);
+    struct server_list list;
+
+    if (theirs < ours && text.len == 0 && c->channel == CHANNEL_REQUESTS)
+        send_roster(c, true);
+    if (theirs > ours && text.len > 0 && text.len <= SERVERS_TEXT_MAX &&
+        servers_decode(text, &list) == T4_OK)
+        roster_offer(roster, c->peer, &list);
+    if (theirs != ours)
+        roster_refresh(roster, 0);
+}
+
 /* False: the piece, or the own database's message, is malformed. */
 static bool
 deliver_piece(struct peer_connection *c, struct t4_slice body)
@@ -201,9 +227,8 @@ deliver_frame(struct peer_connection *c, const struct frame *f)
         c->takes_notices = true;
         mutex_unlock(&c->network->lock);
     }
-    if (f->kind == FRAME_ROSTER && f->body.len >= 8 &&
-        get_u64le(f->body.data) != roster_version(o->roster))
-        roster_refresh(o->roster, 0);
+    if (f->kind == FRAME_ROSTER && f->body.len >= 8)
+        compare_rosters(c, f->body);
     return true;
 }
 
@@ -286,7 +311,7 @@ serve(struct peer_connection *c)
 {
     c->frame_max = UINT32_MAX;
     c->deadline_ms = NO_DEADLINE;
-    send_roster_version(c);
+    send_roster(c, false);
     if (c->channel == CHANNEL_REQUESTS)
         peer_connection_send(c, FRAME_TAKES_NOTICES, slice_str(""));
     while (read_frames(c) && standby_wait(c))
@@ -647,7 +672,7 @@ network_roster_changed(struct network *n)
     mutex_lock(&n->lock);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
         if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REQUESTS)
-            send_roster_version(c);
+            send_roster(c, true);
     dial_soon(n);
     mutex_unlock(&n->lock);
 }

@@ -77,6 +77,32 @@ leadership_pause(struct leadership *l, uint64_t ns, struct error *error)
 /* --- opening ------------------------------------------------------------------------------ */
 
 void
+acquire_show_degraded(struct leadership *l)
+{
+    metric_set(l->options.metrics, METRIC_STORE_DEGRADED,
+               l->degraded || leadership_store_is_lost(l) || l->follower_why[0] != '\0');
+}
+
+void
+leadership_note_follower(struct leadership *l, const struct error *why)
+{
+    mutex_lock(&l->lock);
+    snprintf(l->follower_why, sizeof l->follower_why, "%s",
+             why != NULL ? why->message : "");
+    acquire_show_degraded(l);
+    mutex_unlock(&l->lock);
+}
+
+bool
+leadership_follower_fails(struct leadership *l, char *why, size_t size)
+{
+    mutex_lock(&l->lock);
+    snprintf(why, size, "%s", l->follower_why);
+    mutex_unlock(&l->lock);
+    return why[0] != '\0';
+}
+
+void
 leadership_note_degraded(struct leadership *l, const struct error *why)
 {
     bool before;
@@ -88,8 +114,7 @@ leadership_note_degraded(struct leadership *l, const struct error *why)
     snprintf(l->degraded_why, sizeof l->degraded_why, "%s",
              why != NULL ? why->message : "");
     condition_broadcast(&l->changed);
-    metric_set(l->options.metrics, METRIC_STORE_DEGRADED,
-               why != NULL || leadership_store_is_lost(l));
+    acquire_show_degraded(l);
     mutex_unlock(&l->lock);
     if (before == (why != NULL))
         return; /* /status shows the newest reason; the log has the first */

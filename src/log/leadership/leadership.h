@@ -361,6 +361,12 @@ bool leadership_can_attach(struct leadership *l);
 bool leadership_is_abandoned(struct leadership *l);
 /* Records why the store is failing, or with NULL that it has recovered. Any thread. */
 void leadership_note_degraded(struct leadership *l, const struct error *why);
+/*
+ * The same for a follower's own requests. This is only reported: by the metric, and by the
+ * second function, which returns false if they succeed. Any thread.
+ */
+void leadership_note_follower(struct leadership *l, const struct error *why);
+bool leadership_follower_fails(struct leadership *l, char *why, size_t size);
 /* Reports a lock that was just read or written, or with NULL an unusable one. Any thread. */
 void leadership_saw_lock(struct leadership *l, const struct lock_object *lock);
 /* Reports a loss for a leader by votes that cannot attach. It may ask the store first. */

@@ -175,6 +175,7 @@ struct leadership {
     uint64_t said_ns;            /* [store thread] when we last logged it, or 0 */
     bool degraded;               /* [lock] */
     char degraded_why[512];      /* [lock] */
+    char follower_why[512];      /* [lock] see leadership_note_follower(); or empty */
     _Atomic bool store_is_full;
     bool stopping, finish;         /* [lock] finish: upload, release, end */
     bool sleeping, woken;          /* [lock] */
@@ -248,6 +249,8 @@ t4_status acquire_bootstrap(struct leadership *l, struct error *error);
 /* Will asking the store again help? */
 bool acquire_is_passing(t4_status status);
 t4_status acquire_open(struct leadership *l, struct error *error);
+/* [lock] Sets the metric t4_store_degraded. */
+void acquire_show_degraded(struct leadership *l);
 /* Sleeps ns, or until stopped (then CANCELLED). */
 t4_status leadership_pause(struct leadership *l, uint64_t ns, struct error *error);
 /* Is this the store that the directory knows? */

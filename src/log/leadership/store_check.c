@@ -237,7 +237,7 @@ store_check_report(struct leadership *l, const char *what)
         snprintf(k->what, sizeof k->what, "%.239s", what);
         snprintf(k->why, sizeof k->why, "%.300s, so " STORE_LOSS_ADVICE, what);
     }
-    metric_set(l->options.metrics, METRIC_STORE_DEGRADED, is_lost || l->degraded);
+    acquire_show_degraded(l);
     mutex_unlock(&l->lock);
     if ((was_lost || is_lost) && l->options.loss_changed != NULL)
         l->options.loss_changed(l->options.arg);

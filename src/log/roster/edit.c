@@ -181,6 +181,36 @@ roster_withdraw(struct server_list *list, struct announced_server *a)
     memmove(a, a + 1, (size_t)(list->announced + list->n_announced - a) * sizeof *a);
 }
 
+bool
+roster_was_removed(const struct server_list *list, uint64_t id)
+{
+    for (uint32_t i = 0; i < list->n_removed; i++)
+        if (list->removed[i] == id)
+            return true;
+    return false;
+}
+
+/*
+ * A replica has no say, or it could promote itself.  A list that has merely lost us is no use:
+ * we could not register again, and would take it for our removal.
+ */
+bool
+roster_may_take(struct server_list *own, struct server_list *offered, uint64_t self,
+                uint64_t sender)
+{
+    const struct listed_server *s = servers_find(own, sender);
+
+    if (s == NULL || s->is_replica || offered->version <= own->version)
+        return false;
+    /* A successor of our list forgets a removal only to make room for another. */
+    for (uint32_t i = 0; i < own->n_removed; i++)
+        if (servers_find(offered, own->removed[i]) != NULL ||
+            (!roster_was_removed(offered, own->removed[i]) &&
+             offered->n_removed < SERVERS_REMOVED_MAX))
+            return false;
+    return servers_find(offered, self) != NULL || roster_was_removed(offered, self);
+}
+
 /* --- edits -------------------------------------------------------------------------- */
 
 /* Servers that are replicas only by their own flag do not count. */

@@ -54,6 +54,11 @@ struct listed_server *roster_resolve(struct server_list *list, uint64_t id);
 void roster_erase(struct server_list *list, struct listed_server *s);
 /* Removes every server and announcement.  None of them may return. */
 void roster_remove_all(struct server_list *list);
+bool roster_was_removed(const struct server_list *list, uint64_t id);
+
+/* May the server `self` replace its list with the one that the peer `sender` has offered? */
+bool roster_may_take(struct server_list *own, struct server_list *offered, uint64_t self,
+                     uint64_t sender);
 
 /* Do this host and port lead to the server in question? It may wait for a name server. */
 typedef bool roster_address_test(void *arg, const char *host, const char *port);

@@ -56,6 +56,9 @@ struct roster {
     struct mutex lock; /* protects the rest */
     struct condition changed;
     struct server_list list;
+    struct server_list offer; /* the newest one from a peer */
+    uint64_t offered_by;      /* 0: there is none */
+    uint64_t offered_at;      /* the refresh that settles it */
     struct listed_server rival;
     uint64_t rival_until_ns;
     struct change *changes, **last_change;
@@ -110,15 +113,6 @@ static bool
 lists_equal(const struct server_list *a, const struct server_list *b)
 {
     return encode_alike(servers_encode, a, b) && encode_alike(addresses_encode, a, b);
-}
-
-static bool
-was_removed(const struct server_list *list, uint64_t id)
-{
-    for (uint32_t i = 0; i < list->n_removed; i++)
-        if (list->removed[i] == id)
-            return true;
-    return false;
 }
 
 static bool
@@ -265,7 +259,7 @@ add_self(struct roster *r, struct server_list *list, bool *yields, struct error 
 {
     struct listed_server self = r->options.self, *entry;
 
-    if (was_removed(list, self.id))
+    if (roster_was_removed(list, self.id))
         return T4_OK;
     take_membership(r, list, &self);
     if (!r->started)
@@ -619,6 +613,33 @@ finish(struct change *c, enum roster_outcome outcome)
     mem_free(c);
 }
 
+/* The list may have changed since the offer came, so its sender is checked again. */
+static void
+take_offer(struct roster *r)
+{
+    struct server_list list;
+    uint64_t sender;
+
+    mutex_lock(&r->lock);
+    list = r->offer;
+    sender = r->offered_by;
+    r->offered_by = 0;
+    mutex_unlock(&r->lock);
+    if (sender == 0 || !roster_may_take(&r->list, &list, r->options.self.id, sender))
+        return;
+    ASSERT(list.version > r->list.version);
+    for (struct listed_server *s = list.server; s < list.server + list.n; s++) {
+        const struct listed_server *known = servers_find(&r->list, s->id);
+
+        if (known != NULL && servers_advertise_alike(known, s))
+            s->numeric = known->numeric;
+    }
+    r->has_addresses = false; /* they belong to the older version */
+    LOG_INFO("took a newer list of servers from a peer, because the object store fails",
+             "peer", servers_find(&r->list, sender)->name, NULL);
+    publish(r, &list);
+}
+
 static void *
 roster_main(void *arg)
 {
@@ -649,10 +670,16 @@ roster_main(void *arg)
             LOG_WARN("cannot update the list of servers", "reason", error.message, "hint",
                      error.hint, NULL);
         failing = st != T4_OK;
+        if (st != T4_E_CANCELLED)
+            r->options.asked(r->options.arg, failing ? &error : NULL);
+        if (st != T4_E_CANCELLED && failing)
+            take_offer(r);
         last = env_now_ns(r->options.env);
         if (change != NULL)
             finish(change, st == T4_OK ? change->outcome : ROSTER_UNKNOWN);
         mutex_lock(&r->lock);
+        if (r->offered_at <= requested) /* the store's answer is newer, and wins */
+            r->offered_by = 0;
         r->served = requested;
         condition_broadcast(&r->changed);
     }
@@ -676,7 +703,7 @@ roster_announced_id(struct object_store *store, uint64_t timeout_ns, uint64_t ea
     if (object_get(store, slice_str(SERVERS_KEY), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
                    timeout_ns, &text, &info, &error) == T4_OK &&
         servers_decode(buffer_slice(&text), &list) == T4_OK &&
-        (earlier == 0 || was_removed(&list, earlier))) {
+        (earlier == 0 || roster_was_removed(&list, earlier))) {
         earlier = 0;
         a = roster_announcement_of(&list, self, is_own_address, arg);
     }
@@ -699,12 +726,12 @@ roster_open(const struct roster_options *o, struct roster **out, struct error *e
     st = load_copy(r) ? T4_E_UNAVAILABLE : fetch(r, &stored, &info, error);
     r->is_offline = st != T4_OK && st != T4_E_BUSY;
     if (r->is_offline && servers_find(&r->list, o->self.id) == NULL &&
-        !was_removed(&r->list, o->self.id)) {
+        !roster_was_removed(&r->list, o->self.id)) {
         roster_free(r);
         return st;
     }
-    if (st == T4_OK &&
-        (servers_find(&stored, o->self.id) != NULL || was_removed(&stored, o->self.id)))
+    if (st == T4_OK && (servers_find(&stored, o->self.id) != NULL ||
+                        roster_was_removed(&stored, o->self.id)))
         publish(r, &stored);
     *out = r;
     return T4_OK;
@@ -715,7 +742,7 @@ roster_register(struct roster *r, struct error *error)
 {
     t4_status st = r->is_offline ? T4_E_UNAVAILABLE : update(r, NULL, error);
 
-    if (was_removed(&r->list, r->options.self.id)) {
+    if (roster_was_removed(&r->list, r->options.self.id)) {
         error_set(error, T4_E_INVALID, "this server was removed from the cluster");
         return error_hint(
             error, "to add it again, give it a new data directory, and keep this one");
@@ -810,6 +837,19 @@ roster_refresh(struct roster *r, uint64_t wait_ns)
     condition_broadcast(&r->changed);
     while (r->served < ticket && wait_until(r, until))
         continue;
+    mutex_unlock(&r->lock);
+}
+
+void
+roster_offer(struct roster *r, uint64_t sender, struct server_list *list)
+{
+    mutex_lock(&r->lock);
+    if (roster_may_take(&r->list, list, r->options.self.id, sender) &&
+        (r->offered_by == 0 || list->version > r->offer.version)) {
+        r->offer = *list;
+        r->offered_by = sender;
+        r->offered_at = r->requested + 1;
+    }
     mutex_unlock(&r->lock);
 }
 

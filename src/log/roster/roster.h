@@ -27,6 +27,8 @@ struct roster_options {
     void (*refused)(void *arg, const struct error *why);
     /* The list changed. This server is missing from it only if it was removed. */
     void (*changed)(void *arg);
+    /* The thread has asked the store. NULL: it could read and update the list. */
+    void (*asked)(void *arg, const struct error *failure);
     bool (*may_skip_read)(void *arg);    /* asked before each periodic read */
     bool (*has_leader)(void *arg);       /* this server leads, or follows a leader */
     roster_address_test *is_own_address; /* asked only by roster_register() */
@@ -70,6 +72,11 @@ bool roster_find_rival(struct roster *r, struct listed_server *out);
 uint64_t roster_version(struct roster *r);
 /* Reads the list again, and waits up to wait_ns for the result. */
 void roster_refresh(struct roster *r, uint64_t wait_ns);
+/*
+ * Keeps the list of an authenticated peer, in case the next read fails. Then it replaces ours,
+ * if roster_may_take() allows that. Call roster_refresh() next.
+ */
+void roster_offer(struct roster *r, uint64_t sender, struct server_list *list);
 
 typedef void roster_done(void *arg, enum roster_outcome outcome);
 /* Queues a copy of the edit. `done` may be NULL. */
