@@ -5,18 +5,20 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import shutil
 import socket
 import ssl
 import struct
 import sys
 import time
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import metrictest
 import pki
 import t4test
-from clustertest import Cluster, wait_for
+from clustertest import Cluster, retry, wait_for
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
@@ -66,13 +68,51 @@ with Cluster(PATIENT) as cluster:
     b.start()
     tap.ok(not is_answered(a, [pki.path("old.key")], greeting), "a new key replaces the old one")
 
-with Cluster(PATIENT, "--peer-trusted-ca-file=" + pki.path("ca.pem"),
-             "--peer-cert-file=" + pair("server")[0], "--peer-key-file=" + pair("server")[1]) as cluster:
+
+def restart(server, *options):
+    server.stop(60)
+    server.options += options
+    server.start(wait=False)
+    wait_for("the restarted server", server.is_ready)
+
+
+def accepts_keys(server):
+    return metrictest.total(server, "t4_peer_tls_accepts_keys")
+
+
+CA = ["--peer-trusted-ca-file=" + pki.path("ca.pem"), "--peer-cert-file=" + pair("server")[0],
+      "--peer-key-file=" + pair("server")[1]]
+with Cluster(PATIENT) as cluster:
+    a, b = cluster.start(2)
+    key, greeting = [shutil.copy(Path(b.data_dir, "peer.key"), pki.path("old.key"))], hello(b.id(), a.id())
+    restart(a, *CA)
+    tap.ok(retry(a.client.put, b"k") and retry(b.client.put, b"k") and accepts_keys(a),
+           "the first server with a CA rejoins, and says that it still accepts keys")
+    tap.ok(is_answered(a, key, greeting) and not is_answered(a, pair("stranger"), greeting), "but only listed ones")
+    stored = Path(cluster.store.path, "servers")
+    with_key = stored.read_bytes()
+    restart(b, *CA)
+    wait_for("the end of the change", lambda: not accepts_keys(a) and not accepts_keys(b))
+    b.stop(60)
+    a.stop(60)
+    for path in stored, Path(a.data_dir, "servers"):
+        path.write_bytes(with_key)
+    a.start(wait=False)
+    wait_for("the start", lambda: a.page("/metrics")[0] == 200 and "t4_peer_tls" in a.page("/metrics")[1])
+    tap.ok(not accepts_keys(a) and not is_answered(a, key, greeting),
+           "after the change, a key that is listed again is refused, even after a restart")
+
+with Cluster(PATIENT, *CA) as cluster:
     a, b = cluster.start(2)
     greeting = hello(b.id(), a.id())
     tap.ok(b.client.put(b"k") and is_answered(a, pair("server"), greeting), "a CA replaces the listed keys")
     tap.ok(not is_answered(a, pair("stranger"), greeting), "a certificate of another CA is refused")
     tap.ok(not is_answered(a, pair("client"), greeting), "a client certificate of the same CA is refused")
+    b.stop(60)
+    shutil.copy(key[0], Path(b.data_dir, "peer.key"))
+    b.start()
+    tap.ok("accepts listed peer keys" not in b.log() and not Path(b.data_dir, "peer.key").exists(),
+           "a key that an earlier change has left behind begins no new one")
 
 
 def days_left(server):

@@ -76,6 +76,15 @@ servers_advertise_alike(const struct listed_server *a, const struct listed_serve
     return strcmp(a->host, b->host) == 0 && strcmp(a->port, b->port) == 0;
 }
 
+/* A server that relies on a CA alone lists zeros. */
+static inline bool
+servers_has_key(const struct listed_server *s)
+{
+    static const uint8_t none[FINGERPRINT_BYTES];
+
+    return memcmp(s->fingerprint, none, sizeof none) != 0;
+}
+
 /* Returns NULL if the server is not listed. */
 struct listed_server *servers_find(struct server_list *list, uint64_t id);
 

@@ -360,6 +360,11 @@ open_roster(struct peers *p, struct error *error)
     p->self.id = header.member_id;
     if (!mutual_has_ca(p->tls))
         st = mutual_use_own_key(p->tls, p->options->own_dir, p->self.fingerprint, error);
+    else
+        mutual_begin_change(
+            p->tls, p->options->own_dir,
+            roster_copy_has_key(env_posix(), p->options->own_dir, p->self.id),
+            p->self.fingerprint);
     if (st == T4_OK)
         st = roster_open(&(struct roster_options){.env = env_posix(),
                                                   .store = p->parts.store,

@@ -385,5 +385,6 @@ peer_connection_secure(struct peer_connection *c, struct error *error)
     flush(c); /* the last flight, or an alert */
     if (st == T4_E_BUSY || (st == T4_OK && !decrypt(c)))
         return error_set(error, T4_E_UNAVAILABLE, "the TLS handshake did not finish");
+    c->is_certified = st == T4_OK && mutual_peer_is_certified(c->session);
     return st;
 }

@@ -140,7 +140,9 @@ is_listed(struct peer_connection *c)
         return false;
     if (c->process.id == 0)
         describe_listed(&s, &c->process);
-    return mutual_has_ca(o->tls) || mutual_peer_has_key(c->session, s.fingerprint) ||
+    if (c->is_certified || !mutual_accepts_keys(o->tls))
+        return c->is_certified;
+    return mutual_peer_has_key(c->session, s.fingerprint) ||
            (o->welcomes && has_key_of_voter(c)) ||
            (c->peer == o->self.id &&
             mutual_peer_has_key(c->session, o->self.fingerprint));

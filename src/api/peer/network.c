@@ -450,6 +450,26 @@ update_known(struct network *n, struct server_list *list)
     }
 }
 
+/*
+ * [lock] Has every listed server changed to the CA?  One that lists no key has.  A removed one
+ * may first hand over on its old connections.
+ */
+static bool
+are_all_certified(const struct network *n)
+{
+    struct server_list list;
+
+    for (const struct peer_connection *c = n->connections; c != NULL; c = c->next)
+        if (c->state == CONNECTION_OPEN && !c->is_certified)
+            return false;
+    roster_list(n->options.roster, &list);
+    for (const struct listed_server *s = list.server; s < list.server + list.n; s++)
+        if (s->id != n->options.self.id && servers_has_key(s) &&
+            network_find(n, s->id, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL)
+            return false;
+    return true;
+}
+
 /* [lock] Connects to the listed servers, and disconnects from the others. */
 static void
 follow_roster(struct network *n, uint64_t now)
@@ -467,6 +487,10 @@ follow_roster(struct network *n, uint64_t now)
         if (c->state != CONNECTION_OPEN || servers_find(&list, c->peer) != NULL)
             c->listed_ms = now;
         else if (now - c->listed_ms >= UNLISTED_MS)
+            peer_connection_cancel(c);
+        /* Its hello was accepted just before the change to a CA ended. */
+        if (c->state == CONNECTION_OPEN && !c->is_certified &&
+            !mutual_accepts_keys(n->options.tls))
             peer_connection_cancel(c);
     }
 }
@@ -519,10 +543,15 @@ network_main(void *arg)
 
     mutex_lock(&n->lock);
     while (n->running) {
+        struct mutual_tls *tls = n->options.tls;
+        bool ends_change =
+            mutual_has_ca(tls) && mutual_accepts_keys(tls) && are_all_certified(n);
         uint64_t now;
 
         mutex_unlock(&n->lock);
-        mutual_refresh(n->options.tls);
+        if (ends_change)
+            mutual_end_change(tls);
+        mutual_refresh(tls);
         mutex_lock(&n->lock);
         now = network_now_ms();
         reap(n);
@@ -624,7 +653,8 @@ network_look_for_twin(struct network *n, struct error *error)
     if (listed == NULL)
         return T4_OK;
     /* The others would refuse a new key. */
-    is_known = memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
+    is_known = !mutual_accepts_keys(n->options.tls) ||
+               memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
     mutex_lock(&n->lock);
     for (const struct listed_server *s = list.server; s < list.server + list.n; s++) {
         if (s != listed && !is_known)

@@ -60,6 +60,7 @@ struct peer_connection {
     uint64_t peer;               /* [const] if dialed, or else once it is open */
     enum channel channel;        /* likewise */
     struct process_info process; /* at the other end; constant after the hello */
+    bool is_certified;           /* the CA vouches for it; constant after the handshake */
     struct listed_server to;     /* [const] if dialed, like the next two */
     enum route route;
     bool is_probe; /* it only looks for a twin of this server, and never opens */

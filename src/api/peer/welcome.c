@@ -14,7 +14,7 @@ is_trusted(const struct peer_connection *c)
 {
     const struct network_options *o = &c->network->options;
 
-    return mutual_has_ca(o->tls) || mutual_peer_has_key(c->session, o->self.fingerprint);
+    return c->is_certified || mutual_peer_has_key(c->session, o->self.fingerprint);
 }
 
 t4_status

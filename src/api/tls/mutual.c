@@ -6,6 +6,7 @@
 #include "api/tls/mutual.h"
 
 #include <inttypes.h>
+#include <openssl/err.h>
 #include <openssl/pem.h>
 
 #include "api/tls/tls_int.h"
@@ -20,6 +21,8 @@
 
 struct mutual_tls {
     const struct peers_settings *set;
+    const char *dir; /* has KEY_FILE during the change to a CA */
+    _Atomic bool accepts_keys;
     _Atomic bool reload_failed;
     struct mutex lock;    /* protects the rest */
     struct expiry expiry; /* its date needs no lock */
@@ -27,12 +30,19 @@ struct mutual_tls {
     uint64_t loaded_ms;
 };
 
+/* The session keeps the store's error, even if the handshake goes on. */
 static int
-accept_any_issuer(X509_STORE_CTX *store, void *arg)
+verify_peer(X509_STORE_CTX *store, void *arg)
 {
-    (void)store;
-    (void)arg;
-    return 1;
+    const struct mutual_tls *m = arg;
+    bool is_certified;
+
+    ERR_set_mark();
+    is_certified = mutual_has_ca(m) && X509_verify_cert(store) > 0;
+    ERR_pop_to_mark();
+    if (!is_certified && X509_STORE_CTX_get_error(store) == X509_V_OK)
+        X509_STORE_CTX_set_error(store, X509_V_ERR_CERT_UNTRUSTED);
+    return is_certified || m->accepts_keys;
 }
 
 /* Replaces m->ssl. `cas` is NULL if fingerprints identify the peers. */
@@ -56,8 +66,7 @@ build_context(struct mutual_tls *m, const struct material *pair, const char *pat
     SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     /* A client certificate from the same CA must not pass for a server. */
     SSL_CTX_set_purpose(ssl, X509_PURPOSE_SSL_SERVER);
-    if (cas == NULL)
-        SSL_CTX_set_cert_verify_callback(ssl, accept_any_issuer, NULL);
+    SSL_CTX_set_cert_verify_callback(ssl, verify_peer, m);
     SSL_CTX_free(m->ssl);
     m->ssl = ssl;
     return T4_OK;
@@ -125,6 +134,9 @@ mutual_render_metrics(const struct mutual_tls *m, struct buffer *out)
                  "1 while the peer TLS files are unusable");
     buffer_printf(out, "t4_peer_tls_reload_failed %d\n",
                   (int)atomic_load(&m->reload_failed));
+    metrics_head(out, "t4_peer_tls_accepts_keys", "gauge",
+                 "1 while listed keys are still accepted beside the CA");
+    buffer_printf(out, "t4_peer_tls_accepts_keys %d\n", (int)mutual_accepts_keys(m));
 }
 
 t4_status
@@ -135,6 +147,7 @@ mutual_open(const struct peers_settings *set, struct mutual_tls **out,
     t4_status st;
 
     m->set = set;
+    m->accepts_keys = !mutual_has_ca(m);
     mutex_init(&m->lock);
     st = mutual_has_ca(m) ? load_files(m, error) : T4_OK;
     *out = st == T4_OK ? m : NULL;
@@ -147,6 +160,12 @@ bool
 mutual_has_ca(const struct mutual_tls *m)
 {
     return m->set->ca_file != NULL;
+}
+
+bool
+mutual_accepts_keys(const struct mutual_tls *m)
+{
+    return m->accepts_keys;
 }
 
 void
@@ -234,6 +253,58 @@ mutual_use_own_key(struct mutual_tls *m, const char *dir,
     return st;
 }
 
+/* --- the change from keys to a CA --------------------------------------------------- */
+
+/* The file decides, not the list: whoever can write the store must not undo the change. */
+void
+mutual_begin_change(struct mutual_tls *m, const char *dir, bool was_listed,
+                    uint8_t fingerprint[TLS_FINGERPRINT_BYTES])
+{
+    struct env *env = env_posix();
+    char *path = env_path(dir, KEY_FILE);
+    struct env_stat found;
+    bool has_key = env->stat(env->state, path, &found, &(struct error){0}) == T4_OK;
+
+    ASSERT(mutual_has_ca(m) && !m->accepts_keys);
+    mem_free(path);
+    m->dir = dir;
+    if (has_key && was_listed) {
+        mutex_lock(&m->lock);
+        X509_pubkey_digest(SSL_CTX_get0_certificate(m->ssl), EVP_sha256(), fingerprint,
+                           NULL);
+        mutex_unlock(&m->lock);
+        m->accepts_keys = true;
+        LOG_WARN("this server accepts listed peer keys beside the CA, until all servers "
+                 "have a certificate",
+                 "remedy",
+                 "restart the others with --peer-tls-ca, and remove those that are gone",
+                 NULL);
+    } else if (has_key) { /* version 0.5.0 has left it behind */
+        mutual_end_change(m);
+    }
+}
+
+void
+mutual_end_change(struct mutual_tls *m)
+{
+    struct env *env = env_posix();
+    struct error error = {0};
+    char *path;
+    t4_status st;
+
+    ASSERT(mutual_has_ca(m) && m->dir != NULL);
+    path = env_path(m->dir, KEY_FILE);
+    st = env->unlink(env->state, path, &error);
+    if (st == T4_OK)
+        st = env->sync_dir(env->state, m->dir, &error);
+    if (st != T4_OK && st != T4_E_NOTFOUND)
+        LOG_WARN("cannot delete the old peer key", "reason", error.message, "remedy",
+                 "delete it, or the next start may accept listed keys again", NULL);
+    m->accepts_keys = false;
+    LOG_INFO("this server accepts only peers with a certificate from the CA", NULL);
+    mem_free(path);
+}
+
 /* --- sessions ----------------------------------------------------------------------- */
 
 struct tls_session *
@@ -262,6 +333,13 @@ mutual_handshake(struct tls_session *s, struct error *error)
         return error_set(error, T4_E_DENIED, "the TLS handshake failed: %s",
                          session_failure(s));
     }
+}
+
+bool
+mutual_peer_is_certified(const struct tls_session *s)
+{
+    return SSL_get0_peer_certificate(s->ssl) != NULL &&
+           SSL_get_verify_result(s->ssl) == X509_V_OK;
 }
 
 bool

@@ -302,17 +302,28 @@ roster_save_copy(struct env *env, const char *data_dir, struct server_list *list
 }
 
 static void
-read_copy(struct roster *r, const char *name,
+read_copy(struct env *env, const char *data_dir, const char *name,
           t4_status (*decode)(struct t4_slice, struct server_list *),
           struct server_list *out)
 {
     struct buffer text = {0};
 
-    if (env_read_file(r->options.env, r->options.data_dir, name, SERVERS_TEXT_MAX, &text,
-                      &(struct error){0}) != T4_OK ||
+    if (env_read_file(env, data_dir, name, SERVERS_TEXT_MAX, &text, &(struct error){0}) !=
+            T4_OK ||
         decode(buffer_slice(&text), out) != T4_OK)
         memset(out, 0, sizeof *out);
     buffer_free(&text);
+}
+
+bool
+roster_copy_has_key(struct env *env, const char *data_dir, uint64_t id)
+{
+    const struct listed_server *s;
+    struct server_list list;
+
+    read_copy(env, data_dir, SERVERS_KEY, servers_decode, &list);
+    s = servers_find(&list, id);
+    return s != NULL && servers_has_key(s);
 }
 
 static void
@@ -332,15 +343,17 @@ load_copy(struct roster *r)
 {
     const struct listed_server *self = &r->options.self, *listed;
 
-    read_copy(r, SERVERS_KEY, servers_decode, &r->list);
+    read_copy(r->options.env, r->options.data_dir, SERVERS_KEY, servers_decode, &r->list);
     if (!r->options.is_voter)
         return false;
-    read_copy(r, ADDRESSES_KEY, addresses_decode, &r->addresses);
+    read_copy(r->options.env, r->options.data_dir, ADDRESSES_KEY, addresses_decode,
+              &r->addresses);
     add_numeric_addresses(r, &r->list);
     listed = servers_find(&r->list, self->id);
     return listed != NULL && servers_advertise_alike(listed, self) &&
            !listed->is_replica && (!self->is_replica || listed->was_promoted) &&
-           memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
+           (!servers_has_key(self) ||
+            memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0);
 }
 
 static void
