@@ -89,16 +89,15 @@ with Cluster(PATIENT) as cluster:
     tap.ok(retry(a.client.put, b"k") and retry(b.client.put, b"k") and accepts_keys(a),
            "the first server with a CA rejoins, and says that it still accepts keys")
     tap.ok(is_answered(a, key, greeting) and not is_answered(a, pair("stranger"), greeting), "but only listed ones")
-    stored = Path(cluster.store.path, "servers")
-    with_key = stored.read_bytes()
+    with_key = {path: path.read_bytes() for path in (Path(cluster.store.path, "servers"), Path(a.data_dir, "servers"))}
     restart(b, *CA)
     wait_for("the end of the change", lambda: not accepts_keys(a) and not accepts_keys(b))
     b.stop(60)
     a.stop(60)
-    for path in stored, Path(a.data_dir, "servers"):
-        path.write_bytes(with_key)
+    for path, text in with_key.items():
+        path.write_bytes(text)
     a.start(wait=False)
-    wait_for("the start", lambda: a.page("/metrics")[0] == 200 and "t4_peer_tls" in a.page("/metrics")[1])
+    wait_for("the start", lambda: "t4_peer_tls" in a.page("/metrics")[1])
     tap.ok(not accepts_keys(a) and not is_answered(a, key, greeting),
            "after the change, a key that is listed again is refused, even after a restart")
 

@@ -144,22 +144,23 @@ def list_without_bucket():
         b.start(wait=False)
         tap.ok(wait_for("the new member", lambda: new in known(b)), "a server that starts without the bucket learns of a new member")
         wait_for("four voters", lambda: b.is_ready() and b.status().get("voters") == 4)
-        wait_for("the removal", lambda: re.search(OK + "|not found", outcome(a.client, "Cluster/MemberRemove", ID=old)))
+
+        def b_follows():
+            """A busy machine may elect it."""
+            return not b.leads() or outcome(b.client, "Maintenance/MoveLeader", targetID=new) == OK
+
+        wait_for("the removal", lambda: b_follows() and re.search(
+            OK + "|not found", outcome(a.client, "Cluster/MemberRemove", ID=old)))
         tap.ok(wait_for("the news", lambda: "removed-server" in Path(b.data_dir, "servers").read_text()),
                "it learns of a removal too, and keeps the list for its next start")
         wait_for("the exit", lambda: not c.running())
         c.kill()
         wait_for("three voters", lambda: b.status().get("voters") == d.status().get("voters") == 3)
-
-        def as_follower(look):
-            if b.leads():
-                outcome(b.client, "Maintenance/MoveLeader", targetID=new)
-            return "cannot refresh the list of servers" in str(seen := look()) and seen
-
-        code, text = wait_for("a warning", lambda: as_follower(lambda: b.page("/readyz")))
+        warning = "cannot refresh the list of servers"
+        code, text = wait_for("a warning", lambda: b_follows() and warning in (page := b.page("/readyz"))[1] and page)
         tap.ok(code == 200 and text.startswith("degraded") and metrictest.total(b, "t4_store_degraded") == 1,
                "it stays ready, but /readyz and the metric say degraded", text)
-        tap.ok(wait_for("a finding", lambda: as_follower(lambda: pki.t4("doctor", "--endpoints=" + b.address).stdout)),
+        tap.ok(wait_for("a finding", lambda: b_follows() and warning in pki.t4("doctor", "--endpoints=" + b.address).stdout),
                "so does t4 doctor")
         a.kill()
         tap.ok(put(b, b"k"), "it and the new member are a majority")
