@@ -44,13 +44,21 @@ dial_soon(struct network *n)
     condition_broadcast(&n->changed);
 }
 
+/* The text is for a peer that cannot read the store. */
 static void
-send_roster_version(struct peer_connection *c)
+send_roster(struct peer_connection *c, bool with_text)
 {
-    uint8_t version[8];
+    struct buffer body = {0}, text = {0};
+    struct server_list list;
 
-    put_u64le(version, roster_version(c->network->options.roster));
-    peer_connection_send(c, FRAME_ROSTER, slice_of(version, sizeof version));
+    roster_list(c->network->options.roster, &list);
+    if (with_text)
+        servers_encode(&text, &list);
+    buffer_append_u64(&body, list.version);
+    buffer_append_slice(&body, buffer_slice(&text));
+    peer_connection_send(c, FRAME_ROSTER, buffer_slice(&body));
+    buffer_free(&text);
+    buffer_free(&body);
 }
 
 /* --- a connection's thread ---------------------------------------------------------- */
@@ -151,6 +159,24 @@ keep_report(struct peer_connection *c, struct t4_slice report)
     mutex_unlock(&c->network->lock);
 }
 
+/* A text is never answered, so the exchange ends.  One in a later format is skipped. */
+static void
+compare_rosters(struct peer_connection *c, struct t4_slice body)
+{
+    struct roster *roster = c->network->options.roster;
+    uint64_t theirs = get_u64le(body.data), ours = roster_version(roster);
+    struct t4_slice text = slice_of(body.data + 8, body.len - 8);
+    struct server_list list;
+
+    if (theirs < ours && text.len == 0 && c->channel == CHANNEL_REQUESTS)
+        send_roster(c, true);
+    if (theirs > ours && text.len > 0 && text.len <= SERVERS_TEXT_MAX &&
+        servers_decode(text, &list) == T4_OK)
+        roster_offer(roster, c->peer, &list);
+    if (theirs != ours)
+        roster_refresh(roster, 0);
+}
+
 /* False: the piece, or the own database's message, is malformed. */
 static bool
 deliver_piece(struct peer_connection *c, struct t4_slice body)
@@ -201,9 +227,8 @@ deliver_frame(struct peer_connection *c, const struct frame *f)
         c->takes_notices = true;
         mutex_unlock(&c->network->lock);
     }
-    if (f->kind == FRAME_ROSTER && f->body.len >= 8 &&
-        get_u64le(f->body.data) != roster_version(o->roster))
-        roster_refresh(o->roster, 0);
+    if (f->kind == FRAME_ROSTER && f->body.len >= 8)
+        compare_rosters(c, f->body);
     return true;
 }
 
@@ -286,7 +311,7 @@ serve(struct peer_connection *c)
 {
     c->frame_max = UINT32_MAX;
     c->deadline_ms = NO_DEADLINE;
-    send_roster_version(c);
+    send_roster(c, false);
     if (c->channel == CHANNEL_REQUESTS)
         peer_connection_send(c, FRAME_TAKES_NOTICES, slice_str(""));
     while (read_frames(c) && standby_wait(c))
@@ -425,6 +450,26 @@ update_known(struct network *n, struct server_list *list)
     }
 }
 
+/*
+ * [lock] Has every listed server changed to the CA?  One that lists no key has.  A removed one
+ * may first hand over on its old connections.
+ */
+static bool
+are_all_certified(const struct network *n)
+{
+    struct server_list list;
+
+    for (const struct peer_connection *c = n->connections; c != NULL; c = c->next)
+        if (c->state == CONNECTION_OPEN && !c->is_certified)
+            return false;
+    roster_list(n->options.roster, &list);
+    for (const struct listed_server *s = list.server; s < list.server + list.n; s++)
+        if (s->id != n->options.self.id && servers_has_key(s) &&
+            network_find(n, s->id, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL)
+            return false;
+    return true;
+}
+
 /* [lock] Connects to the listed servers, and disconnects from the others. */
 static void
 follow_roster(struct network *n, uint64_t now)
@@ -442,6 +487,10 @@ follow_roster(struct network *n, uint64_t now)
         if (c->state != CONNECTION_OPEN || servers_find(&list, c->peer) != NULL)
             c->listed_ms = now;
         else if (now - c->listed_ms >= UNLISTED_MS)
+            peer_connection_cancel(c);
+        /* Its hello was accepted just before the change to a CA ended. */
+        if (c->state == CONNECTION_OPEN && !c->is_certified &&
+            !mutual_accepts_keys(n->options.tls))
             peer_connection_cancel(c);
     }
 }
@@ -494,10 +543,15 @@ network_main(void *arg)
 
     mutex_lock(&n->lock);
     while (n->running) {
+        struct mutual_tls *tls = n->options.tls;
+        bool ends_change =
+            mutual_has_ca(tls) && mutual_accepts_keys(tls) && are_all_certified(n);
         uint64_t now;
 
         mutex_unlock(&n->lock);
-        mutual_refresh(n->options.tls);
+        if (ends_change)
+            mutual_end_change(tls);
+        mutual_refresh(tls);
         mutex_lock(&n->lock);
         now = network_now_ms();
         reap(n);
@@ -599,7 +653,8 @@ network_look_for_twin(struct network *n, struct error *error)
     if (listed == NULL)
         return T4_OK;
     /* The others would refuse a new key. */
-    is_known = memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
+    is_known = !mutual_accepts_keys(n->options.tls) ||
+               memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
     mutex_lock(&n->lock);
     for (const struct listed_server *s = list.server; s < list.server + list.n; s++) {
         if (s != listed && !is_known)
@@ -647,7 +702,7 @@ network_roster_changed(struct network *n)
     mutex_lock(&n->lock);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
         if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REQUESTS)
-            send_roster_version(c);
+            send_roster(c, true);
     dial_soon(n);
     mutex_unlock(&n->lock);
 }
