@@ -17,6 +17,7 @@
  *   engine                   so does a sync on the engine thread
  *   copy                     so does a sync on the thread that copies a peer's data
  *   slow                     every fdatasync takes 200 ms
+ *   crawl                    the same with 600 ms, which the server calls slow
  *   rename TEXT              SIGKILL follows a rename to a path that ends in TEXT
  *   zeros                    so does the write of a page of zeros, on any thread
  *   kill                     a write of several pages ends after the first, with SIGKILL
@@ -61,6 +62,7 @@ enum fault {
     FAULT_HANG,
     FAULT_ENGINE,
     FAULT_SLOW,
+    FAULT_CRAWL,
     FAULT_COPY,
     FAULT_FOLDERS,
     FAULT_RENAME,
@@ -79,7 +81,7 @@ static const struct {
              {"read", FAULT_READ},         {"zeros", FAULT_ZEROS},
              {"engine", FAULT_ENGINE},     {"kill", FAULT_KILL},
              {"copy", FAULT_COPY},         {"slow", FAULT_SLOW},
-             {"folders", FAULT_FOLDERS}};
+             {"folders", FAULT_FOLDERS},   {"crawl", FAULT_CRAWL}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -333,6 +335,8 @@ fdatasync(int fd)
 {
     if (fault_is(FAULT_SLOW))
         usleep(200000);
+    if (fault_is(FAULT_CRAWL))
+        usleep(600000);
     return sync_call(fd, REAL(fdatasync));
 }
 

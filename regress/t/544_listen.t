@@ -5,6 +5,7 @@ notifying systemd.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import http.client
 import os
 import shutil
@@ -19,6 +20,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
+from diskfault import Disk  # noqa: E402
+from etcdclient import Client  # noqa: E402
+from storetest import until  # noqa: E402
 
 TAP = t4test.Tap()
 SECONDS = 20
@@ -285,6 +289,15 @@ class Manager:
                 break
         return self.lines.count(line) >= times
 
+    def hears_nothing(self):
+        """For ten times WATCHDOG_USEC."""
+        self.socket.settimeout(1)
+        try:
+            self.socket.recv(4096)
+        except TimeoutError:
+            return True
+        return False
+
 
 def notification():
     for name in ("notify", "\0t4-test-%d" % os.getpid()):
@@ -316,6 +329,25 @@ def notification():
         server.stop()
         manager.hears("STOPPING=1")
         TAP.ok("WATCHDOG=1" not in manager.lines, "not even at shutdown")
+        manager.socket.close()
+
+
+def hung_disk():
+    with t4test.T4(["--memory-limit=256MiB"]) as server, concurrent.futures.ThreadPoolExecutor() as pool:
+        manager = Manager(os.path.join(server.directory, "notify"))
+        server.environment = {"NOTIFY_SOCKET": os.path.join(server.directory, "notify"), "WATCHDOG_USEC": "100000"}
+        disk = Disk(server)
+        server.start()
+        disk.says("engine")
+        client = Client(server.address)
+        puts = pool.submit(lambda: [client.put(b"k", bytes(1 << 20)) for _ in range(48)])  # six memtables
+        TAP.ok(until(lambda: "the disk does not respond" in server.log()), "the log says when writes wait for a hung flush")
+        TAP.ok(until(manager.hears_nothing), "the watchdog is no longer fed")
+        disk.good()
+        manager.lines.clear()
+        TAP.ok(manager.hears("WATCHDOG=1"), "until the disk responds")
+        puts.result()
+        client.close()
         manager.socket.close()
 
 
@@ -365,8 +397,9 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     for part in (addresses, unix_sockets, wildcards, errors, probes, activation, notification,
-                 units):
-        part()
+                 hung_disk, units):
+        if part.__name__ in sys.argv or len(sys.argv) == 1:
+            part()
     TAP.done()
 
 

@@ -21,6 +21,7 @@ import clocktest
 import metrictest
 import t4test
 from clustertest import Cluster, wait_for
+from diskfault import Disk
 from fleettest import PATIENT, Fleet
 from resttest import Rest
 from sitetest import Site, pair, t4
@@ -196,6 +197,41 @@ def failed_branch():
         TAP.ok("database_failed blue/p" not in findings(server), "until the suggested command has run")
 
 
+def bad_disk():
+    with t4test.T4() as server:
+        disk = Disk(server)
+        api = Rest(server.start())
+        disk.says("crawl")
+        wait_for("the warning", lambda: api.put("/keys/kept", b"v") and "syncs of the log are slow" in server.log())
+        api.put("/keys/kept", b"v")
+        disk.good()
+        TAP.ok("over 0.5 s" in finding(server, "disk_slow")["text"], "slow syncs")
+        TAP.equal(server.log().count("syncs of the log are slow"), 1, "the log does not repeat that for each sync")
+
+        def is_refused():
+            answer = t4("put", "k", "v", "--endpoints=" + server.address, *PATIENT)
+            return answer.returncode != 0 and "t4 snapshot save" in answer.stdout
+
+        os.rename(server.data_dir, server.data_dir + "-moved")
+        wait_for("a refusal", is_refused)
+        os.rename(server.data_dir + "-moved", server.data_dir)
+        TAP.ok(wait_for("a write", lambda: api.put("/keys/last", b"v").status < 300), "a moved directory refuses writes only until it is back")
+        os.rename(server.data_dir, server.data_dir + "-removed")
+        shutil.rmtree(server.data_dir + "-removed", ignore_errors=True)
+        wait_for("a refusal", is_refused)
+        found = findings(server)
+        TAP.ok("t4 snapshot save" in found["log_removed"]["command"] and "store_failing" not in found,
+               "a removed directory: writes are refused, and the advice is a snapshot", found)
+        t4("defrag", "--endpoints=" + server.address, *PATIENT)  # the server must survive that
+        snapshot = os.path.join(server.directory, "rescue.db")
+        saved = t4("snapshot", "save", snapshot, "--endpoints=" + server.address, *PATIENT)
+        TAP.ok(saved.returncode == 0, "which works", saved.stdout)
+        server.kill()
+        shutil.rmtree(server.data_dir)
+        t4("snapshot", "restore", snapshot, "--data-dir=" + server.data_dir)
+        TAP.equal(Rest(server.start()).get("/keys/last").status, 200, "and has the acknowledged writes")
+
+
 def older_server():
     old = grpc.server(futures.ThreadPoolExecutor(1))
     port = old.add_insecure_port("127.0.0.1:0")
@@ -206,7 +242,7 @@ def older_server():
            "a server without the method does not pass for healthy", done.stdout)
 
 
-for part in (one_server, cluster, branch_server, standby, fleet, failed_branch, older_server):
+for part in (one_server, bad_disk, cluster, branch_server, standby, fleet, failed_branch, older_server):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -15,7 +15,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import clustertest
 import t4test
 from diskfault import Disk
-from etcdclient import Client
+from etcdclient import Client, Closed
+from fleettest import PATIENT
+from sitetest import t4
 from storetest import until
 
 TAP = t4test.Tap()
@@ -60,6 +62,45 @@ def single_server():
             TAP.equal(client.range(b"a", b"b").count, len(puts) + 600, "all writes survive a kill")
 
 
+def watch_with_leader(server):
+    stream = server.client.watch_stream(metadata=[("hasleader", "true")])
+    stream.create(b"watched")
+    return stream
+
+
+def outcome(stream):
+    """Waits for an event, or for the stream's error."""
+    try:
+        return stream.events(1, 120)[0][1].kv.key
+    except Closed as closed:
+        return closed.error.details()
+
+
+def refusal_of_watch(server):
+    try:
+        watch_with_leader(server).next()
+    except Closed as closed:
+        return closed.error.details()
+    return None
+
+
+def stays_stuck(follower, disk, leader, other):
+    stuck, healthy = watch_with_leader(follower), watch_with_leader(other)
+    hang("once more, a follower", disk, leader.client)
+    TAP.equal(outcome(stuck), clustertest.NO_LEADER, "if its disk stays stuck, it ends a watch that requires a leader")
+    TAP.equal(refusal_of_watch(follower), clustertest.NO_LEADER, "and refuses a new one")
+    code, page = follower.page("/readyz")
+    TAP.ok(code == 503 and "the disk does not respond" in page, "it is not ready, and blames its disk", page)
+    advice = t4("doctor", "--endpoints=" + follower.address, *PATIENT).stdout
+    TAP.ok("Check this server's disk" in advice, "so does t4 doctor", advice)
+    disk.good()
+    os.unlink(disk.path + ".hung")
+    until(follower.is_ready)
+    clustertest.retry(leader.client.put, b"watched")
+    TAP.equal(outcome(healthy), b"watched", "the other follower has kept its watch")
+    TAP.ok(until(lambda: refusal_of_watch(follower) is None), "the first takes watches again once its disk responds")
+
+
 def cluster():
     with clustertest.Cluster() as servers:
         disks = {server: Disk(server) for server in [servers.add() for _ in range(3)]}
@@ -68,7 +109,8 @@ def cluster():
         leader, follower, other = servers.settle()
         check("the leader", leader, disks[leader], leader.client)
         check("a follower", follower, disks[follower], leader.client)
-        servers.settle()
+        stays_stuck(follower, disks[follower], leader, other)
+        leader, follower, other = servers.settle()
         hang("once more, the leader", disks[leader], leader.client)
         TAP.ok(until(lambda: follower.leads() or other.leads()), "if its disk stays stuck, another server leads")
         disks[leader].good()

@@ -216,6 +216,98 @@ test_a_follower_with_a_bad_disk(void **unused)
     }
 }
 
+static bool
+has_looked_at_progress(struct member *m)
+{
+    bool has;
+
+    mutex_lock(&m->lock);
+    has = m->progress_seen_at == core_now(m->core) / 1000;
+    mutex_unlock(&m->lock);
+    timer_set(&m->timer, 0);
+    return has;
+}
+
+/* The leader says that it has committed this much, time passes, and the server looks at itself. */
+static bool
+stalls_after(uint64_t ns, uint64_t last, uint64_t commit)
+{
+    struct member *m = here.node->core.member;
+
+    append(5, last, 0, commit);
+    AWAIT(status_now().index == last % 1000 && !m->is_applying && !waits_for_disk());
+    clock_ahead += ns;
+    AWAIT(has_looked_at_progress(m));
+    return node_is_stalled(here.node);
+}
+
+static void
+test_a_follower_stalls_only_without_progress(void **unused)
+{
+    const uint64_t step = SECOND / 2;
+    struct node_cluster_view view;
+    uint64_t last = 5002;
+
+    (void)unused;
+    prepare_member();
+    start_follower();
+    store_control("denied");     /* or it could take the lock after a long silence */
+    for (int i = 0; i < 15; i++) /* idle */
+        assert_false(stalls_after(step, last, 2));
+    for (int i = 0; i < 15; i++) { /* far behind, and catching up */
+        if (i % 5 == 0)
+            append(5, last++, 1, 900);
+        assert_false(stalls_after(step, last, 900));
+    }
+    append(5, last++, 1, 900);
+    for (int i = 0; i < 9; i++) /* only heartbeats arrive */
+        assert_false(stalls_after(step, last, 900));
+    stalls_after(step, last, 900); /* the first step may have counted, or not */
+    assert_true(stalls_after(step, last, 900));
+    append(5, last, 0, 900);
+    node_cluster_look(here.node, &view);
+    assert_false(view.is_ready);
+    assert_non_null(strstr(view.why, "without progress"));
+
+    append(5, last++, 1, 900);
+    assert_false(stalls_after(step, last, 900));
+    assert_false(stalls_after(60 * SECOND, last, 900)); /* the process was starved */
+    clean_up(0);
+}
+
+static bool
+soon_reports(const char *trouble, struct disk_view *view)
+{
+    clock_ahead += SECOND;
+    node_look_at_disk(here.node, view);
+    return view->trouble != NULL && strcmp(view->trouble, trouble) == 0;
+}
+
+/* systemd's watchdog goes by this, and a restart makes no room. */
+static void
+test_a_full_disk_is_not_hung(void **unused)
+{
+    struct disk_view view;
+
+    (void)unused;
+    for (int is_full = 0; is_full <= 1; is_full++) {
+        prepare_member();
+        start_follower();
+        store_control("denied");
+        AWAIT(!waits_for_disk() && !wal_wants_segment(here.node->core.wal));
+        disk.is_full = is_full;
+        disk.hangs = !is_full;
+        append(5, 5002, 1, 1);
+        /* The keeper may clear the alarm for a moment, because the next segment is ready. */
+        AWAIT(soon_reports(is_full ? "the disk is full" : "the disk does not respond",
+                           &view));
+        assert_int_equal(view.is_hung, !is_full);
+        assert_int_equal(view.pending_ns > 0, !is_full);
+        disk.hangs = disk.is_full = false;
+        clean_up(0);
+    }
+}
+
 static void
 test_a_read_waits_for_its_index(void **unused)
 {
@@ -806,6 +898,8 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_replaced_entries_are_never_applied),
         cmocka_unit_test(test_a_follower_with_a_bad_disk),
+        cmocka_unit_test(test_a_follower_stalls_only_without_progress),
+        cmocka_unit_test(test_a_full_disk_is_not_hung),
         cmocka_unit_test(test_a_read_waits_for_its_index),
         cmocka_unit_test(test_a_follower_takes_the_leaders_news),
         cmocka_unit_test(test_a_leader_steps_down),

@@ -267,6 +267,35 @@ test_a_write_is_damaged_before_its_upload(void **unused)
     clean_up(0);
 }
 
+/* An exit would lose the write that only this server's memory still has. */
+static void
+test_the_log_is_removed_before_its_upload(void **unused)
+{
+    char log[PATH_MAX + 32], aside[PATH_MAX + 32];
+
+    (void)unused;
+    prepare(RULE_LOCAL);
+    here.options.store_is_built_in = true;
+    start();
+    write_key(1, 10);
+    AWAIT(!wal_wants_segment(here.node->core.wal));
+    AWAIT(here.node->limits.log_folder.inode != 0); /* the keeper has seen it */
+    snprintf(log, sizeof log, "%s/wal", here.node->core.data_dir);
+    snprintf(aside, sizeof aside, "%s/aside", here.node->core.data_dir);
+    assert_int_equal(rename(log, aside), 0);
+    AWAIT(here.node->limits.log_is_gone);
+    pass(10 * SECOND);
+    AWAIT(leadership_is_stuck(here.node->core.leadership) || here.fatals > 0);
+    assert_int_equal(here.fatals, 0);
+    assert_int_equal(put(&here, 2, 10, 0), ETCD_LOG_IS_GONE);
+    assert_int_equal(rename(aside, log), 0);
+    AWAIT(!here.node->limits.log_is_gone);
+    pass(10 * SECOND);
+    await_uploads(1);
+    write_key(2, 10);
+    clean_up(0);
+}
+
 static void
 test_the_built_in_store_may_be_full(void **unused)
 {
@@ -372,6 +401,7 @@ main(void)
         cmocka_unit_test(test_changes_of_the_lock_are_noticed),
         cmocka_unit_test(test_a_deposed_server_ends_its_waits),
         cmocka_unit_test(test_a_write_is_damaged_before_its_upload),
+        cmocka_unit_test(test_the_log_is_removed_before_its_upload),
         cmocka_unit_test(test_the_built_in_store_may_be_full),
         cmocka_unit_test(test_segments_of_the_log_end_by_age),
         cmocka_unit_test(test_a_write_waits_for_its_disk),

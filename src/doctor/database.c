@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
+#include "node/fitness.h"
 #include "node/standby.h"
 #include "service/member_health.h"
 #include "service/mirror.h"
@@ -18,18 +19,32 @@ gauge_of(const struct exam *e, enum metric id)
     return metric_get(node_metrics(service_node(e->service)), id);
 }
 
+/* Completes a finding that only repeats /readyz.  Its usual advice would miss a hung disk. */
+static void
+advise(struct exam *e, json_t *f, const struct disk_view *disk)
+{
+    if (f != NULL && disk->is_hung && !service_limits(e->service)->is_guest) {
+        member_set_text(f, "advice",
+                        "Check this server's disk, and replace it if it stays stuck.");
+        finding_host_command(f, "dmesg", slice_str(""));
+    } else {
+        finding_command(f, "t4 status");
+    }
+}
+
 static void
 examine_readiness(struct exam *e, const struct node_health *h,
-                  const struct node_cluster_view *v)
+                  const struct node_cluster_view *v, const struct disk_view *disk)
 {
     if (service_mirror_is_behind(e->service))
         finding_command(
             finding_add(e, FOUND_MIRROR_BEHIND, "", "This mirror is not following etcd."),
             "t4 mirror status");
     else if (!h->is_ready)
-        finding_command(
+        advise(
+            e,
             finding_add(e, FOUND_NOT_READY, h->why, "This server cannot accept writes."),
-            "t4 status");
+            disk);
     if (v->is_diverged)
         finding_command(finding_add(e, FOUND_DIVERGED, v->why,
                                     "This server's data differs from the cluster's."),
@@ -127,7 +142,7 @@ examine_standby(struct exam *e)
 
 /* What does not hinder requests yet. */
 static void
-examine_risks(struct exam *e, const struct node_health *h)
+examine_risks(struct exam *e, const struct node_health *h, const struct disk_view *disk)
 {
     const struct node_status *s = &e->status;
     struct audit_file *audit = service_limits(e->service)->audit;
@@ -142,6 +157,14 @@ examine_risks(struct exam *e, const struct node_health *h)
         f = finding_add(e, FOUND_CLOCK, h->clock.why,
                         "Clocks disagree, so writes may have wrong times.");
         finding_host_command(f, "timedatectl status", slice_str(""));
+    }
+    ASSERT(health_checks[FOUND_DISK_SLOW].limit * SECOND == SLOW_SYNC_NS);
+    if (disk->is_slow) {
+        f = finding_add(
+            e, FOUND_DISK_SLOW, "",
+            "The disk is slow: %u of the last %u syncs of the log took over %.1f s.",
+            disk->n_slow_syncs, disk->n_syncs, health_checks[FOUND_DISK_SLOW].limit);
+        finding_host_command(f, "cat /proc/pressure/io", slice_str(""));
     }
     if (audit != NULL && audit_file_is_failing(audit)) {
         f = finding_add(e, FOUND_AUDIT_FAILING, "",
@@ -205,20 +228,29 @@ examine_database(struct exam *e)
     struct node *node = service_node(e->service);
     struct node_cluster_view v;
     struct node_health h;
+    struct disk_view disk;
 
     ASSERT(json_array_size(e->findings) == 0);
     service_health(e->service, &h);
     node_cluster_look(node, &v);
-    examine_readiness(e, &h, &v);
+    node_look_at_disk(node, &disk);
+    examine_readiness(e, &h, &v, &disk);
     examine_space(e);
-    examine_store(e, node_is_standby(node) ||
-                         (node_is_clustered(node) ? v.leader == e->status.member_id
-                                                  : node_leads(node)));
+    if (disk.is_gone) /* the advice for a failing store would lose the data */
+        finding_command(
+            finding_add(
+                e, FOUND_LOG_REMOVED, "",
+                "The log was removed from the data directory, so writes are refused."),
+            "t4 snapshot save rescue.db");
+    else
+        examine_store(e, node_is_standby(node) ||
+                             (node_is_clustered(node) ? v.leader == e->status.member_id
+                                                      : node_leads(node)));
     examine_standby(e);
     /* Whatever /readyz reports must be listed, even if it has no check of its own. */
     if (json_array_size(e->findings) == 0 && h.why[0] != '\0' && !h.blames_clock)
-        finding_command(finding_add(e, FOUND_DEGRADED, h.why, "This server is degraded."),
-                        "t4 status");
-    examine_risks(e, &h);
+        advise(e, finding_add(e, FOUND_DEGRADED, h.why, "This server is degraded."),
+               &disk);
+    examine_risks(e, &h, &disk);
     examine_members(e);
 }

@@ -79,6 +79,8 @@ insert_versions(struct evaluation *e, const struct entry *head, const struct mut
 static enum etcd_error
 reserve(struct evaluation *e, bool urgent)
 {
+    if (atomic_load_explicit(&e->limits->log_is_gone, memory_order_relaxed))
+        return ETCD_LOG_IS_GONE;
     switch (wal_reserve(e->core->wal, wal_frame_size(e->entry.len), urgent)) {
     case T4_OK: return ETCD_OK;
     case T4_E_NOSPACE:

@@ -142,9 +142,12 @@ static uint64_t
 turn(void *arg)
 {
     struct engine_thread *t = arg;
-    uint64_t ns = write_slice(t);
+    uint64_t ns;
 
+    limits_wait_for_disk(t->limits, DISK_WAITER_ENGINE, true);
+    ns = write_slice(t);
     ns = earlier(ns, engine_sweep_step(&t->sweep));
+    limits_wait_for_disk(t->limits, DISK_WAITER_ENGINE, false);
     return earlier(ns, engine_aside_step(&t->aside));
 }
 

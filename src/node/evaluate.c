@@ -183,6 +183,10 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
     }
     if (request_needs_revision(r) && evaluate_store_is_behind(e))
         refusal = ETCD_BACKLOG_FULL;
+    /* A removed log is why uploads are stuck, and a defragmentation would end the process. */
+    if ((refusal == ETCD_BACKLOG_FULL || r->op == NODE_DEFRAGMENT) &&
+        atomic_load(&e->limits->log_is_gone))
+        refusal = ETCD_LOG_IS_GONE;
     if (mirror_is_active(e->mirror.phase) && mirroring_refuses(r))
         refusal = ETCD_IS_MIRROR;
     if (refusal != ETCD_OK) {

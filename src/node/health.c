@@ -129,18 +129,15 @@ look_at_losses(struct node *n, struct node_health *h)
 }
 
 static void
-look_at_limits(struct node *n, struct node_health *h)
+look_at_limits(struct node *n, const struct disk_view *disk, struct node_health *h)
 {
     if (atomic_load(&n->limits.disk_full))
         explain(h,
                 "NOSPACE: ", "the disk is full, writes are refused until there is room");
     else if (atomic_load(&n->limits.nospace))
         explain(h, "NOSPACE: ", "writes are refused until the alarm is disarmed");
-    else if (limits_disk_is_stuck(&n->limits))
-        explain(h,
-                shortage_of(RESOURCE_FILES) ? "out of file descriptors, "
-                                            : "the disk does not respond, ",
-                "so writes wait");
+    else if (disk->trouble != NULL)
+        explain(h, disk->trouble, ", so writes wait");
 }
 
 static void
@@ -187,13 +184,19 @@ look_at_checkpoints(struct node *n, struct node_health *h)
 void
 node_health(struct node *n, struct node_health *out)
 {
+    struct disk_view disk;
+
     *out = (struct node_health){0};
+    limits_look_at_disk(&n->limits, &disk);
     if (node_is_clustered(n))
         look_at_cluster(n, out);
     else if (n->core.options.standby != NULL)
         look_at_standby(n, out);
     else
         look_at_single_server(n, out);
+    if (disk.is_gone) /* the built-in store fails too, but this matters more */
+        explain(out, "the log was removed from the data directory: ",
+                "writes are refused; run t4 snapshot save before you stop this server");
     out->leads = out->leader == n->core.identity.member_id;
     if (out->is_ready && atomic_load(&n->restoring.is_stalled)) {
         out->is_ready = false;
@@ -201,7 +204,7 @@ node_health(struct node *n, struct node_health *out)
     }
     ASSERT(!out->is_ready || out->leader != 0 || n->core.options.standby != NULL);
     if (out->is_ready && out->why[0] == '\0')
-        look_at_limits(n, out);
+        look_at_limits(n, &disk, out);
     if (out->is_ready && out->why[0] == '\0')
         look_at_hydration(n, out);
     if (out->is_ready && out->why[0] == '\0')

@@ -65,6 +65,17 @@ forecast_disk(struct keeper *k, uint64_t now)
     return outage_look(&k->outage, k->core, now) ? FEW_NS : REST_NS;
 }
 
+/* So that the log tells of a hung or slow disk, even if nobody asks for our health. */
+static uint64_t
+watch_disk(struct keeper *k, uint64_t now)
+{
+    struct disk_view disk;
+
+    (void)now;
+    limits_look_at_disk(k->limits, &disk);
+    return disk.pending_ns > 0 ? SECOND : REST_NS;
+}
+
 static uint64_t
 follow_loss(struct keeper *k, uint64_t now)
 {
@@ -188,6 +199,9 @@ prepare_segment(struct keeper *k, uint64_t now)
     t4_status status = T4_OK;
 
     (void)now;
+    /* Without the folder this would fail, and our exit would lose the last copy of the data. */
+    if (!limits_find_log(k->limits))
+        return SECOND;
     wal_grow_to(k->core->wal, limits_used(k->limits));
     if (wal_wants_segment(k->core->wal))
         status = wal_prepare(k->core->wal, &error);
@@ -341,14 +355,15 @@ static const struct chore {
     uint64_t (*look)(struct keeper *k, uint64_t now);
     enum when when;
 } chores[] = {
-    {end_waits, ALWAYS},         {notice_writers, ALWAYS},
-    {watch_clock, ALWAYS},       {pace_filling, ALWAYS},
-    {compact, ALWAYS},           {trim_memory, ALWAYS},
-    {prepare_segment, WITH_LOG}, {drop_segments, WITH_LOG},
-    {look_at_space, WITH_LOG},   {expire_leases, LEADING},
-    {log_remainders, LEADING},   {notice_outage, ALWAYS},
-    {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
-    {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
+    {watch_disk, ALWAYS},           {end_waits, ALWAYS},
+    {notice_writers, ALWAYS},       {watch_clock, ALWAYS},
+    {pace_filling, ALWAYS},         {compact, ALWAYS},
+    {trim_memory, ALWAYS},          {prepare_segment, WITH_LOG},
+    {drop_segments, WITH_LOG},      {look_at_space, WITH_LOG},
+    {expire_leases, LEADING},       {log_remainders, LEADING},
+    {notice_outage, ALWAYS},        {count_prefixes, LEADING},
+    {flush_checkpointed, WITH_LOG}, {follow_loss, ALWAYS},
+    {forecast_disk, WITH_LOG},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

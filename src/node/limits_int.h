@@ -1,5 +1,5 @@
 /*
- * limits_int.h - why writes are refused: a full disk, alarms, the quota.
+ * limits_int.h - why writes wait or are refused: the disk's state, alarms, the quota.
  *
  * An alarm is a pair {member, kind} that stays until a client disarms it.  Alarms are stored in
  * the log (alarm.c); this part keeps the table of active ones.  As in etcd, kinds other than
@@ -21,6 +21,9 @@
 
 #include "node/core_int.h"
 #include "node/filling_int.h"
+#include "node/fitness.h"
+
+#define FROZEN_MAX 3u /* replay waits for the flush at this many frozen memtables */
 
 struct alarm {
     uint64_t member;
@@ -32,6 +35,7 @@ struct alarm {
 enum disk_waiter {
     DISK_WAITER_LOG,
     DISK_WAITER_FOLLOWER,
+    DISK_WAITER_ENGINE, /* only while evaluation or replay waits for its flush */
     DISK_WAITER_RESTORE,
     DISK_WAITERS
 };
@@ -63,6 +67,7 @@ watch_rate_lower(uint64_t a, uint64_t b)
 struct limits {
     struct core *core;
     const struct filling *filling;
+    const _Atomic bool *intake_is_stalled;
     _Atomic bool engine_full;      /* the last flush found no space */
     _Atomic bool wal_full;         /* the log could not prepare a segment */
     _Atomic bool disk_full;        /* one of them: limits_settle_space() */
@@ -70,6 +75,10 @@ struct limits {
     _Atomic uint64_t store_needs;  /* bytes that the built-in store has yet to write */
     _Atomic bool nospace, corrupt; /* alarms of any member, in the list below */
     _Atomic uint64_t disk_wait_ns[DISK_WAITERS]; /* since when; 0: it does not wait */
+    _Atomic bool has_logged_hang;
+    _Atomic bool log_is_gone;   /* limits_find_log() */
+    struct env_stat log_folder; /* [keeper] as it last found it */
+    uint64_t working_directory; /* [const] */
     /* Bytes that the engine held, less those flushed until then: see limits_measure(). */
     _Atomic uint64_t engine_measure;
     _Atomic bool is_estimate; /* it was measured while the engine was being filled */
@@ -82,12 +91,18 @@ struct limits {
     uint32_t n_alarms;                    /* [lock] */
 };
 
-void limits_init(struct limits *l, struct core *core, const struct filling *filling);
+void limits_init(struct limits *l, struct core *core, const struct filling *filling,
+                 const _Atomic bool *intake_is_stalled);
 void limits_free(struct limits *l);
 
-/* Brackets such a wait.  The disk is stuck once one has lasted for two seconds. */
+/* Brackets such a wait. */
 void limits_wait_for_disk(struct limits *l, enum disk_waiter who, bool waits);
-bool limits_disk_is_stuck(struct limits *l);
+/* As wal_sync(), and notes how long it took. */
+t4_status limits_sync_log(struct limits *l, struct error *error);
+/* As node_look_at_disk(). */
+void limits_look_at_disk(struct limits *l, struct disk_view *out);
+/* Sets or clears log_is_gone, and returns false while it is set.  [keeper] */
+bool limits_find_log(struct limits *l);
 /* Raises or clears the full-disk alarm.  Set engine_full or wal_full first. */
 void limits_settle_space(struct limits *l);
 /* Measures the engine for the quota.  [engine thread, or before it runs] */

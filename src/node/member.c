@@ -18,6 +18,8 @@
 #define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
 #define UNMET_NS (15 * SECOND)
+#define STALLED_MIN_US 5000000u /* a short election timeout makes no disk faster */
+#define APPLY_PATIENCE 6u       /* see watch_progress() */
 
 /* --- the view ----------------------------------------------------------------------- */
 
@@ -92,7 +94,7 @@ explain_comparing(const struct member *m, char *out, size_t size)
 
 /* [lock] */
 static void
-explain(const struct member *m, char *out, size_t size)
+explain(const struct member *m, const struct disk_view *disk, char *out, size_t size)
 {
     const struct cluster *c = &m->machine;
     struct leadership_view store;
@@ -120,10 +122,13 @@ explain(const struct member *m, char *out, size_t size)
         explain_comparing(m, out, size);
     } else if (m->is_ready) {
         return;
+    } else if (disk->trouble != NULL && atomic_load(&m->leader) != 0) {
+        snprintf(out, size, "%s, so this server cannot follow the leader", disk->trouble);
     } else if (c->fetching) {
         snprintf(out, size, "fetching the log from the object store");
     } else if (atomic_load(&m->leader) != 0) {
-        snprintf(out, size, "catching up with the leader");
+        snprintf(out, size, "catching up with the leader%s",
+                 m->is_stalled ? ", but without progress" : "");
     } else {
         explain_no_leader(m, out, size);
     }
@@ -133,7 +138,9 @@ static void
 look(struct member *m, struct node_cluster_view *out)
 {
     const struct cluster *c = &m->machine;
+    struct disk_view disk;
 
+    limits_look_at_disk(m->limits, &disk);
     mutex_lock(&m->lock);
     *out = (struct node_cluster_view){.leader = atomic_load(&m->leader),
                                       .term = c->promise,
@@ -148,7 +155,7 @@ look(struct member *m, struct node_cluster_view *out)
     for (uint32_t i = 0; i < c->o.nodes && out->n_voters < NODE_SERVERS_MAX; i++)
         if (out->by_majority && c->voters.set.inc[i] != 0)
             out->voter[out->n_voters++] = m->peer[i].id;
-    explain(m, out->why, sizeof out->why);
+    explain(m, &disk, out->why, sizeof out->why);
     if (!m->is_ready)
         catchup_explain(&m->catchup, out->why, sizeof out->why);
     divergence_show(m->core, out);
@@ -251,6 +258,12 @@ bool
 node_is_diverged(const struct node *n)
 {
     return atomic_load_explicit(&n->core.divergence.is_raised, memory_order_relaxed);
+}
+
+bool
+node_is_stalled(const struct node *n)
+{
+    return n->core.member != NULL && atomic_load(&n->core.member->is_stalled);
 }
 
 bool
@@ -403,6 +416,36 @@ lacks_thread(struct member *m)
     return m->machine.now - m->had_thread_at > m->machine.o.wait;
 }
 
+/*
+ * [lock] Counts how long a follower has had work, and has neither written nor applied an entry.
+ * The time between two ticks counts only up to a limit, because the whole process may have been
+ * starved.  A long entry keeps all followers busy alike, so applying one gets more time.
+ */
+static void
+watch_progress(struct member *m, const struct disk_view *disk)
+{
+    const struct cluster *c = &m->machine;
+    uint64_t applied = publication_now(m->publication).index;
+    uint64_t progress = applied + wal_last_index(m->core->wal);
+    uint64_t now = core_now(m->core) / 1000, passed = now - m->progress_seen_at;
+
+    ASSERT(now >= m->progress_seen_at);
+    if (passed > c->o.wait)
+        passed = c->o.wait;
+    if (m->is_applying && disk->trouble == NULL)
+        passed /= APPLY_PATIENCE;
+    if (c->role != CLUSTER_FOLLOWER)
+        m->leader_commit = 0;
+    if (c->role == CLUSTER_FOLLOWER && progress == m->progress &&
+        (m->leader_commit > applied || disk->trouble != NULL))
+        m->stalled_for += passed;
+    else
+        m->stalled_for = 0;
+    m->progress = progress;
+    m->progress_seen_at = now;
+    m->is_stalled = m->stalled_for >= c->o.stuck && m->stalled_for >= STALLED_MIN_US;
+}
+
 /* [lock] */
 static void
 tick(struct member *m)
@@ -464,12 +507,15 @@ on_timer(struct timer *t)
     struct member *m = container_of(t, struct member, timer);
     uint64_t now = core_now(m->core), interval;
     bool is_due = keeper_tick(m->keeper, now), has_changed, has_led, is_comparing;
+    struct disk_view disk;
 
+    limits_look_at_disk(m->limits, &disk);
     mutex_lock(&m->lock);
     if (!m->is_running) {
         mutex_unlock(&m->lock);
         return;
     }
+    watch_progress(m, &disk);
     tick(m);
     interval = tick_period(m);
     is_comparing = m->machine.role == CLUSTER_COMPARING;
@@ -580,6 +626,9 @@ hear_leader(struct member *m, struct peer_message *p)
             p->news.lacks_store)
             core_stir(m->core);
         m->leader_has_votes = msg->by_votes;
+        m->leader_commit = has_joined && p->news.generation != m->own.generation
+                               ? UINT64_MAX
+                               : msg->commit;
     }
     if (is_newest &&
         (p->news.lost.len > 0 || (p->news.accepts && m->core->loss.level != LOSS_NONE)))

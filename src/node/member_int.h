@@ -113,6 +113,8 @@ struct member {
     _Atomic uint64_t leader;        /* as in the view */
     _Atomic uint64_t on_all_voters; /* as their leader knows it; else UINT64_MAX */
     _Atomic bool leader_lacks_store;
+    _Atomic bool is_stalled;  /* node_is_stalled() */
+    _Atomic bool is_applying; /* the log thread or its borrower does */
     struct catchup catchup;
 
     struct mutex lock; /* protects all of the following, up to the log thread's part */
@@ -174,6 +176,8 @@ struct member {
 
     /* The view */
     uint64_t catch_up_to, catch_up_since; /* a recent commit index that we lack, or 0 */
+    uint64_t leader_commit; /* as last heard; UINT64_MAX in another generation */
+    uint64_t progress, progress_seen_at, stalled_for; /* see watch_progress() */
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
     bool has_met_fork;             /* and has reported the divergence */

@@ -100,7 +100,9 @@ follow_format(struct member *m, uint32_t data_format, struct error *error)
         return T4_OK;
     do {
         role_take(m->role);
+        note_disk_wait(m, true);
         status = identity_raise(m->core, data_format, error);
+        note_disk_wait(m, false);
         leave_role(m);
     } while (must_retry(m, status));
     return status;
@@ -154,8 +156,10 @@ apply(struct member *m, uint64_t commit, struct error *error)
     if (m->apply_reader == NULL)
         status =
             wal_reader_open_at(m->core->wal, e->now.index + 1, &m->apply_reader, error);
+    atomic_store_explicit(&m->is_applying, true, memory_order_relaxed);
     if (status == T4_OK)
         status = recover_follow(e, m->apply_reader, commit, error);
+    atomic_store_explicit(&m->is_applying, false, memory_order_relaxed);
     m->core->eras.has_followed = true;
     leases_changed(e);
     leave_role(m);
@@ -209,7 +213,7 @@ append(struct member *m, struct log_task *t, struct error *error)
         status = wal_write(m->core->wal, &t->entries, error);
     }
     m->is_marked = false;
-    return status == T4_OK ? wal_sync(m->core->wal, NULL, error) : status;
+    return status == T4_OK ? limits_sync_log(m->limits, error) : status;
 }
 
 static t4_status
@@ -230,16 +234,14 @@ write_task(struct member *m, struct log_task *t, struct error *error)
     t4_status status = T4_OK;
 
     CHECK(m->led_term == 0); /* one writer */
-    if (t->kind == ACT_APPEND) {
-        note_disk_wait(m, true);
+    note_disk_wait(m, true);
+    if (t->kind == ACT_APPEND)
         status = append(m, t, error);
-        note_disk_wait(m, false);
-    } else {
-        if (t->kind == ACT_CUT)
-            status = cut(m, t->index, error);
-        if (status == T4_OK)
-            status = write_start(m, t->term, error);
-    }
+    else if (t->kind == ACT_CUT)
+        status = cut(m, t->index, error);
+    note_disk_wait(m, false);
+    if (status == T4_OK && t->kind != ACT_APPEND)
+        status = write_start(m, t->term, error);
     if (status != T4_OK)
         return status;
     mutex_lock(&m->lock);
@@ -733,7 +735,9 @@ static void
 record_catching_up(struct member *m)
 {
     role_take(m->role);
+    note_disk_wait(m, true);
     identity_record_catching_up(m->core, m->machine.inc);
+    note_disk_wait(m, false);
     leave_role(m);
     mutex_lock(&m->lock);
     m->must_record = false;
@@ -920,8 +924,12 @@ run_turn(struct member *m, const struct turn *turn)
     if (status == T4_OK && turn->must_record)
         record_catching_up(m);
     /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
-    if (status == T4_OK && m->led_term == 0 && m->applied > applied)
+    if (status == T4_OK && m->led_term == 0 && m->applied > applied &&
+        wal_wants_zeros(m->core->wal)) {
+        note_disk_wait(m, true);
         status = wal_zero_ahead(m->core->wal, &error);
+        note_disk_wait(m, false);
+    }
     if (status != T4_OK && !atomic_load(&m->core->stopping))
         core_fatal(m->core, &error);
     return status == T4_OK;

@@ -448,7 +448,7 @@ member_update_view(struct member *m)
     } else if (m->catch_up_to != 0 && c->now - m->catch_up_since > LAG_MAX_US) {
         m->has_caught_up = false;
     }
-    is_ready = m->has_caught_up && (follows || leads);
+    is_ready = m->has_caught_up && ((follows && !m->is_stalled) || leads);
     m->may_serve |= is_ready;
     if (leader == atomic_load(&m->leader) && is_ready == m->is_ready)
         return;

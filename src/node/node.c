@@ -100,7 +100,7 @@ assemble(const struct node_options *o)
         n->core.confirm = member_confirm;
     }
     engine_work_init(&n->engine_work);
-    limits_init(&n->limits, &n->core, &n->filling);
+    limits_init(&n->limits, &n->core, &n->filling, &n->intake.stalled);
     publication_init(&n->publication, &n->core, &n->engine_work);
     log_buffer_init(&n->log_buffer);
     scripting_init(&n->scripting);

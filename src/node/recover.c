@@ -27,8 +27,6 @@
 #include "node/disk_int.h"
 #include "node/evaluation_int.h"
 
-#define FROZEN_MAX 3u /* replay waits for the flush at this many frozen memtables */
-
 /* --- system records ------------------------------------------------------------------------- */
 
 /* Applies a record of space 's', or its deletion, to the evaluation state. */

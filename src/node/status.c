@@ -187,6 +187,12 @@ node_status(struct node *n, struct node_status *out)
     out->checkpoint.repairs |= n->core.leading && n->lead.scrubbing.is_confirming;
 }
 
+void
+node_look_at_disk(struct node *n, struct disk_view *out)
+{
+    limits_look_at_disk(&n->limits, out);
+}
+
 bool
 node_has_store(const struct node *n)
 {

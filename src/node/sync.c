@@ -36,7 +36,7 @@ static t4_status
 write_group(struct sync *s, struct log_group *g, struct error *error)
 {
     struct wal *wal = s->core->wal;
-    uint64_t synced, began = core_now(s->core);
+    uint64_t began = core_now(s->core);
     t4_status status;
 
     core_note_write(s->core);
@@ -49,7 +49,7 @@ write_group(struct sync *s, struct log_group *g, struct error *error)
             break;
     }
     if (status == T4_OK)
-        status = wal_sync(wal, &synced, error);
+        status = limits_sync_log(s->limits, error);
     if (status == T4_OK)
         publication_synced(s->publication, g->after.index);
     s->took_ns = core_now(s->core) - began;

@@ -157,6 +157,10 @@ check_room(struct whole_state *s, uint64_t times, struct error *error)
     uint64_t have, want;
     t4_status status = env->mkdir(env->state, s->temporary_dir, error);
 
+    /* After the data directory was removed, a snapshot is the only way to save the data. */
+    if (status == T4_E_NOTFOUND &&
+        env->mkdir(env->state, s->core->data_dir, error) == T4_OK)
+        status = env->mkdir(env->state, s->temporary_dir, error);
     if (status != T4_OK)
         return status;
     if (core_engine_stats(s->core, &stats) != T4_OK ||

@@ -60,6 +60,7 @@
 #include "fleet/fleet.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
+#include "node/fitness.h"
 #include "node/mirror.h"
 #include "plugin/backends/backends.h"
 #include "plugin/store_requests.h"
@@ -275,23 +276,38 @@ hold_signals(void)
 }
 
 /*
- * Waits for a signal, feeding systemd's watchdog meanwhile. Reading the node's status
- * first proves that the commit pipeline's locks are not stuck.
+ * Feeds systemd's watchdog, unless a call to the disk has held up writes for a whole interval.
+ * Returns the time until the next try, which is short then, because the call may still return.
+ *
+ * Only the server's own database counts, so that no tenant or branch can end all others. A server
+ * that has the last copy of its data must stay up for a snapshot.
  */
+static uint64_t
+feed_watchdog(struct server *s, uint64_t every)
+{
+    struct node_status status;
+    struct disk_view disk;
+
+    node_status(s->node,
+                &status); /* it proves that the commit pipeline's locks are not stuck */
+    node_look_at_disk(s->node, &disk);
+    if (disk.is_hung && disk.pending_ns >= every && !disk.is_gone)
+        return every / 8;
+    systemd_notify("WATCHDOG=1");
+    return every;
+}
+
+/* Waits for a signal, feeding systemd's watchdog meanwhile. */
 static int
 next_signal(struct server *s, const sigset_t *set, siginfo_t *info)
 {
     uint64_t every = systemd_watchdog_ns();
-    const struct timespec wait = {(time_t)(every / SECOND), (long)(every % SECOND)};
-    struct node_status status;
-    int number;
 
     for (;;) {
-        if (every > 0) {
-            node_status(s->node, &status);
-            systemd_notify("WATCHDOG=1");
-        }
-        number = every > 0 ? sigtimedwait(set, info, &wait) : sigwaitinfo(set, info);
+        uint64_t ns = every > 0 ? feed_watchdog(s, every) : 0;
+        const struct timespec wait = {(time_t)(ns / SECOND), (long)(ns % SECOND)};
+        int number = every > 0 ? sigtimedwait(set, info, &wait) : sigwaitinfo(set, info);
+
         if (number > 0)
             return number;
     }

@@ -69,7 +69,10 @@ void service_roster_changed(struct service *s);
 bool service_peer_message(struct service *s, uint64_t peer, struct t4_slice message);
 void service_peer_down(struct service *s, uint64_t peer);
 
-/* True after three election timeouts without a leader. False on a single server. */
+/*
+ * True after three election timeouts without a leader, and while this server cannot follow
+ * one (node_is_stalled()). False on a single server.
+ */
 bool service_is_leaderless(const struct service *s);
 
 /* Continues the follower's trace, if any. `method` is static. Call this first. */

@@ -43,6 +43,7 @@ struct router {
         hand_over_ns; /* [timer] when to give up the lead, if keys are still lacking */
     uint32_t next_successor; /* [timer] the members are tried in turn */
     _Atomic bool leaderless;
+    _Atomic bool is_stalled;    /* node_is_stalled() at the last tick */
     _Atomic bool leader_stalls; /* by its last report, it cannot take all writes */
     _Atomic uint64_t next_id;
 

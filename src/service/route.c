@@ -10,11 +10,13 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/hash.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/trace/trace.h"
 #include "base/units.h"
 #include "base/usage/usage.h"
 #include "node/cluster.h"
+#include "node/fitness.h"
 #include "service/forward_int.h"
 #include "service/operation_int.h"
 
@@ -509,7 +511,7 @@ retry_held(struct router *t, uint64_t now)
 static void
 watch_leader(struct router *t, uint64_t now)
 {
-    bool was_leaderless = t->leaderless;
+    bool was_leaderless = t->leaderless, was_stalled = t->is_stalled;
     uint64_t leader = node_cluster_leader(t->service->node);
     bool is_led = leader != 0;
 
@@ -519,7 +521,12 @@ watch_leader(struct router *t, uint64_t now)
         t->led_ns = now;
     t->leader = leader;
     t->leaderless = now - t->led_ns >= LEADERLESS_NS(t);
-    if (t->leaderless && !was_leaderless)
+    /* A leader that we cannot follow is of no use to our clients either. */
+    t->is_stalled = node_is_stalled(t->service->node);
+    if (t->is_stalled && !was_stalled)
+        LOG_WARN("this server does not advance; ending the streams that require a leader",
+                 "hint", "t4 status shows why", NULL);
+    if ((t->leaderless && !was_leaderless) || (t->is_stalled && !was_stalled))
         t->peers.leaderless(t->peers.arg);
 }
 
@@ -558,8 +565,9 @@ service_leader_changed(struct service *s)
 bool
 service_is_leaderless(const struct service *s)
 {
-    return s->router != NULL && s->router->leaderless &&
-           node_cluster_leader(s->node) == 0;
+    return s->router != NULL &&
+           (s->router->is_stalled ||
+            (s->router->leaderless && node_cluster_leader(s->node) == 0));
 }
 
 void

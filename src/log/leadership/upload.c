@@ -321,7 +321,8 @@ send(struct leadership *l, uint64_t limit, struct error *error)
     buffer_clear(&l->raw);
     status = gather(l, &b, limit, error);
     if (is_local(l) && atomic_load(&l->leads)) {
-        if (wal_is_unreadable(status, error))
+        if (wal_is_unreadable(status, error) ||
+            (status == T4_E_NOTFOUND && error->op == FILE_OP_OPEN)) /* it was removed */
             status = error->status = T4_E_CORRUPT;
         note_stuck(l, status == T4_E_CORRUPT ? error : NULL);
     }
