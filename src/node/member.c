@@ -92,7 +92,7 @@ explain_comparing(const struct member *m, char *out, size_t size)
 
 /* [lock] */
 static void
-explain(const struct member *m, char *out, size_t size)
+explain(const struct member *m, const struct disk_view *disk, char *out, size_t size)
 {
     const struct cluster *c = &m->machine;
     struct leadership_view store;
@@ -120,10 +120,13 @@ explain(const struct member *m, char *out, size_t size)
         explain_comparing(m, out, size);
     } else if (m->is_ready) {
         return;
+    } else if (disk->trouble != NULL && atomic_load(&m->leader) != 0) {
+        snprintf(out, size, "%s, so this server cannot follow the leader", disk->trouble);
     } else if (c->fetching) {
         snprintf(out, size, "fetching the log from the object store");
     } else if (atomic_load(&m->leader) != 0) {
-        snprintf(out, size, "catching up with the leader");
+        snprintf(out, size, "catching up with the leader%s",
+                 m->is_stalled ? ", but without progress" : "");
     } else {
         explain_no_leader(m, out, size);
     }
@@ -133,7 +136,9 @@ static void
 look(struct member *m, struct node_cluster_view *out)
 {
     const struct cluster *c = &m->machine;
+    struct disk_view disk;
 
+    limits_look_at_disk(m->limits, &disk);
     mutex_lock(&m->lock);
     *out = (struct node_cluster_view){.leader = atomic_load(&m->leader),
                                       .term = c->promise,
@@ -149,7 +154,7 @@ look(struct member *m, struct node_cluster_view *out)
     for (uint32_t i = 0; i < c->o.nodes && out->n_voters < NODE_SERVERS_MAX; i++)
         if (out->by_majority && c->voters.set.inc[i] != 0)
             out->voter[out->n_voters++] = m->peer[i].id;
-    explain(m, out->why, sizeof out->why);
+    explain(m, &disk, out->why, sizeof out->why);
     if (!m->is_ready)
         catchup_explain(&m->catchup, out->why, sizeof out->why);
     divergence_show(m->core, out);
@@ -259,6 +264,12 @@ bool
 node_is_diverged(const struct node *n)
 {
     return atomic_load_explicit(&n->core.divergence.is_raised, memory_order_relaxed);
+}
+
+bool
+node_is_stalled(const struct node *n)
+{
+    return n->core.member != NULL && atomic_load(&n->core.member->is_stalled);
 }
 
 bool
@@ -462,12 +473,15 @@ on_timer(struct timer *t)
     uint64_t now = core_now(m->core), interval;
     bool is_due = keeper_tick(m->keeper, now), has_changed, has_led, is_comparing;
     bool cannot_fetch = m->core->leading && filling_fails(m->lead->filling, NULL, 0);
+    struct disk_view disk;
 
+    limits_look_at_disk(m->limits, &disk);
     mutex_lock(&m->lock);
     if (!m->is_running) {
         mutex_unlock(&m->lock);
         return;
     }
+    member_watch_progress(m, &disk);
     tick(m, cannot_fetch);
     interval = tick_period(m);
     is_comparing = m->machine.role == CLUSTER_COMPARING;
@@ -580,6 +594,9 @@ hear_leader(struct member *m, struct peer_message *p)
             p->news.lacks_store)
             core_stir(m->core);
         m->leader_has_votes = msg->by_votes;
+        m->leader_commit = has_joined && p->news.generation != m->own.generation
+                               ? UINT64_MAX
+                               : msg->commit;
     }
     if (is_newest &&
         (p->news.lost.len > 0 || (p->news.accepts && m->core->loss.level != LOSS_NONE)))

@@ -18,6 +18,8 @@
 #include "node/member_int.h"
 
 #define LACKING_US 2000000u /* until keys that cannot be fetched count as trouble */
+#define STALLED_MIN_US 5000000u /* a short election timeout makes no disk faster */
+#define APPLY_PATIENCE 6u /* see member_watch_progress() */
 #define TEST_EVERY_US 3000000u
 #define TEST_TIMEOUT_NS (2 * SECOND)
 /* At the end of an outage, one server may pass a test before another does. */
@@ -87,6 +89,36 @@ lacks_thread(struct member *m)
     if (!atomic_load(&m->intake->drain_queued) || !shortage_of(RESOURCE_THREADS))
         m->fitness.had_thread_at = m->machine.now;
     return m->machine.now - m->fitness.had_thread_at > m->machine.o.wait;
+}
+
+/*
+ * Counts how long a follower has had work, and has neither written nor applied an entry.
+ * The time between two ticks counts only up to a limit, because the whole process may have been
+ * starved.  A long entry keeps all followers busy alike, so applying one gets more time.
+ */
+void
+member_watch_progress(struct member *m, const struct disk_view *disk)
+{
+    const struct cluster *c = &m->machine;
+    uint64_t applied = publication_now(m->publication).index;
+    uint64_t progress = applied + wal_last_index(m->core->wal);
+    uint64_t now = core_now(m->core) / 1000, passed = now - m->progress_seen_at;
+
+    ASSERT(now >= m->progress_seen_at);
+    if (passed > c->o.wait)
+        passed = c->o.wait;
+    if (m->is_applying && disk->trouble == NULL)
+        passed /= APPLY_PATIENCE;
+    if (c->role != CLUSTER_FOLLOWER)
+        m->leader_commit = 0;
+    if (c->role == CLUSTER_FOLLOWER && progress == m->progress && now >= c->allowed_until &&
+        (m->leader_commit > applied || disk->trouble != NULL))
+        m->stalled_for += passed;
+    else
+        m->stalled_for = 0;
+    m->progress = progress;
+    m->progress_seen_at = now;
+    m->is_stalled = m->stalled_for >= c->o.stuck && m->stalled_for >= STALLED_MIN_US;
 }
 
 void

@@ -33,6 +33,7 @@
 #include "node/catchup_int.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
+#include "node/fitness.h"
 #include "node/log_buffer_int.h"
 #include "node/peer_message_int.h"
 #include "node/publication_int.h"
@@ -125,6 +126,8 @@ struct member {
     _Atomic uint64_t leader;        /* as in the view */
     _Atomic uint64_t on_all_voters; /* as their leader knows it; else UINT64_MAX */
     _Atomic bool leader_lacks_store;
+    _Atomic bool is_stalled;  /* node_is_stalled() */
+    _Atomic bool is_applying; /* the log thread or its borrower does */
     struct catchup catchup;
 
     struct mutex lock; /* protects all of the following, up to the log thread's part */
@@ -186,6 +189,8 @@ struct member {
 
     /* The view */
     uint64_t catch_up_to, catch_up_since; /* a recent commit index that we lack, or 0 */
+    uint64_t leader_commit; /* as last heard; UINT64_MAX in another generation */
+    uint64_t progress, progress_seen_at, stalled_for; /* see member_watch_progress() */
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
     bool has_met_fork;             /* and has reported the divergence */
@@ -283,6 +288,8 @@ void member_expire(struct member *m);
 t4_status member_test_write(struct member *m);
 /* 1: a test of the store has passed; -1: it has failed; 0: it says nothing about this server. */
 void member_note_test(struct member *m, int result);
+/* Decides node_is_stalled(). */
+void member_watch_progress(struct member *m, const struct disk_view *disk);
 /* Fills in the tick's `full`, `trouble` and `doubts`. */
 void member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick);
 /* Logs why this leader hands over, or drops a member. */

@@ -40,6 +40,7 @@ struct router {
     uint64_t changed_ns;  /* [timer] when that last changed */
     uint64_t reported_ns; /* [timer] when we last broadcast our health */
     _Atomic bool leaderless;
+    _Atomic bool is_stalled;    /* node_is_stalled() at the last tick */
     _Atomic bool leader_stalls; /* by its last report, it cannot take all writes */
     _Atomic uint64_t next_id;
 
