@@ -111,7 +111,7 @@ do_put(struct object_store *s, char **word)
     }
     put.key = decoded(word[2]);
     put.body = body_of(strtoull(word[3], NULL, 10), strtoull(word[4], NULL, 10));
-    st = object_put(s, &put, timeout_ns, &info, &error);
+    st = object_put(s, &put, OBJECT_ONCE(timeout_ns), &info, &error);
     if (st == T4_OK) {
         printf("OK ");
         print_info(&info);
@@ -133,7 +133,7 @@ do_get(struct object_store *s, char **word)
     t4_status st;
 
     st = object_get(s, decoded(word[1]), strtoull(word[2], NULL, 10), length,
-                    (size_t)1 << 30, timeout_ns, &out, &info, &error);
+                    (size_t)1 << 30, OBJECT_ONCE(timeout_ns), &out, &info, &error);
     if (st == T4_OK) {
         printf("OK ");
         print_info(&info);
@@ -164,7 +164,8 @@ do_head(struct object_store *s, char **word)
 {
     struct t4_object_info info = {.size = sizeof info};
     struct error error = {0};
-    t4_status st = object_head(s, decoded(word[1]), timeout_ns, &info, &error);
+    t4_status st =
+        object_head(s, decoded(word[1]), OBJECT_ONCE(timeout_ns), &info, &error);
 
     if (st == T4_OK) {
         printf("OK ");
@@ -184,7 +185,7 @@ do_remove(struct object_store *s, char **word, size_t n)
 
     for (size_t i = 1; i < n; i++)
         keys[i - 1] = decoded(word[i]);
-    st = object_remove(s, keys, n - 1, timeout_ns, &error);
+    st = object_remove(s, keys, n - 1, OBJECT_ONCE(timeout_ns), &error);
     if (st == T4_OK)
         printf("OK\n");
     else
@@ -211,8 +212,8 @@ do_list(struct object_store *s, char **word)
     struct error error = {0};
     uint64_t n = 0;
     t4_status st = object_list(s, decoded(word[1]), decoded(word[2]),
-                               (uint32_t)strtoul(word[3], NULL, 10), timeout_ns,
-                               list_line, &n, &error);
+                               (uint32_t)strtoul(word[3], NULL, 10),
+                               OBJECT_ONCE(timeout_ns), list_line, &n, &error);
 
     if (st == T4_OK)
         printf("OK count=%" PRIu64 "\n", n);

@@ -472,8 +472,8 @@ list(struct object_store *s, const char *prefix, struct buffer *out)
 
         buffer_append_slice(&after, buffer_slice(&l.last));
         before = l.n;
-        while (object_list(s, slice_str(prefix), buffer_slice(&after), 1000, 20 * SECOND,
-                           note_key, &l, &error) != T4_OK)
+        while (object_list(s, slice_str(prefix), buffer_slice(&after), 1000,
+                           OBJECT_ONCE(20 * SECOND), note_key, &l, &error) != T4_OK)
             ;
         buffer_free(&after);
     } while (l.n - before >= 1000);

@@ -105,7 +105,7 @@ put(struct object_store *s, const char *key, uint64_t timeout_ns)
     const struct t4_put p = {
         .size = sizeof p, .key = slice_str(key), .body = slice_str("secret")};
 
-    return object_put(s, &p, timeout_ns, NULL, NULL);
+    return object_put(s, &p, OBJECT_ONCE(timeout_ns), NULL, NULL);
 }
 
 /* Closes the store. */
@@ -113,8 +113,8 @@ static t4_status
 read_back(struct object_store *s)
 {
     struct buffer out = {0};
-    t4_status st =
-        object_get(s, slice_str("a"), 0, T4_TO_THE_END, 999, 0, &out, NULL, NULL);
+    t4_status st = object_get(s, slice_str("a"), 0, T4_TO_THE_END, 999, OBJECT_ONCE(0),
+                              &out, NULL, NULL);
 
     buffer_free(&out);
     object_close(s);

@@ -197,7 +197,8 @@ lose_all(struct lead *l, const char *prefix)
          key = strtok(NULL, "\n")) {
         struct t4_slice name = slice_str(key);
 
-        assert_int_equal(object_remove(l->store, &name, 1, 20 * SECOND, &error), T4_OK);
+        assert_int_equal(
+            object_remove(l->store, &name, 1, OBJECT_ONCE(20 * SECOND), &error), T4_OK);
     }
     buffer_free(&keys);
 }

@@ -197,7 +197,7 @@ put(struct object_store *s, const char *key, const char *body, uint32_t conditio
 
     if (match != NULL)
         request.if_match = slice_of(match->tag, match->tag_length);
-    return object_put(s, &request, 0, info, error);
+    return object_put(s, &request, OBJECT_ONCE(0), info, error);
 }
 
 static void
@@ -231,7 +231,7 @@ test_bounds(void **state)
     assert_int_equal(put(s, "k", "x", 3, NULL, NULL, &error), T4_E_INVALID);
     assert_int_equal(put(s, "k", "x", T4_PUT_IF_MATCH, &info, NULL, &error),
                      T4_E_INVALID);
-    assert_int_equal(object_remove(s, NULL, 0, 0, &error), T4_OK);
+    assert_int_equal(object_remove(s, NULL, 0, OBJECT_ONCE(0), &error), T4_OK);
     object_close(s);
 }
 
@@ -281,8 +281,9 @@ test_wrong_reads(void **state)
         buffer_append(&out, "before", 6);
         assert_int_equal(put(s, "k", "0123456789", T4_PUT_ANY, NULL, NULL, &error),
                          T4_OK);
-        assert_int_equal(object_get(s, slice_str("k"), 1, 5, 100, 0, &out, NULL, &error),
-                         T4_E_CORRUPT);
+        assert_int_equal(
+            object_get(s, slice_str("k"), 1, 5, 100, OBJECT_ONCE(0), &out, NULL, &error),
+            T4_E_CORRUPT);
         assert_non_null(strstr(error.message, "bytes arrived instead of 5"));
         assert_int_equal(out.len, 6); /* a failed get leaves no data behind */
         buffer_free(&out);
@@ -299,14 +300,14 @@ test_limit_of_get(void **state)
 
     (void)state;
     assert_int_equal(put(s, "k", "0123456789", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
-    assert_int_equal(
-        object_get(s, slice_str("k"), 0, T4_TO_THE_END, 9, 0, &out, NULL, &error),
-        T4_E_CORRUPT);
+    assert_int_equal(object_get(s, slice_str("k"), 0, T4_TO_THE_END, 9, OBJECT_ONCE(0),
+                                &out, NULL, &error),
+                     T4_E_CORRUPT);
     assert_non_null(strstr(error.message, "larger than the expected 9 bytes"));
     assert_int_equal(out.len, 0);
-    assert_int_equal(
-        object_get(s, slice_str("k"), 0, T4_TO_THE_END, 10, 0, &out, NULL, &error),
-        T4_OK);
+    assert_int_equal(object_get(s, slice_str("k"), 0, T4_TO_THE_END, 10, OBJECT_ONCE(0),
+                                &out, NULL, &error),
+                     T4_OK);
     assert_int_equal(out.len, 10);
     buffer_free(&out);
     object_close(s);
@@ -341,9 +342,9 @@ test_wrong_listings(void **state)
 
         for (char key[] = "p/1"; key[2] < '5'; key[2]++)
             assert_int_equal(put(s, key, "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
-        assert_int_equal(
-            object_list(s, slice_str("p/"), slice_str("p/2"), 1, 0, count, &n, &error),
-            T4_E_CORRUPT);
+        assert_int_equal(object_list(s, slice_str("p/"), slice_str("p/2"), 1,
+                                     OBJECT_ONCE(0), count, &n, &error),
+                         T4_E_CORRUPT);
         if (strstr(error.message, cases[i].message) == NULL)
             fail_msg("%s: \"%s\"", cases[i].fault, error.message);
         object_close(s);
@@ -360,8 +361,9 @@ test_untagged_listing(void **state)
 
     (void)state;
     assert_int_equal(put(s, "k", "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
-    assert_int_equal(
-        object_list(s, slice_str(""), slice_str(""), 10, 0, count, &n, &error), T4_OK);
+    assert_int_equal(object_list(s, slice_str(""), slice_str(""), 10, OBJECT_ONCE(0),
+                                 count, &n, &error),
+                     T4_OK);
     assert_int_equal(n, 1);
     object_close(s);
 }
@@ -388,7 +390,8 @@ test_timeout(void **state)
     struct error error = {0};
 
     (void)state;
-    assert_int_equal(object_put(s, &request, 5000000, NULL, &error), T4_E_TIMEOUT);
+    assert_int_equal(object_put(s, &request, OBJECT_ONCE(5000000), NULL, &error),
+                     T4_E_TIMEOUT);
     assert_int_equal(object_close(s), 0);
 }
 
@@ -445,9 +448,9 @@ test_probe_leaves_nothing(void **state)
 
     (void)state;
     assert_int_equal(object_probe(s, slice_str("t4/"), &error), T4_OK);
-    assert_int_equal(
-        object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100, 0, count, &n, &error),
-        T4_OK);
+    assert_int_equal(object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100,
+                                 OBJECT_ONCE(0), count, &n, &error),
+                     T4_OK);
     assert_int_equal(n, 0);
     object_close(s);
 }
@@ -562,8 +565,8 @@ test_a_dead_writers_object_is_synced(void **state)
     assert_int_equal(folder_syncs, 3);
     die_before_folder_sync(s, "a/2");
     for (unsigned i = 0; i < 2; i++) {
-        assert_int_equal(object_list(s, slice_str(""), slice_str(""), 10, 0, count, &n,
-                                     &(struct error){0}),
+        assert_int_equal(object_list(s, slice_str(""), slice_str(""), 10, OBJECT_ONCE(0),
+                                     count, &n, &(struct error){0}),
                          T4_OK);
         assert_int_equal(folder_syncs, 2);
     }
@@ -585,19 +588,19 @@ test_foreign_and_damaged_files(void **state)
     assert_int_equal(mkdir(path, 0700), 0);
     snprintf(path, sizeof path, "%s/README", root());
     close(open(path, O_RDWR | O_CREAT, 0600));
-    assert_int_equal(
-        object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100, 0, count, &n, &error),
-        T4_OK);
+    assert_int_equal(object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100,
+                                 OBJECT_ONCE(0), count, &n, &error),
+                     T4_OK);
     assert_int_equal(n, 1);
     snprintf(path, sizeof path, "%s/a", root());
     assert_int_equal(truncate(path, 20), 0);
-    assert_int_equal(
-        object_get(s, slice_str("a"), 0, T4_TO_THE_END, 100, 0, &out, NULL, &error),
-        T4_E_CORRUPT);
+    assert_int_equal(object_get(s, slice_str("a"), 0, T4_TO_THE_END, 100, OBJECT_ONCE(0),
+                                &out, NULL, &error),
+                     T4_E_CORRUPT);
     assert_non_null(strstr(error.message, "not an object"));
-    assert_int_equal(
-        object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100, 0, count, &n, &error),
-        T4_E_CORRUPT);
+    assert_int_equal(object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100,
+                                 OBJECT_ONCE(0), count, &n, &error),
+                     T4_E_CORRUPT);
     object_close(s);
 }
 
@@ -613,12 +616,12 @@ test_directory_that_is_gone(void **state)
     (void)state;
     assert_int_equal(put(s, "a/b", "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
     scratch_remove(root());
-    assert_int_equal(object_head(s, slice_str("a/b"), 0, &info, &error),
+    assert_int_equal(object_head(s, slice_str("a/b"), OBJECT_ONCE(0), &info, &error),
                      T4_E_UNAVAILABLE);
     assert_non_null(strstr(error.message, "the directory was removed"));
-    assert_int_equal(
-        object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100, 0, count, &n, &error),
-        T4_E_UNAVAILABLE);
+    assert_int_equal(object_list(s, slice_of(NULL, 0), slice_of(NULL, 0), 100,
+                                 OBJECT_ONCE(0), count, &n, &error),
+                     T4_E_UNAVAILABLE);
     assert_int_equal(put(s, "a/b", "x", T4_PUT_IF_ABSENT, NULL, NULL, &error),
                      T4_E_UNAVAILABLE);
     assert_int_equal(put(s, "a/b", "x", T4_PUT_ANY, NULL, NULL, &error),
@@ -643,8 +646,8 @@ increment(struct object_store *s, int report)
         t4_status st;
 
         buffer_clear(&body);
-        if (object_get(s, slice_str("counter"), 0, T4_TO_THE_END, 30, 0, &body, &info,
-                       NULL) != T4_OK)
+        if (object_get(s, slice_str("counter"), 0, T4_TO_THE_END, 30, OBJECT_ONCE(0),
+                       &body, &info, NULL) != T4_OK)
             _exit(2);
         buffer_append_u8(&body, 0);
         snprintf(text, sizeof text, "%d", atoi((const char *)body.data) + 1);
@@ -706,9 +709,9 @@ test_processes_that_die(void **state)
             assert_int_equal(WEXITSTATUS(status), 0);
     }
     assert_int_equal(deaths, 2);
-    assert_int_equal(
-        object_get(s, slice_str("counter"), 0, T4_TO_THE_END, 30, 0, &body, NULL, &error),
-        T4_OK);
+    assert_int_equal(object_get(s, slice_str("counter"), 0, T4_TO_THE_END, 30,
+                                OBJECT_ONCE(0), &body, NULL, &error),
+                     T4_OK);
     buffer_append_u8(&body, 0);
     number = (unsigned)atoi((const char *)body.data);
     if (number < answered || number > answered + deaths)
@@ -785,13 +788,165 @@ test_script_of_fault(void **state)
     assert_int_equal(put(s, "other", "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
     assert_int_equal(put(s, "wal/1", "x", T4_PUT_ANY, NULL, NULL, &error), T4_E_UNKNOWN);
     assert_int_equal(put(s, "wal/1", "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
-    assert_int_equal(object_put(s, &request, 20000000, NULL, &error), T4_E_TIMEOUT);
+    assert_int_equal(object_put(s, &request, OBJECT_ONCE(20000000), NULL, &error),
+                     T4_E_TIMEOUT);
     write_control(path, "hold-answer put sst/\n");
-    assert_int_equal(object_put(s, &request, 20000000, NULL, &error), T4_E_UNKNOWN);
+    assert_int_equal(object_put(s, &request, OBJECT_ONCE(20000000), NULL, &error),
+                     T4_E_UNKNOWN);
     write_control(path, "outage\nfrobnicate 7\n");
     assert_int_equal(put(s, "other", "x", T4_PUT_ANY, NULL, NULL, &error), T4_E_INVALID);
     assert_non_null(strstr(error.message, "fault.control, line 2: frobnicate 7"));
     assert_int_equal(object_close(s), 0);
+}
+
+/* --- retries and paging ------------------------------------------------------------- */
+
+static char control[PATH_MAX];
+static unsigned pauses;
+
+static struct object_store *
+scripted(void)
+{
+    snprintf(control, sizeof control, "%s/control-%u", folder, stores);
+    return opened(new_url("fault+"), "fault.control", control);
+}
+
+static void
+script(const char *lines)
+{
+    write_control(control, lines);
+    pauses = 0;
+}
+
+static bool
+count_pause(void *arg, unsigned tries, uint64_t ns, struct error *error)
+{
+    (void)arg, (void)tries, (void)ns, (void)error;
+    return ++pauses < 100;
+}
+
+static void
+test_retries(void **state)
+{
+    static const struct {
+        const char *script;
+        struct object_policy policy;
+        t4_status status;
+        unsigned pauses;
+    } cases[] = {
+        {"fail any * 2 busy", {0}, T4_E_NOTFOUND, 2},
+        {"fail any * 1 before", {.tries = 1}, T4_E_UNAVAILABLE, 0},
+        {"outage", {.tries = 3}, T4_E_UNAVAILABLE, 2},
+        {"throttle", {0}, T4_E_BUSY, 6},
+        {"denied", {0}, T4_E_DENIED, 0},
+        {"fail any * 9 denied", {.tries = OBJECT_UNTIL_ANSWERED}, T4_E_NOTFOUND, 9},
+        {"outage", {.tries = OBJECT_UNTIL_ANSWERED}, T4_E_UNAVAILABLE, 100},
+        {"outage", {.busy_pause_ns = 1}, T4_E_UNAVAILABLE, 0},
+        {"", {.tries = 3, .doubts_loss = true}, T4_E_NOTFOUND, 2},
+        /* A store that hangs costs one timeout, unless the caller asks for more. */
+        {"hold any *", {.timeout_ns = 1000000}, T4_E_TIMEOUT, 0},
+        {"hold any *", {.timeout_ns = 1000000, .tries = 2}, T4_E_TIMEOUT, 1},
+    };
+    struct object_store *s = scripted();
+
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct object_policy policy = cases[i].policy;
+        t4_status st;
+
+        policy.pause = count_pause;
+        script(cases[i].script);
+        st = object_head(s, slice_str("k"), &policy, NULL, NULL);
+        if (st != cases[i].status || pauses != cases[i].pauses)
+            fail_msg("case %zu: status %d after %u pauses", i, st, pauses);
+    }
+    /* A stop does not wait for the hour's pause. */
+    script("throttle");
+    object_cancel(s);
+    assert_int_not_equal(
+        object_head(s, slice_str("k"),
+                    &(struct object_policy){.busy_pause_ns = 3600000000000}, NULL, NULL),
+        T4_OK);
+    object_close(s);
+}
+
+static void
+test_retries_keep_an_outcome_unknown(void **state)
+{
+    const struct t4_put request = {sizeof request, T4_PUT_IF_ABSENT, slice_str("k"),
+                                   slice_str("x"), slice_str("")};
+    struct object_policy policy = {.tries = 3, .pause = count_pause};
+    struct object_store *s = scripted();
+    struct error error = {0};
+
+    (void)state;
+    /* A third try would meet our own object, and report a lost race. */
+    script("fail put * 1 busy\nfail put * 1 after\n");
+    assert_int_equal(object_put(s, &request, &policy, NULL, &error), T4_E_UNKNOWN);
+    assert_int_equal(pauses, 1);
+    policy.may_arrive_twice = true;
+    script("fail put * 1 lost\nfail put * 1 denied\n");
+    assert_int_equal(object_put(s, &request, &policy, NULL, &error), T4_E_UNKNOWN);
+    assert_int_equal(error.status, T4_E_UNKNOWN);
+    assert_int_equal(pauses, 1);
+    object_close(s);
+}
+
+struct reader {
+    unsigned n, stop_at;
+    t4_status stop_with;
+};
+
+static t4_status
+read_in_order(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct reader *r = arg;
+    char expected[16];
+
+    (void)info;
+    snprintf(expected, sizeof expected, "%04u", r->n);
+    assert_true(slice_equal(key, slice_str(expected)));
+    return ++r->n == r->stop_at ? r->stop_with : T4_OK;
+}
+
+static void
+test_paging(void **state)
+{
+    static const struct {
+        const char *script;
+        uint32_t max;
+        unsigned stop_at;
+        t4_status stop_with, status;
+        unsigned n;
+    } cases[] = {
+        {"", OBJECT_ALL, 0, 0, T4_OK, OBJECT_PAGE + 5},
+        {"fail list * 2 after", OBJECT_ALL, 0, 0, T4_OK, OBJECT_PAGE + 5},
+        {"fail list * 1 after", 7, 0, 0, T4_OK, 7},
+        {"", OBJECT_ALL, 3, OBJECT_ENOUGH, T4_OK, 3},
+        {"", OBJECT_ALL, 3, T4_E_IO, T4_E_IO,
+         3}, /* not the store's, so it does not pass */
+    };
+    const struct object_policy policy = {.tries = 3, .pause = count_pause};
+    struct object_store *s = scripted();
+    char first[PATH_MAX + 8], path[PATH_MAX + 8];
+
+    (void)state;
+    assert_int_equal(put(s, "0000", "x", T4_PUT_ANY, NULL, NULL, NULL), T4_OK);
+    snprintf(first, sizeof first, "%s/0000", root());
+    for (unsigned i = 1; i < OBJECT_PAGE + 5; i++) { /* links need no sync */
+        snprintf(path, sizeof path, "%s/%04u", root(), i);
+        assert_int_equal(link(first, path), 0);
+    }
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct reader r = {0, cases[i].stop_at, cases[i].stop_with};
+
+        script(cases[i].script);
+        assert_int_equal(object_list(s, slice_str(""), slice_str(""), cases[i].max,
+                                     &policy, read_in_order, &r, NULL),
+                         cases[i].status);
+        assert_int_equal(r.n, cases[i].n);
+    }
+    object_close(s);
 }
 
 static int
@@ -836,6 +991,9 @@ main(void)
         cmocka_unit_test(test_processes_that_die),
         cmocka_unit_test(test_seed_of_fault),
         cmocka_unit_test(test_script_of_fault),
+        cmocka_unit_test(test_retries),
+        cmocka_unit_test(test_retries_keep_an_outcome_unknown),
+        cmocka_unit_test(test_paging),
     };
 
     return cmocka_run_group_tests(tests, make_folder, remove_folder);

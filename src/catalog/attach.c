@@ -98,15 +98,14 @@ check_not_nested(struct work *w, const char *url)
     above = (char *)text.data;
     first = strstr(above, "://") + 3;
     while (status == T4_OK && (slash = strrchr(first, '/')) != NULL && slash > first) {
-        struct t4_object_info info = {.size = sizeof info};
         struct object_store *store;
         struct error ignored = {0}; /* the credentials may not reach so far */
 
         *slash = '\0';
         if (fleet_open_store(c->fleet, above, NULL, &store, &ignored) != T4_OK)
             break;
-        if (object_head(store, slice_str(LOCK_KEY), c->set->lead.timeout_ns, &info,
-                        &ignored) == T4_OK) {
+        if (object_head(store, slice_str(LOCK_KEY), OBJECT_RETRY(c->set->lead.timeout_ns),
+                        NULL, &ignored) == T4_OK) {
             error_set(&w->error, T4_E_PRECONDITION,
                       "the URL lies inside the database at %s", above);
             status = error_hint(&w->error, "move it with t4 store move first");

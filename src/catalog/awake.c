@@ -18,7 +18,7 @@ awake_read(struct object_store *catalog, json_t **out, struct error *error)
 {
     struct buffer text = {0};
     t4_status status = object_get(catalog, slice_str(AWAKE_KEY), 0, T4_TO_THE_END,
-                                  BYTES_MAX, REQUEST_NS, &text, NULL, error);
+                                  BYTES_MAX, OBJECT_ONCE(REQUEST_NS), &text, NULL, error);
 
     *out =
         status == T4_OK ? json_loadb((const char *)text.data, text.len, 0, NULL) : NULL;
@@ -36,7 +36,7 @@ awake_write(struct object_store *catalog, const json_t *list, struct error *erro
     t4_status status;
 
     put.body = slice_of(text, json_dumpb(list, text, n, JSON_COMPACT));
-    status = object_put(catalog, &put, REQUEST_NS, NULL, error);
+    status = object_put(catalog, &put, OBJECT_ONCE(REQUEST_NS), NULL, error);
     mem_free(text);
     return status;
 }

@@ -53,7 +53,7 @@ get_original(const struct tenant_copy *t, const char *key, struct buffer *out,
 {
     buffer_clear(out);
     return object_get(t->source, slice_str(key), 0, T4_TO_THE_END, BRANCH_OBJECT_MAX,
-                      t->all->options.timeout_ns, out, NULL, error);
+                      OBJECT_RETRY(t->all->options.timeout_ns), out, NULL, error);
 }
 
 /* A write needs a new term, which enters the manifest.  A fork creates a registry. */
@@ -107,7 +107,8 @@ copy_sizes(struct tenant_copy *t, struct error *error)
     put.body = buffer_slice(&text);
     if (status == T4_OK &&
         (status = site_check_follows(t->all->options.site, error)) == T4_OK)
-        status = object_put(t->target, &put, t->all->options.timeout_ns, NULL, error);
+        status = object_put(t->target, &put, OBJECT_ONCE(t->all->options.timeout_ns),
+                            NULL, error);
     buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }

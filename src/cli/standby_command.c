@@ -22,8 +22,6 @@
 #include "server/site_tenants.h"
 #include "standby/standby.h"
 
-#define FLEET_TRIES 3
-
 struct standby_flags {
     bool json, abort, force, no_fence;
     int64_t timeout_ns;
@@ -81,15 +79,13 @@ static t4_status
 enter_if_fleet(struct site_job *j)
 {
     const char *last = strrchr(object_url(j->sites.own), '/') + 1;
-    t4_status status = T4_E_UNAVAILABLE;
+    t4_status status;
     bool is_fleet = false;
 
     if (strncmp(last, FLEET_CATALOG, strlen(FLEET_CATALOG)) == 0 &&
         strcspn(last, "?") == strlen(FLEET_CATALOG))
         j->sites.each_tenant = site_each_tenant; /* it finds none in a single database */
-    for (int i = 0; i < FLEET_TRIES && status != T4_OK; i++)
-        status =
-            fleet_find_prefix(j->sites.own, j->sites.timeout_ns, &is_fleet, &j->error);
+    status = fleet_find_prefix(j->sites.own, j->sites.timeout_ns, &is_fleet, &j->error);
     if (!is_fleet)
         return status;
     role_close_sites(&j->sites);

@@ -64,7 +64,6 @@ struct listing {
     uint64_t objects[KINDS], bytes[KINDS], all;
     uint64_t last_slot, slots;
     uint64_t archive_first, archive_last; /* of the archive that ends last */
-    struct buffer last_key;
 };
 
 static t4_status
@@ -87,38 +86,16 @@ count(void *arg, struct t4_slice key, const struct t4_object_info *info)
         l->archive_first = slot;
         l->archive_last = last;
     }
-    buffer_clear(&l->last_key);
-    buffer_append_slice(&l->last_key, key);
     return T4_OK;
-}
-
-static t4_status
-list_all(struct object_store *s, struct listing *l, struct error *error)
-{
-    t4_status status;
-    uint64_t before;
-
-    do {
-        struct buffer after = {0};
-
-        buffer_append_slice(&after, buffer_slice(&l->last_key));
-        before = l->all;
-        status = object_list(s, slice_of(NULL, 0), buffer_slice(&after), 1000, TIMEOUT_NS,
-                             count, l, error);
-        buffer_free(&after);
-    } while (status == T4_OK && l->all - before >= 1000);
-    return status;
 }
 
 static t4_status
 get(struct object_store *s, const char *key, size_t limit, struct buffer *out,
     struct error *error)
 {
-    struct t4_object_info info = {.size = sizeof info};
-
     buffer_clear(out);
-    return object_get(s, slice_str(key), 0, T4_TO_THE_END, limit, TIMEOUT_NS, out, &info,
-                      error);
+    return object_get(s, slice_str(key), 0, T4_TO_THE_END, limit,
+                      OBJECT_RETRY(TIMEOUT_NS), out, NULL, error);
 }
 
 static t4_status
@@ -351,7 +328,8 @@ look(struct object_store *s, struct report *r, struct error *error)
     struct manifest_object manifest;
     struct listing l = {0};
     struct newest newest;
-    t4_status status = list_all(s, &l, error);
+    t4_status status = object_list(s, slice_str(""), slice_str(""), OBJECT_ALL,
+                                   OBJECT_RETRY(TIMEOUT_NS), count, &l, error);
 
     if (status == T4_OK && l.all == 0) {
         error_set(error, T4_E_NOTFOUND,
@@ -386,7 +364,6 @@ look(struct object_store *s, struct report *r, struct error *error)
         report_newest(r, &lock, &newest);
     }
     buffer_free(&object);
-    buffer_free(&l.last_key);
     return status;
 }
 

@@ -79,12 +79,11 @@ followers_have_gone(struct fleet_link *l)
 static bool
 store_answers(const struct fleet_link *l)
 {
-    struct t4_object_info info = {.size = sizeof info};
     struct error error = {0};
     struct buffer text = {0};
     t4_status status =
         object_get(l->instance->store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
-                   OBJECT_TEXT_MAX, GLANCE_NS, &text, &info, &error);
+                   OBJECT_TEXT_MAX, OBJECT_ONCE(GLANCE_NS), &text, NULL, &error);
 
     buffer_free(&text);
     return status == T4_OK;

@@ -308,8 +308,9 @@ check_ownership(const struct size_swap *w, struct error *error)
 {
     const struct fleet_catalog *catalog = w->family->all->fleet->catalog;
     struct buffer text = {0};
-    t4_status status = object_get(w->store, slice_str(FLEET_KEY), 0, T4_TO_THE_END,
-                                  OBJECT_TEXT_MAX, REQUEST_NS, &text, NULL, error);
+    t4_status status =
+        object_get(w->store, slice_str(FLEET_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   OBJECT_ONCE(REQUEST_NS), &text, NULL, error);
 
     if (status == T4_OK)
         status = catalog->check_claim(catalog->arg, w->store, buffer_slice(&text), error);

@@ -215,7 +215,7 @@ static t4_status
 get(const struct visit *v, const char *key, struct buffer *out)
 {
     return object_get(v->store, slice_str(key), 0, T4_TO_THE_END, BRANCH_OBJECT_MAX,
-                      BRIEF_TIMEOUT_NS, out, NULL, NULL);
+                      OBJECT_ONCE(BRIEF_TIMEOUT_NS), out, NULL, NULL);
 }
 
 static t4_status

@@ -129,7 +129,7 @@ stores_check_key(struct object_store *store, struct error *error)
     if (!object_url_names(object_url(store), "seal", 4))
         return T4_OK;
     status = object_get(store, slice_str(CLUSTER_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                        KEY_CHECK_NS, &text, NULL, error);
+                        OBJECT_ONCE(KEY_CHECK_NS), &text, NULL, error);
     buffer_free(&text);
     if (status != T4_E_DENIED)
         return T4_OK;
@@ -149,8 +149,8 @@ stores_edit(struct object_store *store, const char *key, stores_edit_fn *edit, v
         struct t4_put put = {.size = sizeof put, .key = slice_str(key)};
 
         buffer_clear(&text);
-        status = object_get(store, put.key, 0, T4_TO_THE_END, BRANCH_OBJECT_MAX, EDIT_NS,
-                            &text, &info, error);
+        status = object_get(store, put.key, 0, T4_TO_THE_END, BRANCH_OBJECT_MAX,
+                            OBJECT_ONCE(EDIT_NS), &text, &info, error);
         if (status == T4_OK) {
             put.condition = T4_PUT_IF_MATCH;
             put.if_match = slice_of(info.tag, info.tag_length);
@@ -163,7 +163,7 @@ stores_edit(struct object_store *store, const char *key, stores_edit_fn *edit, v
         status = T4_OK;
         if (edit(arg, &text)) {
             put.body = buffer_slice(&text);
-            status = object_put(store, &put, EDIT_NS, NULL, error);
+            status = object_put(store, &put, OBJECT_ONCE(EDIT_NS), NULL, error);
         }
     }
     buffer_free(&text);

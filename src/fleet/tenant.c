@@ -156,7 +156,6 @@ tenant_check_store(struct fleet_database *d, struct error *error)
 {
     const struct instance *i = d->instance;
     struct env *env = d->fleet->env;
-    struct t4_object_info info = {.size = sizeof info};
     char *identity = env_path(i->directory, "identity");
     struct env_stat st;
     t4_status status = env->stat(env->state, identity, &st, error);
@@ -168,7 +167,7 @@ tenant_check_store(struct fleet_database *d, struct error *error)
     if (status != T4_OK)
         status = object_head(
             i->store, slice_str(i->options.standby != NULL ? MANIFEST_KEY : CLUSTER_KEY),
-            i->options.lead.timeout_ns, &info, error);
+            OBJECT_RETRY(i->options.lead.timeout_ns), NULL, error);
     return status == T4_E_NOTFOUND ? refuse_missing_data(d, d->name, error) : status;
 }
 
@@ -185,7 +184,7 @@ check_claim(void *instance, struct error *error)
     if (i->is_claimed)
         return T4_OK;
     status = object_get(i->claim_store, slice_str(FLEET_KEY), 0, T4_TO_THE_END,
-                        OBJECT_TEXT_MAX, CLAIM_WAIT_NS, &text, NULL, &why);
+                        OBJECT_TEXT_MAX, OBJECT_ONCE(CLAIM_WAIT_NS), &text, NULL, &why);
     if (status == T4_OK || status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
         status =
             catalog->check_claim(catalog->arg, i->claim_store, buffer_slice(&text), &why);

@@ -94,7 +94,7 @@ check_listed(void *arg, const struct checkpoint_object *c, struct error *error)
     struct buffer text = {0};
     t4_status status =
         object_get(o->store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   o->lead.timeout_ns, &text, NULL, error);
+                   OBJECT_ONCE(o->lead.timeout_ns), &text, NULL, error);
 
     if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT) {
         status = T4_OK; /* more damage */

@@ -28,7 +28,7 @@ get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
 
     v->info = (struct t4_object_info){.size = sizeof v->info};
     status = object_get(c->options.store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
-                        OBJECT_TEXT_MAX, timeout_ns, &text, &v->info, error);
+                        OBJECT_TEXT_MAX, OBJECT_ONCE(timeout_ns), &text, &v->info, error);
     if (status == T4_OK && lock_decode(buffer_slice(&text), &v->body) != T4_OK)
         status = error_set(error, T4_E_CORRUPT,
                            "%s is damaged, or a newer version of t4 wrote it", LOCK_KEY);
@@ -57,7 +57,7 @@ put_lock(const struct core *c, uint64_t timeout_ns, struct lock_version *v,
 
     lock_encode(&text, &v->body);
     put.body = buffer_slice(&text);
-    status = object_put(c->options.store, &put, timeout_ns, &v->info, error);
+    status = object_put(c->options.store, &put, OBJECT_ONCE(timeout_ns), &v->info, error);
     buffer_free(&text);
     return status;
 }

@@ -412,7 +412,8 @@ check_shared_files(struct restore *r, struct error *error)
 
     if (r->request->foreign != NULL || r->request->moment.kept != NULL)
         return T4_OK;
-    if ((status = objectlog_ancestry(r->log, &ancestry, error)) != T4_OK)
+    if ((status = object_ancestry(objectlog_options(r->log)->store, &ancestry, error)) !=
+        T4_OK)
         return status;
     inherited = is_present(r->request) ? ancestry_inherited(ancestry) : 0;
     base = mem_alloc(sizeof *base);

@@ -150,19 +150,11 @@ note_key(void *roots, struct t4_slice key, const struct t4_object_info *info)
 }
 
 static t4_status
-note_any_key(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
-static t4_status
 list_remains(struct roots *r, struct found_database *d, struct error *error)
 {
     static const char *const prefixes[] = {"checkpoint/", "wal/",     LOCK_KEY,
                                            MANIFEST_KEY,  MOVING_KEY, RESTORING_KEY};
-    t4_status status = objectlog_list(r->log, RESEED_MARK_PREFIX, "", note_any_key,
+    t4_status status = objectlog_list(r->log, RESEED_MARK_PREFIX, "", object_note_any,
                                       &d->has_reseed_mark, error);
 
     for (size_t k = 0; k < sizeof prefixes / sizeof prefixes[0] &&
@@ -579,8 +571,8 @@ has_backups(struct inventory *i, const struct found_copy *c)
     bool has = false;
 
     if (open_existing(i, c, url, &store, &(struct error){0}) == T4_OK && store != NULL)
-        object_list(store, slice_str("backups/"), slice_str(""), OBJECTLOG_PAGE,
-                    PATIENCE_NS, note_any_key, &has, &(struct error){0});
+        object_list(store, slice_str("backups/"), slice_str(""), OBJECT_PAGE,
+                    OBJECT_RETRY(PATIENCE_NS), object_note_any, &has, &(struct error){0});
     object_close(store);
     mem_free(url);
     return has;

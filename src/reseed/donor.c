@@ -404,10 +404,9 @@ restore_seal(struct object_store *store)
 {
     struct object_store *root = object_view(store, (struct branch_folder){0, 0});
     struct t4_put put = {.size = sizeof put, .key = slice_str("seal/names")};
-    struct t4_object_info info = {.size = sizeof info};
 
-    if (object_head(root, put.key, GLANCE_NS, &info, NULL) == T4_E_NOTFOUND)
-        object_put(root, &put, GLANCE_NS, NULL, NULL);
+    if (object_head(root, put.key, OBJECT_RETRY(GLANCE_NS), NULL, NULL) == T4_E_NOTFOUND)
+        object_put(root, &put, OBJECT_RETRY(GLANCE_NS), NULL, NULL);
     object_close(root);
 }
 

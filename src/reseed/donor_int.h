@@ -16,6 +16,10 @@
 #include "tools/inspect/inspect.h"
 
 #define GLANCE_NS UINT64_C(5000000000) /* for a store that may be gone */
+/* Such a store is asked again only if it throttles, or each database of a fleet would wait. */
+#define GLANCE                                                                           \
+    (&(const struct object_policy){.timeout_ns = GLANCE_NS,                              \
+                                   .busy_pause_ns = GLANCE_NS / 25})
 #define EPOCH_MAX (1u << 28)
 
 enum donor_view {

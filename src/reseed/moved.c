@@ -193,7 +193,7 @@ moved_get_lock(struct object_store *store, struct lock_object *lock,
 {
     struct buffer text = {0};
     t4_status status = object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
-                                  OBJECT_TEXT_MAX, GLANCE_NS, &text, info, error);
+                                  OBJECT_TEXT_MAX, GLANCE, &text, info, error);
 
     if (status == T4_OK && lock_decode(buffer_slice(&text), lock) != T4_OK)
         status = error_set(error, T4_E_CORRUPT, "%s is damaged", LOCK_KEY);
@@ -245,7 +245,7 @@ put_mark(const struct donor *d, struct object_store *old, const struct lock_obje
     put.condition = status == T4_OK ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT;
     put.if_match = slice_of(info.tag, info.tag_length);
     put.body = buffer_slice(&text);
-    status = object_put(old, &put, GLANCE_NS, NULL, error);
+    status = object_put(old, &put, GLANCE, NULL, error);
     buffer_free(&text);
     return status;
 }

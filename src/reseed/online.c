@@ -56,8 +56,8 @@ settle_in(struct donor *d, struct object_store *target, struct error *error)
         return T4_OK;
     fleet_set_store_url(d->options.fleet, url);
     /* The run that has decided may have died before it removed its claim. */
-    if (object_remove(donor_set_view(d, VIEW_WATCH, target), &claim, 1, GLANCE_NS,
-                      error) != T4_OK ||
+    if (object_remove(donor_set_view(d, VIEW_WATCH, target), &claim, 1,
+                      OBJECT_ONCE(GLANCE_NS), error) != T4_OK ||
         moved_record_online(d, error) != T4_OK)
         return error->status;
     d->has_settled = true;
@@ -75,12 +75,12 @@ online_watch(void *donor)
     struct t4_put put = {.size = sizeof put};
     char key[ANSWER_BYTES], body[ANSWER_BYTES];
     struct node_directory_view id;
-    struct t4_object_info info;
     struct route_view route;
     struct error error = {0};
     uint64_t answer;
 
-    object_head(own, slice_str(LOCK_KEY), GLANCE_NS, &info, NULL); /* updates the route */
+    object_head(own, slice_str(LOCK_KEY), OBJECT_ONCE(GLANCE_NS), NULL,
+                NULL); /* updates the route */
     route_look(own, &route);
     answer = route.has_moved ? ARRIVED : route.question;
     if (answer == d->answered || answer == 0)
@@ -89,8 +89,8 @@ online_watch(void *donor)
         node_directory_look(d->env, d->own_dir, &id, &error) == T4_OK) {
         put.key = hex_after(key, TRANSIT_KEY "-", id.member_id);
         put.body = hex_after(body, "", answer);
-        if (object_put(donor_set_view(d, VIEW_WATCH, route.target), &put, GLANCE_NS, NULL,
-                       &error) == T4_OK) {
+        if (object_put(donor_set_view(d, VIEW_WATCH, route.target), &put,
+                       OBJECT_ONCE(GLANCE_NS), NULL, &error) == T4_OK) {
             d->answered = answer;
             return route.has_moved ? UNTIL_WOKEN : LOOK_NS;
         }

@@ -61,13 +61,10 @@ swap_in_source(struct shipment *s, struct t4_slice key, const struct buffer *tex
     const struct t4_put put = {
         sizeof put, old.tag_length > 0 ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT, key,
         buffer_slice(text), slice_of(old.tag, old.tag_length)};
-    t4_status status;
+    const struct object_policy policy = {
+        .timeout_ns = request_ns(s), .tries = TRIES, .busy_pause_ns = RETRY_NS};
+    t4_status status = object_put(s->source, &put, &policy, version, error);
 
-    for (unsigned i = 1; (status = object_put(s->source, &put, request_ns(s), version,
-                                              error)) == T4_E_BUSY &&
-                         i < TRIES;
-         i++)
-        online_pause(s->online, RETRY_NS, NULL);
     return status == T4_OK || status == T4_E_CANCELLED || status == T4_E_DENIED
                ? status
                : (error->status = T4_E_BUSY);
@@ -132,7 +129,7 @@ claim_key(const struct shipment *s)
 static t4_status
 check_target_is_empty(struct shipment *s, struct error *error)
 {
-    struct copier_listing l = {.store = s->target};
+    struct object_cursor l = {.store = s->target};
     t4_status status;
 
     while ((status = copier_list_next(s->copier, &l, error)) == T4_OK && !l.has_ended) {
@@ -147,7 +144,7 @@ check_target_is_empty(struct shipment *s, struct error *error)
         status = error_hint(error, "move to an empty prefix");
         break;
     }
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return status;
 }
 
@@ -240,7 +237,7 @@ mark_one_lock(struct shipment *s, struct t4_slice key, enum move_state mark,
 t4_status
 shipment_mark(struct shipment *s, enum move_state mark, struct error *error)
 {
-    struct copier_listing l = {.store = s->source};
+    struct object_cursor l = {.store = s->source};
     t4_status status = T4_OK;
 
     s->has_open_lock = false;
@@ -249,7 +246,7 @@ shipment_mark(struct shipment *s, enum move_state mark, struct error *error)
            (status = copier_list_next(s->copier, &l, error)) == T4_OK && !l.has_ended)
         if (transit_is_lock(buffer_slice(&l.key)))
             status = mark_one_lock(s, buffer_slice(&l.key), mark, error);
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return status;
 }
 

@@ -50,10 +50,10 @@ target_is_usable(const struct subject *s, struct object_store *store)
 {
     struct buffer lock = {0}, manifest = {0};
     bool is_usable =
-        object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   GLANCE_NS, &lock, NULL, NULL) == T4_OK &&
+        object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX, GLANCE,
+                   &lock, NULL, NULL) == T4_OK &&
         object_get(store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   GLANCE_NS, &manifest, NULL, NULL) == T4_OK &&
+                   GLANCE, &manifest, NULL, NULL) == T4_OK &&
         is_current(s, buffer_slice(&lock), buffer_slice(&manifest));
 
     buffer_free(&lock);
@@ -213,7 +213,7 @@ note_object(void *found, struct t4_slice key, const struct t4_object_info *info)
     (void)info;
     *(bool *)found |= !slice_has_prefix(key, slice_str(PROBE_PREFIX)) &&
                       !slice_has_prefix(key, slice_str(BRANCHES_PREFIX));
-    return *(bool *)found ? T4_E_EXISTS : T4_OK;
+    return *(bool *)found ? OBJECT_ENOUGH : T4_OK;
 }
 
 static t4_status
@@ -224,7 +224,7 @@ note_cluster_key(void *out, struct t4_slice key, const struct t4_object_info *in
         return T4_OK;
     buffer_append_slice(out, key);
     buffer_append(out, "", 1);
-    return T4_E_EXISTS;
+    return OBJECT_ENOUGH;
 }
 
 /* Main and its branches share a cluster id, and any of them may have come first. */

@@ -25,7 +25,7 @@ read_text(const struct first_start *f, const char *key, struct buffer *text,
 
     *info = (struct t4_object_info){.size = sizeof *info};
     st = object_get(f->store, slice_str(key), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
-                    f->options->set.lead.timeout_ns, text, info, error);
+                    OBJECT_RETRY(f->options->set.lead.timeout_ns), text, info, error);
     if (st != T4_E_NOTFOUND)
         return st;
     info->tag_length = 0;
@@ -36,7 +36,6 @@ static t4_status
 swap_text(const struct first_start *f, const char *key, const struct buffer *text,
           const struct t4_object_info *old, struct error *error)
 {
-    struct t4_object_info info = {.size = sizeof info};
     const struct t4_put put = {.size = sizeof put,
                                .key = slice_str(key),
                                .body = buffer_slice(text),
@@ -44,7 +43,8 @@ swap_text(const struct first_start *f, const char *key, const struct buffer *tex
                                                                 : T4_PUT_IF_ABSENT,
                                .if_match = slice_of(old->tag, old->tag_length)};
 
-    return object_put(f->store, &put, f->options->set.lead.timeout_ns, &info, error);
+    return object_put(f->store, &put, OBJECT_RETRY(f->options->set.lead.timeout_ns), NULL,
+                      error);
 }
 
 /* --- the word ----------------------------------------------------------------------- */

@@ -133,10 +133,8 @@ find_database(const struct first_start *f, struct error *error)
     t4_status st = T4_E_NOTFOUND;
 
     for (size_t i = 0; i < sizeof keys / sizeof keys[0] && st == T4_E_NOTFOUND; i++) {
-        struct t4_object_info info = {.size = sizeof info};
-
-        st = object_head(f->store, slice_str(keys[i]), f->options->set.lead.timeout_ns,
-                         &info, error);
+        st = object_head(f->store, slice_str(keys[i]),
+                         OBJECT_RETRY(f->options->set.lead.timeout_ns), NULL, error);
     }
     return st;
 }

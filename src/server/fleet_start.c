@@ -46,9 +46,7 @@ static t4_status
 head(struct object_store *store, const char *key, uint64_t timeout_ns,
      struct error *error)
 {
-    struct t4_object_info info = {.size = sizeof info};
-
-    return object_head(store, slice_str(key), timeout_ns, &info, error);
+    return object_head(store, slice_str(key), OBJECT_RETRY(timeout_ns), NULL, error);
 }
 
 /* Only a first start looks, so a server still restarts while the bucket is down. */

@@ -33,7 +33,6 @@ static t4_status
 open_existing_store(struct reset *r, struct error *error)
 {
     const struct settings *set = &r->options->set;
-    struct t4_object_info info = {.size = sizeof info};
     struct node_directory_view directory;
     t4_status status = T4_OK;
 
@@ -43,8 +42,8 @@ open_existing_store(struct reset *r, struct error *error)
         status = backends_open_store(&r->backends, &r->options->backends, error);
     if (status != T4_OK || set->place.object_store == NULL)
         return status;
-    status = object_head(r->backends.store, slice_str(CLUSTER_KEY), set->lead.timeout_ns,
-                         &info, error);
+    status = object_head(r->backends.store, slice_str(CLUSTER_KEY),
+                         OBJECT_RETRY(set->lead.timeout_ns), NULL, error);
     if (status != T4_E_NOTFOUND)
         return status;
     error_set(error, status, "there is no database in %s", object_url(r->backends.store));

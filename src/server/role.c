@@ -128,9 +128,8 @@ role_reach_other(const struct run_options *o, const struct site_object *site,
         status = role_open_other(o, url, out, error);
     if (status != T4_OK)
         return status;
-    status = object_head(*out, slice_str(LOCK_KEY), 5 * SECOND,
-                         &(struct t4_object_info){.size = sizeof(struct t4_object_info)},
-                         error);
+    status =
+        object_head(*out, slice_str(LOCK_KEY), OBJECT_RETRY(5 * SECOND), NULL, error);
     if (status == T4_OK || status == T4_E_NOTFOUND)
         return T4_OK;
     object_close(*out);
@@ -462,12 +461,11 @@ create_standby(struct site_watch *w, struct objectlog *root, struct site_object 
                struct error *error)
 {
     const struct settings *set = &w->options->set;
-    struct t4_object_info info = {.size = sizeof info};
     t4_status status = site_read(root, out, error);
 
     if (status == T4_OK && out->counter == 0)
-        status = object_head(w->sites.own, slice_str(CLUSTER_KEY), w->sites.timeout_ns,
-                             &info, error);
+        status = object_head(w->sites.own, slice_str(CLUSTER_KEY),
+                             OBJECT_RETRY(w->sites.timeout_ns), NULL, error);
     if (status != T4_E_NOTFOUND)
         return status;
     status = standby_check_seal(set, set->standby.source, w->url, error);

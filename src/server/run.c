@@ -779,8 +779,7 @@ check_fleet_prefix(struct server *s, struct error *error)
     for (;; nanosleep(&pause, NULL)) {
         t4_status st = fleet_check_prefix(&s->options, wants_majority(s), error);
 
-        if (s->options.set.standby.source == NULL ||
-            (st != T4_E_UNAVAILABLE && st != T4_E_TIMEOUT && st != T4_E_BUSY))
+        if (s->options.set.standby.source == NULL || !object_is_passing(st))
             return st;
         set_state(s, HTTP_STARTING, error->message);
     }

@@ -16,8 +16,9 @@
 #define REQUEST_NS (5 * SECOND)
 
 static t4_status
-read_report(struct env *env, struct object_store *store, uint64_t timeout_ns,
-            struct standby_report *out, struct t4_object_info *info, struct error *error)
+read_report(struct env *env, struct object_store *store,
+            const struct object_policy *policy, struct standby_report *out,
+            struct t4_object_info *info, struct error *error)
 {
     struct buffer text = {0};
     int64_t age_ms;
@@ -25,7 +26,7 @@ read_report(struct env *env, struct object_store *store, uint64_t timeout_ns,
 
     *info = (struct t4_object_info){.size = sizeof *info};
     status = object_get(store, slice_str(STANDBY_REPORT_KEY), 0, T4_TO_THE_END,
-                        OBJECT_TEXT_MAX, timeout_ns, &text, info, error);
+                        OBJECT_TEXT_MAX, policy, &text, info, error);
     if (status == T4_OK && standby_report_decode(buffer_slice(&text), out) != T4_OK)
         status = error_set(error, T4_E_CORRUPT,
                            "the object " STANDBY_REPORT_KEY " is damaged");
@@ -45,7 +46,8 @@ t4_status
 standby_read_report(struct env *env, struct object_store *store, uint64_t timeout_ns,
                     struct standby_report *out, struct error *error)
 {
-    return read_report(env, store, timeout_ns, out, &(struct t4_object_info){0}, error);
+    return read_report(env, store, OBJECT_RETRY(timeout_ns), out,
+                       &(struct t4_object_info){0}, error);
 }
 
 void
@@ -82,7 +84,8 @@ write_report(struct standby *s, struct object_store *store, uint64_t holder,
     snprintf(r.name, sizeof r.name, "%s", s->options.set->clients.node_id);
     standby_report_encode(&text, &r);
     put.body = buffer_slice(&text);
-    status = object_put(store, &put, holder != 0 ? REQUEST_NS : SECOND, &next, error);
+    status = object_put(store, &put, OBJECT_ONCE(holder != 0 ? REQUEST_NS : SECOND),
+                        &next, error);
     buffer_free(&text);
     if (status == T4_OK) {
         s->version = next;
@@ -115,14 +118,14 @@ static t4_status
 observe(struct standby *s, bool *is_free, struct error *error)
 {
     struct standby_report r;
-    t4_status status =
-        read_report(s->options.env, s->options.store, REQUEST_NS, &r, &s->version, error);
+    t4_status status = read_report(s->options.env, s->options.store,
+                                   OBJECT_ONCE(REQUEST_NS), &r, &s->version, error);
     uint64_t now = env_now_ns(s->options.env);
     bool is_first = s->changed_ns == 0, is_news = is_first || r.counter != s->counter;
 
     if (status == T4_E_CORRUPT) /* a seal gives no tag with that error */
-        status = object_head(s->options.store, slice_str(STANDBY_REPORT_KEY), REQUEST_NS,
-                             &s->version, error);
+        status = object_head(s->options.store, slice_str(STANDBY_REPORT_KEY),
+                             OBJECT_ONCE(REQUEST_NS), &s->version, error);
     if (status != T4_OK && status != T4_E_NOTFOUND)
         return status;
     s->counter = r.counter;

@@ -86,10 +86,10 @@ standby_for_nodes(struct standby *s)
 t4_status
 standby_wait_for_copy(struct standby *s, struct error *error)
 {
-    struct t4_object_info info = {.size = sizeof info};
     struct error why = {0};
-    t4_status status = object_head(s->options.store, slice_str(MANIFEST_KEY),
-                                   s->options.set->lead.timeout_ns, &info, &why);
+    t4_status status =
+        object_head(s->options.store, slice_str(MANIFEST_KEY),
+                    OBJECT_ONCE(s->options.set->lead.timeout_ns), NULL, &why);
     const char *problem = status == T4_E_NOTFOUND ? s->report.problem : why.message;
 
     if (status == T4_OK || status == T4_E_CORRUPT) /* a node says more about damage */

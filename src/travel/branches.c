@@ -129,12 +129,11 @@ static t4_status
 create_built_in_store(const struct travel_context *c, struct error *error)
 {
     struct travel_write w = {.request = {.op = NODE_LEASE_GRANT, .origin = c->origin}};
-    struct t4_object_info info;
     t4_status status;
 
     if (c->node == NULL || !c->node_options->store_is_built_in ||
-        object_head(c->store, slice_str(CLUSTER_KEY), c->timeout_ns, &info, NULL) !=
-            T4_E_NOTFOUND)
+        object_head(c->store, slice_str(CLUSTER_KEY), OBJECT_RETRY(c->timeout_ns), NULL,
+                    NULL) != T4_E_NOTFOUND)
         return T4_OK;
     w.request.lease_grant.ttl = 60;
     status = travel_submit(c, c->node, &w, error);

@@ -122,7 +122,7 @@ database_self(const struct branch_options *o, struct database *d, struct error *
 
     database_at(o, object_folder(o->store), d);
     if (status != T4_OK)
-        status = objectlog_ancestry(d->log, &a, error);
+        status = object_ancestry(objectlog_options(d->log)->store, &a, error);
     if (status == T4_OK)
         d->name = mem_strdup(a->name);
     return status;
@@ -195,14 +195,6 @@ database_read_unordered(struct database *d, struct error *error)
     return read_with(d, &options, error);
 }
 
-static t4_status
-note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
 t4_status
 database_check_no_folders(struct database *d, struct error *error)
 {
@@ -214,7 +206,7 @@ database_check_no_folders(struct database *d, struct error *error)
     branch_folder_key(prefix, (struct branch_folder){object_folder(d->store).id, 1});
     strchr(prefix, '-')[1] = '\0';
     database_at(d->options, (struct branch_folder){0, 0}, &root);
-    status = objectlog_list(root.log, prefix, "", note_any, &found, error);
+    status = objectlog_list(root.log, prefix, "", object_note_any, &found, error);
     database_close(&root);
     return found ? branch_registry_lost(d, error) : status;
 }

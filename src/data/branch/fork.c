@@ -140,7 +140,8 @@ set_ancestry(struct fork *f, struct error *error)
 {
     struct ancestry_step step = {.id = f->line.id, .term = f->first.term - 1};
     const struct ancestry *above;
-    t4_status status = objectlog_ancestry(f->parent.log, &above, error);
+    t4_status status =
+        object_ancestry(objectlog_options(f->parent.log)->store, &above, error);
 
     if (status != T4_OK)
         return status;

@@ -434,8 +434,8 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
     struct branch_unfork u = {.name = d->name};
     const struct registry *own;
     char names[300];
-    t4_status status =
-        object_head(d->store, slice_str(LOCK_KEY), d->options->timeout_ns, &info, error);
+    t4_status status = object_head(d->store, slice_str(LOCK_KEY),
+                                   OBJECT_RETRY(d->options->timeout_ns), &info, error);
 
     if (status != T4_OK || (info.date_ms > 0 && (uint64_t)info.date_ms < line->until_ms))
         return status;

@@ -104,7 +104,7 @@ fold_find_shared(struct objectlog *log, struct fork_point *shared, struct error 
 {
     const struct ancestry *ancestry;
     const struct registry *r;
-    t4_status status = objectlog_ancestry(log, &ancestry, error);
+    t4_status status = object_ancestry(objectlog_options(log)->store, &ancestry, error);
 
     if (status != T4_OK)
         return status;

@@ -13,7 +13,6 @@
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
-#define CREATE_TRIES 5u
 #define PARENT_PART (sizeof BRANCHES_PREFIX - 1 + 17) /* "branches/PARENT-" */
 
 struct folders {
@@ -162,17 +161,15 @@ create_registry(const struct objectlog_options *o, struct error *error)
     struct t4_put put = {sizeof put, T4_PUT_IF_ABSENT, .key = slice_str(REGISTRY_KEY)};
     struct registry empty = {.counter = 1};
     struct buffer text = {0};
-    unsigned tries = 0;
+    const struct object_policy policy = {.timeout_ns = o->timeout_ns,
+                                         .first_pause_ns = o->first_pause_ns,
+                                         .may_arrive_twice = true};
     t4_status status;
 
     o->env->random(o->env->state, empty.put_id, sizeof empty.put_id);
     registry_encode(&text, &empty);
     put.body = buffer_slice(&text);
-    do
-        status = object_put(o->store, &put, o->timeout_ns, NULL, error);
-    while (
-        (status == T4_E_UNKNOWN || status == T4_E_UNAVAILABLE || status == T4_E_BUSY) &&
-        ++tries < CREATE_TRIES);
+    status = object_put(o->store, &put, &policy, NULL, error);
     buffer_free(&text);
     return status;
 }

@@ -72,14 +72,6 @@ repair_suspect(struct checkpointer *c, unsigned work)
 
 /* --- is it lost? -------------------------------------------------------------------- */
 
-static t4_status
-note_listed(void *is_listed, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)is_listed = true;
-    return T4_OK;
-}
-
 t4_status
 repair_fetch(struct checkpointer *c, const char *key, size_t limit, struct buffer *object,
              struct error *error)
@@ -91,7 +83,7 @@ repair_fetch(struct checkpointer *c, const char *key, size_t limit, struct buffe
         status = objectlog_fetch(c->log, key, limit, object, error);
     if (status != T4_E_NOTFOUND)
         return status;
-    status = objectlog_list(c->log, key, "", note_listed, &is_listed, error);
+    status = objectlog_list(c->log, key, "", object_note_any, &is_listed, error);
     if (status != T4_OK)
         return status;
     return is_listed

@@ -288,7 +288,8 @@ repair_newest_checkpoint(struct repair_pass *p, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(p->c->log);
     const struct ancestry *ancestry;
-    t4_status status = objectlog_ancestry(p->c->log, &ancestry, error);
+    t4_status status =
+        object_ancestry(objectlog_options(p->c->log)->store, &ancestry, error);
 
     if (status == T4_OK) {
         status = objectlog_walk(p->c->log, "sst/", NULL, note_file, &p->listed, error);

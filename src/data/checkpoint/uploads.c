@@ -7,15 +7,6 @@
  */
 #include "data/checkpoint/checkpoint_int.h"
 
-static t4_status
-note_found(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key;
-    (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
 t4_status
 uploads_put(const struct run_target *t, const char *key, struct t4_slice body,
             struct error *error)
@@ -24,7 +15,8 @@ uploads_put(const struct run_target *t, const char *key, struct t4_slice body,
     bool is_file = sst_key_parse(slice_str(key), name.sha256, &name.term, &name.index);
     bool found = false;
     t4_status status =
-        t->resumes ? objectlog_walk(t->log, key, "", note_found, &found, error) : T4_OK;
+        t->resumes ? objectlog_walk(t->log, key, "", object_note_any, &found, error)
+                   : T4_OK;
 
     if (status == T4_OK && !found)
         status = objectlog_create_hashed(t->log, key, body, is_file ? name.sha256 : NULL,

@@ -39,8 +39,8 @@ list_archives(struct round *r, uint64_t next, uint64_t from)
     struct database_image *d = r->image;
     uint64_t floor = d->manifest.floor.next_slot, first, last;
     char room[IMAGE_KEY_BYTES], key[ARCHIVE_KEY_BYTES], after[IMAGE_KEY_BYTES];
-    struct copier_listing l = {.store = r->copier->options.source,
-                               .prefix = image_key(room, d->folder, "log/")};
+    struct object_cursor l = {.store = r->copier->options.source,
+                              .prefix = image_key(room, d->folder, "log/")};
     t4_status status = T4_OK;
 
     buffer_clear(&d->archives);
@@ -55,7 +55,7 @@ list_archives(struct round *r, uint64_t next, uint64_t from)
             buffer_append_u64(&d->archives, last);
             next = last + 1;
         }
-    copier_list_free(&l);
+    object_cursor_free(&l);
     if (status != T4_OK || next >= floor)
         return status;
     return error_set(r->error, T4_E_NOTFOUND, "no archive below %s of %s holds slot %llu",
@@ -509,8 +509,8 @@ static t4_status
 list_slots(struct round *r, uint64_t *end)
 {
     char prefix[IMAGE_KEY_BYTES], room[IMAGE_KEY_BYTES], key[SLOT_KEY_BYTES];
-    struct copier_listing l = {.store = r->copier->options.source,
-                               .prefix = image_key(prefix, r->image->folder, "wal/")};
+    struct object_cursor l = {.store = r->copier->options.source,
+                              .prefix = image_key(prefix, r->image->folder, "wal/")};
     uint64_t slot;
     t4_status status;
 
@@ -519,7 +519,7 @@ list_slots(struct round *r, uint64_t *end)
     while ((status = copier_list_next(r->copier, &l, r->error)) == T4_OK && !l.has_ended)
         if (slot_key_parse(own_part(r, &l.key), &slot))
             *end = slot + 1;
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return status;
 }
 

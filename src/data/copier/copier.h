@@ -77,22 +77,7 @@ t4_status copier_replace(struct copier *c, struct t4_slice key, struct t4_slice 
                          struct error *error);
 t4_status copier_remove(struct copier *c, const struct t4_slice *keys, size_t n,
                         struct error *error);
-
-/* Start with zeros, the store and the prefix. */
-struct copier_listing {
-    struct object_store *store;
-    struct t4_slice prefix;
-    struct buffer
-        key; /* the current one, or the last; at first, the one to start after */
-    uint64_t bytes;
-    struct t4_slice tag;
-    bool has_ended;
-    struct buffer page; /* private from here on */
-    size_t at, n;
-};
-/* Moves to the next key, or sets has_ended. */
-t4_status copier_list_next(struct copier *c, struct copier_listing *l,
+t4_status copier_list_next(struct copier *c, struct object_cursor *l,
                            struct error *error);
-void copier_list_free(struct copier_listing *l);
 
 #endif

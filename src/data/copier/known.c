@@ -68,13 +68,13 @@ known_raise(struct copier *c, struct t4_slice key, enum presence to)
 t4_status
 known_list(struct copier *c, struct error *error)
 {
-    struct copier_listing l = {.store = c->options.target};
+    struct object_cursor l = {.store = c->options.target};
     t4_status status = T4_OK;
 
     while (!c->has_listed && l.store != NULL &&
            (status = copier_list_next(c, &l, error)) == T4_OK && !l.has_ended)
         known_raise(c, buffer_slice(&l.key), OBJECT_LISTED);
-    copier_list_free(&l);
+    object_cursor_free(&l);
     c->has_listed = status == T4_OK;
     return status == T4_E_CORRUPT ? (error->status = T4_E_PRECONDITION) : status;
 }

@@ -9,10 +9,8 @@
 #include "base/log.h"
 #include "data/copier/copier_int.h"
 
-#define PAGE 1000u
 #define TRIES 8
 #define FIRST_PAUSE_NS UINT64_C(100000000)
-#define LONGEST_PAUSE_NS UINT64_C(5000000000)
 #define TRIES_BEFORE_WORDS 3
 
 /* [lock] */
@@ -22,28 +20,33 @@ must_end(const struct copier *c)
     return c->failure.status != T4_OK || c->is_cancelled;
 }
 
-/* Should there be another try after number `tries`?  Waits before it. */
+/* The failure of another request ends the pause, and this request. */
 static bool
-again(struct copier *c, t4_status status, unsigned tries, const struct error *error)
+pause_unless_failed(void *copier, unsigned tries, uint64_t ns, struct error *error)
 {
-    uint64_t ns = FIRST_PAUSE_NS << (tries - 1);
+    struct copier *c = copier;
     bool stop;
 
-    if (status != T4_E_UNAVAILABLE && status != T4_E_BUSY && status != T4_E_TIMEOUT &&
-        status != T4_E_UNKNOWN && status != T4_E_IO)
-        return false;
-    if (tries >= TRIES)
-        return false;
-    if (tries == TRIES_BEFORE_WORDS)
+    if (tries == TRIES_BEFORE_WORDS && error != NULL)
         LOG_WARN("the object store does not answer properly; trying again", "reason",
-                 error != NULL ? error->message : status_text(status), NULL);
+                 error->message, NULL);
     mutex_lock(&c->lock);
     if (!must_end(c))
-        condition_wait_for(&c->pause, &c->lock,
-                           ns < LONGEST_PAUSE_NS ? ns : LONGEST_PAUSE_NS);
+        condition_wait_for(&c->pause, &c->lock, ns);
     stop = must_end(c);
     mutex_unlock(&c->lock);
     return !stop;
+}
+
+static struct object_policy
+policy_of(struct copier *c)
+{
+    return (struct object_policy){.timeout_ns = c->options.timeout_ns,
+                                  .tries = TRIES,
+                                  .first_pause_ns = FIRST_PAUSE_NS,
+                                  .may_arrive_twice = true,
+                                  .pause = pause_unless_failed,
+                                  .arg = c};
 }
 
 t4_status
@@ -51,16 +54,11 @@ copier_get_tagged(struct copier *c, struct object_store *s, struct t4_slice key,
                   uint64_t limit, struct buffer *out, struct t4_object_info *info,
                   struct error *error)
 {
-    t4_status status;
-    unsigned tries = 0;
+    const struct object_policy policy = policy_of(c);
 
-    do {
-        *info = (struct t4_object_info){.size = sizeof *info};
-        buffer_clear(out);
-        status = object_get(s, key, 0, T4_TO_THE_END, (size_t)limit,
-                            c->options.timeout_ns, out, info, error);
-    } while (status != T4_OK && again(c, status, ++tries, error));
-    return status;
+    *info = (struct t4_object_info){.size = sizeof *info};
+    buffer_clear(out);
+    return object_get(s, key, 0, T4_TO_THE_END, (size_t)limit, &policy, out, info, error);
 }
 
 t4_status
@@ -109,18 +107,15 @@ copier_swap(struct copier *c, struct t4_slice key, struct t4_slice body,
     struct t4_object_info old = *version;
     struct t4_put put = {
         .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .key = key, .body = body};
+    const struct object_policy policy = policy_of(c);
     t4_status status;
-    unsigned tries = 0;
 
     if (old.tag_length > 0) {
         put.condition = T4_PUT_IF_MATCH;
         put.if_match = slice_of(old.tag, old.tag_length);
     }
-    do {
-        *version = (struct t4_object_info){.size = sizeof *version};
-        status =
-            object_put(c->options.target, &put, c->options.timeout_ns, version, error);
-    } while (status != T4_OK && again(c, status, ++tries, error));
+    *version = (struct t4_object_info){.size = sizeof *version};
+    status = object_put(c->options.target, &put, &policy, version, error);
     return status == T4_E_PRECONDITION ? compare(c, key, body, version, error) : status;
 }
 
@@ -153,57 +148,15 @@ t4_status
 copier_remove(struct copier *c, const struct t4_slice *keys, size_t n,
               struct error *error)
 {
-    t4_status status;
-    unsigned tries = 0;
+    const struct object_policy policy = policy_of(c);
 
-    do
-        status = object_remove(c->options.target, keys, n, c->options.timeout_ns, error);
-    while (status != T4_OK && again(c, status, ++tries, error));
-    return status;
-}
-
-static t4_status
-take(void *listing, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct copier_listing *l = listing;
-
-    buffer_append_counted(&l->page, key);
-    buffer_append_u64(&l->page, info->length);
-    buffer_append_counted(
-        &l->page,
-        slice_of(info->tag, info->tag_length <= T4_TAG_MAX ? info->tag_length : 0));
-    return ++l->n <= PAGE ? T4_OK : T4_E_INTERNAL;
+    return object_remove(c->options.target, keys, n, &policy, error);
 }
 
 t4_status
-copier_list_next(struct copier *c, struct copier_listing *l, struct error *error)
+copier_list_next(struct copier *c, struct object_cursor *l, struct error *error)
 {
-    t4_status status = T4_OK;
-    struct byte_reader r;
-    unsigned tries = 0;
+    const struct object_policy policy = policy_of(c);
 
-    if (l->at == l->page.len && (l->n == 0 || l->n == PAGE)) {
-        do {
-            l->at = l->n = l->page.len = 0;
-            status = object_list(l->store, l->prefix, buffer_slice(&l->key), PAGE,
-                                 c->options.timeout_ns, take, l, error);
-        } while (status != T4_OK && again(c, status, ++tries, error));
-    }
-    l->has_ended = status != T4_OK || l->at == l->page.len;
-    if (l->has_ended)
-        return status;
-    r = reader_of(slice_of(l->page.data + l->at, l->page.len - l->at));
-    buffer_clear(&l->key);
-    buffer_append_slice(&l->key, reader_counted(&r));
-    l->bytes = reader_u64(&r);
-    l->tag = reader_counted(&r);
-    l->at = l->page.len - reader_left(&r);
-    return T4_OK;
-}
-
-void
-copier_list_free(struct copier_listing *l)
-{
-    buffer_free(&l->key);
-    buffer_free(&l->page);
+    return object_cursor_next(l, &policy, error);
 }

@@ -38,8 +38,8 @@ read_lock(struct round *r, struct lock_object *out)
 static t4_status
 read_optional(struct round *r, const char *key, const char *prefix)
 {
-    struct copier_listing l = {.store = r->copier->options.source,
-                               .prefix = slice_str(prefix)};
+    struct object_cursor l = {.store = r->copier->options.source,
+                              .prefix = slice_str(prefix)};
     t4_status status = round_get(r, (struct branch_folder){0}, key);
     struct error missing = *r->error;
 
@@ -47,7 +47,7 @@ read_optional(struct round *r, const char *key, const char *prefix)
         return status;
     buffer_clear(&r->body);
     status = copier_list_next(r->copier, &l, r->error);
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return l.has_ended ? status : (*r->error = missing).status;
 }
 

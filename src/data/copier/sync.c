@@ -97,7 +97,7 @@ sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
 /* --- a pass ------------------------------------------------------------------------- */
 
 static t4_status
-next_selected(struct copier *c, struct copier_sync *s, struct copier_listing *l,
+next_selected(struct copier *c, struct copier_sync *s, struct object_cursor *l,
               struct error *error)
 {
     t4_status status;
@@ -111,7 +111,7 @@ next_selected(struct copier *c, struct copier_sync *s, struct copier_listing *l,
 static t4_status
 learn_target(struct copier *c, struct copier_sync *s, struct error *error)
 {
-    struct copier_listing l = {.store = c->options.target};
+    struct object_cursor l = {.store = c->options.target};
     t4_status status;
 
     copier_sync_free(s);
@@ -120,14 +120,14 @@ learn_target(struct copier *c, struct copier_sync *s, struct error *error)
 
         buffer_append(&s->entries, &e, sizeof e);
     }
-    copier_list_free(&l);
+    object_cursor_free(&l);
     s->has_begun = status == T4_OK;
     return status;
 }
 
 /* `l` is NULL for an object that the source no longer lists. */
 static t4_status
-queue_if_changed(struct copier *c, struct sync_entry *e, const struct copier_listing *l,
+queue_if_changed(struct copier *c, struct sync_entry *e, const struct object_cursor *l,
                  struct error *error)
 {
     struct copier_sync *s = e->sync;
@@ -157,7 +157,7 @@ queue_if_changed(struct copier *c, struct sync_entry *e, const struct copier_lis
 t4_status
 copier_sync(struct copier *c, struct copier_sync *s, struct error *error)
 {
-    struct copier_listing l = {.store = c->options.source};
+    struct object_cursor l = {.store = c->options.source};
     t4_status status = s->has_begun ? T4_OK : learn_target(c, s, error);
     struct buffer old = s->entries;
 
@@ -190,7 +190,7 @@ copier_sync(struct copier *c, struct copier_sync *s, struct error *error)
     buffer_clear(&s->last);
     buffer_append_slice(&s->last, buffer_slice(&l.key));
     buffer_free(&old);
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return copier_wait(c, status, error);
 }
 

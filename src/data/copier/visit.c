@@ -375,8 +375,7 @@ copy_new_slots(struct visit *v, bool is_thorough)
     slot_key(key, d->end.next_slot);
     if (!is_thorough && d->lock.released_index <= d->end.last_index &&
         object_head(v->follower->options.source, image_key(room, d->folder, key),
-                    v->follower->options.timeout_ns,
-                    &(struct t4_object_info){.size = sizeof(struct t4_object_info)},
+                    OBJECT_ONCE(v->follower->options.timeout_ns), NULL,
                     v->r.error) == T4_E_NOTFOUND)
         return T4_OK;
     return round_copy_tail(&v->r);

@@ -206,7 +206,7 @@ put_back(struct objectlog *log, const struct run_sst *file, const struct buffer 
     const struct ancestry *ancestry;
     char key[SST_KEY_BYTES];
     struct error reason;
-    t4_status status = objectlog_ancestry(log, &ancestry, &reason);
+    t4_status status = object_ancestry(objectlog_options(log)->store, &ancestry, &reason);
 
     sst_key(key, file->info.sha256, file->term, file->index);
     LOG_WARN(message, "object", key, NULL);

@@ -19,8 +19,6 @@
 #include "format/record.h"
 
 #define HOPELESS_NS UINT64_C(60000000000)
-#define RUN_TRIES 5u
-#define RUN_PAUSE_NS UINT64_C(25000000)
 
 /* --- objects ------------------------------------------------------------------------ */
 
@@ -33,14 +31,14 @@ gone(const char *key, struct hydration *h, struct error *error)
 }
 
 static t4_status
-get(struct hydration *h, const char *key, size_t limit, struct buffer *out,
-    struct error *error)
+get(struct hydration *h, const char *key, size_t limit,
+    const struct object_policy *policy, struct buffer *out, struct error *error)
 {
     t4_status status;
 
     buffer_clear(out);
-    status = object_get(h->options.store, slice_str(key), 0, T4_TO_THE_END, limit,
-                        h->options.timeout_ns, out, NULL, error);
+    status = object_get(h->options.store, slice_str(key), 0, T4_TO_THE_END, limit, policy,
+                        out, NULL, error);
     if (status == T4_E_NOTFOUND)
         return gone(key, h, error);
     if (status == T4_OK) {
@@ -83,34 +81,19 @@ struct run_read {
     struct error error;
 };
 
-/* One failure among many requests must not fail a start or a restore, not even a 404. */
-static t4_status
-get_with_retries(struct hydration *h, const char *key, struct buffer *out,
-                 struct error *error)
-{
-    for (unsigned tries = 1;; tries++) {
-        t4_status status = get(h, key, RUN_OBJECT_MAX, out, error);
-
-        if ((status != T4_E_UNAVAILABLE && status != T4_E_BUSY &&
-             status != T4_E_CORRUPT) ||
-            tries == RUN_TRIES)
-            return status;
-        mutex_lock(&h->lock);
-        condition_wait_for(&h->came, &h->lock, tries * RUN_PAUSE_NS);
-        mutex_unlock(&h->lock);
-    }
-}
-
 static void *
 read_run(void *arg)
 {
     struct run_read *r = arg;
     const struct checkpoint_run *run = &r->h->checkpoint.run[r->i];
+    /* One failure among many requests must not fail a start or a restore, not even a 404. */
+    const struct object_policy policy = {.timeout_ns = r->h->options.timeout_ns,
+                                         .doubts_loss = true};
     struct buffer object = {0};
     char key[SST_KEY_BYTES];
 
     run_key(key, run->sha256, run->term, run->index);
-    r->status = get_with_retries(r->h, key, &object, &r->error);
+    r->status = get(r->h, key, RUN_OBJECT_MAX, &policy, &object, &r->error);
     if (r->status == T4_OK) {
         if (!sha256_is(buffer_slice(&object), run->sha256))
             r->status =
@@ -228,7 +211,9 @@ get_file(struct hydration *h, const struct run_sst *sst, struct buffer *object,
     if (sst->info.object_bytes <=
         SST_OBJECT_MAX) /* growing would copy it again and again */
         buffer_reserve(object, sst->info.object_bytes);
-    status = get(h, key, SST_OBJECT_MAX, object, error);
+    /* A task that fails is queued again, and shows why meanwhile. */
+    status =
+        get(h, key, SST_OBJECT_MAX, OBJECT_ONCE(h->options.timeout_ns), object, error);
     if (status != T4_OK)
         return status;
     status = sst_check_object(buffer_slice(object), &sst->info, error);

@@ -103,12 +103,11 @@ past_run_close(struct past *p, struct past_run *run)
 static bool
 fetch_part(struct past_file *f, uint64_t offset, size_t n, struct buffer *out)
 {
-    struct t4_object_info info = {.size = sizeof info};
     t4_status status;
 
     buffer_clear(out);
     status = object_get(f->database.store, slice_str(f->key), offset, n, n,
-                        f->past->timeout_ns, out, &info, NULL);
+                        OBJECT_ONCE(f->past->timeout_ns), out, NULL, NULL);
     f->past->bytes_read += out->len;
     return status == T4_OK && out->len == n;
 }

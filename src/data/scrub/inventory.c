@@ -70,14 +70,6 @@ require(struct inventory *v, const struct store_damage *d, bool is_right)
 }
 
 static t4_status
-note_any(void *is_listed, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)is_listed = true;
-    return T4_OK;
-}
-
-static t4_status
 get(struct inventory *v, struct objectlog *log, const char *key, size_t limit)
 {
     t4_status status = objectlog_fetch(log, key, limit, &v->object, &v->error);
@@ -93,7 +85,7 @@ lists_any(struct inventory *v, struct objectlog *log, const char *prefix)
     bool is_listed = false;
 
     v->requests++;
-    v->status = objectlog_list(log, prefix, "", note_any, &is_listed, &v->error);
+    v->status = objectlog_list(log, prefix, "", object_note_any, &is_listed, &v->error);
     return is_listed;
 }
 

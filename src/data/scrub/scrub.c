@@ -142,12 +142,12 @@ static void
 put(struct object_store *store, const char *key, struct t4_slice body,
     uint64_t timeout_ns)
 {
-    struct t4_object_info info = {.size = sizeof info};
     struct t4_put request = {.size = sizeof request, .key = slice_str(key), .body = body};
 
     /* Leave nothing in the prefix of a database that has been deleted meanwhile. */
-    if (object_head(store, slice_str(MANIFEST_KEY), timeout_ns, &info, NULL) == T4_OK)
-        object_put(store, &request, timeout_ns, &info, NULL);
+    if (object_head(store, slice_str(MANIFEST_KEY), OBJECT_ONCE(timeout_ns), NULL,
+                    NULL) == T4_OK)
+        object_put(store, &request, OBJECT_ONCE(timeout_ns), NULL, NULL);
 }
 
 /* A write that fails only makes the next leader repeat some reads. */

@@ -1,5 +1,5 @@
 /*
- * fetch.c - requests with their retries, many at once but taken in order, the listing.
+ * fetch.c - requests, many at once but taken in order, the listing.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,9 +11,7 @@
 #include "format/servers.h"
 #include "format/site.h"
 
-#define TRIES 5
-#define FIRST_PAUSE_NS UINT64_C(100000000) /* doubled each time */
-#define PAGE_KEYS 1000u
+#define FIRST_PAUSE_NS UINT64_C(100000000)
 
 /* --- one object --------------------------------------------------------------------- */
 
@@ -23,34 +21,25 @@ is_answer(t4_status status)
     return status == T4_OK || status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
 }
 
-/* Returns false when there are no more tries. */
-static bool
-pause_before_next(struct verify *v, unsigned tries, t4_status status)
+/* Hours of work must not end at one timeout. */
+static struct object_policy
+policy_of(const struct verify *v)
 {
-    if (tries >= TRIES || status == T4_E_DENIED || status == T4_E_INVALID ||
-        status == T4_E_CANCELLED || status == T4_E_CORRUPT)
-        return false;
-    mutex_lock(&v->lock);
-    condition_wait_for(&v->wake, &v->lock, FIRST_PAUSE_NS << (tries - 1));
-    mutex_unlock(&v->lock);
-    return true;
+    return (struct object_policy){.timeout_ns = v->options->timeout_ns,
+                                  .tries = OBJECT_TRIES,
+                                  .first_pause_ns = FIRST_PAUSE_NS};
 }
 
 t4_status
 fetch_object(struct verify *v, const char *key, size_t limit, struct buffer *out,
              struct error *error)
 {
+    const struct object_policy policy = policy_of(v);
     t4_status status;
 
-    for (unsigned tries = 1;; tries++) {
-        struct t4_object_info info = {.size = sizeof info};
-
-        buffer_clear(out);
-        status = object_get(v->options->store, slice_str(key), 0, T4_TO_THE_END, limit,
-                            v->options->timeout_ns, out, &info, error);
-        if (is_answer(status) || !pause_before_next(v, tries, status))
-            break;
-    }
+    buffer_clear(out);
+    status = object_get(v->options->store, slice_str(key), 0, T4_TO_THE_END, limit,
+                        &policy, out, NULL, error);
     if (!is_answer(status))
         return error_wrap(error, "the object %s", key), status;
     if (status == T4_OK) {
@@ -161,15 +150,9 @@ fetch_all(struct verify *v, const struct fetch_plan *plan, struct error *error)
 
 /* --- listing ------------------------------------------------------------------------ */
 
-/*
- * A walk over all keys with a prefix.  When a page is requested again, its keys do not
- * count twice.
- */
 struct pages {
     struct verify *v;
     struct listing *out;
-    char last[KEY_BYTES];
-    uint32_t given; /* keys of this page */
     uint64_t told_unknown;
 };
 
@@ -217,7 +200,8 @@ take_unknown(struct pages *p, struct t4_slice key)
         return;
     p->v->result->unknown++;
     if (p->told_unknown++ < UNKNOWN_TOLD)
-        verify_note(p->v, "%s is not an object that this version of t4 makes", p->last);
+        verify_note(p->v, "%.*s is not an object that this version of t4 makes",
+                    (int)key.len, (const char *)key.data);
 }
 
 static t4_status
@@ -229,15 +213,9 @@ take_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
     struct listed_archive a = {.bytes = info->length};
     uint64_t slot;
 
-    if (key.len >= sizeof p->last)
-        return T4_E_CORRUPT;
-    /* A retry lists the same page again. */
-    if (slice_compare(key, slice_str(p->last)) <= 0)
-        return T4_OK;
-    memcpy(p->last, key.data, key.len);
-    p->last[key.len] = '\0';
-    p->given++;
-    l->all++;
+    if (l->all++ % OBJECT_PAGE == 0)
+        verify_phase(p->v, "listing");
+    task_advance(p->v->task, TASK_OBJECTS, 1);
     if (slot_key_parse(key, &slot)) {
         l->slot = grown(l->slot, l->n_slots, &l->slot_capacity, sizeof *l->slot);
         l->slot[l->n_slots++] = slot;
@@ -276,27 +254,12 @@ static t4_status
 list(struct verify *v, const char *prefix, struct listing *out, struct error *error)
 {
     struct pages p = {.v = v, .out = out};
-    unsigned tries = 0;
-    t4_status status;
+    const struct object_policy policy = policy_of(v);
+    t4_status status = object_list(v->options->store, slice_str(prefix), slice_str(""),
+                                   OBJECT_ALL, &policy, take_key, &p, error);
 
-    for (;;) {
-        char after[sizeof p.last];
-
-        /* After a failure, continue with the last key that take_key() has seen. */
-        memcpy(after, p.last, sizeof after);
-        p.given = 0;
-        status = object_list(v->options->store, slice_str(prefix), slice_str(after),
-                             PAGE_KEYS, v->options->timeout_ns, take_key, &p, error);
-        if (status == T4_OK) {
-            tries = 0;
-            verify_phase(v, "listing");
-            task_advance(v->task, TASK_OBJECTS, p.given);
-            if (p.given < PAGE_KEYS)
-                break;
-        } else if (!pause_before_next(v, ++tries, status)) {
-            return error_wrap(error, "listing %s", object_url(v->options->store)), status;
-        }
-    }
+    if (status != T4_OK)
+        return error_wrap(error, "listing %s", object_url(v->options->store)), status;
     if (out->n_archives > 0)
         qsort(out->archive, out->n_archives, sizeof *out->archive, by_first);
     if (p.told_unknown > UNKNOWN_TOLD)

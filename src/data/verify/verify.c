@@ -468,7 +468,6 @@ verify_store(const struct verify_options *options, struct verify_result *result,
     v->task = task_current();
     v->log_is_good = true;
     mutex_init(&v->lock);
-    condition_init(&v->wake);
     status = options->parallel >= 1 && options->parallel <= VERIFY_PARALLEL_MAX
                  ? run(v, error)
                  : error_set(error, T4_E_INVALID,
@@ -480,7 +479,6 @@ verify_store(const struct verify_options *options, struct verify_result *result,
     mem_free(v->mark);
     name_set_free(&v->runs);
     name_set_free(&v->files);
-    condition_destroy(&v->wake);
     mutex_destroy(&v->lock);
     mem_free(v);
     return status;

@@ -125,7 +125,6 @@ struct verify {
     struct verify_result *result;
     struct task *task; /* the caller's */
     struct mutex lock; /* protects result->objects and bytes */
-    struct condition wake;
 
     struct cluster_object cluster;
     struct manifest_object manifest; /* the one that is judged */

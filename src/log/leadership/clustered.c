@@ -148,10 +148,11 @@ must_read_chain(struct leadership *l)
 {
     struct manifest_object manifest;
     struct buffer text = {0};
-    bool must = object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
-                           OBJECT_TEXT_MAX, GLANCE_NS, &text, NULL, NULL) == T4_OK &&
-                manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
-                manifest.lineage == l->ids.lineage && !join_may_skip_chain(l, &manifest);
+    bool must =
+        object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                   OBJECT_TEXT_MAX, OBJECT_ONCE(GLANCE_NS), &text, NULL, NULL) == T4_OK &&
+        manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
+        manifest.lineage == l->ids.lineage && !join_may_skip_chain(l, &manifest);
 
     buffer_free(&text);
     return must;
@@ -165,13 +166,12 @@ static t4_status
 glance_at_lock(struct leadership *l, struct error *error)
 {
     struct object_store *store = l->options.store;
-    struct t4_object_info info = {.size = sizeof info};
     struct buffer text = {0};
     struct lock_object lock = {0};
     t4_status status = T4_OK;
 
     if (object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   GLANCE_NS, &text, &info, &(struct error){0}) == T4_OK &&
+                   OBJECT_ONCE(GLANCE_NS), &text, NULL, &(struct error){0}) == T4_OK &&
         lock_decode(buffer_slice(&text), &lock) == T4_OK)
         status = acquire_check_role(l, &lock, USE_WRITE, error);
     /* A host and a server of the database's own must meet before either joins. */
@@ -193,10 +193,8 @@ glance_at_lock(struct leadership *l, struct error *error)
 bool
 leadership_store_answers(struct object_store *store)
 {
-    struct t4_object_info info = {.size = sizeof info};
-
-    return !acquire_is_passing(
-        object_head(store, slice_str(LOCK_KEY), SILENT_NS, &info, &(struct error){0}));
+    return !acquire_is_passing(object_head(
+        store, slice_str(LOCK_KEY), OBJECT_ONCE(SILENT_NS), NULL, &(struct error){0}));
 }
 
 /* A leader can supply what the log has lost, and a peer what the engine has not loaded yet. */

@@ -22,8 +22,9 @@ static t4_status
 get(struct leadership *l, const char *key, struct cluster_object *out)
 {
     struct buffer text = {0};
-    t4_status status = object_get(l->options.store, slice_str(key), 0, T4_TO_THE_END,
-                                  OBJECT_TEXT_MAX, TIMEOUT_NS, &text, NULL, NULL);
+    t4_status status =
+        object_get(l->options.store, slice_str(key), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   OBJECT_ONCE(TIMEOUT_NS), &text, NULL, NULL);
 
     if (status == T4_OK)
         status = cluster_decode(buffer_slice(&text), out);
@@ -35,13 +36,12 @@ static t4_status
 put(struct leadership *l, const char *key, const struct cluster_object *c)
 {
     struct t4_put request = {.size = sizeof request, .key = slice_str(key)};
-    struct t4_object_info info = {.size = sizeof info};
     struct buffer text = {0};
     t4_status status;
 
     cluster_encode(&text, c);
     request.body = buffer_slice(&text);
-    status = object_put(l->options.store, &request, TIMEOUT_NS, &info, NULL);
+    status = object_put(l->options.store, &request, OBJECT_ONCE(TIMEOUT_NS), NULL, NULL);
     buffer_free(&text);
     return status;
 }

@@ -107,8 +107,8 @@ static void
 confirm_absence(struct leadership *l, struct finding *f, uint64_t timeout_ns)
 {
     f->verdict = MISSING;
-    if (object_list(l->options.store, slice_str(f->key), slice_of(NULL, 0),
-                    OBJECTLOG_PAGE, timeout_ns, find_listed, f, &f->why) != T4_OK)
+    if (object_list(l->options.store, slice_str(f->key), slice_of(NULL, 0), OBJECT_PAGE,
+                    OBJECT_ONCE(timeout_ns), find_listed, f, &f->why) != T4_OK)
         f->verdict = UNDECIDED;
     error_set(&f->why, T4_E_NOTFOUND, "%s is missing", f->key);
 }
@@ -148,8 +148,9 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     t4_status read, status;
 
     f->info.size = sizeof f->info;
-    read = object_get(l->options.store, slice_str(f->key), 0, T4_TO_THE_END,
-                      OBJECT_TEXT_MAX, l->check.timeout_ns, &text, &f->info, &f->why);
+    read =
+        object_get(l->options.store, slice_str(f->key), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   OBJECT_ONCE(l->check.timeout_ns), &text, &f->info, &f->why);
     status = read == T4_OK ? decode(l, buffer_slice(&text), &found) : read;
     buffer_free(&text);
     if (status == T4_E_NOTFOUND) {
@@ -175,7 +176,6 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
 static t4_status
 check_the_rest(struct leadership *l, const struct manifest_object *m, struct error *why)
 {
-    struct t4_object_info info = {.size = sizeof info};
     char key[CHECKPOINT_KEY_BYTES + SLOT_KEY_BYTES];
     uint64_t slot = m->floor.next_slot;
     struct chain_floor end;
@@ -183,8 +183,8 @@ check_the_rest(struct leadership *l, const struct manifest_object *m, struct err
 
     if (m->n_checkpoints > 0) {
         checkpoint_key(key, m->newest.term, m->newest.revision, m->newest.index);
-        status = object_head(l->options.store, slice_str(key), l->check.timeout_ns, &info,
-                             why);
+        status = object_head(l->options.store, slice_str(key),
+                             OBJECT_ONCE(l->check.timeout_ns), NULL, why);
         if (slot < m->newest.place.next_slot)
             slot = m->newest.place.next_slot;
     }

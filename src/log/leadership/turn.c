@@ -241,8 +241,8 @@ respect_own_server(struct leadership *l, struct turn *t, struct error *error)
         return refuse_in_use(l, error);
     if (!is_half_taken && lock->claimant == 0)
         objectlog_claim(l->chain, error);
-    else if (object_head(l->options.store, slice_str(LOCK_KEY), l->options.set.timeout_ns,
-                         &info, error) == T4_OK &&
+    else if (object_head(l->options.store, slice_str(LOCK_KEY),
+                         OBJECT_ONCE(l->options.set.timeout_ns), &info, error) == T4_OK &&
              info.modified_ms > 0 && info.date_ms - info.modified_ms > patience_ms)
         t->abandoned = lock->counter;
     return t->abandoned != 0 ? T4_OK : refuse_in_use(l, error);

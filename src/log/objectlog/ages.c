@@ -39,10 +39,10 @@ ask_store(const struct update *u, uint64_t *ms, struct error *error)
 {
     const struct objectlog_options *o = u->options;
     struct t4_object_info info = {0};
-    t4_status status =
-        object_has_clock(o->store)
-            ? object_head(o->store, slice_str(u->key), o->timeout_ns, &info, error)
-            : T4_OK;
+    t4_status status = object_has_clock(o->store)
+                           ? object_head(o->store, slice_str(u->key),
+                                         OBJECT_ONCE(o->timeout_ns), &info, error)
+                           : T4_OK;
 
     *ms = 0;
     if (info.modified_ms > 0 && info.date_ms > info.modified_ms &&
@@ -157,7 +157,7 @@ save(struct update *u, struct buffer *text, struct error *error)
     u->put.size = sizeof u->put;
     u->put.key = slice_str(u->key);
     u->put.body = buffer_slice(text);
-    return object_put(o->store, &u->put, o->timeout_ns, NULL, error);
+    return object_put(o->store, &u->put, OBJECT_ONCE(o->timeout_ns), NULL, error);
 }
 
 t4_status
@@ -214,7 +214,7 @@ ages_recall(const struct objectlog_options *o, const char *key)
     struct error error = {0};
 
     if (object_get(o->store, slice_str(key), 0, T4_TO_THE_END, AGES_OBJECT_MAX,
-                   o->timeout_ns, &text, NULL, &error) == T4_OK &&
+                   OBJECT_ONCE(o->timeout_ns), &text, NULL, &error) == T4_OK &&
         age_list_decode(buffer_slice(&text), &u.list) == T4_OK)
         advance(&u, &error);
     buffer_free(&text);

@@ -34,9 +34,6 @@ struct found {
     uint64_t slot;        /* the slot to find */
     uint64_t first, last; /* the longest archive that has it */
     bool any;
-    bool behind; /* the listing has reached archives that begin above it */
-    char newest[ARCHIVE_KEY_BYTES]; /* the last key of the listing */
-    uint32_t listed;
 };
 
 static t4_status
@@ -46,12 +43,11 @@ take_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
     uint64_t first, last;
 
     (void)info;
-    f->listed++;
     if (!archive_key_parse(key, &first, &last))
         return T4_OK;
-    archive_key(f->newest, first, last);
-    f->behind = first > f->slot;
-    if (f->behind || last < f->slot)
+    if (first > f->slot)
+        return OBJECT_ENOUGH;
+    if (last < f->slot)
         return T4_OK;
     if (!f->any || last > f->last) {
         f->first = first;
@@ -91,18 +87,11 @@ none_holds(struct objectlog *c, uint64_t slot, struct error *error)
 static t4_status
 look_from(struct objectlog *c, uint64_t from, struct found *f, struct error *error)
 {
-    t4_status status;
+    char after[ARCHIVE_KEY_BYTES];
 
-    archive_key(f->newest, from, from);
-    *strchr(f->newest, '-') = '\0'; /* sorts before all archives that begin at `from` */
-    do {
-        char after[ARCHIVE_KEY_BYTES];
-
-        memcpy(after, f->newest, sizeof after);
-        f->listed = 0;
-        status = objectlog_list(c, "log/", after, take_name, f, error);
-    } while (status == T4_OK && f->listed >= OBJECTLOG_PAGE && !f->behind);
-    return status;
+    archive_key(after, from, from);
+    *strchr(after, '-') = '\0'; /* sorts before all archives that begin at `from` */
+    return objectlog_walk(c, "log/", after, take_name, f, error);
 }
 
 static t4_status
@@ -138,14 +127,6 @@ pass_on(void *walk, struct t4_slice key, const struct t4_object_info *info)
     return w->fn(w->arg, key, info);
 }
 
-static t4_status
-note_any(void *is_listed, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)is_listed = true;
-    return T4_OK;
-}
-
 /*
  * A listing has failed at the next object after `after`.  No other record has its name, so we
  * find that digit by digit: the lowest prefix that is not empty fails too.  CORRUPT: it is no
@@ -166,9 +147,10 @@ name_damaged(struct objectlog *c, const char *after, char key[ARCHIVE_KEY_BYTES]
             continue;
         do {
             memcpy(prefix, key, i + 1);
-            /* Once only, because objectlog_list() would pause after each failure. */
+            /* objectlog_list() would doubt each CORRUPT, and pause. */
             status = object_list(c->options.store, slice_str(prefix), slice_str(after), 1,
-                                 c->options.timeout_ns, note_any, &is_listed, &why);
+                                 OBJECT_RETRY(c->options.timeout_ns), object_note_any,
+                                 &is_listed, &why);
         } while (status == T4_OK && !is_listed && key[i]++ < '9');
         if (status == T4_OK || is_listed)
             return T4_E_CORRUPT;

@@ -70,18 +70,6 @@ objectlog_edit_registry(struct objectlog *c, registry_edit_fn *edit, void *arg,
 }
 
 t4_status
-objectlog_ancestry(struct objectlog *c, const struct ancestry **out, struct error *error)
-{
-    for (unsigned tries = 1;; tries++) {
-        t4_status status = object_ancestry(c->options.store, out, error);
-
-        if (status == T4_OK || status == T4_E_NOTFOUND || status == T4_E_CORRUPT ||
-            tries == TRIES || objectlog_pause(c, tries, error) != T4_OK)
-            return status;
-    }
-}
-
-t4_status
 objectlog_refuse_removed(const char *url, struct error *error)
 {
     const struct lock_object removed = {.move = MOVE_REMOVED};
@@ -99,7 +87,7 @@ objectlog_check_registered(struct objectlog *c,
     const struct branch_line *line;
     const struct ancestry *a;
     struct objectlog *parent;
-    t4_status status = objectlog_ancestry(c, &a, error);
+    t4_status status = object_ancestry(c->options.store, &a, error);
 
     if (status != T4_OK)
         return status;

@@ -143,12 +143,11 @@ is_tail(struct objectlog *c, uint64_t slot, bool *tail, struct error *error)
 static t4_status
 head_slot(struct objectlog *c, uint64_t slot)
 {
-    struct t4_object_info info = {.size = sizeof info};
     char key[SLOT_KEY_BYTES];
 
     slot_key(key, slot);
-    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
-                       &(struct error){0});
+    return object_head(c->options.store, slice_str(key),
+                       OBJECT_ONCE(c->options.timeout_ns), NULL, &(struct error){0});
 }
 
 /*

@@ -356,12 +356,7 @@ bool objectlog_would_list(struct objectlog *c, const char *key);
 t4_status objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
                            struct error *error);
 
-/*
- * Like object_list(), but tried a few times, so `fn` may get a key twice.  It always asks for a
- * full page, because some stores count deleted objects against the limit.  Even so, a key that
- * is not listed may exist (I8).
- */
-#define OBJECTLOG_PAGE 1000u
+/* Lists one page, where objectlog_walk() lists them all.  object_list() has the rules. */
 t4_status objectlog_list(struct objectlog *c, const char *prefix, const char *after,
                          t4_list_fn *fn, void *arg, struct error *error);
 
@@ -375,9 +370,6 @@ t4_status objectlog_read_registry(struct objectlog *c, const struct registry **o
                                   struct error *error);
 t4_status objectlog_edit_registry(struct objectlog *c, registry_edit_fn *edit, void *arg,
                                   struct error *error);
-/* object_ancestry(), with retries. */
-t4_status objectlog_ancestry(struct objectlog *c, const struct ancestry **out,
-                             struct error *error);
 /* store_role_check() for the lock that was read last. */
 t4_status objectlog_check_role(const struct objectlog *c, enum store_use use,
                                struct error *error);

@@ -104,11 +104,14 @@ struct objectlog {
  * failures it returns.
  */
 enum persistence { TRY, SETTLE };
-#define TRIES 5 /* for a request that certainly had no effect, with persistence TRY */
+#define TRIES                                                                            \
+    OBJECT_TRIES /* for a request that certainly had no effect, with persistence TRY */
 
 /* Pauses before try number `tries`.  CANCELLED: told to stop. */
 t4_status objectlog_pause(struct objectlog *c, unsigned tries, struct error *error);
 
+t4_status objectlog_head(struct objectlog *c, const char *key,
+                         struct t4_object_info *info, struct error *error);
 /* Reads a whole object; NOTFOUND is an answer. */
 t4_status objectlog_get(struct objectlog *c, const char *key, size_t limit,
                         struct buffer *out, struct tag *tag, enum persistence how,

@@ -119,9 +119,7 @@ static t4_status
 check_is_empty(struct objectlog *c, struct error *error)
 {
     uint32_t n = 0;
-    t4_status status =
-        object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0), 1000,
-                    c->options.timeout_ns, objectlog_count_objects, &n, error);
+    t4_status status = objectlog_list(c, "", "", objectlog_count_objects, &n, error);
 
     if (status != T4_OK || n == 0)
         return status;
@@ -250,9 +248,9 @@ is_listed_as_empty(struct objectlog *c)
 {
     uint32_t n = 0;
 
-    return object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0), 1000,
-                       c->options.timeout_ns, objectlog_count_objects, &n,
-                       &(struct error){0}) == T4_OK &&
+    return object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0),
+                       OBJECT_PAGE, OBJECT_ONCE(c->options.timeout_ns),
+                       objectlog_count_objects, &n, &(struct error){0}) == T4_OK &&
            n == 0;
 }
 
@@ -472,17 +470,17 @@ objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id, uint64_t 
 {
     struct t4_put put = {
         .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .key = slice_str(CLUSTER_KEY)};
-    struct t4_object_info info = {.size = sizeof info};
     struct buffer text = {0};
     struct error ignored = {0};
 
-    if (object_head(store, slice_str(LOCK_KEY), timeout_ns, &info, &ignored) !=
-            T4_E_NOTFOUND ||
-        object_head(store, put.key, timeout_ns, &info, &ignored) != T4_E_NOTFOUND)
+    if (object_head(store, slice_str(LOCK_KEY), OBJECT_ONCE(timeout_ns), NULL,
+                    &ignored) != T4_E_NOTFOUND ||
+        object_head(store, put.key, OBJECT_ONCE(timeout_ns), NULL, &ignored) !=
+            T4_E_NOTFOUND)
         return;
     cluster_encode(&text, &(struct cluster_object){cluster_id, lineage, WINDOW_MAX});
     put.body = buffer_slice(&text);
-    object_put(store, &put, timeout_ns, &info, &ignored);
+    object_put(store, &put, OBJECT_ONCE(timeout_ns), NULL, &ignored);
     buffer_free(&text);
 }
 

@@ -1,5 +1,5 @@
 /*
- * store.c - sends requests with their retries, and the two conditional writes.
+ * store.c - the log's requests, which report failures, and the two conditional writes.
  *
  * This is the only place with the rule for ambiguous answers (I7).  It sends the
  * identical request again until the store says that it is stored, or that the condition
@@ -16,11 +16,8 @@
 #include "base/memory.h"
 #include "log/objectlog/objectlog_int.h"
 
-#define FIRST_PAUSE_NS 50000000u
-#define LONGEST_PAUSE_NS 5000000000u
 #define PACED_NS UINT64_C(600000000000) /* manifest writes, after one was throttled */
 #define HIDDEN_TRIES 16u                /* about 35 seconds */
-#define KEY_BYTES 1024                  /* the longest key of a store */
 
 /* Some stores report an existing object as missing for minutes. */
 #define GONE_HINT                                                                        \
@@ -97,20 +94,11 @@ wait_for_object(struct objectlog *c, uint64_t since, struct error *error)
                 : T4_OK;
 }
 
-t4_status
-objectlog_pause(struct objectlog *c, unsigned tries, struct error *error)
+static t4_status
+pause_for(struct objectlog *c, uint64_t ns, struct error *error)
 {
-    uint64_t ns = c->options.first_pause_ns, jitter;
     bool stop;
 
-    if (ns == 0)
-        ns = FIRST_PAUSE_NS;
-    while (tries-- > 1 && ns < LONGEST_PAUSE_NS)
-        ns *= 2;
-    if (ns > LONGEST_PAUSE_NS)
-        ns = LONGEST_PAUSE_NS;
-    c->options.env->random(c->options.env->state, &jitter, sizeof jitter);
-    ns = ns / 2 + jitter % (ns / 2 + 1);
     mutex_lock(&c->lock);
     if (!c->stop)
         condition_wait_for(&c->wake, &c->lock, ns);
@@ -121,8 +109,15 @@ objectlog_pause(struct objectlog *c, unsigned tries, struct error *error)
                 : T4_OK;
 }
 
+t4_status
+objectlog_pause(struct objectlog *c, unsigned tries, struct error *error)
+{
+    return pause_for(c, object_pause_ns(c->options.env, c->options.first_pause_ns, tries),
+                     error);
+}
+
 /*
- * Called after a failed try; OK means try again.  `open`: an earlier try may have had an
+ * Called after a failed put; OK means try again.  `open`: an earlier try may have had an
  * effect, so giving up would mean guessing.  `exists`: the request writes an object that
  * probably exists.
  */
@@ -146,26 +141,68 @@ after_failure(struct objectlog *c, enum persistence how, t4_status status, bool 
                           : objectlog_pause(c, tries, error);
 }
 
-/*
- * Called after try number `tries` of a request that does no harm if carried out twice, so
- * a lost answer leaves nothing open.  True: try again.  False: *status is the result.
- */
-static bool
-is_to_repeat(struct objectlog *c, t4_status *status, unsigned tries, struct error *error)
-{
-    t4_status next;
+/* A request that does no harm if carried out twice, so a lost answer leaves nothing open. */
+struct request {
+    struct objectlog *log;
+    struct object_policy policy;
+    unsigned failures;
+    bool is_stopped;
+    t4_list_fn *fn; /* of a listing */
+    void *arg;
+};
 
-    if (*status == T4_OK) {
-        note_end(c, tries, true);
-        return false;
-    }
-    next = after_failure(c, TRY, *status == T4_E_UNKNOWN ? T4_E_UNAVAILABLE : *status,
-                         false, false, tries, error);
-    if (next == T4_OK)
-        return true;
-    note_end(c, tries + 1, false);
-    *status = next;
-    return false;
+static bool
+note_and_pause(void *request, unsigned tries, uint64_t ns, struct error *error)
+{
+    struct request *r = request;
+
+    (void)tries;
+    note_failure(r->log, ++r->failures, false, error);
+    r->is_stopped = pause_for(r->log, ns, error) != T4_OK;
+    return !r->is_stopped;
+}
+
+static void
+begin(struct request *r, struct objectlog *c, enum persistence how)
+{
+    *r = (struct request){
+        .log = c,
+        .policy = {.timeout_ns = c->options.timeout_ns,
+                   .tries = how == SETTLE ? OBJECT_UNTIL_ANSWERED : TRIES,
+                   .first_pause_ns = c->options.first_pause_ns,
+                   .may_arrive_twice = true,
+                   .pause = note_and_pause,
+                   .arg = r}};
+}
+
+/* Ends the request.  `is_about_object`: NOTFOUND and CORRUPT are answers, not failures. */
+static t4_status
+conclude(struct request *r, t4_status status, bool is_about_object, struct error *error)
+{
+    bool is_answer = status == T4_OK || (is_about_object && status == T4_E_NOTFOUND);
+
+    if (!is_answer && !(is_about_object && status == T4_E_CORRUPT) && !r->is_stopped)
+        note_failure(r->log, ++r->failures, false, error);
+    note_end(r->log, r->failures + 1, is_answer && !r->is_stopped);
+    if (!r->is_stopped && status != T4_E_IO)
+        return status;
+    /* The callers must not take the store's IO for a failure of their own disk. */
+    status = r->is_stopped ? T4_E_CANCELLED : T4_E_UNAVAILABLE;
+    if (error != NULL)
+        error->status = status;
+    return status;
+}
+
+t4_status
+objectlog_head(struct objectlog *c, const char *key, struct t4_object_info *info,
+               struct error *error)
+{
+    struct request r;
+
+    begin(&r, c, TRY);
+    return conclude(&r,
+                    object_head(c->options.store, slice_str(key), &r.policy, info, error),
+                    true, error);
 }
 
 static void
@@ -181,25 +218,17 @@ t4_status
 objectlog_get(struct objectlog *c, const char *key, size_t limit, struct buffer *out,
               struct tag *tag, enum persistence how, struct error *error)
 {
-    for (unsigned tries = 1;; tries++) {
-        struct t4_object_info info = {.size = sizeof info};
-        t4_status status, next;
+    struct t4_object_info info = {.size = sizeof info};
+    struct request r;
+    t4_status status;
 
-        buffer_clear(out);
-        status = object_get(c->options.store, slice_str(key), 0, T4_TO_THE_END, limit,
-                            c->options.timeout_ns, out, &info, error);
-        if (status == T4_OK || status == T4_E_NOTFOUND || status == T4_E_CORRUPT) {
-            if (status == T4_OK) /* otherwise the last known tag may still be right */
-                keep_tag(tag, &info);
-            note_end(c, tries, status != T4_E_CORRUPT);
-            return status;
-        }
-        next = after_failure(c, how, status, false, false, tries, error);
-        if (next != T4_OK) {
-            note_end(c, tries + 1, false);
-            return next;
-        }
-    }
+    begin(&r, c, how);
+    buffer_clear(out);
+    status = object_get(c->options.store, slice_str(key), 0, T4_TO_THE_END, limit,
+                        &r.policy, out, &info, error);
+    if (status == T4_OK) /* otherwise the last known tag may still be right */
+        keep_tag(tag, &info);
+    return conclude(&r, status, true, error);
 }
 
 /*
@@ -217,8 +246,8 @@ put_paced(struct objectlog *c, const struct t4_put *put, const uint8_t *hash,
         env_now_ns(c->options.env) - c->manifest_throttled_ns < PACED_NS)
         status = wait_for_object(c, c->manifest_written_ns, error);
     if (status == T4_OK)
-        status = object_put_hashed(c->options.store, put, hash, c->options.timeout_ns,
-                                   info, error);
+        status = object_put_hashed(c->options.store, put, hash,
+                                   OBJECT_ONCE(c->options.timeout_ns), info, error);
     if (is_manifest && status == T4_OK)
         c->manifest_written_ns = env_now_ns(c->options.env);
     if (is_manifest && status == T4_E_BUSY)
@@ -336,18 +365,46 @@ objectlog_put_new(struct objectlog *c, const char *key, struct t4_slice body,
     return status;
 }
 
+/* The store counts as degraded until it answers, not until a long listing ends. */
+static t4_status
+note_listed(void *request, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct request *r = request;
+
+    if (r->failures > 0)
+        note_end(r->log, r->failures + 1, true);
+    r->failures = 0;
+    return r->fn(r->arg, key, info);
+}
+
+static t4_status
+list(struct objectlog *c, const char *prefix, const char *after, uint32_t max,
+     t4_list_fn *fn, void *arg, struct error *error)
+{
+    struct request r;
+
+    begin(&r, c, TRY);
+    r.policy.doubts_loss = true; /* a page may have been garbled on its way */
+    r.fn = fn;
+    r.arg = arg;
+    return conclude(&r,
+                    object_list(c->options.store, slice_str(prefix), slice_str(after),
+                                max, &r.policy, note_listed, &r, error),
+                    false, error);
+}
+
 t4_status
 objectlog_list(struct objectlog *c, const char *prefix, const char *after, t4_list_fn *fn,
                void *arg, struct error *error)
 {
-    for (unsigned tries = 1;; tries++) {
-        t4_status status =
-            object_list(c->options.store, slice_str(prefix), slice_str(after),
-                        OBJECTLOG_PAGE, c->options.timeout_ns, fn, arg, error);
+    return list(c, prefix, after, OBJECT_PAGE, fn, arg, error);
+}
 
-        if (!is_to_repeat(c, &status, tries, error))
-            return status;
-    }
+t4_status
+objectlog_walk(struct objectlog *c, const char *prefix, const char *after, t4_list_fn *fn,
+               void *arg, struct error *error)
+{
+    return list(c, prefix, after != NULL ? after : "", OBJECT_ALL, fn, arg, error);
 }
 
 /* --- objects that are written once -------------------------------------------------- */
@@ -436,15 +493,11 @@ objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
 {
     struct t4_put put = {
         .size = sizeof put, .condition = T4_PUT_ANY, .key = slice_str(key), .body = body};
+    struct request r;
 
-    for (unsigned tries = 1;; tries++) {
-        struct t4_object_info info = {.size = sizeof info};
-        t4_status status =
-            object_put(c->options.store, &put, c->options.timeout_ns, &info, error);
-
-        if (!is_to_repeat(c, &status, tries, error))
-            return status;
-    }
+    begin(&r, c, TRY);
+    return conclude(&r, object_put(c->options.store, &put, &r.policy, NULL, error), false,
+                    error);
 }
 
 static t4_status
@@ -473,8 +526,7 @@ objectlog_fetch_version(struct objectlog *c, const char *key, size_t limit,
         if (status != T4_OK || unlisted.len > 0)
             return status == T4_OK ? T4_E_NOTFOUND : status;
     } else if (status == T4_E_CORRUPT) {
-        status = object_head(c->options.store, unlisted, c->options.timeout_ns, version,
-                             error);
+        status = objectlog_head(c, key, version, error);
         if (status != T4_OK)
             return status;
     } else if (status != T4_OK) {
@@ -512,53 +564,11 @@ objectlog_replace_version(struct objectlog *c, const char *key,
                : status;
 }
 
-/* A page of a listing.  If it is requested again, keys may come twice. */
-struct page {
-    t4_list_fn *fn;
-    void *arg;
-    char last[KEY_BYTES + 1]; /* the last key that was passed on */
-    uint32_t given;           /* keys passed on from this page */
-};
-
-static t4_status
-take_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct page *p = arg;
-
-    if (key.len > KEY_BYTES)
-        return T4_E_CORRUPT;
-    if (slice_compare(key, slice_str(p->last)) <= 0)
-        return T4_OK;
-    memcpy(p->last, key.data, key.len);
-    p->last[key.len] = '\0';
-    p->given++;
-    return p->fn(p->arg, key, info);
-}
-
-t4_status
-objectlog_walk(struct objectlog *c, const char *prefix, const char *after, t4_list_fn *fn,
-               void *arg, struct error *error)
-{
-    struct page p = {fn, arg, "", 0};
-    t4_status status;
-
-    snprintf(p.last, sizeof p.last, "%s", after != NULL ? after : "");
-    do {
-        char from[sizeof p.last];
-
-        memcpy(from, p.last, sizeof from);
-        p.given = 0;
-        status = objectlog_list(c, prefix, from, take_listed, &p, error);
-    } while (status == T4_OK && p.given >= OBJECTLOG_PAGE);
-    return status;
-}
-
 bool
 objectlog_would_list(struct objectlog *c, const char *key)
 {
-    struct t4_object_info info = {.size = sizeof info};
-
-    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
+    return object_head(c->options.store, slice_str(key),
+                       OBJECT_ONCE(c->options.timeout_ns), NULL,
                        &(struct error){0}) == T4_OK;
 }
 
@@ -566,13 +576,11 @@ t4_status
 objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
                  struct error *error)
 {
-    for (unsigned tries = 1;; tries++) {
-        t4_status status =
-            object_remove(c->options.store, keys, n, c->options.timeout_ns, error);
+    struct request r;
 
-        if (!is_to_repeat(c, &status, tries, error))
-            return status;
-    }
+    begin(&r, c, TRY);
+    return conclude(&r, object_remove(c->options.store, keys, n, &r.policy, error), false,
+                    error);
 }
 
 /*

@@ -195,39 +195,29 @@ take_lock(struct objectlog *c, uint64_t least, struct error *error)
     return objectlog_swap_lock(c, &next, TRY, error);
 }
 
-struct first_free {
-    uint64_t slot; /* the lowest one that was not listed so far */
-};
-
+/* *lowest is the first slot that was not listed so far. */
 static t4_status
 pass_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
-    struct first_free *f = arg;
-    uint64_t slot;
+    uint64_t *lowest = arg, slot;
 
     (void)info;
-    if (slot_key_parse(key, &slot) && slot == f->slot)
-        f->slot++;
-    return T4_OK;
+    if (!slot_key_parse(key, &slot))
+        return T4_OK;
+    *lowest += slot == *lowest;
+    return slot > *lowest ? OBJECT_ENOUGH : T4_OK;
 }
 
 t4_status
 objectlog_find_free_slot(struct objectlog *c, uint64_t floor, uint64_t *slot,
                          struct error *error)
 {
-    struct first_free f = {floor};
     char after[SLOT_KEY_BYTES] = "wal/";
-    uint64_t before;
-    t4_status status;
 
-    do {
-        before = f.slot;
-        if (f.slot > 0)
-            slot_key(after, f.slot - 1);
-        status = objectlog_list(c, "wal/", after, pass_listed, &f, error);
-    } while (status == T4_OK && f.slot - before >= OBJECTLOG_PAGE);
-    *slot = f.slot;
-    return status;
+    if (floor > 0)
+        slot_key(after, floor - 1);
+    *slot = floor;
+    return objectlog_walk(c, "wal/", after, pass_listed, slot, error);
 }
 
 /* *slot: where to put the fence, if no other writer is faster. */
@@ -636,14 +626,14 @@ replace_lost(struct objectlog *c, const char *key, const struct t4_object_info *
                          .condition = T4_PUT_IF_ABSENT,
                          .key = slice_str(key),
                          .body = buffer_slice(&c->scratch)};
-    struct t4_object_info info = {.size = sizeof info};
     t4_status status;
 
     if (old != NULL) {
         put.condition = T4_PUT_IF_MATCH;
         put.if_match = slice_of(old->tag, old->tag_length);
     }
-    status = object_put(c->options.store, &put, c->options.timeout_ns, &info, error);
+    status = object_put(c->options.store, &put, OBJECT_ONCE(c->options.timeout_ns), NULL,
+                        error);
     return status == T4_E_PRECONDITION
                ? error_set(error, T4_E_EXISTS, "%s in %s has changed meanwhile", key,
                            object_url(c->options.store))
@@ -656,8 +646,7 @@ objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
                  struct t4_slice body, struct error *error)
 {
     struct t4_object_info old = {.size = sizeof old};
-    t4_status status =
-        object_head(c->options.store, slice_str(key), c->options.timeout_ns, &old, error);
+    t4_status status = objectlog_head(c, key, &old, error);
     bool exists = status == T4_OK, has_no_version = status == T4_E_CORRUPT;
 
     if (exists || has_no_version || status == T4_E_NOTFOUND)

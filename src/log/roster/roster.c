@@ -381,12 +381,18 @@ timeout_ns(const struct roster *r)
     return !r->started && r->list.n > 0 ? RETRY_NS : r->options.timeout_ns;
 }
 
-/* A new server has no copy of the list to go on with, so one failed request would end it. */
-static bool
-deserves_retry(struct roster *r, t4_status st)
+/*
+ * A new server has no copy of the list to go on with, so one failed request would end it.
+ * The others ask again later.
+ */
+static struct object_policy
+policy_of(struct roster *r)
 {
-    return (st == T4_E_TIMEOUT || st == T4_E_UNAVAILABLE) && !r->started &&
-           servers_find(&r->list, r->options.self.id) == NULL;
+    bool is_new = !r->started && servers_find(&r->list, r->options.self.id) == NULL;
+
+    return (struct object_policy){.timeout_ns = timeout_ns(r),
+                                  .tries = is_new ? NEW_SERVER_ATTEMPTS : 1,
+                                  .first_pause_ns = SPACING_NS};
 }
 
 /* NOTFOUND leaves *info without a tag. */
@@ -394,17 +400,13 @@ static t4_status
 get(struct roster *r, const char *key, struct buffer *text, struct t4_object_info *info,
     struct error *error)
 {
+    const struct object_policy policy = policy_of(r);
     t4_status st;
 
-    for (int attempt = 1;; attempt++) {
-        buffer_clear(text);
-        *info = (struct t4_object_info){.size = sizeof *info};
-        st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END,
-                        SERVERS_TEXT_MAX, timeout_ns(r), text, info, error);
-        if (attempt == NEW_SERVER_ATTEMPTS || !deserves_retry(r, st))
-            break;
-        sleep_for(r, SPACING_NS);
-    }
+    buffer_clear(text);
+    *info = (struct t4_object_info){.size = sizeof *info};
+    st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
+                    &policy, text, info, error);
     if (st == T4_E_NOTFOUND)
         info->tag_length = 0;
     return st;
@@ -498,17 +500,13 @@ swap(struct roster *r, const char *key, list_encoder *encode,
                              old->tag_length > 0 ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT,
                          .key = slice_str(key),
                          .if_match = slice_of(old->tag, old->tag_length)};
+    const struct object_policy policy = policy_of(r);
     struct buffer text = {0};
     t4_status st;
 
     encode(&text, list);
     put.body = buffer_slice(&text);
-    for (int attempt = 1;; attempt++) {
-        st = object_put(r->options.store, &put, timeout_ns(r), &info, error);
-        if (attempt == NEW_SERVER_ATTEMPTS || !deserves_retry(r, st))
-            break;
-        sleep_for(r, SPACING_NS);
-    }
+    st = object_put(r->options.store, &put, &policy, &info, error);
     buffer_free(&text);
     return st;
 }
@@ -674,7 +672,7 @@ roster_announced_id(struct object_store *store, uint64_t timeout_ns, uint64_t ea
     struct server_list list;
 
     if (object_get(store, slice_str(SERVERS_KEY), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
-                   timeout_ns, &text, &info, &error) == T4_OK &&
+                   OBJECT_ONCE(timeout_ns), &text, &info, &error) == T4_OK &&
         servers_decode(buffer_slice(&text), &list) == T4_OK &&
         (earlier == 0 || was_removed(&list, earlier))) {
         earlier = 0;

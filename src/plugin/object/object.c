@@ -7,14 +7,15 @@
  * silently break the chain.  So they become errors that callers can handle (CORRUPT,
  * UNKNOWN).
  *
- * Entry points: everything in object.h except open, close and probe.  Runs on any thread;
+ * Entry points: the requests of object.h.  Runs on any thread;
  * the only state that changes is `cancelled` and that of clock.c.
  *
  * Invariants:
- *  (1) a put that returns neither OK nor UNKNOWN had no effect, and will have none
+ *  (1) a put that returns neither OK nor UNKNOWN had no effect, and will have none (but see
+ *      may_arrive_twice for PRECONDITION)
  *  (2) a get that returns OK delivered exactly the bytes of the range
  *  (3) a list that returns OK delivered keys in strictly ascending order, all with the
- *      prefix and after `after`
+ *      prefix and after `after`, however many pages and tries it took
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -236,15 +237,16 @@ object_guard_puts(struct object_store *s, object_guard_fn *guard, void *arg)
 }
 
 t4_status
-object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns,
-           struct t4_object_info *info, struct error *error)
+object_put(struct object_store *s, const struct t4_put *put,
+           const struct object_policy *policy, struct t4_object_info *info,
+           struct error *error)
 {
-    return object_put_hashed(s, put, NULL, timeout_ns, info, error);
+    return object_put_hashed(s, put, NULL, policy, info, error);
 }
 
-t4_status
-object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
-                  uint64_t timeout_ns, struct t4_object_info *info, struct error *error)
+static t4_status
+put_once(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
+         uint64_t timeout_ns, struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = object_first_layer(s);
@@ -281,6 +283,26 @@ object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_
     return T4_OK;
 }
 
+t4_status
+object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
+                  const struct object_policy *policy, struct t4_object_info *info,
+                  struct error *error)
+{
+    struct retry r = retry_begin(policy);
+    bool is_open = false; /* a try may have had its effect, or may still have it */
+    t4_status st;
+
+    do {
+        st = put_once(s, put, sha256, r.policy.timeout_ns, info, error);
+        is_open |= st == T4_E_UNKNOWN;
+    } while ((!is_open || r.policy.may_arrive_twice) && retry_again(s, &r, st, error));
+    if (!is_open || st == T4_OK || st == T4_E_PRECONDITION)
+        return st;
+    if (error != NULL) /* invariant (1): a later refusal settles nothing */
+        error->status = T4_E_UNKNOWN;
+    return T4_E_UNKNOWN;
+}
+
 /* --- get and head ------------------------------------------------------------------- */
 
 struct collector {
@@ -304,16 +326,21 @@ collect(void *arg, struct t4_slice part)
 
 t4_status
 object_get(struct object_store *s, struct t4_slice key, uint64_t offset, uint64_t length,
-           size_t limit, uint64_t timeout_ns, struct buffer *out,
+           size_t limit, const struct object_policy *policy, struct buffer *out,
            struct t4_object_info *info, struct error *error)
 {
     bool is_whole = offset == 0 && length == T4_TO_THE_END;
     size_t before = out->len;
-    t4_status status =
-        is_whole && ahead_take(s, key, limit, out, info)
-            ? T4_OK
-            : object_get_now(s, key, offset, length, limit, timeout_ns, out, info, error);
+    t4_status status = T4_OK;
 
+    if (!is_whole || !ahead_take(s, key, limit, out, info)) {
+        struct retry r = retry_begin(policy);
+
+        do
+            status = object_get_now(s, key, offset, length, limit, r.policy.timeout_ns,
+                                    out, info, error);
+        while (retry_again(s, &r, status, error));
+    }
     if (is_whole && status == T4_OK)
         s->ahead.last_bytes = out->len - before;
     return status;
@@ -374,9 +401,9 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
     return T4_OK;
 }
 
-t4_status
-object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
-            struct t4_object_info *info, struct error *error)
+static t4_status
+head_once(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
+          struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = object_first_layer(s);
@@ -402,15 +429,30 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
                        own.tag_length);
     if (st != T4_OK)
         return report(s, error, st, "examine", key);
-    *info = own;
+    if (info != NULL)
+        *info = own;
     return T4_OK;
+}
+
+t4_status
+object_head(struct object_store *s, struct t4_slice key,
+            const struct object_policy *policy, struct t4_object_info *info,
+            struct error *error)
+{
+    struct retry r = retry_begin(policy);
+    t4_status st;
+
+    do
+        st = head_once(s, key, r.policy.timeout_ns, info, error);
+    while (retry_again(s, &r, st, error));
+    return st;
 }
 
 /* --- remove and list ---------------------------------------------------------------- */
 
-t4_status
-object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
-              uint64_t timeout_ns, struct error *error)
+static t4_status
+remove_once(struct object_store *s, const struct t4_slice *keys, size_t n,
+            uint64_t timeout_ns, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = object_first_layer(s);
@@ -440,12 +482,28 @@ object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
     return st == T4_OK ? T4_OK : report(s, error, st, "remove", keys[0]);
 }
 
+t4_status
+object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
+              const struct object_policy *policy, struct error *error)
+{
+    struct retry r = retry_begin(policy);
+    t4_status st;
+
+    do
+        st = remove_once(s, keys, n, r.policy.timeout_ns, error);
+    while (retry_again(s, &r, st, error));
+    return st;
+}
+
 struct listing {
     struct t4_slice prefix;
-    size_t hidden; /* the length of a view's folder */
-    uint32_t left;
+    size_t hidden;   /* the length of a view's folder */
+    uint32_t wanted; /* keys that fn still takes, or OBJECT_ALL */
+    uint32_t page;   /* keys that each request asks for */
+    uint32_t left;   /* of those, in this request */
     t4_list_fn *fn;
     void *arg;
+    t4_status refusal; /* fn's error */
     uint8_t last[VIEW_KEY_BYTES];
     size_t last_length;
     const char *wrong; /* how the plugin broke the contract */
@@ -459,6 +517,7 @@ static t4_status
 check_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
     struct listing *g = arg;
+    t4_status st;
 
     if (key.len == 0 || key.len > MAX_KEY)
         g->wrong = "a key of invalid length";
@@ -476,42 +535,127 @@ check_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
     g->last_length = key.len;
     g->left--;
     key = slice_of(key.data + g->hidden, key.len - g->hidden);
-    return key.len > 0 ? g->fn(g->arg, key, info) : T4_OK;
+    if (key.len == 0 || g->wanted == 0)
+        return T4_OK;
+    g->wanted -= g->wanted != OBJECT_ALL;
+    st = g->fn(g->arg, key, info);
+    if (st == OBJECT_ENOUGH) /* ending the request early would cost its connection */
+        g->wanted = 0;
+    else
+        g->refusal = st;
+    return g->refusal;
+}
+
+/* Asks for the page after the last key that has arrived, be it from a try that then failed. */
+static t4_status
+list_once(struct object_store *s, struct t4_slice prefix, struct listing *g,
+          uint64_t timeout_ns, struct error *error)
+{
+    struct t4_call call = call_of(s, timeout_ns, error);
+    struct layer *l = object_first_layer(s);
+    uint8_t after[sizeof g->last];
+    int turn;
+    t4_status st = begin_call(s, &call, T4_REQUEST_LIST, prefix, 0, &turn);
+
+    ASSERT(g->refusal == T4_OK && g->wrong == NULL);
+    if (st != T4_OK)
+        return report(s, error, st, "list", prefix);
+    memcpy(after, g->last, g->last_length);
+    g->left = g->page;
+    st = known(l->ops.list(l->handle, &call, g->prefix, slice_of(after, g->last_length),
+                           g->page, check_listed, g));
+    end_call(s, &call, T4_REQUEST_LIST, turn, st);
+    if (g->refusal != T4_OK)
+        st = known(g->refusal);
+
+    if (g->wrong != NULL)
+        st = error_set(error, T4_E_CORRUPT, "the store returned %s", g->wrong);
+    return st == T4_OK ? T4_OK : report(s, error, st, "list", g->prefix);
 }
 
 t4_status
 object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice after,
-            uint32_t max, uint64_t timeout_ns, t4_list_fn *fn, void *arg,
+            uint32_t max, const struct object_policy *policy, t4_list_fn *fn, void *arg,
             struct error *error)
 {
-    struct t4_call call = call_of(s, timeout_ns, error);
-    struct listing g = {.hidden = strlen(s->prefix), .left = max, .fn = fn, .arg = arg};
+    struct listing g = {.hidden = strlen(s->prefix),
+                        .wanted = max,
+                        .page = max == OBJECT_ALL ? OBJECT_PAGE : max,
+                        .fn = fn,
+                        .arg = arg};
     char prefix_room[VIEW_KEY_BYTES], after_room[VIEW_KEY_BYTES];
-    struct layer *l = object_first_layer(s);
-    int turn;
-    t4_status st = check_key(prefix, true, error);
+    t4_status st;
 
-    if (st == T4_OK)
-        st = check_key(after, true, error);
-    if (st != T4_OK)
+    error_clear(error);
+    if ((st = check_key(prefix, true, error)) != T4_OK ||
+        (st = check_key(after, true, error)) != T4_OK)
         return report(s, error, st, "list", prefix);
-    if (max == 0)
-        return T4_OK;
-    st = begin_call(s, &call, T4_REQUEST_LIST, prefix, 0, &turn);
-    if (st != T4_OK)
-        return report(s, error, st, "list", prefix);
-    g.prefix = prefix = view_key(s->prefix, prefix, prefix_room);
-    if (after.len > 0)
+    g.prefix = view_key(s->prefix, prefix, prefix_room);
+    if (after.len > 0) { /* as if that had been listed last */
         after = view_key(s->prefix, after, after_room);
-    /* The first key must come after `after`, as if that had been listed last. */
-    if (after.len > 0)
         memcpy(g.last, after.data, after.len);
-    g.last_length = after.len;
-    st = known(l->ops.list(l->handle, &call, prefix, after, max, check_listed, &g));
-    end_call(s, &call, T4_REQUEST_LIST, turn, st);
-    if (g.wrong != NULL)
-        st = error_set(error, T4_E_CORRUPT, "the store returned %s", g.wrong);
-    return st == T4_OK ? T4_OK : report(s, error, st, "list", prefix);
+        g.last_length = after.len;
+    }
+    while (st == T4_OK && g.wanted > 0 && g.left == 0) {
+        struct retry r = retry_begin(policy);
+
+        /* After keys out of order, going on from the last one could skip others. */
+        do
+            st = list_once(s, prefix, &g, r.policy.timeout_ns, error);
+        while (g.refusal == T4_OK && g.wrong == NULL && retry_again(s, &r, st, error));
+    }
+    return st;
+}
+
+t4_status
+object_note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)key, (void)info;
+    *(bool *)found = true;
+    return OBJECT_ENOUGH;
+}
+
+static t4_status
+add_to_page(void *cursor, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct object_cursor *c = cursor;
+
+    buffer_append_counted(&c->page, key);
+    buffer_append_u64(&c->page, info->length);
+    buffer_append_counted(&c->page, slice_of(info->tag, info->tag_length));
+    c->n++;
+    return T4_OK;
+}
+
+t4_status
+object_cursor_next(struct object_cursor *c, const struct object_policy *policy,
+                   struct error *error)
+{
+    t4_status status = T4_OK;
+    struct byte_reader r;
+
+    if (c->at == c->page.len && (c->n == 0 || c->n == OBJECT_PAGE)) {
+        c->at = c->n = c->page.len = 0;
+        status = object_list(c->store, c->prefix, buffer_slice(&c->key), OBJECT_PAGE,
+                             policy, add_to_page, c, error);
+    }
+    c->has_ended = status != T4_OK || c->at == c->page.len;
+    if (c->has_ended)
+        return status;
+    r = reader_of(slice_of(c->page.data + c->at, c->page.len - c->at));
+    buffer_clear(&c->key);
+    buffer_append_slice(&c->key, reader_counted(&r));
+    c->bytes = reader_u64(&r);
+    c->tag = reader_counted(&r);
+    c->at = c->page.len - reader_left(&r);
+    return T4_OK;
+}
+
+void
+object_cursor_free(struct object_cursor *c)
+{
+    buffer_free(&c->key);
+    buffer_free(&c->page);
 }
 
 t4_status

@@ -1,10 +1,10 @@
 /*
- * object.h - an object store as the server sees it: a plugin's table, probed, with rules
- * for ambiguous answers.
+ * object.h - an object store as the server sees it: a plugin's table, probed, with retries,
+ * paging, and rules for ambiguous answers.
  *
  * Calls block, so threads that must not wait leave them to workers.  Any thread may call
  * any function, many at a time on one store.  Errors are those of the contract in
- * include/t4_plugin.h, with the store's own words in *error (which may be NULL).
+ * include/t4_plugin.h, with the store's own words in *error.  `error` and `info` may be NULL.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,6 +25,38 @@ struct object_options {
     const struct plugin_setting *settings; /* "s3.region", ...: of all plugins */
     size_t n_settings;
 };
+
+/*
+ * How a call asks the store.  NULL and zeros mean the default: a passing failure is tried
+ * OBJECT_TRIES times within a second, and BUSY for up to about 3 s.  No try begins once the
+ * timeout has passed, or 5 s unless the store is BUSY.  So a call to a store that hangs or is
+ * absent ends about as soon as a single try.
+ */
+struct object_policy {
+    uint64_t timeout_ns;     /* of each try; progress renews it; 0: 60 s */
+    unsigned tries;          /* if set, so many, however long they take */
+    uint64_t first_pause_ns; /* see object_pause_ns() */
+    uint64_t busy_pause_ns;  /* if set, only BUSY is tried again, after this pause */
+    bool doubts_loss;        /* NOTFOUND and CORRUPT may pass too */
+    /*
+     * A put is sent again even after UNKNOWN.  The caller knows that a late copy does no harm,
+     * and that PRECONDITION may then come from its own write.
+     */
+    bool may_arrive_twice;
+    /* Optional.  Waits `ns` after so many tries.  If it returns false, the last failure stands. */
+    bool (*pause)(void *arg, unsigned tries, uint64_t ns, struct error *error);
+    void *arg;
+};
+#define OBJECT_TRIES 5u
+/* As `tries`: outlasts every failure, even DENIED, until an answer or a cancellation comes. */
+#define OBJECT_UNTIL_ANSWERED (~0u)
+#define OBJECT_RETRY(ns) (&(const struct object_policy){.timeout_ns = (ns)})
+#define OBJECT_ONCE(ns) (&(const struct object_policy){.timeout_ns = (ns), .tries = 1})
+
+/* May the same request succeed a moment later? */
+bool object_is_passing(t4_status status);
+/* The pause after so many tries.  It doubles from first_ns (0: 50 ms) to 5 s, less a jitter. */
+uint64_t object_pause_ns(struct env *env, uint64_t first_ns, unsigned tries);
 
 /*
  * Opens "file:///path", "s3://bucket/prefix", "gs://bucket/prefix",
@@ -83,20 +115,20 @@ t4_status object_set_ancestry(struct object_store *s, struct t4_slice text,
                               struct error *error);
 
 /*
- * Progress renews timeout_ns (0: 60 s).  A put is either done (OK), certainly not done
- * (PRECONDITION, BUSY, TIMEOUT, CANCELLED, UNAVAILABLE, DENIED, INVALID, NOSPACE,
- * UNSUPPORTED), or UNKNOWN; any other status of a plugin becomes UNKNOWN.
+ * A put is either done (OK), certainly not done (PRECONDITION, BUSY, TIMEOUT, CANCELLED,
+ * UNAVAILABLE, DENIED, INVALID, NOSPACE, UNSUPPORTED), or UNKNOWN; any other status of a
+ * plugin becomes UNKNOWN.  Only a put that was certainly not done is tried again.
  */
 t4_status object_put(struct object_store *s, const struct t4_put *put,
-                     uint64_t timeout_ns, struct t4_object_info *info,
+                     const struct object_policy *policy, struct t4_object_info *info,
                      struct error *error);
 /* The same with the body's SHA-256 or NULL, which a store may need for its signature. */
 t4_status object_put_hashed(struct object_store *s, const struct t4_put *put,
-                            const uint8_t *sha256, uint64_t timeout_ns,
+                            const uint8_t *sha256, const struct object_policy *policy,
                             struct t4_object_info *info, struct error *error);
 /* Appends the bytes to *out.  More than `limit` bytes are CORRUPT. */
 t4_status object_get(struct object_store *s, struct t4_slice key, uint64_t offset,
-                     uint64_t length, size_t limit, uint64_t timeout_ns,
+                     uint64_t length, size_t limit, const struct object_policy *policy,
                      struct buffer *out, struct t4_object_info *info,
                      struct error *error);
 /*
@@ -106,13 +138,47 @@ t4_status object_get(struct object_store *s, struct t4_slice key, uint64_t offse
  */
 void object_ahead(struct object_store *s, struct t4_slice key, size_t limit);
 void object_ahead_end(struct object_store *s);
-t4_status object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
-                      struct t4_object_info *info, struct error *error);
+t4_status object_head(struct object_store *s, struct t4_slice key,
+                      const struct object_policy *policy, struct t4_object_info *info,
+                      struct error *error);
 t4_status object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
-                        uint64_t timeout_ns, struct error *error);
+                        const struct object_policy *policy, struct error *error);
+/*
+ * Passes the first `max` keys after `after` to fn, each once, and fewer only if the listing
+ * ends.  Even so, a key that is not listed may exist (I8).  fn may end the call with
+ * OBJECT_ENOUGH, which is a success, or with an error.  It runs within a request, so it must
+ * not take long.  Each page has all of the policy's tries.
+ */
+#define OBJECT_ENOUGH 1
+#define OBJECT_ALL UINT32_MAX
+/* Ask for no less: some stores count deleted objects against the limit. */
+#define OBJECT_PAGE 1000u
 t4_status object_list(struct object_store *s, struct t4_slice prefix,
-                      struct t4_slice after, uint32_t max, uint64_t timeout_ns,
-                      t4_list_fn *fn, void *arg, struct error *error);
+                      struct t4_slice after, uint32_t max,
+                      const struct object_policy *policy, t4_list_fn *fn, void *arg,
+                      struct error *error);
+
+/* A `fn` that sets the bool *found. */
+t4_status object_note_any(void *found, struct t4_slice key,
+                          const struct t4_object_info *info);
+
+/* A listing for callers that work between its keys.  Start with zeros, the store and the prefix. */
+struct object_cursor {
+    struct object_store *store;
+    struct t4_slice prefix;
+    /* The current one, or the last; at first, the one to start after. */
+    struct buffer key;
+    uint64_t bytes;
+    struct t4_slice tag;
+    bool has_ended;
+    struct buffer page; /* private from here on */
+    size_t at, n;
+};
+/* Moves to the next key, or sets has_ended. */
+t4_status object_cursor_next(struct object_cursor *c, const struct object_policy *policy,
+                             struct error *error);
+void object_cursor_free(struct object_cursor *c);
+
 /* Reports, as INVALID, that a whole listing has left out this existing object. */
 t4_status object_listing_lacks(const struct object_store *s, const char *key,
                                struct error *error);

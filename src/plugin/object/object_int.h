@@ -87,6 +87,17 @@ struct object_store *object_current(const struct object_store *s);
 /* Returns the layer that gets its calls. */
 struct layer *object_first_layer(const struct object_store *s);
 
+/* retry.c.  The tries of one request. */
+struct retry {
+    struct object_policy policy; /* with its timeout filled in */
+    uint64_t began_ns;
+    unsigned tries;
+};
+struct retry retry_begin(const struct object_policy *policy);
+/* Call it after each try.  If another one should follow, it pauses and returns true. */
+bool retry_again(const struct object_store *s, struct retry *r, t4_status status,
+                 struct error *error);
+
 /* clock.c */
 void object_note_date(struct object_store *s, int64_t date_ms, uint64_t sent_ns);
 
@@ -108,7 +119,7 @@ void guest_free_host(struct object_host *h); /* accepts NULL */
 
 /* view.c.  Returns the length of main's URL within `url`. */
 size_t view_split_url(const char *url, struct branch_folder *folder);
-t4_status view_read_ancestry(struct object_store *s, uint64_t timeout_ns,
+t4_status view_read_ancestry(struct object_store *s, const struct object_policy *policy,
                              struct error *error);
 #define VIEW_KEY_BYTES (BRANCH_FOLDER_BYTES + MAX_KEY)
 struct t4_slice view_key(const char *prefix, struct t4_slice key,
@@ -117,7 +128,7 @@ struct t4_slice view_key(const char *prefix, struct t4_slice key,
 t4_status view_locate(struct object_store *s, struct t4_slice *key,
                       char room[VIEW_KEY_BYTES], struct error *error);
 
-/* object_get() without ahead.c. */
+/* One try of object_get(), without ahead.c. */
 t4_status object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
                          uint64_t length, size_t limit, uint64_t timeout_ns,
                          struct buffer *out, struct t4_object_info *info,

@@ -72,7 +72,7 @@ object_find_place(struct object_store *s, const char *data_dir)
 {
     s->shares_disk = shares_disk(s, data_dir);
     if (s->folder.id != 0 && s->branch == NULL)
-        view_read_ancestry(s, NAME_TIMEOUT_NS, NULL);
+        view_read_ancestry(s, OBJECT_ONCE(NAME_TIMEOUT_NS), NULL);
 }
 
 struct object_place

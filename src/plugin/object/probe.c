@@ -19,7 +19,6 @@
 
 #include "base/memory.h"
 #include "base/slice.h"
-#include "base/units.h"
 #include "plugin/object/object_int.h"
 
 #define ATTEMPTS 4 /* of one check, each with another object */
@@ -27,6 +26,7 @@
 
 struct probe {
     struct object_store *store;
+    struct object_policy policy;
     struct error *error;
     struct t4_slice key;
     bool is_reachable;    /* the store has decided one of our puts */
@@ -58,41 +58,6 @@ failed(struct probe *p, t4_status st, const char *what)
     return st;
 }
 
-uint64_t
-object_busy_ns(struct env *env)
-{
-    uint64_t chance;
-
-    env->random(env->state, &chance, sizeof chance);
-    return SECOND + chance % (SECOND / 2);
-}
-
-/*
- * After try number *tries of a step: returns true if it should be repeated, after a
- * pause.
- */
-static bool
-is_to_repeat(struct probe *p, t4_status st, unsigned *tries)
-{
-    uint64_t ns = object_busy_ns(p->store->env), slice = SECOND / 20;
-    struct mutex lock;
-    struct condition never;
-
-    if (st != T4_E_BUSY || ++*tries >= TRIES)
-        return false;
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
-    for (uint64_t waited = 0;
-         waited < ns && !__atomic_load_n(p->store->cancel, __ATOMIC_RELAXED);
-         waited += slice)
-        condition_wait_for(&never, &lock, slice);
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
-    return true;
-}
-
 static t4_status
 put(struct probe *p, uint32_t condition, const char *body, const char *tag, size_t n)
 {
@@ -102,12 +67,8 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
                                    .body = slice_str(body),
                                    .if_match = slice_of(tag, n)};
     struct t4_object_info info;
-    unsigned tries = 0;
-    t4_status st;
+    t4_status st = object_put(p->store, &request, &p->policy, &info, p->error);
 
-    do
-        st = object_put(p->store, &request, 0, &info, p->error);
-    while (is_to_repeat(p, st, &tries));
     p->is_reachable |= st == T4_OK || st == T4_E_PRECONDITION;
     if (st == T4_OK) {
         memcpy(p->old_tag, p->tag, p->tag_length);
@@ -121,13 +82,8 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
 static t4_status
 get(struct probe *p, struct buffer *got, struct t4_object_info *info)
 {
-    unsigned tries = 0;
-    t4_status st;
-
-    do
-        st = object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, 0, got, info, p->error);
-    while (is_to_repeat(p, st, &tries));
-    return st;
+    return object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, &p->policy, got, info,
+                      p->error);
 }
 
 /*
@@ -266,15 +222,10 @@ note(void *arg, struct t4_slice key, const struct t4_object_info *info)
 static t4_status
 list(struct probe *p)
 {
-    struct seen seen;
-    unsigned tries = 0;
-    t4_status st;
+    struct seen seen = {.key = p->key};
+    t4_status st = object_list(p->store, p->key, slice_of(NULL, 0), 10, &p->policy, note,
+                               &seen, p->error);
 
-    do {
-        seen = (struct seen){.key = p->key};
-        st = object_list(p->store, p->key, slice_of(NULL, 0), 10, 0, note, &seen,
-                         p->error);
-    } while (is_to_repeat(p, st, &tries));
     if (st != T4_OK)
         return failed(p, st, "listing");
     return seen.times == 1
@@ -286,12 +237,8 @@ list(struct probe *p)
 static t4_status
 remove_scratch(struct probe *p)
 {
-    unsigned tries = 0;
-    t4_status st;
+    t4_status st = object_remove(p->store, &p->key, 1, &p->policy, p->error);
 
-    do
-        st = object_remove(p->store, &p->key, 1, 0, p->error);
-    while (is_to_repeat(p, st, &tries));
     return st == T4_OK ? T4_OK : failed(p, st, "removing the scratch object");
 }
 
@@ -342,7 +289,11 @@ name_object(struct object_store *s, struct t4_slice prefix, const char *kind,
 static bool
 attempt_check(struct check *c)
 {
-    struct probe p = {.store = c->store, .error = &c->error};
+    /* After any failure but BUSY, the check begins again with another object. */
+    struct probe p = {
+        .store = c->store,
+        .policy = {.tries = TRIES, .busy_pause_ns = object_busy_ns(c->store->env)},
+        .error = &c->error};
     struct buffer key = {0};
 
     name_object(c->store, c->prefix, "probe", &key);
@@ -351,7 +302,7 @@ attempt_check(struct check *c)
     for (unsigned i = 0; i < STEPS && c->steps[i] != NULL && c->status == T4_OK; i++)
         c->status = c->steps[i](&p);
     if (c->status != T4_OK) /* its result does not change the verdict */
-        object_remove(c->store, &p.key, 1, 0, NULL);
+        object_remove(c->store, &p.key, 1, OBJECT_ONCE(0), NULL);
     buffer_free(&key);
     return c->status == T4_E_UNKNOWN || (c->status == T4_E_UNAVAILABLE && p.is_reachable);
 }

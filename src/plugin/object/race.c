@@ -53,7 +53,7 @@ writer_main(void *arg)
     put.body = slice_str(w->body);
     mutex_lock(&w->race->gate);
     mutex_unlock(&w->race->gate);
-    w->status = object_put(w->race->store, &put, 0, &w->info, NULL);
+    w->status = object_put(w->race->store, &put, OBJECT_ONCE(0), &w->info, NULL);
     return NULL;
 }
 
@@ -126,7 +126,7 @@ remover_main(void *arg)
     struct scratch *scratch = arg;
     struct t4_slice key = buffer_slice(&scratch->key);
 
-    object_remove(scratch->store, &key, 1, 0, NULL);
+    object_remove(scratch->store, &key, 1, OBJECT_ONCE(0), NULL);
     return NULL;
 }
 

@@ -110,11 +110,12 @@ object_set_ancestry(struct object_store *s, struct t4_slice text, struct error *
 }
 
 t4_status
-view_read_ancestry(struct object_store *s, uint64_t timeout_ns, struct error *error)
+view_read_ancestry(struct object_store *s, const struct object_policy *policy,
+                   struct error *error)
 {
     struct buffer text = {0};
     t4_status status = object_get(s, slice_str(INHERITS_KEY), 0, T4_TO_THE_END,
-                                  BRANCH_OBJECT_MAX, timeout_ns, &text, NULL, error);
+                                  BRANCH_OBJECT_MAX, policy, &text, NULL, error);
 
     if (status == T4_E_NOTFOUND) {
         error_set(error, status, "there is no branch at %s", s->url);
@@ -126,8 +127,9 @@ view_read_ancestry(struct object_store *s, uint64_t timeout_ns, struct error *er
     return status;
 }
 
-t4_status
-object_ancestry(struct object_store *s, const struct ancestry **out, struct error *error)
+static t4_status
+ancestry_of(struct object_store *s, const struct object_policy *policy,
+            const struct ancestry **out, struct error *error)
 {
     t4_status status = T4_OK;
 
@@ -135,10 +137,16 @@ object_ancestry(struct object_store *s, const struct ancestry **out, struct erro
     if (s->ancestry.name == NULL && s->folder.id == 0)
         s->ancestry.name = mem_strdup(BRANCH_MAIN);
     else if (s->ancestry.name == NULL)
-        status = view_read_ancestry(s, 0, error);
+        status = view_read_ancestry(s, policy, error);
     mutex_unlock(&s->ancestry_lock);
     *out = &s->ancestry;
     return status;
+}
+
+t4_status
+object_ancestry(struct object_store *s, const struct ancestry **out, struct error *error)
+{
+    return ancestry_of(s, NULL, out, error);
 }
 
 struct t4_slice
@@ -166,7 +174,8 @@ view_locate(struct object_store *s, struct t4_slice *key, char room[VIEW_KEY_BYT
     if (owner.id != 0 && (sst_key_parse(*key, hash, &term, &index) ||
                           run_key_parse(*key, hash, &term, &index))) {
         const struct ancestry *a;
-        t4_status status = object_ancestry(s, &a, error);
+        /* This is a part of one try, which the caller may repeat. */
+        t4_status status = ancestry_of(s, OBJECT_ONCE(0), &a, error);
 
         if (status != T4_OK)
             return status;

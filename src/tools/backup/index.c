@@ -155,7 +155,7 @@ backup_write_index(struct backup *b, uint64_t number, struct error *error)
 static t4_status
 find_last(struct backup *b, uint64_t *last, struct error *error)
 {
-    struct copier_listing l = {.store = b->indexes, .prefix = slice_str(PREFIX)};
+    struct object_cursor l = {.store = b->indexes, .prefix = slice_str(PREFIX)};
     struct buffer text = {0};
     char key[KEY_BYTES];
     t4_status status;
@@ -174,7 +174,7 @@ find_last(struct backup *b, uint64_t *last, struct error *error)
                             COPIER_OBJECT_MAX, &text, error);
         *last += status != T4_E_NOTFOUND;
     }
-    copier_list_free(&l);
+    object_cursor_free(&l);
     buffer_free(&text);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }

@@ -43,8 +43,8 @@ note_index(struct restoration *z, const struct backup_index *x)
 static t4_status
 note_restores(struct restoration *z, struct error *error)
 {
-    struct copier_listing l = {.store = z->backup->indexes,
-                               .prefix = slice_str(RESTORES_PREFIX)};
+    struct object_cursor l = {.store = z->backup->indexes,
+                              .prefix = slice_str(RESTORES_PREFIX)};
     char key[128], *rest;
     t4_status status;
 
@@ -56,7 +56,7 @@ note_restores(struct restoration *z, struct error *error)
         revision = strtoll(key + strlen(RESTORES_PREFIX), &rest, 10);
         note_served(z, *rest == '.' ? rest + 1 : NULL, revision, &z->jump.above);
     }
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return status;
 }
 
@@ -120,13 +120,13 @@ read_restored_lock(struct backup_pair *p, struct lock_object *out, struct error 
 static t4_status
 check_empty(struct backup_pair *p, struct error *error)
 {
-    struct copier_listing l = {.store = p->live};
+    struct object_cursor l = {.store = p->live};
     t4_status status;
 
     while ((status = copier_list_next(p->copier, &l, error)) == T4_OK && !l.has_ended &&
            slice_has_prefix(buffer_slice(&l.key), slice_str(PROBE_PREFIX)))
         continue;
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return l.has_ended ? status : refuse_used(p, error);
 }
 

@@ -35,7 +35,7 @@ static t4_status
 take_stamp(struct backup_pair *p, uint8_t stamp[HASH_BYTES], size_t *n_locks,
            struct error *error)
 {
-    struct copier_listing l = {.store = p->live};
+    struct object_cursor l = {.store = p->live};
     struct buffer tags = {0};
     t4_status status;
 
@@ -50,7 +50,7 @@ take_stamp(struct backup_pair *p, uint8_t stamp[HASH_BYTES], size_t *n_locks,
     }
     sha256(buffer_slice(&tags), stamp);
     buffer_free(&tags);
-    copier_list_free(&l);
+    object_cursor_free(&l);
     return status == T4_E_CORRUPT ? T4_OK : status; /* the round tells if that matters */
 }
 

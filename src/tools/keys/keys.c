@@ -20,7 +20,6 @@
 #define KEY_OF "seal/key-of/"
 #define NAMES_OBJECT "seal/names"
 
-#define PAGE 1000u
 #define OBJECT_BYTES_MAX ((size_t)512 << 20)
 
 struct walk {
@@ -30,11 +29,6 @@ struct walk {
     struct key_census *census;
     struct buffer body;
     struct error *error;
-    size_t n;
-    struct listed {
-        char *name;
-        uint64_t bytes;
-    } page[PAGE];
 };
 
 static t4_status
@@ -44,7 +38,7 @@ fetch(struct walk *w, const char *prefix, const char *name, struct t4_object_inf
 
     snprintf(key, sizeof key, "%s%s", prefix, name);
     buffer_clear(&w->body);
-    return object_get(w->store, slice_str(key), 0, T4_TO_THE_END, OBJECT_BYTES_MAX, 0,
+    return object_get(w->store, slice_str(key), 0, T4_TO_THE_END, OBJECT_BYTES_MAX, NULL,
                       &w->body, info, w->error);
 }
 
@@ -92,6 +86,7 @@ static t4_status
 reseal_object(struct walk *w, const char *name)
 {
     struct t4_put put = {sizeof put, T4_PUT_IF_MATCH, .key = slice_str(name)};
+    const struct object_policy policy = {.may_arrive_twice = true};
     struct t4_object_info info;
     t4_status status = fetch(w, "", name, &info);
     struct buffer body = w->body;
@@ -105,7 +100,7 @@ reseal_object(struct walk *w, const char *name)
     if (status == T4_OK && !owned) {
         put.body = buffer_slice(&body);
         put.if_match = slice_of(info.tag, info.tag_length);
-        status = object_put(w->store, &put, 0, NULL, w->error);
+        status = object_put(w->store, &put, &policy, NULL, w->error);
         w->census->resealed += status == T4_OK;
     }
     buffer_free(&body);
@@ -138,29 +133,10 @@ visit(struct walk *w, const char *name, uint64_t bytes)
     return T4_OK;
 }
 
-static t4_status
-note_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct walk *w = arg;
-
-    w->page[w->n++] =
-        (struct listed){memcpy(mem_zalloc(key.len + 1), key.data, key.len), info->length};
-    return T4_OK;
-}
-
-static t4_status
-note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
 /* Fails if this slot exists, although listings end before it. */
 static t4_status
 check_slot(struct walk *w, uint64_t slot, const char *last)
 {
-    struct t4_object_info info = {.size = sizeof info};
     char key[SLOT_KEY_BYTES];
     bool is_new = false;
     t4_status status;
@@ -168,10 +144,10 @@ check_slot(struct walk *w, uint64_t slot, const char *last)
     slot_key(key, slot);
     if (strcmp(last, key) >= 0)
         return T4_OK;
-    status = object_head(w->store, slice_str(key), 0, &info, w->error);
+    status = object_head(w->store, slice_str(key), NULL, NULL, w->error);
     if (status == T4_OK && slot > 0) /* a server may have added it meanwhile */
-        status = object_list(w->store, slice_str(""), slice_str(last), PAGE, 0, note_any,
-                             &is_new, w->error);
+        status = object_list(w->store, slice_str(""), slice_str(last), OBJECT_PAGE, NULL,
+                             object_note_any, &is_new, w->error);
     if (status == T4_OK && !is_new)
         return object_listing_lacks(w->store, key, w->error);
     return status == T4_E_NOTFOUND ? T4_OK : status;
@@ -203,28 +179,24 @@ check_end(struct walk *w, const char *last)
 static t4_status
 visit_all(struct walk *w)
 {
-    char after[1025] = "";
+    struct object_cursor listed = {.store = w->store};
+    char name[1025] = "";
     t4_status status;
 
-    do {
-        w->n = 0;
-        status = object_list(w->store, slice_str(""), slice_str(after), PAGE, 0,
-                             note_listed, w, w->error);
-        for (struct listed *l = w->page; l < w->page + w->n; l++) {
-            /* A refused start may leave a scratch object under a key that nothing needs. */
-            if (status == T4_OK &&
-                (strstr(l->name, PROBE_PREFIX) == NULL ||
-                 strstr(l->name, AGES_PREFIX) != NULL ||
-                 strstr(l->name, SIZES_KEY) != NULL ||
-                 strstr(l->name, BOUND_NAMES_KEY) != NULL) &&
-                nested_store_prefix(slice_str(l->name)) == 0)
-                status = visit(w, l->name, l->bytes);
-            snprintf(after, sizeof after, "%s", l->name);
-            mem_free(l->name);
-        }
-    } while (status == T4_OK && w->n == PAGE);
+    while ((status = object_cursor_next(&listed, NULL, w->error)) == T4_OK &&
+           !listed.has_ended) {
+        snprintf(name, sizeof name, "%.*s", (int)listed.key.len,
+                 (const char *)listed.key.data);
+        /* A refused start may leave a scratch object under a key that nothing needs. */
+        if ((strstr(name, PROBE_PREFIX) == NULL || strstr(name, AGES_PREFIX) != NULL ||
+             strstr(name, SIZES_KEY) != NULL || strstr(name, BOUND_NAMES_KEY) != NULL) &&
+            nested_store_prefix(slice_str(name)) == 0 &&
+            (status = visit(w, name, listed.bytes)) != T4_OK)
+            break;
+    }
+    object_cursor_free(&listed);
     if (status == T4_OK)
-        status = check_end(w, after);
+        status = check_end(w, name);
     return status == T4_OK ? visit(w, NAMES_OBJECT, 0) : status;
 }
 

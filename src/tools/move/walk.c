@@ -17,8 +17,8 @@
 t4_status
 move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
 {
-    struct copier_listing source = {.store = m->options.source},
-                          target = {.store = m->options.target};
+    struct object_cursor source = {.store = m->options.source},
+                         target = {.store = m->options.target};
     struct pair p = {.at_source = true, .at_target = true};
     t4_status status = T4_OK;
 
@@ -47,8 +47,8 @@ move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
     if (status == T4_OK && objectlog_lock(m->chain)->move == MOVE_BEGUN)
         status = copier_check_end(m->copier, buffer_slice(&source.key),
                                   objectlog_manifest(m->chain)->floor.next_slot, error);
-    copier_list_free(&source);
-    copier_list_free(&target);
+    object_cursor_free(&source);
+    object_cursor_free(&target);
     return status;
 }
 

@@ -206,7 +206,7 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
         status =
             repair_judge(r, &at, registry_decode(buffer_slice(&r->text), out), error);
     if (status == T4_OK)
-        status = objectlog_ancestry(r->log, &p.ancestry, error);
+        status = object_ancestry(objectlog_options(r->log)->store, &p.ancestry, error);
     if (at.state != STORED_INTACT)
         registry_free(out);
     p.is_trusted = at.state == STORED_INTACT && !r->force;

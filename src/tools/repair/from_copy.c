@@ -59,8 +59,8 @@ typedef t4_status listed_fn(struct pair *p, const char *key, bool is_here,
 static t4_status
 each_of_copy(struct pair *p, const char *prefix, listed_fn *fn, struct error *error)
 {
-    struct copier_listing own = {.store = p->own->store, .prefix = slice_str(prefix)},
-                          copy = own;
+    struct object_cursor own = {.store = p->own->store, .prefix = slice_str(prefix)},
+                         copy = own;
     t4_status status = copier_list_next(p->lister, &own, error);
 
     copy.store = p->copy->store;
@@ -76,8 +76,8 @@ each_of_copy(struct pair *p, const char *prefix, listed_fn *fn, struct error *er
         if (status == T4_OK)
             status = fn(p, key, slice_equal(buffer_slice(&own.key), name), error);
     }
-    copier_list_free(&own);
-    copier_list_free(&copy);
+    object_cursor_free(&own);
+    object_cursor_free(&copy);
     return status;
 }
 

@@ -157,7 +157,7 @@ mark_promotion(struct repair *r, struct lock_object *l, struct error *error)
 {
     const struct registry *children;
     const struct ancestry *a;
-    t4_status status = objectlog_ancestry(r->log, &a, error);
+    t4_status status = object_ancestry(objectlog_options(r->log)->store, &a, error);
 
     if (status != T4_OK)
         return status;

@@ -151,7 +151,8 @@ repair_database(struct family *f, struct repair *r)
 
     f->run->result->databases++;
     if (r->options->dry_run && f->run->result->changes > 0 &&
-        objectlog_ancestry(r->log, &(const struct ancestry *){NULL}, &error) != T4_OK) {
+        object_ancestry(objectlog_options(r->log)->store,
+                        &(const struct ancestry *){NULL}, &error) != T4_OK) {
         repair_tell(r, REPAIR_NOTE,
                     "it cannot be checked without its object " INHERITS_KEY);
         return;
@@ -319,14 +320,6 @@ repair_fleet(struct family *catalog)
 
 /* --- what the URL names ------------------------------------------------------------- */
 
-static t4_status
-note_any(void *any, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key, (void)info;
-    *(bool *)any = true;
-    return T4_OK;
-}
-
 /* Every database that was ever served has a fence, and any other one a checkpoint. */
 static t4_status
 has_database(struct repair *r, bool *has, struct error *error)
@@ -336,7 +329,7 @@ has_database(struct repair *r, bool *has, struct error *error)
 
     for (size_t i = 0;
          i < sizeof prefixes / sizeof prefixes[0] && status == T4_OK && !*has; i++)
-        status = objectlog_list(r->log, prefixes[i], "", note_any, has, error);
+        status = objectlog_list(r->log, prefixes[i], "", object_note_any, has, error);
     *has |= status == T4_E_CORRUPT; /* a directory store has met a truncated file */
     return *has ? T4_OK : status;
 }

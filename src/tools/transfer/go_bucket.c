@@ -273,15 +273,14 @@ check_end(struct go_bucket *b, uint64_t next, struct error *error)
 
     parse_segment(b, json_array_size(b->inventory.segments) - 1, &last);
     for (unsigned i = 0; i <= NEXT_TERMS; i++) {
-        struct t4_object_info info = {.size = sizeof info};
         char key[48];
         t4_status status;
 
         snprintf(key, sizeof key, "wal/%010" PRIu64 "/%020" PRIu64, last.term + i, next);
         if (strcmp(key, last.key) <= 0)
             continue;
-        status =
-            object_head(o->source.store, slice_str(key), o->timeout_ns, &info, error);
+        status = object_head(o->source.store, slice_str(key), OBJECT_RETRY(o->timeout_ns),
+                             NULL, error);
         if (status != T4_E_NOTFOUND)
             return status == T4_OK ? object_listing_lacks(o->source.store, key, error)
                                    : status;
