@@ -7,6 +7,10 @@
  * it.  Driving it here, not in curl_easy_perform(), lets a cancellation end the request
  * within a tenth of a second instead of one second.
  *
+ * libcurl goes on to a name's next address only if it cannot connect.  So the client counts
+ * failures by address.  After several in a row it closes its connections, whose handles also
+ * hold the resolved names, and *shuns* that address: it refuses libcurl a socket for it.
+ *
  * Invariants:
  *  (1) response->sent is true as soon as one byte of the request was sent.  libcurl
  *      counts the request's bytes over all its attempts.
@@ -15,11 +19,13 @@
  *      needs a rewind, which our seek callback refuses; and without the body the server
  *      cannot have carried out the request.  A request without a body gets a new
  *      connection.
+ *  (3) An address is shunned only while another one of its name accepts connections.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "http_common/http_client.h"
 
+#include <arpa/inet.h>
 #include <curl/curl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -38,6 +44,8 @@
 #define UNSENT_BYTES 131072  /* that may wait in a socket */
 #define CORKED_BYTES 65536
 #define KEEP_DEFAULT 64
+#define SUSPECTS 16
+#define SHUN_AT 3 /* failures in a row; a timeout counts twice, because it took long */
 #define MAX_AGENT 64
 #define MAX_PATH 4096
 /* CURLMOPT_QUICK_EXIT, without which libcurl 8.20 and later wait for a stuck resolver.
@@ -51,6 +59,12 @@ struct connection {
     curl_socket_t socket; /* the newest one, while it is open */
 };
 
+/* An address whose latest requests have failed. */
+struct suspect {
+    char ip[INET6_ADDRSTRLEN];
+    unsigned failures; /* 0: this place is free */
+};
+
 struct http_client {
     const struct t4_host *host; /* [const] */
     char agent[MAX_AGENT];      /* [const] */
@@ -59,13 +73,14 @@ struct http_client {
     char *ca_text;
     unsigned keep; /* [const] */
     pthread_mutex_t lock;
-    struct connection *idle; /* [lock] the most recently used one comes first */
-    unsigned n_idle;         /* [lock] */
+    struct connection *idle;          /* [lock] the most recently used one comes first */
+    unsigned n_idle;                  /* [lock] */
+    struct suspect suspect[SUSPECTS]; /* [lock] */
 };
 
 /* One request in progress. */
 struct transfer {
-    const struct http_client *client;
+    struct http_client *client;
     const struct http_request *request;
     struct http_response *out;
     t4_status st;                    /* why a callback ended it */
@@ -75,6 +90,9 @@ struct transfer {
     curl_off_t uploaded, downloaded; /* bytes of the two bodies */
     char why[128]; /* why a callback ended it, in words; libcurl has its own */
     char error[CURL_ERROR_SIZE];
+    char ip[INET6_ADDRSTRLEN]; /* where it went, or tried to go last; "": nowhere */
+    uint32_t skipped;          /* a bit for each suspect that was refused a socket */
+    bool tries_all;            /* it shuns no address */
 };
 
 t4_status
@@ -99,6 +117,15 @@ connection_close(const struct http_client *c, struct connection *connection)
     if (connection->multi != NULL)
         curl_multi_cleanup(connection->multi);
     c->host->free(c->host, connection);
+}
+
+static void
+connections_close(const struct http_client *c, struct connection *first)
+{
+    for (struct connection *next; first != NULL; first = next) {
+        next = first->next;
+        connection_close(c, first);
+    }
 }
 
 static struct connection *
@@ -224,13 +251,91 @@ http_client_close(struct http_client *c)
 {
     if (c == NULL)
         return;
-    for (struct connection *i = c->idle, *next; i != NULL; i = next) {
-        next = i->next;
-        connection_close(c, i);
-    }
+    connections_close(c, c->idle);
     pthread_mutex_destroy(&c->lock);
     c->host->free(c->host, c->ca_text);
     c->host->free(c->host, c);
+}
+
+/* --- addresses that fail ------------------------------------------------------------ */
+
+/* [lock] Returns the place of this address, or else the one with the fewest failures. */
+static struct suspect *
+suspect_place(struct http_client *c, const char *ip)
+{
+    struct suspect *least = c->suspect;
+
+    for (struct suspect *s = c->suspect; s < c->suspect + SUSPECTS; s++) {
+        if (strcmp(s->ip, ip) == 0)
+            return s;
+        if (s->failures < least->failures)
+            least = s;
+    }
+    return least;
+}
+
+/* Without a socket, libcurl goes on to the next address. */
+static curl_socket_t
+on_open(void *arg, curlsocktype purpose, struct curl_sockaddr *to)
+{
+    struct transfer *t = arg;
+    struct http_client *c = t->client;
+    const void *address = &to->addr;
+    char ip[INET6_ADDRSTRLEN] = "";
+    const struct suspect *s;
+    bool is_shunned;
+
+    (void)purpose;
+    if (to->family == AF_INET)
+        inet_ntop(AF_INET, &((const struct sockaddr_in *)address)->sin_addr, ip,
+                  sizeof ip);
+    else if (to->family == AF_INET6)
+        inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)address)->sin6_addr, ip,
+                  sizeof ip);
+    pthread_mutex_lock(&c->lock);
+    s = suspect_place(c, ip);
+    is_shunned = !t->tries_all && s->failures >= SHUN_AT && strcmp(s->ip, ip) == 0;
+    pthread_mutex_unlock(&c->lock);
+    if (is_shunned) {
+        t->skipped |= 1u << (s - c->suspect);
+        return CURL_SOCKET_BAD;
+    }
+    memcpy(t->ip, ip, sizeof ip);
+    return socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
+}
+
+/* Notes how the address has served a transfer.  Returns true if it is shunned now. */
+static bool
+judge_address(const struct transfer *t, t4_status st)
+{
+    struct http_client *c = t->client;
+    bool is_lost = t->st == T4_OK && (st == T4_E_TIMEOUT || st == T4_E_UNAVAILABLE);
+    struct connection *stale = NULL;
+    struct suspect *s;
+    bool is_shunned = false;
+
+    pthread_mutex_lock(&c->lock);
+    for (unsigned i = 0; i < SUSPECTS && is_lost && !t->out->sent; i++)
+        if (t->skipped & 1u << i) /* invariant (3) */
+            c->suspect[i].failures = 0;
+    s = suspect_place(c, t->ip);
+    if (t->ip[0] != '\0' && (is_lost || t->out->status >= 500)) {
+        unsigned before = strcmp(s->ip, t->ip) == 0 ? s->failures : 0;
+
+        memcpy(s->ip, t->ip, sizeof s->ip);
+        s->failures = before < SHUN_AT ? before + 1 + (st == T4_E_TIMEOUT) : before;
+        is_shunned = s->failures >= SHUN_AT;
+        if (is_shunned && before < SHUN_AT) {
+            stale = c->idle;
+            c->idle = NULL;
+            c->n_idle = 0;
+        }
+    } else if (st == T4_OK && strcmp(s->ip, t->ip) == 0) {
+        s->failures = 0;
+    }
+    pthread_mutex_unlock(&c->lock);
+    connections_close(c, stale);
+    return is_shunned;
 }
 
 /* --- the answer --------------------------------------------------------------------- */
@@ -461,6 +566,8 @@ set_up(struct connection *connection, struct transfer *t, struct curl_slist *hea
     curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L); /* do not wait for a stuck resolver */
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
     curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L);
+    curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, on_open);
+    curl_easy_setopt(easy, CURLOPT_OPENSOCKETDATA, t);
     curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, on_socket);
     curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, connection);
     curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, on_close);
@@ -671,48 +778,67 @@ conclude(struct transfer *t, t4_status st, CURLcode code)
                        t->error[0] != '\0' ? t->error : curl_easy_strerror(code));
 }
 
+static t4_status
+perform(struct transfer *t, struct t4_call *call, uint64_t end, CURLcode *code)
+{
+    struct http_client *c = t->client;
+    struct connection *connection;
+    struct curl_slist *headers;
+    char *ip = NULL;
+    long sent = 0;
+    t4_status st = check_call(c->host, call, end);
+
+    *t->out = (struct http_response){.length = -1};
+    *code = CURLE_OK;
+    if (st != T4_OK)
+        return conclude(t, st, *code);
+    headers = header_list(t->request);
+    connection = headers != NULL ? connection_take(c) : NULL;
+    if (connection == NULL) {
+        curl_slist_free_all(headers);
+        return give_reason(t->out, T4_E_NOMEM, "no memory");
+    }
+    set_up(connection, t, headers);
+    if (curl_multi_add_handle(connection->multi, connection->easy) == CURLM_OK) {
+        st = drive(connection, t, call, end, code);
+        curl_easy_getinfo(connection->easy, CURLINFO_REQUEST_SIZE, &sent);
+        curl_easy_getinfo(connection->easy, CURLINFO_PRIMARY_IP, &ip);
+        if (sent > 0 && ip != NULL && ip[0] != '\0')
+            snprintf(t->ip, sizeof t->ip, "%s", ip);
+        curl_multi_remove_handle(connection->multi, connection->easy);
+    } else {
+        st = T4_E_NOMEM;
+    }
+    t->out->sent = sent > 0;
+    st = conclude(t, st, *code);
+    /* After a refused rewind, libcurl 8.14 would fail the handle's next request too. */
+    if (judge_address(t, st) || *code != CURLE_OK)
+        connection_close(c, connection);
+    else
+        connection_give(c, connection);
+    curl_slist_free_all(headers);
+    return st;
+}
+
 t4_status
 http_perform(struct http_client *c, struct t4_call *call,
              const struct http_request *request, struct http_response *out)
 {
     struct transfer t = {.client = c, .request = request, .out = out};
     uint64_t end;
-    struct connection *connection;
-    struct curl_slist *headers;
-    CURLcode code = CURLE_OK;
-    long sent = 0;
+    CURLcode code;
     t4_status st;
 
-    *out = (struct http_response){.length = -1};
     if (request->detached)
         call = NULL;
     end = end_of(c->host, call, request->timeout_ns);
-    st = check_call(c->host, call, end);
-    if (st != T4_OK)
-        return conclude(&t, st, code);
-    headers = header_list(request);
-    connection = headers != NULL ? connection_take(c) : NULL;
-    if (connection == NULL) {
-        curl_slist_free_all(headers);
-        return give_reason(out, T4_E_NOMEM, "no memory");
-    }
-    set_up(connection, &t, headers);
-    if (curl_multi_add_handle(connection->multi, connection->easy) == CURLM_OK) {
-        st = drive(connection, &t, call, end, &code);
-        curl_easy_getinfo(connection->easy, CURLINFO_REQUEST_SIZE, &sent);
-        curl_multi_remove_handle(connection->multi, connection->easy);
-    } else {
-        st = T4_E_NOMEM;
-    }
-    out->sent = sent > 0;
-    st = conclude(&t, st, code);
-    /* After a refused rewind, libcurl 8.14 would fail the handle's next request too. */
-    if (code == CURLE_OK)
-        connection_give(c, connection);
-    else
-        connection_close(c, connection);
-    curl_slist_free_all(headers);
-    return st;
+    st = perform(&t, call, end, &code);
+    if (st != T4_E_UNAVAILABLE || t.skipped == 0 || out->sent ||
+        code == CURLE_OPERATION_TIMEDOUT)
+        return st;
+    /* The name has no better address.  Nothing was sent, so invariant (2) allows this. */
+    t = (struct transfer){.client = c, .request = request, .out = out, .tries_all = true};
+    return perform(&t, call, end, &code);
 }
 
 static t4_status

@@ -1,8 +1,8 @@
 /*
  * hosts.c - replaces DNS with a folder, so that a test can add names and move them.
  *
- * Each name is a symbolic link in HOSTS_DIR whose target is an IP address. If the target is
- * "silent", the lookup creates the file NAME.asked and never returns.
+ * Each name is a symbolic link in HOSTS_DIR whose target is an IP address, or two with a comma.
+ * If the target is "silent", the lookup creates the file NAME.asked and never returns.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -22,7 +22,8 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
     __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     struct addrinfo numeric = hints != NULL ? *hints : (struct addrinfo){0};
     const char *folder = getenv("HOSTS_DIR");
-    char path[PATH_MAX], address[64] = "";
+    char path[PATH_MAX], address[64] = "", *second;
+    int status;
 
     if (folder != NULL && name != NULL) {
         snprintf(path, sizeof path, "%s/%s", folder, name);
@@ -36,5 +37,12 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
             pause();
     }
     numeric.ai_flags |= AI_NUMERICHOST;
-    return real(name, service, &numeric, out);
+    if ((second = strchr(address, ',')) != NULL)
+        *second++ = '\0';
+    status = real(name, service, &numeric, out);
+    if (status != 0 || second == NULL)
+        return status;
+    while (*out != NULL)
+        out = &(*out)->ai_next;
+    return real(second, service, &numeric, out); /* glibc frees a list item by item */
 }

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""324_store_trouble.t - a proxy's limit or cache, a slow link and a full bucket end, or explain themselves.
+"""324_store_trouble.t - a proxy's limit or cache, a slow link, a sick address, throttling and a full bucket
+pass, or explain themselves.
 
 Arguments select parts.
 
@@ -11,17 +12,19 @@ import contextlib
 import os
 import socket
 import sys
+import tempfile
 import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import azure_servers
+import branchtest
 import t4test
 from branchtest import Family, everything, must, start
 from clustertest import retry, wait_for
 from etcdclient import api
-from gcs_servers import Google, Tool
+from gcs_servers import Google, MockServer, Tool
 from object_servers import Amazon, Handler
 from s3test import TAP, expect, settings
 from storetest import NOBODY, AmazonStore, metric
@@ -215,7 +218,59 @@ def full_bucket():
     free_full_bucket("member", "10ms", "--peer-listen=127.0.0.1:%d" % t4test.free_port())
 
 
-for part in (body_limit, cached_404, slow_link, slow_requests, full_bucket):
+def sick_address():
+    def point(addresses):
+        os.symlink(addresses, names + "/new")
+        os.rename(names + "/new", names + "/s3.test")
+
+    def spoil(address, action):
+        amazon.clear()
+        amazon.rule("", lambda h: h.connection.getsockname()[0] == address and action(h), ALWAYS)
+
+    def recovers():
+        return any(tool.run("put any k 1 1").startswith("OK") for _ in range(8))
+
+    first, second, released = "127.0.0.1", "127.0.0.2", threading.Event()
+    with Amazon() as amazon, tempfile.TemporaryDirectory() as names, \
+            MockServer((second, amazon.server.server_address[1]), Handler) as twin:
+        twin.amazon = amazon
+        threading.Thread(target=twin.serve_forever, args=(0.05,), daemon=True).start()
+        preload = os.environ.get("LD_PRELOAD", "") + " " + t4test.BUILD_DIR + "/regress/preload/hosts.so"
+        amazon.url = amazon.url.replace(first, "s3.test")
+        point(first)
+        with Tool("s3://bucket", settings(amazon) + ["s3.path_style=true"],
+                  dict(NOBODY, no_proxy="s3.test", HOSTS_DIR=names, LD_PRELOAD=preload.strip())) as tool:
+            spoil(first, amazon.status(503))
+            TAP.ok(not recovers() and amazon.count("PUT") == 8, "a name's only address gets each request, once")
+            point(second)
+            TAP.ok(recovers(), "after failures, a name is resolved again")
+            point(second + "," + first)
+            spoil(second, amazon.status(503))
+            TAP.ok(recovers(), "an address that answers 503 is skipped")
+            spoil(first, amazon.stall(released))
+            tool.run("timeout 300")
+            TAP.ok(wait_for("a write", recovers), "so is one that hangs, and the other one gets a new chance")
+            released.set()
+        twin.shutdown()
+
+
+def throttled_once():
+    with tempfile.TemporaryDirectory() as folder:
+        with open(folder + "/control", "w") as control:  # each process meets each line once
+            control.writelines("fail %s * 1 busy\n" % call for call in ("get", "head", "list"))
+        flags = ["--object-store=seal+fault+file://%s/bucket" % folder, "--plugin-option=fault.control=" + control.name,
+                 "--object-store-encryption-key-command=echo a:" + "1a" * 32]
+        with t4test.T4(["--fleet", *flags]) as fleet:
+            fleet.start(wait=False)
+            wait_for("the start to end", lambda: fleet.process.poll() is not None or " INFO ready " in fleet.log())
+            TAP.ok(fleet.stop() == 0, "a fleet's first start outlasts a throttled request", fleet.log())
+        flags[0] += "/catalog"
+        for words in ("status",), ("store", "keys"), ("store", "keys", "--reseal"):
+            status, out = branchtest.end(branchtest.begin(*words, *flags))
+            TAP.ok(status == 0, "so does t4 " + " ".join(words), out)
+
+
+for part in (body_limit, cached_404, slow_link, slow_requests, full_bucket, sick_address, throttled_once):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()
