@@ -104,8 +104,7 @@ struct objectlog {
  * failures it returns.
  */
 enum persistence { TRY, SETTLE };
-#define TRIES                                                                            \
-    OBJECT_TRIES /* for a request that certainly had no effect, with persistence TRY */
+#define TRIES OBJECT_TRIES /* after certain failures, with persistence TRY */
 
 /* Pauses before try number `tries`.  CANCELLED: told to stop. */
 t4_status objectlog_pause(struct objectlog *c, unsigned tries, struct error *error);

@@ -7,8 +7,8 @@
  * silently break the chain.  So they become errors that callers can handle (CORRUPT,
  * UNKNOWN).
  *
- * Entry points: the requests of object.h.  Runs on any thread;
- * the only state that changes is `cancelled` and that of clock.c.
+ * Entry points: the requests of object.h.  Runs on any thread; the only state that changes
+ * is `cancelled` and that of clock.c.  retry.c decides when a try is repeated.
  *
  * Invariants:
  *  (1) a put that returns neither OK nor UNKNOWN had no effect, and will have none (but see
