@@ -39,11 +39,11 @@ ask_store(const struct update *u, uint64_t *ms, struct error *error)
 {
     const struct objectlog_options *o = u->options;
     struct t4_object_info info = {0};
-    t4_status status = object_has_clock(o->store)
-                           ? object_head(o->store, slice_str(u->key),
-                                         OBJECT_ONCE(o->timeout_ns), &info, error)
-                           : T4_OK;
+    t4_status status = T4_OK;
 
+    if (object_has_clock(o->store))
+        status = object_head(o->store, slice_str(u->key), OBJECT_ONCE(o->timeout_ns),
+                             &info, error);
     *ms = 0;
     if (info.modified_ms > 0 && info.date_ms > info.modified_ms &&
         info.date_ms - info.modified_ms > STORE_TICK_MS)
