@@ -55,7 +55,7 @@ inline check_liveness() {
     MY.list = COMMITTED_LIST; require_majority();
     EACH(who) { WHEN(is_majority && IN_GROUP(who) && HAS(s[who].log, committed), MY.list = ITS_LIST(who); require_majority()) };
     undo();
-    EACH(who) { WHEN(is_majority && !has_recovered && IN_GROUP(who) && CAMPAIGNS(who) && MAY_RECOVER(who),
+    EACH(who) { WHEN(is_majority && !has_recovered && IN_GROUP(who) && CAMPAIGNS(who) && MAY_CAMPAIGN(who) && MAY_RECOVER(who),
                      recover(); undo()) };
     assert(!is_majority || has_recovered)
   }

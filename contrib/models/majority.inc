@@ -51,6 +51,9 @@ typedef Server {
   byte listed, named;           /* the entries whose list has its directory; its running process */
   byte renamed, trusted;        /* the entries that set its `since` to their index; to 0 */
   byte answer[2], is_named[2];  /* per campaign: 1 for a vote, or what it has synced; whether the listed process said so */
+#ifdef PLEDGES
+  byte pledge, has_pledged[2];  /* the log that it votes as; per campaign: `answer` is only a pledge */
+#endif
   byte lost;                    /* lost_entries */
   byte twin;                    /* 1: its directory was copied; 2: it runs on the copy */
   byte snapshot, unseen;        /* in transfer; the entries whose list it missed (SNAPLIST) */
@@ -125,13 +128,29 @@ hidden byte top[256], owner, i, j, e, fresh, part, size, present, intact, counte
 #else
 #define MAY_LOSE(l) (bad > 0 && ((l) & jumps))
 #endif
-#define GRANTS(o) (s[o].promised < MY.term && COVERS(ME.log, s[o].log) && LISTS(o) && MAY_VOTE(o) && REACHES(o))
+#ifdef PLEDGES
+#define PLEDGED(action) action
+#else
+#define PLEDGED(action) skip
+#endif
+#if defined(PLEDGES) && !defined(BROKEN)
+#define HONOURS(o, l) COVERS(l, s[o].pledge)
+#else
+#define HONOURS(o, l) 1
+#endif
+#if defined(PLEDGES) && !defined(OWNVOTE)
+#define MAY_CAMPAIGN(o) COVERS(s[o].log, s[o].pledge)
+#else
+#define MAY_CAMPAIGN(o) 1
+#endif
+#define GRANTS(o) (s[o].promised < MY.term && COVERS(ME.log, s[o].log) && HONOURS(o, ME.log) && LISTS(o) && MAY_VOTE(o) && REACHES(o))
 
 inline tidy() {
   if
   :: cam[0].phase == FREE && cam[1].phase != FREE ->
      cam[0].phase = cam[1].phase; cam[0].term = cam[1].term; cam[0].list = cam[1].list; cam[0].commit = cam[1].commit;
-     EACH(i) { s[i].answer[0] = s[i].answer[1]; s[i].is_named[0] = s[i].is_named[1]; s[i].role = s[i].role / 2 };
+     EACH(i) { s[i].answer[0] = s[i].answer[1]; s[i].is_named[0] = s[i].is_named[1]; s[i].role = s[i].role / 2;
+               PLEDGED(s[i].has_pledged[0] = s[i].has_pledged[1]) };
      end_campaign(1)
   :: else
   fi;
@@ -145,7 +164,7 @@ inline tidy() {
       }
   }
 }
-inline forget_answers(x) { EACH(i) { s[i].answer[x] = 0; s[i].is_named[x] = 0 } }
+inline forget_answers(x) { EACH(i) { s[i].answer[x] = 0; s[i].is_named[x] = 0; PLEDGED(s[i].has_pledged[x] = 0) } }
 inline end_campaign(x) { forget_answers(x); cam[x].phase = FREE; cam[x].term = 0; cam[x].list = 0; cam[x].commit = 0 }
 inline step_down(x) { WHEN(s[x].role, end_campaign(s[x].role - 1); s[x].role = 0) }
 inline promise(x) { WHEN(x != owner, step_down(x)); s[x].promised = MY.term }
@@ -172,7 +191,12 @@ inline tally(has_answered, is_listed_process) {
   }; skip
 }
 inline tally_answers(upto) { tally(HAS(s[i].answer[c], upto), s[i].is_named[c]) }
-inline note_answer(x, what) { s[x].answer[c] = what; s[x].is_named[c] = (NAMES(x) != 0) }
+inline note_answer(x, what) { s[x].answer[c] = what; s[x].is_named[c] = (NAMES(x) != 0); PLEDGED(s[x].has_pledged[c] = 0) }
+#if defined(PLEDGES) && !defined(THIN)
+inline tally_copies(upto) { tally((HAS(s[i].answer[c], upto) && !s[i].has_pledged[c]), 0); ok = (2 * present > size) }
+#else
+inline tally_copies(upto) { ok = 1 }
+#endif
 
 /* --- entries --- */
 
@@ -228,12 +252,12 @@ inline commit_up_to(prefix) {
   :: else -> assert(MAY_LOSE((TERM(prefix) > TERM(committed) -> prefix & ~committed : committed & ~prefix))); is_split = 1  /* agreement */
   fi;
   MY.commit = prefix; learn(owner);
-  EACH(i) { WHEN(HAS(prefix, s[i].answer[c]), s[i].answer[c] = 0; s[i].is_named[c] = 0) }
+  EACH(i) { WHEN(HAS(prefix, s[i].answer[c]), s[i].answer[c] = 0; s[i].is_named[c] = 0; PLEDGED(s[i].has_pledged[c] = 0)) }
 }
 inline commit_by_votes() {
   for (e : 1 .. entries) {
     part = ME.log & (BIT(e + 1) - 1);
-    WHEN((ME.log & BIT(e)) && MAY_COMMIT(part), tally_answers(part); WHEN(QUORUM, commit_up_to(part)))
+    WHEN((ME.log & BIT(e)) && MAY_COMMIT(part), tally_copies(part); tally_answers(part); WHEN(ok && QUORUM, commit_up_to(part)))
   }
 }
 inline replicate(x) {
@@ -242,6 +266,17 @@ inline replicate(x) {
   WHEN(MY.phase == LEADS, commit_by_votes())
 #endif
 }
+#ifdef PLEDGES
+/* Most directories have entry `last` of this term, so server x pledges it instead of storing it. */
+inline take_pledge(x, last) {
+  part = ME.log & (BIT(last + 1) - 1); tally_copies(part);
+  if
+  :: ok && MAY_COMMIT(part) && !HAS(s[x].answer[c], part) && COVERS(part, s[x].pledge) ->
+     promise(x); s[x].pledge = part; note_answer(x, part); s[x].has_pledged[c] = 1; commit_by_votes()
+  :: else
+  fi
+}
+#endif
 #define IS_CURRENT (HAS(MY.commit, committed) || MAY_LOSE(committed ^ MY.commit))
 inline read_by_votes() { tally((s[i].promised <= MY.term && REACHES(i)), NAMES(i)); assert(!QUORUM || IS_CURRENT) }
 
@@ -285,6 +320,7 @@ inline lead_after_wait() {
 
 inline restart(x) {
   step_down(x); restarts++; s[x].named = 0; s[x].known = 0; s[x].snapshot = 0; WHEN(s[x].member, s[x].member = 2);
+  PLEDGED(s[x].pledge = 0);
   for (j : 0 .. 1) { WHEN(cam[j].phase == WAITED, s[x].answer[j] = s[x].answer[j] | RESTARTED) }
 }
 inline set_back(x, last) {

@@ -10,6 +10,7 @@
  *   VISIBLE    a server notices that its disk is bad. No write may be lost then, even with WAIT
  *   CLONE      a spare server starts on a copy of a running voter's directory
  *   SNAPSHOTS  the leader sends snapshots, which are installed at any later time
+ *   PLEDGES    a voter may pledge an entry instead of storing it, and a winner after the wait may jump despite a quorum
  *   LIVE       check liveness in every state
  *
  * Each wrong variant must fail:
@@ -31,6 +32,9 @@
  *   SNAPLIST   a snapshot lacks the list
  *   SNAPCUT    installing a snapshot drops the entries after it
  *   SNAPWIPE   a follower drops its log when the transfer begins
+ *   BROKEN     a server votes for a log that lacks what it has pledged
+ *   OWNVOTE    it campaigns with such a log
+ *   THIN       pledges count, although most directories lack the entry
  * These must fail with LIVE:
  *   LISTED     a server votes only if its own list has it
  *   QUITS      a server campaigns only if its own list has it
@@ -48,7 +52,7 @@
 #define COMMITTED_LIST END(committed)
 #include "liveness.inc"
 
-#define MAY_ASK(t) (t <= TERMS && MAY_USE(o) && s[o].listed && !(far_terms & BIT(t)) && MAY_WIN(t, ITS_LIST(o)))
+#define MAY_ASK(t) (t <= TERMS && MAY_USE(o) && s[o].listed && MAY_CAMPAIGN(o) && !(far_terms & BIT(t)) && MAY_WIN(t, ITS_LIST(o)))
 #define ASK(t, how) STEP(MAY_ASK(t), part = ITS_LIST(o); campaign(o, t, how))
 #define MAY_WRITE (MY.phase == LEADS && HAS_ROOM)
 #define FOLLOWS (MY.phase == LEADS && o != OWNER && s[o].promised <= MY.term)
@@ -62,6 +66,9 @@ inline win() {
 #endif
      lead()
   :: MY.phase == WAITED && !QUORUM && MOST_DIRECTORIES && HAS_ROOM -> lead_after_wait()
+#ifdef PLEDGES
+  :: MY.phase == WAITED && QUORUM && HAS_ROOM -> lead_after_wait()
+#endif
   :: else
   fi
 }
@@ -123,6 +130,10 @@ proctype Pair(byte c, o) {
   :: STEP(FOLLOWS && s[o].listed, WHEN(REACHES(o), replicate(o)))
   :: STEP(MAY_WRITE && LISTS(o) && !NAMES(o), WHEN(REACHES(o), write(); name(o, s[o].renamed)))
   :: STEP(MAY_WRITE && changes < CHANGES && MAY_CHANGE, change(o))
+#ifdef PLEDGES
+#define PLEDGE(last) STEP(FOLLOWS && LISTS(o) && (s[OWNER].log & ~MY.commit & BIT(last)), WHEN(REACHES(o), take_pledge(o, last)))
+  :: PLEDGE(1) :: PLEDGE(2) :: PLEDGE(3) :: PLEDGE(4)
+#endif
 #ifdef TWO
   :: STEP(MAY_WRITE && MAY_CHANGE && LISTS(o) && !LISTS(0), write(); remove(o); name(0, s[0].trusted))
 #endif
