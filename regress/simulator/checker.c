@@ -93,6 +93,9 @@ could_answer(int k, int i)
     bool has_twin =
         S.n[S.nodes].number == n->number || S.n[S.nodes].number == S.n[i].number;
 
+    if (S.link[k][i].loses_entries || S.link[k][i].entry_cost != 0 ||
+        S.link[i][k].loses_entries || S.link[i][k].entry_cost != 0)
+        return false;
     return n->up && n->paused < S.calm_since && !S.cut[i][k] && !S.cut[k][i] && !S.lose &&
            !S.late && !S.store_down && !n->store_in && !n->store_out && !has_twin &&
            !n->is_old && !is_before_jump(n) && S.now - S.calm_since > 5 * SEC &&

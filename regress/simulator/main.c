@@ -98,7 +98,7 @@ inject_fault(void)
     int i = (int)random_below((uint64_t)S.nodes),
         k = (int)random_below((uint64_t)S.nodes);
     int l = leader();
-    uint64_t what = random_below(28);
+    uint64_t what = random_below(30);
 
     if (l >= 0 && l < S.nodes && chance(400))
         i = l;
@@ -151,6 +151,11 @@ inject_fault(void)
     case 22:
     case 23: spoil_disk(i); break;
     case 24: disturb_clone(k); break;
+    case 25: narrow_links_to(k, chance(500) ? 0 : random_below(100 * MS)); break;
+    case 26:
+        for (int to = 0; to < S.nodes; to++)
+            S.link[i][to].loses_entries = true;
+        break;
     default: node_start(i);
     }
 }

@@ -427,7 +427,7 @@ voters_return_late(uint64_t seed)
     finish();
 }
 
-/* The hung voter still answers, but cannot commit the entry that names the restarted one. */
+/* The hung voter cannot sync the entry that names the restarted one. An old one cannot pledge it. */
 static void
 restart_beside_hung_disk(uint64_t seed)
 {
@@ -437,10 +437,136 @@ restart_beside_hung_disk(uint64_t seed)
     voters_of(seed, 3);
     restarted = (leader() + 1) % 3;
     S.n[(leader() + 2) % 3].hangs = true;
+    S.n[(leader() + 2) % 3].never_pledges = seed % 2;
+    sim_run(100 * MS);
     node_kill(restarted);
     node_start(restarted);
-    if (!sim_until(has_jumped, 15 * SEC))
-        sim_fail("two working voters wait for one whose disk hangs");
+    expect_write_within(seed % 2 ? 12 * SEC : 500 * MS);
+    finish();
+    if ((S.voted_jumps > 0) != seed % 2)
+        expect_jumps(seed % 2);
+}
+
+/* One voter falls behind on a narrow link. Then some of the other two restart. */
+static void
+restart_beside_laggard(uint64_t entry_cost, bool never_pledges)
+{
+    uint64_t restarts = 1 + random_below(3);
+    int a = leader(), b = other(a), c = 3 - a - b;
+
+    S.store_down = true;
+    S.n[c].never_pledges = never_pledges;
+    narrow_links_to(c, entry_cost);
+    sim_run(2 * SEC + random_below(3 * SEC));
+    if (restarts & 1)
+        node_kill(a);
+    if (restarts & 2)
+        node_kill(b);
+    sim_run(random_below(SEC));
+    node_start(a);
+    node_start(b);
+}
+
+/* It takes a new connection to get the pledge, but neither the wait nor a jump. */
+static void
+voter_loses_entries(uint64_t seed)
+{
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    restart_beside_laggard(0, false);
+    expect_write_within(9 * SEC);
+    finish();
+    expect_jumps(0);
+}
+
+/* Its votes elect one leader after another, and none can commit. */
+static void
+old_voter_loses_entries(uint64_t seed)
+{
+    voters_of(seed, 3);
+    restart_beside_laggard(0, true);
+    expect_write_within(S.member_wait + 7 * SEC);
+    finish();
+}
+
+static void
+voter_on_slow_link(uint64_t seed)
+{
+    voters_of(seed, 3);
+    restart_beside_laggard(10 * MS + random_below(60 * MS), seed % 2);
+    expect_write_within(S.member_wait + 7 * SEC);
+    finish();
+}
+
+/* Three of five start again. Server 3 is a little further away. */
+static void
+restart_three_of_five(uint64_t seed)
+{
+    S.member_wait = SEC;
+    voters_of(seed, 5);
+    for (int i = 0; i < 5; i++) {
+        node_kill(i);
+        S.slow[3][i] = 20 * MS;
+    }
+    for (int i = 0; i < 3; i++)
+        node_start(i);
+}
+
+static void
+hang_one_follower(int writer)
+{
+    S.n[(writer + 1) % 3].hangs = true;
+    S.on_list = NULL;
+}
+
+/* The first majority to answer cannot commit, so the jump must name the fourth voter too. */
+static void
+laggard_answers_first(uint64_t seed)
+{
+    restart_three_of_five(seed);
+    S.on_list = hang_one_follower;
+    node_start(3);
+    if (!sim_until(has_jumped, 10 * SEC))
+        sim_fail("four voters of five do not go on");
+    expect_write_within(2 * SEC);
+    finish();
+}
+
+/* The fourth voter starts only when the jump has left it out. */
+static void
+laggard_is_trusted(uint64_t seed)
+{
+    restart_three_of_five(seed);
+    S.on_list = hang_one_follower;
+    sim_until(has_jumped, 10 * SEC);
+    sim_run(100 * MS);
+    node_start(3);
+    expect_write_within(9 * SEC);
+    finish();
+}
+
+/* A commits with a clone of B, on C's pledge. B and C must then elect neither of themselves. */
+static void
+pledge_beside_clone(uint64_t seed)
+{
+    int a, b, c;
+
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    S.quiet = S.store_down = true;
+    sim_run(SEC);
+    a = leader();
+    b = other(a);
+    c = 3 - a - b;
+    node_snapshot(b);
+    node_clone(b);
+    S.n[a].meets_clone = S.cut[b][a] = S.cut[b][c] = true;
+    S.n[a].c.peer[c].paused_at = UINT64_MAX; /* C gets only heartbeats */
+    S.quiet = false;
+    expect_write_within(SEC);
+    keep_apart(a, 3);
+    sim_run(5 * SEC);
+    node_kill(a);
     finish();
 }
 
@@ -823,6 +949,12 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"voter-forgets-vote", voter_forgets_vote},
     {"voters-return-late", voters_return_late},
     {"voter-restarts-beside-hung-disk", restart_beside_hung_disk},
+    {"voter-loses-entries", voter_loses_entries},
+    {"old-voter-loses-entries", old_voter_loses_entries},
+    {"voter-on-slow-link", voter_on_slow_link},
+    {"laggard-answers-first", laggard_answers_first},
+    {"laggard-is-trusted", laggard_is_trusted},
+    {"pledge-beside-clone", pledge_beside_clone},
     {"voter-crashes-beside-hung-disk", crash_beside_hung_disk},
     {"voter-restarts-in-election", voter_restarts_in_election},
     {"clone-completes-election", clone_completes_election},

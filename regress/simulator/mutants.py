@@ -30,7 +30,7 @@ PRECONDITION = "leader_durable(c, &want.set) < higher(c->base, c->commit)"
 MUTANTS = {
     "commit-with-one-copy": ("leader.c", "lower(index, leader_durable(c, &c->wanted))", "c->synced"),
     "acknowledge-before-sync": ("follower.c", "lower(c->synced, c->matched)", "c->matched"),
-    "leader-skips-its-sync": ("leader.c", "? c->synced : 0", "? c->log.last : 0"),
+    "leader-skips-its-sync": ("leader.c", "names_us(c, s) ? c->synced : 0", "names_us(c, s) ? c->log.last : 0"),
     "only-the-new-rule-counts": ("leader.c", BOTH_RULES, "leader_durable(c, pending_set(c))"),
     "only-the-old-rule-counts": ("leader.c", BOTH_RULES, "leader_durable(c, &c->set)"),
     "change-rule-unprepared": ("members.c", PRECONDITION, "false"),
@@ -105,7 +105,7 @@ MUTANTS = {
     "changes-overlap": ("voters.c", "voters_are_settled(c) && c->o.may_vote", "c->o.may_vote"),  # OVERLAP
     "change-before-a-commit": ("voters.c", "voters_are_settled(c) && c->o.may_vote",  # NOTERM
                                "(voters_are_settled(c) || c->voters.index == c->base) && c->o.may_vote"),
-    "commit-an-earlier-term": ("leader.c", "index >= c->base &&", "(c->by_votes || index >= c->base) &&"),  # OLDTERM
+    "commit-an-earlier-term": ("leader.c", "if (index >= c->base &&", "if ((c->by_votes || index >= c->base) &&"),  # OLDTERM
     "change-two-voters": ("voters.c", "list.since[voter] = 0;",  # TWO
                           "list.since[voter] = 0; for (int i = 0; i < 5; i++) "
                           "if (!is_wanted(c, i) && cluster_set_count(&list.set) > 3) list.set.inc[i] = 0;"),
@@ -122,7 +122,7 @@ MUTANTS = {
     "only-the-removed-campaign": ("votes.c", "c->now < c->needed_until",  # OUTSIDER
                                   "c->now < c->needed_until && !c->o.may_vote[c->o.node]"),
     "ignore-the-list-in-the-lock": ("votes.c", ", .set = c->lock.set}", "}"),  # NOLIST
-    "trust-after-any-election": ("votes.c", "i < c->o.nodes && c->trusts_disks", "i < c->o.nodes"),  # TRUSTALL
+    "trust-after-any-election": ("votes.c", "&& c->trusts_disks; i++) if (cluster_same", "; i++) if (cluster_same"),  # TRUSTALL
     "trust-a-newer-process": ("votes.c", "m->inc != c->trusted.inc[m->from]", "false"),  # NEWCOMER
     "count-by-an-old-epoch": ("votes.c", "c->voters.epoch == c->lock.epoch) c->electors = c->voters;",  # OLDLIST
                               "c->voters.index != 0) c->electors = c->voters, c->electors.epoch = log_is_open(c) ? "
@@ -130,11 +130,22 @@ MUTANTS = {
     "two-disks-are-a-quorum": ("votes.c", "n < VOTERS_MIN ||", ""),  # PAIR
     "trust-two-disks-at-once": ("votes.c", "disks == n && n >= VOTERS_MIN", "disks == n"),
     "send-to-late-voters": ("leader.c", "m->inc != c->trusted.inc[m->from]", "false"),
-    "trust-disks-at-once": ("votes.c", "&& has_waited(c)", ""),
+    "trust-disks-at-once": ("votes.c", "has_ended && has_waited(c)", "has_ended"),
     "never-trust-disks": ("votes.c", "&& has_waited(c)", "&& false"),  # NOWAIT
     "trust-disks-without-a-jump": ("leader.c", "if (c->electors.is_open) leader_begin(c, c->trusts_disks);",  # NOJUMP
                                    "if (c->electors.is_open) leader_begin(c, c->trusts_disks = false);"),
-    "wait-for-a-hung-voter": ("leader.c", "c->by_votes && needs_stalled_voter(c)", "false"),
+    "wait-for-a-hung-voter": ("leader.c", "&& votes_are_overdue(c)", "&& false"),
+    "each-leader-restarts-the-wait": ("votes.c", "if (c->trusts_disks) c->waiting.since = 0;", "c->waiting.since = 0;"),
+    "a-laggard-completes-the-quorum": ("votes.c", "&& !votes_are_overdue(c)", ""),
+    "trust-the-first-majority": ("votes.c", "c->ballot.vote[i].inc != c->trusted.inc[i]", "false"),
+    "shut-out-a-late-voter": ("leader.c", "c->now - p->kept >= c->o.able", "false"),
+    "never-ask-for-pledges": ("leader.c", "m->index = needs_pledges(c);", ""),
+    "the-backlog-goes-first": ("leader.c", "&& !keeps_link_free(c, to)", ""),
+    "break-a-pledge": ("votes.c", "breaks_pledge(c, m->prev_term, m->end) ||", ""),  # BROKEN
+    "campaign-below-a-pledge": ("votes.c", "breaks_pledge(c, last_term(c), c->log.last)", "false"),  # OWNVOTE
+    "heartbeats-are-service": ("follower.c", "is_starved(c, m) ? c->now : 0", "0"),
+    "a-starving-leader-answers-claims": ("leader.c", "2 * starved > servers", "false"),
+    "the-lead-goes-round": ("leader.c", "c->starved_at != 0 &&", "false &&"),
     "never-name-a-process": ("voters.c", "c->now >= c->name_at", "false"),
     "campaign-without-a-trial": ("votes.c", "ask_all(c, &c->trial, 0);", "campaign(c, false);"),
     "ignore-terms-of-votes": ("lock.c", "return c->voters.index != 0;", "return false;"),

@@ -8,6 +8,8 @@
 
 #include "world_int.h"
 
+#define RECONNECT (3 * SEC) /* as in api/peer */
+
 static uint64_t
 travel(void)
 {
@@ -30,6 +32,17 @@ limit_to_one_term(const struct image *f, struct cluster_msg *m)
     m->run[m->nruns++] = (struct cluster_run){m->prev + 1, f->e[last].term};
 }
 
+/* Returns when the message has left, or 0 if it is lost. */
+static uint64_t
+occupy(struct link *l, uint64_t entries)
+{
+    if (l->busy_until <= S.now)
+        l->busy_until = S.now + (l->loses_entries && entries > 0 ? RECONNECT : 0);
+    if (l->loses_entries)
+        return l->busy_until > S.now ? 0 : S.now;
+    return l->busy_until += entries * l->entry_cost;
+}
+
 void
 send_message(int i, const struct cluster_msg *m)
 {
@@ -38,6 +51,7 @@ send_message(int i, const struct cluster_msg *m)
     int copies = 1 + chance(S.twice);
     int to = n->meets_clone && S.n[S.nodes].number == (int)m->to ? S.nodes : (int)m->to;
     size_t size = offsetof(struct packet, e);
+    uint64_t left;
 
     if (S.cut[i][to] || chance(S.lose) || (m->kind == MSG_PULL && S.n[to].is_old))
         return;
@@ -48,14 +62,18 @@ send_message(int i, const struct cluster_msg *m)
         p.m.prepare = p.m.is_preparing = p.m.yields = false;
         p.m.synced = p.m.synced_term = 0;
     }
+    p.m.can_pledge &= !n->is_old && !n->never_pledges;
+    if (m->kind == MSG_APPEND && (S.n[to].is_old || S.n[to].never_pledges))
+        p.m.index = 0;
     if (m->kind == MSG_ENTRIES)
         limit_to_one_term(&n->file, &p.m);
     if (p.m.last > m->prev) {
         memcpy(p.e, &n->file.e[m->prev + 1], sizeof(p.e[0]) * (p.m.last - m->prev));
         size += sizeof(p.e[0]) * (p.m.last - m->prev);
     }
-    while (copies-- > 0)
-        event_add((struct event){.at = S.now + travel() + S.slow[i][to],
+    left = occupy(&S.link[i][to], p.m.last - m->prev);
+    while (left != 0 && copies-- > 0)
+        event_add((struct event){.at = left + travel() + S.slow[i][to],
                                  .kind = E_MESSAGE,
                                  .node = to,
                                  .life = 0,

@@ -573,6 +573,42 @@ leader_without_peers(uint64_t seed)
     finish();
 }
 
+static bool
+watched_is_replaced(void)
+{
+    return leader() >= 0 && leader() != watched;
+}
+
+/* The leader commits through the store, and each new connection delivers a heartbeat. */
+static void
+leader_loses_entries(uint64_t seed)
+{
+    S.mode = CLUSTER_WAIT_ALL;
+    cluster_of(seed, seed % 2 ? 3 : 5);
+    watched = leader();
+    for (int i = 0; i < S.nodes; i++)
+        S.link[watched][i].loses_entries = true;
+    if (!sim_until(watched_is_replaced, 15 * SEC))
+        sim_fail("the majority gets no entries, but does not take over");
+    expect_write_within(2 * SEC);
+    finish();
+}
+
+/* No other leader would do better, so the lead must not go round. */
+static void
+all_lose_entries(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    S.pace = 500 * MS;
+    for (int i = 0; i < 3; i++)
+        narrow_links_to(i, 0);
+    S.leaders = 0;
+    sim_run(70 * SEC);
+    if (S.leaders > 3)
+        sim_fail("the lead keeps moving between equally bad servers");
+    finish();
+}
+
 /* Two of five keep the lock's members to themselves. */
 static void
 members_in_a_minority(uint64_t seed)
@@ -1091,6 +1127,8 @@ static const struct scenario SCENARIOS[] = {
     {"members-gone", members_gone},
     {"leader-without-store", leader_without_store},
     {"leader-without-peers", leader_without_peers},
+    {"leader-loses-entries", leader_loses_entries},
+    {"all-lose-entries", all_lose_entries},
     {"members-in-a-minority", members_in_a_minority},
     {"half-without-leader", half_without_leader},
     {"one-link-cut", one_link_cut},

@@ -113,6 +113,15 @@ expect_no_writes(uint64_t time)
 }
 
 void
+narrow_links_to(int to, uint64_t entry_cost)
+{
+    for (int i = 0; i < NODES_MAX; i++) {
+        S.link[i][to].loses_entries = entry_cost == 0;
+        S.link[i][to].entry_cost = entry_cost;
+    }
+}
+
+void
 finish(void)
 {
     heal();

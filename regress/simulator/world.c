@@ -123,6 +123,7 @@ heal(void)
 {
     memset(S.cut, 0, sizeof(S.cut));
     memset(S.slow, 0, sizeof(S.slow));
+    memset(S.link, 0, sizeof(S.link));
     S.lose = S.twice = S.late = 0;
     S.store_lose = S.store_late = S.store_twice = S.store_error = 0;
     S.store_down = false;
@@ -239,7 +240,7 @@ sim_begin(uint64_t seed, int nodes)
     for (int i = 0; i < NODES_MAX; i++) {
         struct node *n = &S.n[i];
         n->up = n->gone = n->leads = n->store_out = n->store_in = n->up_open = false;
-        n->is_old = n->sees_damage = n->meets_clone = false;
+        n->is_old = n->never_pledges = n->sees_damage = n->meets_clone = false;
         n->state = DISK_GOOD;
         n->number = i < nodes ? i : -1;
         n->life = n->directories = n->paused = n->applied = n->left_at = n->take_term = 0;

@@ -62,6 +62,7 @@ struct node {
     int number;    /* in the protocol; a clone has its original's */
     uint64_t directory, directories;
     bool is_old; /* it stands for t4 0.3.0: it trusts its disk, and cannot compare logs */
+    bool never_pledges; /* as t4 0.5.0 */
     /* Until a leader has made it a member again, or dropped it: */
     enum { DISK_GOOD, DISK_LOST, DISK_BEHIND } state;
     bool sees_damage; /* the next start notices it */
@@ -90,6 +91,13 @@ struct node {
     uint64_t left_at;
 };
 
+/* One direction of a TCP connection on which entries hold up all that follows them. */
+struct link {
+    bool loses_entries;  /* as with a wrong MTU: nothing arrives until a new connection */
+    uint64_t entry_cost; /* the time that each entry takes */
+    uint64_t busy_until;
+};
+
 struct sim {
     uint64_t seed, random, now, order;
     int nodes;
@@ -97,10 +105,11 @@ struct sim {
     uint64_t member_wait;
     bool cut[NODES_MAX][NODES_MAX];      /* from, to */
     uint64_t slow[NODES_MAX][NODES_MAX]; /* extra latency */
-    uint32_t lose, twice, late;          /* messages, in thousandths */
-    uint64_t hold;                       /* delays the next swap that changes the set */
-    int held;     /* the server that sent the delayed swap; -1: none yet */
-    int favorite; /* server that clients read from most; -1: none */
+    struct link link[NODES_MAX][NODES_MAX];
+    uint32_t lose, twice, late; /* messages, in thousandths */
+    uint64_t hold;              /* delays the next swap that changes the set */
+    int held;                   /* the server that sent the delayed swap; -1: none yet */
+    int favorite;               /* server that clients read from most; -1: none */
     uint32_t store_lose, store_late, store_twice, store_error;
     bool store_down;
     uint64_t store_latency, slow_chain, slow_swaps, slow_takes;

@@ -433,7 +433,8 @@ member_update_view(struct member *m)
     const struct cluster *c = &m->machine;
     bool leads = c->role != CLUSTER_FOLLOWER && cluster_is_able(c), is_ready;
     bool follows = c->role == CLUSTER_FOLLOWER && c->leader < CLUSTER_MAX &&
-                   m->heard_term == c->term && c->now - m->heard_at < c->o.wait;
+                   m->heard_term == c->term && c->now - m->heard_at < c->o.wait &&
+                   c->starved_at == 0;
     uint64_t leader = 0;
 
     if (leads ? member_leads(m) && m->own.accepts

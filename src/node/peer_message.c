@@ -33,7 +33,7 @@ static const size_t flags[] = {
     AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
     AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
     AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
-    AT(news.paces)};
+    AT(news.paces),         AT(msg.can_pledge)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),

@@ -24,6 +24,8 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->wants_votes = c->o.wants_votes;
     m->needs_lock = c->o.needs_lock;
     m->is_preparing = c->is_preparing;
+    m->can_pledge = true;
+    m->id = c->pledge.term == c->promise && c->promise_seq == 0 ? c->pledge.index : 0;
     m->yields = c->yielded.term != 0 && c->yielded.term + 1 == c->promise &&
                 c->yielded.last == c->log.last;
     m->synced = c->synced;
@@ -123,6 +125,35 @@ awaits_removal(const struct cluster *c, const struct cluster_msg *m)
     return m->by_votes && !c->o.may_vote[c->o.node] && c->voters.set.inc[c->o.node] != 0;
 }
 
+static bool
+continues_log(const struct cluster *c, const struct cluster_msg *m)
+{
+    return m->prev <= follower_permanent(c) ||
+           (m->prev <= c->log.last && log_term(&c->log, m->prev) == m->prev_term);
+}
+
+/*
+ * A link that loses large packets delivers a heartbeat on each new connection, and then nothing.
+ * So a leader that has timed out must show that its entries arrive.  A winner that compares logs
+ * has none to send, and announces no commit.
+ */
+static bool
+is_starved(const struct cluster *c, const struct cluster_msg *m)
+{
+    return cluster_is_leaderless(c) && m->commit > 0 && !m->install &&
+           !continues_log(c, m);
+}
+
+/* Most disks have this entry, so every majority has a server that we can still elect. */
+static void
+pledge(struct cluster *c, const struct cluster_msg *m)
+{
+    ASSERT(m->term == c->promise); /* (7) */
+    c->pledge.index = higher(m->index, c->pledge.term == m->term ? c->pledge.index : 0);
+    c->pledge.term = m->term;
+    votes_note_stall(c);
+}
+
 static void
 hear_leader(struct cluster *c, const struct cluster_msg *m)
 {
@@ -130,10 +161,12 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
         step_promise(c, m->term);
     if (c->term != m->term || c->leader != m->from || c->role != CLUSTER_FOLLOWER)
         step_follow(c, m->term, m->from);
-    if (m->able) {
+    if (m->by_votes && m->index > c->commit)
+        pledge(c, m);
+    c->starved_at = is_starved(c, m) ? c->now : 0;
+    if (m->able && c->starved_at == 0) {
         step_restart_timer(c);
         c->asks_first = false;
-        c->waiting.since = 0;
         c->swap.open &=
             !m->by_votes; /* its outcome may stay unknown for a whole outage */
     }
@@ -189,8 +222,7 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
         step_follow(c, 0, CLUSTER_MAX);
         return;
     }
-    matches = m->prev <= follower_permanent(c) ||
-              (m->prev <= c->log.last && log_term(&c->log, m->prev) == m->prev_term);
+    matches = continues_log(c, m);
     /* A candidate needs its log for the join if it wins. */
     if (m->install && !matches && !c->fetching && !c->swap.open &&
         c->now >= c->fetch_at) {

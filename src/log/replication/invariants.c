@@ -67,7 +67,7 @@ check_winner(const struct cluster *c)
     /* Its log may still change, so nothing counts for a commit (4), (5). */
     ASSERT(c->base == UINT64_MAX && c->successor == CLUSTER_MAX);
     for (uint32_t i = 0; i < c->o.nodes; i++)
-        ASSERT(c->peer[i].match == 0);
+        ASSERT(c->peer[i].match == 0 && c->peer[i].pledged == 0);
 }
 
 static void
@@ -120,6 +120,7 @@ cluster_check_state(const struct cluster *c)
     ASSERT(c->o.node < c->o.nodes && c->o.nodes <= CLUSTER_MAX);
     ASSERT(c->term == 0 || c->term == c->promise); /* (1), (3) */
     ASSERT(c->role == CLUSTER_LEADER || (!c->has_next && c->change.phase == SWITCH_NONE));
+    ASSERT(c->pledge.term <= c->promise); /* (7) */
     check_log(c);
     check_lock(c);
     if (c->role != CLUSTER_FOLLOWER)

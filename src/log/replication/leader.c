@@ -8,6 +8,8 @@
 #include "base/assert.h"
 #include "log/replication/replication_int.h"
 
+#define STARVED_LEASES 100u /* see leader_fails_majority() */
+
 /* The set that the lock may hold instead of ours, while a swap is open. */
 static const struct cluster_set *
 pending_set(const struct cluster *c)
@@ -53,7 +55,7 @@ cluster_uploadable(const struct cluster *c)
     return c->by_votes ? c->commit : c->synced; /* (4), (8) */
 }
 
-/* The newest message that a quorum of voters has answered, or entry that it has synced. */
+/* The newest message that a quorum of voters has answered, or entry that it has synced or pledged. */
 static uint64_t
 reached_by_voters(const struct cluster *c, bool of_messages)
 {
@@ -62,12 +64,49 @@ reached_by_voters(const struct cluster *c, bool of_messages)
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         const struct cluster_peer *p = &c->peer[i];
 
-        vote[i] = (struct cluster_vote){p->inc, of_messages ? p->seq : p->match,
-                                        p->lost_entries};
+        vote[i] = (struct cluster_vote){
+            p->inc, of_messages ? p->seq : higher(p->match, p->pledged), p->lost_entries};
     }
     vote[c->o.node] = (struct cluster_vote){c->inc, of_messages ? UINT64_MAX : c->synced,
                                             c->o.lost_entries};
     return votes_quorum(c, &c->electors, vote);
+}
+
+static uint64_t
+stored_by(const struct cluster *c, uint32_t i)
+{
+    if (i == c->o.node)
+        return cluster_same_directory(c->set.inc[i], c->inc) ? c->synced : 0;
+    return cluster_same_directory(c->set.inc[i], c->peer[i].inc) ? c->peer[i].match : 0;
+}
+
+/* The newest entry that most of the voters' directories have synced. */
+static uint64_t
+stored_by_voters(const struct cluster *c)
+{
+    uint32_t voters = cluster_set_count(&c->set);
+    uint64_t best = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        uint32_t copies = 0;
+
+        for (uint32_t k = 0; k < c->o.nodes; k++)
+            copies += stored_by(c, k) >= stored_by(c, i);
+        if (2 * copies > voters)
+            best = higher(best, stored_by(c, i));
+    }
+    return lower(best, c->synced); /* watches and uploads read our own log */
+}
+
+/* The newest entry that enough disks have, but too few processes that count; or 0. */
+static uint64_t
+needs_pledges(const struct cluster *c)
+{
+    uint64_t index = votes_await_naming(c) ? stored_by_voters(c) : 0;
+
+    return index >= c->base && index > c->commit && index > reached_by_voters(c, false)
+               ? index
+               : 0;
 }
 
 /* --- replication -------------------------------------------------------------------- */
@@ -80,6 +119,30 @@ sendable_after(const struct cluster *c)
                                          : c->log.start;
 }
 
+/*
+ * We may need this voter's pledge, and on a bad link the request would wait behind its backlog.
+ * So the backlog waits instead, while most voters are ahead of it and make progress.
+ */
+static bool
+keeps_link_free(const struct cluster *c, uint32_t to)
+{
+    uint64_t sent = c->peer[to].sent;
+    uint32_t ahead = c->set.inc[c->o.node] != 0;
+
+    if (sent >= higher(c->commit, c->base - 1) || c->set.inc[to] == 0 ||
+        !c->peer[to].can_pledge || !votes_await_naming(c))
+        return false;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        const struct cluster_peer *p = &c->peer[i];
+
+        /* Early in a term, a voter that has not answered yet counts as ahead. */
+        ahead +=
+            i != c->o.node && p->sent > sent && c->now - p->kept < c->o.drop &&
+            cluster_same_directory(c->set.inc[i], p->inc != 0 ? p->inc : c->set.inc[i]);
+    }
+    return 2 * ahead > cluster_set_count(&c->set);
+}
+
 static bool
 can_send_entries(const struct cluster *c, uint32_t to)
 {
@@ -87,7 +150,8 @@ can_send_entries(const struct cluster *c, uint32_t to)
 
     return c->role == CLUSTER_LEADER && leader_hears(c, to) &&
            p->sent >= sendable_after(c) && p->sent < c->log.last &&
-           p->sent - p->match < c->o.window && p->match >= p->paused_at;
+           p->sent - p->match < c->o.window && p->match >= p->paused_at &&
+           !keeps_link_free(c, to);
 }
 
 static void
@@ -131,6 +195,7 @@ send_append(struct cluster *c, uint32_t to)
     if (c->role != CLUSTER_LEADER) /* the log may still change */
         return m;
     m->commit = p->told = c->commit;
+    m->index = needs_pledges(c);
     m->reset = p->reset ? p->inc : 0;
     m->take_over = c->successor == to;
     m->prepare = c->preparing.seq != 0 && c->preparing.peer == to;
@@ -212,6 +277,8 @@ note_progress(struct cluster *c, struct cluster_peer *p, const struct cluster_ms
         p->match_seq = c->ids;
         p->kept = c->now;
     }
+    if (m->can_pledge && m->id <= c->log.last)
+        p->pledged = higher(p->pledged, m->id);
     if (p->match >= c->synced)
         p->kept = c->now;
     if (p->match + c->o.batch < c->synced || c->now - p->kept >= c->o.drop)
@@ -276,8 +343,13 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
         return;
     /* A voter that returns may have more than we do. It must not lose that before the jump. */
     if (c->by_votes && c->trusts_disks && c->commit < c->base &&
-        m->inc != c->trusted.inc[m->from])
+        m->inc != c->trusted.inc[m->from]) {
+        /* If the trusted ones have had their time and cannot commit, an election includes it. */
+        if (c->set.inc[m->from] != 0 && c->now - p->kept >= c->o.able &&
+            cluster_lacks_voters(c))
+            step_follow(c, 0, CLUSTER_MAX);
         return;
+    }
     if (m->inc != p->inc) {
         if (m->seq <= p->seq) /* from its previous process */
             return;
@@ -291,6 +363,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     p->wants_votes = m->wants_votes;
     p->needs_lock = m->needs_lock;
     p->is_preparing = m->is_preparing;
+    p->can_pledge = m->can_pledge;
     if (c->yield_until != 0 && m->from == c->predecessor)
         on_yield(c, m);
     if (c->role == CLUSTER_COMPARING)
@@ -406,8 +479,8 @@ committable(const struct cluster *c)
 {
     uint64_t index;
 
-    if (c->by_votes) /* watches and uploads read our own log */
-        return lower(reached_by_voters(c, false), c->synced);
+    if (c->by_votes) /* (7) */
+        return lower(reached_by_voters(c, false), stored_by_voters(c));
     index = lower(leader_durable(c, &c->set), leader_durable(c, pending_set(c)));
     /* Under load the next rule would never reach the commit index unless we wait for it. */
     index = lower(index, leader_durable(c, &c->wanted));
@@ -620,20 +693,23 @@ cluster_lacks_voters(const struct cluster *c)
     return votes_quorum(c, &c->electors, vote) == 0;
 }
 
-/* If restarted voters cannot count without a stalled one, only an election can go on. */
-static bool
-needs_stalled_voter(const struct cluster *c)
+/* If our predecessor starved us too, all links may be as bad.  The lead then stays for a while. */
+bool
+leader_fails_majority(const struct cluster *c)
 {
-    uint32_t working = 0;
+    uint32_t servers = 0, starved = 0;
 
-    if (c->o.member_wait == CLUSTER_FOREVER || !cluster_lacks_voters(c))
+    if (c->o.majority == MAJORITY_UNREACHABLE)
+        return true;
+    if (c->role != CLUSTER_LEADER ||
+        (c->starved_at != 0 && c->now - c->starved_at < STARVED_LEASES * c->o.lock_lease))
         return false;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
-        struct cluster_vote v = vote_by_progress(c, i);
-
-        working += !v.lost_entries && cluster_same_directory(c->set.inc[i], v.inc);
+        servers += c->o.may_vote[i];
+        starved += c->o.may_vote[i] && i != c->o.node &&
+                   !(leader_hears(c, i) && members_keeps_up(c, i));
     }
-    return 2 * working > cluster_set_count(&c->set);
+    return 2 * starved > servers;
 }
 
 void
@@ -646,7 +722,7 @@ leader_tick(struct cluster *c, bool is_busy)
     if (c->yield_until != 0 && c->now >= c->yield_until)
         take_chain(c);
     proof = !c->by_votes && is_held_up(c) ? c->lock_proof : confirmed(c);
-    if (proof > c->confirmed_id && !(c->by_votes && needs_stalled_voter(c))) {
+    if (proof > c->confirmed_id) {
         c->confirmed_id = proof;
         c->confirmed_at = c->now;
     }
@@ -657,12 +733,15 @@ leader_tick(struct cluster *c, bool is_busy)
     if (c->role != CLUSTER_JOINING ? c->synced == c->log.last && !is_busy
                                    : cluster_set_is_empty(&c->set) && c->promise_seq == 0)
         c->working_at = c->now;
+    if (needs_pledges(c) != 0)
+        votes_note_stall(c);
+    /* Only an election can go on without a voter that is silent or lags. */
     if (c->by_votes &&
-        !cluster_is_able(c)) { /* only an election waits out silent voters */
+        (!cluster_is_able(c) || (needs_pledges(c) != 0 && votes_are_overdue(c)))) {
         step_follow(c, 0, CLUSTER_MAX);
         return;
     }
-    c->is_outvoted &= c->o.majority == MAJORITY_UNREACHABLE;
+    c->is_outvoted &= leader_fails_majority(c);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && c->now - c->peer[i].last_sent >= c->o.heartbeat)
             leader_send(c, i);

@@ -240,8 +240,7 @@ claim(struct cluster *c)
 static void
 answer_claim(struct cluster *c)
 {
-    c->is_outvoted |=
-        !c->by_votes && c->lock.for_majority && c->o.majority == MAJORITY_UNREACHABLE;
+    c->is_outvoted |= !c->by_votes && c->lock.for_majority && leader_fails_majority(c);
     if (!c->is_outvoted && !cluster_awaits_whole_log(c) &&
         c->now - c->working_at < c->o.stuck)
         lock_swap(c, &c->lock);
@@ -372,7 +371,7 @@ wants_read(const struct cluster *c)
     if (c->reads > 0 && cluster_needs_chain(c))
         return true;
     return c->now - c->read_at >=
-           (cluster_set_is_empty(&c->set) || c->o.majority == MAJORITY_UNREACHABLE
+           (cluster_set_is_empty(&c->set) || leader_fails_majority(c)
                 ? c->o.lock_lease / 2
                 : c->o.idle_read);
 }

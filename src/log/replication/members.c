@@ -32,13 +32,12 @@ has_restarted(const struct cluster *c, uint32_t i)
            cluster_same_directory(c->set.inc[i], c->peer[i].inc);
 }
 
-static bool
-has_settled(const struct cluster *c, uint32_t i)
+bool
+members_keeps_up(const struct cluster *c, uint32_t i)
 {
     const struct cluster_peer *p = &c->peer[i];
 
-    return p->kept_since != 0 && c->now - p->kept_since >= c->o.settle &&
-           c->now >= p->again;
+    return p->kept_since != 0 && c->now - p->kept_since >= c->o.settle;
 }
 
 static struct cluster_set
@@ -60,7 +59,8 @@ best_set(const struct cluster *c)
     }
     most = c->o.mode == CLUSTER_WAIT_ALL ? servers : higher(servers / 2 + 1, QUORUM_MIN);
     for (uint32_t i = 0; i < c->o.nodes && n < most; i++)
-        if (set.inc[i] == 0 && cluster_is_eligible(c, i) && has_settled(c, i)) {
+        if (set.inc[i] == 0 && cluster_is_eligible(c, i) && members_keeps_up(c, i) &&
+            c->now >= c->peer[i].again) {
             set.inc[i] = c->peer[i].inc;
             n++;
         }

@@ -25,6 +25,7 @@
  * Under the rule `votes`, these replace (2), (4) and (5):
  *  (7) Every committed entry is on a majority of the voters. A quorum is a majority of the
  *      listed processes, or all listed directories. A winner with less jumps its revisions.
+ *      Each process of the committing quorum has the entry, or has pledged to vote as if it had.
  *  (8) Only committed entries are uploaded, so the chain is a prefix of every leader's log.
  *  (9) While one server may take the lock, no open log can commit. The rule ends only after a
  *      committed closing entry, and a winner whose log is not open swaps the lock first.
@@ -164,7 +165,7 @@ struct cluster_msg {
 
     /* ACK */
     bool matched;   /* true: synced up to `index`; false: resend after `index` */
-    uint64_t index; /* READ_OK: the index to wait for */
+    uint64_t index; /* READ_OK: the index to wait for; APPEND: one to pledge, or 0 */
     uint64_t end;   /* of the sender's log */
     bool compares;  /* it has the next four fields and knows PULL; t4 0.3.0 does not */
     bool is_fetching, lost_entries;
@@ -172,6 +173,7 @@ struct cluster_msg {
     uint64_t synced, synced_term; /* its last durable entry */
 
     bool is_preparing; /* after `prepare`: it has not read the lock yet */
+    bool can_pledge;   /* `id` is what it has pledged in this term; t4 0.5.0 cannot */
 
     /*
      * ACK: the sender led the previous term, and stepped down with a log that ended at `end`.
@@ -309,6 +311,7 @@ struct cluster_answer {
 struct cluster_peer {
     uint64_t inc;               /* the incarnation that the other fields describe */
     uint64_t match, sent;       /* acknowledged; sent at least once */
+    uint64_t pledged;           /* it votes as if it had our log up to here */
     uint64_t paused_at;         /* no entries are sent until it acknowledges this one */
     uint64_t seq, match_seq;    /* last acknowledged; last sent when `match` grew */
     uint64_t rewound_seq;       /* last sent when `sent` went back */
@@ -316,7 +319,7 @@ struct cluster_peer {
     uint64_t kept_since, again; /* since when it keeps up; when it may rejoin */
     uint64_t last_sent, told;   /* told: the commit index in the last message */
     uint32_t flaps;
-    bool abstains, reset, lost_entries, wants_votes, needs_lock;
+    bool abstains, reset, lost_entries, wants_votes, needs_lock, can_pledge;
     bool was_invited; /* in this handover */
     bool is_preparing;
     struct cluster_answer answer;
@@ -375,8 +378,9 @@ struct cluster {
     uint64_t patience; /* the election timeout, with jitter */
     uint64_t matched;  /* the log is the leader's up to here */
     uint64_t seq;
-    bool look;        /* read the lock without waiting for the timeout */
-    uint64_t invited; /* the leader of this term asked us to take over */
+    uint64_t starved_at; /* of the last heartbeat that was no service; 0: served since */
+    bool look;           /* read the lock without waiting for the timeout */
+    uint64_t invited;    /* the leader of this term asked us to take over */
     bool inviter_abstains, inviter_yields;
     bool is_preparing;
     uint64_t suspect; /* the directory of the leader that we presume gone */
@@ -414,7 +418,7 @@ struct cluster {
     struct cluster_voters next; /* with `has_next`: after ACT_VOTERS, not logged yet */
     bool has_next;
     bool by_votes;              /* this leader's rule */
-    bool trusts_disks;          /* it campaigns, or has won, without a quorum */
+    bool trusts_disks;          /* it campaigns, or has won, with a jump of revisions */
     struct cluster_set trusted; /* the processes that it then relies on */
     uint64_t needed_until;      /* it has lately refused a candidate with a worse log */
     struct cluster_poll trial, ballot;
@@ -426,8 +430,12 @@ struct cluster {
         uint32_t to;
     } owed; /* a vote that waits for our promise to be durable */
     struct {
+        uint64_t term, index;
+    } pledge; /* we elect no log that ends before this entry (7) */
+    struct {
         uint64_t since, seen, outdone_until;
-    } waiting; /* for silent voters */
+        uint64_t stalled_at; /* when a leader first asked for pledges, or 0 */
+    } waiting; /* for silent or lagging voters; only a commit or a jump ends it */
     struct {
         enum cluster_switch phase;
         uint64_t since, again;
@@ -442,7 +450,7 @@ struct cluster {
     uint64_t round,
         lock_proof; /* ids: first of the newest round; read that showed our term */
     uint64_t confirmed_id, confirmed_at, working_at;
-    bool is_outvoted; /* a majority that it cannot reach has claimed the lock */
+    bool is_outvoted; /* a majority that it cannot serve has claimed the lock */
     struct cluster_peer peer[CLUSTER_MAX];
     struct cluster_read read[CLUSTER_READS];
     uint32_t reads;
@@ -494,7 +502,7 @@ void cluster_set_voters(struct cluster *c, const struct cluster_voters *list);
 bool cluster_has_votes(const struct cluster *c);
 /* Whether this server is a voter, but its process does not count yet. */
 bool cluster_awaits_naming(const struct cluster *c);
-/* Whether this candidate waits out `member_wait`. */
+/* Whether this follower waits out `member_wait`. */
 bool cluster_awaits_voters(const struct cluster *c);
 /* Whether this leader cannot commit, because too few voters sync its entries. */
 bool cluster_lacks_voters(const struct cluster *c);
@@ -508,7 +516,7 @@ bool cluster_accepts(const struct cluster *c);
 /* Restarts the election timer. Safety never depends on that timer. */
 void cluster_defer_election(struct cluster *c);
 
-/* Whether this server follows, and has heard no able leader for an election timeout. */
+/* Whether this server follows, and no leader has served it for an election timeout. */
 bool cluster_is_leaderless(const struct cluster *c);
 
 /* False if this leader has lately been unable to confirm its term, or to sync its log. */

@@ -81,6 +81,8 @@ void leader_rule(struct cluster *c, const struct cluster_set *set);
 void leader_send(struct cluster *c, uint32_t to);
 void leader_broadcast(struct cluster *c);
 bool leader_hears(const struct cluster *c, uint32_t peer);
+/* Whether most servers are out of this leader's reach, or do not keep up with it. */
+bool leader_fails_majority(const struct cluster *c);
 /* The newest entry that is in the chain, or synced on all of this set. */
 uint64_t leader_durable(const struct cluster *c, const struct cluster_set *s);
 void leader_progress(struct cluster *c);
@@ -97,6 +99,12 @@ void compare_progress(struct cluster *c);
 /* The highest value that a quorum of this list has reached, or 0. */
 uint64_t votes_quorum(const struct cluster *c, const struct cluster_voters *v,
                       const struct cluster_vote *vote);
+/* Whether this leader hears a voter's process that does not count yet. */
+bool votes_await_naming(const struct cluster *c);
+/* Most disks have an entry, but the leader lacks a quorum to commit it. */
+void votes_note_stall(struct cluster *c);
+/* Whether that has outlasted `member_wait`, under any number of leaders. */
+bool votes_are_overdue(const struct cluster *c);
 /* Whether this lock shows that the votes of that epoch have ended. */
 bool votes_are_over(const struct cluster_lock *l, uint64_t epoch);
 /* Whether this follower must be elected by votes, and so may not simply take the lock. */
@@ -120,6 +128,8 @@ void voters_progress(struct cluster *c);
 void voters_on_swap(struct cluster *c);
 
 /* members.c */
+/* Whether this peer has kept up for a while, as far as we have heard. */
+bool members_keeps_up(const struct cluster *c, uint32_t peer);
 void members_choose(struct cluster *c);
 void members_hand_over(struct cluster *c);
 /* Whether a successor with this leader's log needs nothing from the store. */

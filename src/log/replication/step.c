@@ -127,8 +127,10 @@ void
 step_commit(struct cluster *c, uint64_t index)
 {
     CHECK(index <= c->log.last); /* (2) */
-    if (index > c->commit)
-        step_action(c, ACT_COMMIT)->index = c->commit = index;
+    if (index <= c->commit)
+        return;
+    step_action(c, ACT_COMMIT)->index = c->commit = index;
+    c->waiting.since = 0;
 }
 
 void

@@ -105,6 +105,20 @@ cluster_awaits_naming(const struct cluster *c)
            !counts_as_process(c, &c->voters, c->o.node, c->inc);
 }
 
+bool
+votes_await_naming(const struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->o.nodes && c->by_votes; i++) {
+        uint64_t inc = i == c->o.node ? c->inc : c->peer[i].inc;
+
+        if ((i == c->o.node || leader_hears(c, i)) &&
+            cluster_same_directory(c->electors.set.inc[i], inc) &&
+            !counts_as_process(c, &c->electors, i, inc))
+            return true;
+    }
+    return false;
+}
+
 /* --- voting ------------------------------------------------------------------------- */
 
 /* A checkpoint does not record that term, but every term of voters begins with a list. */
@@ -115,10 +129,17 @@ last_term(const struct cluster *c)
 }
 
 static bool
+breaks_pledge(const struct cluster *c, uint64_t term, uint64_t last)
+{
+    return term != c->pledge.term ? term < c->pledge.term : last < c->pledge.index;
+}
+
+static bool
 has_better_log(const struct cluster *c, const struct cluster_msg *m)
 {
-    return m->prev_term != last_term(c) ? m->prev_term < last_term(c)
-                                        : m->end < c->log.last;
+    return breaks_pledge(c, m->prev_term, m->end) ||
+           (m->prev_term != last_term(c) ? m->prev_term < last_term(c)
+                                         : m->end < c->log.last);
 }
 
 static struct cluster_msg *
@@ -212,6 +233,9 @@ campaign(struct cluster *c, bool trusts_disks)
     uint64_t term = higher(higher(c->promise, c->outbid), c->lock.term) + 1;
     uint64_t heard = c->heard;
 
+    /* Its trials still wake a server that has the entry, but is outside its own list. */
+    if (breaks_pledge(c, last_term(c), c->log.last))
+        return;
     if (trusts_disks)
         term += TERM_GAP + step_random_below(c, 64 * TERM_GAP);
     step_follow(c, 0, CLUSTER_MAX);
@@ -234,7 +258,7 @@ votes_on_invitation(struct cluster *c)
 void
 votes_won(struct cluster *c)
 {
-    c->trusts_disks = support_of(c, &c->ballot) != SUPPORT_QUORUM;
+    c->trusts_disks |= support_of(c, &c->ballot) != SUPPORT_QUORUM;
     /* Its jump of revisions pays for counting these processes at once. */
     for (uint32_t i = 0; i < c->o.nodes && c->trusts_disks; i++)
         if (cluster_same_directory(c->electors.set.inc[i], c->ballot.vote[i].inc)) {
@@ -242,7 +266,8 @@ votes_won(struct cluster *c)
             c->electors.since[i] = 0;
         }
     c->swap.open = false;
-    c->waiting.since = 0;
+    if (c->trusts_disks)
+        c->waiting.since = 0;
     leader_elected(c);
 }
 
@@ -256,6 +281,10 @@ count_ballot(struct cluster *c)
             (c->trusts_disks ? SUPPORT_MOST_DISKS : SUPPORT_QUORUM))
         return;
     CHECK(c->role == CLUSTER_FOLLOWER && !c->fetching);
+    /* The first majority to answer may include a voter that cannot commit. */
+    for (uint32_t i = 0; i < c->o.nodes && c->trusts_disks; i++)
+        if (c->ballot.vote[i].inc != c->trusted.inc[i])
+            return;
     if (c->lock.term >= c->promise || votes_are_over(&c->lock, c->electors.epoch))
         return;
     if (c->electors.is_open) {
@@ -266,35 +295,75 @@ count_ballot(struct cluster *c)
     }
 }
 
+static bool
+is_waiting(const struct cluster *c)
+{
+    return c->waiting.since != 0 && c->now - c->waiting.seen < c->o.stuck;
+}
+
 bool
 cluster_awaits_voters(const struct cluster *c)
 {
-    return c->role == CLUSTER_FOLLOWER && c->waiting.since != 0 &&
-           c->now - c->waiting.seen < c->o.stuck;
+    return c->role == CLUSTER_FOLLOWER && is_waiting(c);
+}
+
+static void
+keep_waiting(struct cluster *c)
+{
+    if (!is_waiting(c)) {
+        c->waiting.since = c->now;
+        c->waiting.stalled_at = 0;
+    }
+    c->waiting.seen = c->now;
+}
+
+void
+votes_note_stall(struct cluster *c)
+{
+    keep_waiting(c);
+    if (c->waiting.stalled_at == 0)
+        c->waiting.stalled_at = c->now;
+}
+
+/* However short the wait is, a voter that is merely slow must not cause a jump. */
+bool
+votes_are_overdue(const struct cluster *c)
+{
+    return is_waiting(c) && c->waiting.stalled_at != 0 &&
+           c->now - higher(c->waiting.since, c->waiting.stalled_at) >=
+               higher(c->o.member_wait, c->o.stuck);
 }
 
 /* Most directories support us, but their processes are new, and the rest is silent. */
 static bool
-has_waited(struct cluster *c)
+has_waited(const struct cluster *c)
 {
-    uint64_t waited;
+    uint64_t waited = c->now - c->waiting.since;
 
-    if (!cluster_awaits_voters(c))
-        c->waiting.since = c->now;
-    c->waiting.seen = c->now;
-    waited = c->now - c->waiting.since;
     /* A server with a better log goes first, if it can. */
     return waited >= c->o.member_wait &&
            (c->now >= c->waiting.outdone_until || waited - c->o.member_wait >= c->o.able);
 }
 
+/*
+ * A quorum that could not commit for a whole wait is no better than most disks.  We trust those
+ * only when the trial `has_ended`, so that the jump names every voter that answers.
+ */
 static void
-count_trial(struct cluster *c)
+count_trial(struct cluster *c, bool has_ended)
 {
     enum support support = support_of(c, &c->trial);
 
-    if (support > SUPPORT_MOST_DISKS || (support == SUPPORT_MOST_DISKS && has_waited(c)))
+    if (c->trial.id == 0 || support == SUPPORT_NONE ||
+        (!c->electors.is_open && c->swap.open))
+        return;
+    if (support > SUPPORT_MOST_DISKS && !votes_are_overdue(c)) {
         campaign(c, support != SUPPORT_QUORUM);
+        return;
+    }
+    keep_waiting(c);
+    if (has_ended && has_waited(c))
+        campaign(c, true);
 }
 
 void
@@ -315,8 +384,8 @@ votes_on_vote(struct cluster *c, const struct cluster_msg *m)
     poll->vote[m->from] = (struct cluster_vote){m->inc, 1, m->lost_entries};
     if (poll == &c->ballot)
         count_ballot(c);
-    else if (c->electors.is_open || !c->swap.open)
-        count_trial(c);
+    else
+        count_trial(c, false);
 }
 
 void
@@ -340,6 +409,9 @@ votes_tick(struct cluster *c)
     if (!prepare(c))
         return;
     if ((c->full || c->o.replica || !is_listed(c)) && c->now - c->heard < 2 * c->patience)
+        return;
+    count_trial(c, true);
+    if (c->promise_seq != 0) /* it has just begun to campaign */
         return;
     c->trial_at = c->now + c->o.drop / 2 + step_random_below(c, c->o.jitter);
     ask_all(c, &c->trial, 0);
