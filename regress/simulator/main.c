@@ -154,7 +154,7 @@ inject_fault(void)
     case 25: narrow_links_to(k, chance(500) ? 0 : random_below(100 * MS)); break;
     case 26:
         for (int to = 0; to < S.nodes; to++)
-            S.link[i][to].loses_entries = true;
+            lose_entries(i, to);
         break;
     default: node_start(i);
     }

@@ -463,6 +463,8 @@ restart_beside_laggard(uint64_t entry_cost, bool never_pledges)
     if (restarts & 2)
         node_kill(b);
     sim_run(random_below(SEC));
+    /* Otherwise they would send a copy of their state, which needs no link here. */
+    S.n[a].disk.applied = S.n[b].disk.applied = 0;
     node_start(a);
     node_start(b);
 }
@@ -485,6 +487,8 @@ old_voter_loses_entries(uint64_t seed)
 {
     voters_of(seed, 3);
     restart_beside_laggard(0, true);
+    for (int i = 0; i < 3 * 3 && seed % 2; i++) /* it then answers in every election */
+        S.link[i / 3][i % 3].reconnect = 0;
     expect_write_within(S.member_wait + 7 * SEC);
     finish();
 }
@@ -515,7 +519,7 @@ restart_three_of_five(uint64_t seed)
 static void
 hang_one_follower(int writer)
 {
-    S.n[(writer + 1) % 3].hangs = true;
+    S.n[(writer + 1) % 3].hangs = S.n[(writer + 1) % 3].never_pledges = true;
     S.on_list = NULL;
 }
 

@@ -137,7 +137,7 @@ MUTANTS = {
     "wait-for-a-hung-voter": ("leader.c", "&& votes_are_overdue(c)", "&& false"),
     "each-leader-restarts-the-wait": ("votes.c", "if (c->trusts_disks) c->waiting.since = 0;", "c->waiting.since = 0;"),
     "a-laggard-completes-the-quorum": ("votes.c", "&& !votes_are_overdue(c)", ""),
-    "trust-the-first-majority": ("votes.c", "c->ballot.vote[i].inc != c->trusted.inc[i]", "false"),
+    "trust-the-first-majority": ("votes.c", "c->ballot.vote[i].inc == 0", "false"),
     "shut-out-a-late-voter": ("leader.c", "c->now - p->kept >= c->o.able", "false"),
     "never-ask-for-pledges": ("leader.c", "m->index = needs_pledges(c);", ""),
     "the-backlog-goes-first": ("leader.c", "&& !keeps_link_free(c, to)", ""),

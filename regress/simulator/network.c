@@ -8,8 +8,6 @@
 
 #include "world_int.h"
 
-#define RECONNECT (3 * SEC) /* as in api/peer */
-
 static uint64_t
 travel(void)
 {
@@ -36,11 +34,14 @@ limit_to_one_term(const struct image *f, struct cluster_msg *m)
 static uint64_t
 occupy(struct link *l, uint64_t entries)
 {
-    if (l->busy_until <= S.now)
-        l->busy_until = S.now + (l->loses_entries && entries > 0 ? RECONNECT : 0);
-    if (l->loses_entries)
-        return l->busy_until > S.now ? 0 : S.now;
-    return l->busy_until += entries * l->entry_cost;
+    if (l->loses_entries && l->busy_until > S.now)
+        return 0;
+    if (l->busy_until < S.now)
+        l->busy_until = S.now;
+    if (!l->loses_entries || entries <= 1)
+        return l->busy_until += entries * l->entry_cost;
+    l->busy_until += l->reconnect;
+    return 0;
 }
 
 void

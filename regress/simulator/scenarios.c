@@ -587,7 +587,7 @@ leader_loses_entries(uint64_t seed)
     cluster_of(seed, seed % 2 ? 3 : 5);
     watched = leader();
     for (int i = 0; i < S.nodes; i++)
-        S.link[watched][i].loses_entries = true;
+        lose_entries(watched, i);
     if (!sim_until(watched_is_replaced, 15 * SEC))
         sim_fail("the majority gets no entries, but does not take over");
     expect_write_within(2 * SEC);

@@ -42,6 +42,7 @@ void cluster_of(uint64_t seed, int n);
 /* Measures the time until the next write, and fails after `limit`. */
 void expect_write_within(uint64_t limit);
 void expect_no_writes(uint64_t time);
+void lose_entries(int from, int to);
 /* Each entry for server `to` takes that long. 0: entries are lost. */
 void narrow_links_to(int to, uint64_t entry_cost);
 void finish(void);

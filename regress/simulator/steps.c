@@ -112,13 +112,22 @@ expect_no_writes(uint64_t time)
         sim_fail("a write was acknowledged");
 }
 
+/* A large entry is on its way. After 3 s, api/peer gives the connection up. */
+void
+lose_entries(int from, int to)
+{
+    S.link[from][to] = (struct link){
+        .loses_entries = true, .reconnect = 3 * SEC, .busy_until = S.now + 3 * SEC};
+}
+
 void
 narrow_links_to(int to, uint64_t entry_cost)
 {
-    for (int i = 0; i < NODES_MAX; i++) {
-        S.link[i][to].loses_entries = entry_cost == 0;
-        S.link[i][to].entry_cost = entry_cost;
-    }
+    for (int i = 0; i < NODES_MAX; i++)
+        if (entry_cost == 0)
+            lose_entries(i, to);
+        else
+            S.link[i][to] = (struct link){.entry_cost = entry_cost};
 }
 
 void

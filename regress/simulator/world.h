@@ -93,7 +93,8 @@ struct node {
 
 /* One direction of a TCP connection on which entries hold up all that follows them. */
 struct link {
-    bool loses_entries;  /* as with a wrong MTU: nothing arrives until a new connection */
+    bool loses_entries;  /* several in one message, as with a wrong MTU */
+    uint64_t reconnect;  /* nothing arrives for that long afterwards */
     uint64_t entry_cost; /* the time that each entry takes */
     uint64_t busy_until;
 };

@@ -283,7 +283,7 @@ count_ballot(struct cluster *c)
     CHECK(c->role == CLUSTER_FOLLOWER && !c->fetching);
     /* The first majority to answer may include a voter that cannot commit. */
     for (uint32_t i = 0; i < c->o.nodes && c->trusts_disks; i++)
-        if (c->ballot.vote[i].inc != c->trusted.inc[i])
+        if (c->trusted.inc[i] != 0 && c->ballot.vote[i].inc == 0)
             return;
     if (c->lock.term >= c->promise || votes_are_over(&c->lock, c->electors.epoch))
         return;
