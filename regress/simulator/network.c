@@ -73,6 +73,7 @@ send_message(int i, const struct cluster_msg *m)
         size += sizeof(p.e[0]) * (p.m.last - m->prev);
     }
     left = occupy(&S.link[i][to], p.m.last - m->prev);
+    p.queued_at = left > S.now ? S.now : 0;
     while (left != 0 && copies-- > 0)
         event_add((struct event){.at = left + travel() + S.slow[i][to],
                                  .kind = E_MESSAGE,

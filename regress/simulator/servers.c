@@ -525,6 +525,8 @@ at_server(struct event *e)
     case E_MESSAGE: {
         struct packet *p = e->data;
 
+        if (p->queued_at != 0 && p->queued_at <= S.healed_at)
+            break;
         /* As node/member.c does. */
         if (p->generation != n->file.generation && p->m.kind == MSG_APPEND &&
             (p->m.commit > 0 || p->m.last > 0)) {

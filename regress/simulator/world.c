@@ -124,6 +124,7 @@ heal(void)
     memset(S.cut, 0, sizeof(S.cut));
     memset(S.slow, 0, sizeof(S.slow));
     memset(S.link, 0, sizeof(S.link));
+    S.healed_at = S.now;
     S.lose = S.twice = S.late = 0;
     S.store_lose = S.store_late = S.store_twice = S.store_error = 0;
     S.store_down = false;

@@ -107,6 +107,7 @@ struct sim {
     bool cut[NODES_MAX][NODES_MAX];      /* from, to */
     uint64_t slow[NODES_MAX][NODES_MAX]; /* extra latency */
     struct link link[NODES_MAX][NODES_MAX];
+    uint64_t healed_at;         /* what was then queued on a slow link is lost */
     uint32_t lose, twice, late; /* messages, in thousandths */
     uint64_t hold;              /* delays the next swap that changes the set */
     int held;                   /* the server that sent the delayed swap; -1: none yet */

@@ -45,6 +45,7 @@ struct event {
 struct packet {
     struct cluster_msg m;
     uint64_t generation;
+    uint64_t queued_at; /* on a slow link, or 0 */
     struct entry e[64];
 };
 
