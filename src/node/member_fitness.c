@@ -17,9 +17,9 @@
 #include "node/lead_int.h"
 #include "node/member_int.h"
 
-#define LACKING_US 2000000u /* until keys that cannot be fetched count as trouble */
+#define LACKING_US 2000000u     /* until keys that cannot be fetched count as trouble */
 #define STALLED_MIN_US 5000000u /* a short election timeout makes no disk faster */
-#define APPLY_PATIENCE 6u /* see member_watch_progress() */
+#define APPLY_PATIENCE 6u       /* see member_watch_progress() */
 #define TEST_EVERY_US 3000000u
 #define TEST_TIMEOUT_NS (2 * SECOND)
 /* At the end of an outage, one server may pass a test before another does. */
@@ -39,9 +39,9 @@ member_test_write(struct member *m)
     snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64,
              m->core->identity.member_id);
     put.key = slice_str(key);
-    status = object_put(store, &put, TEST_TIMEOUT_NS, NULL, NULL);
+    status = object_put(store, &put, OBJECT_ONCE(TEST_TIMEOUT_NS), NULL, NULL);
     if (status == T4_OK)
-        object_remove(store, &put.key, 1, TEST_TIMEOUT_NS, NULL);
+        object_remove(store, &put.key, 1, OBJECT_ONCE(TEST_TIMEOUT_NS), NULL);
     return status;
 }
 
@@ -111,8 +111,8 @@ member_watch_progress(struct member *m, const struct disk_view *disk)
         passed /= APPLY_PATIENCE;
     if (c->role != CLUSTER_FOLLOWER)
         m->leader_commit = 0;
-    if (c->role == CLUSTER_FOLLOWER && progress == m->progress && now >= c->allowed_until &&
-        (m->leader_commit > applied || disk->trouble != NULL))
+    if (c->role == CLUSTER_FOLLOWER && progress == m->progress &&
+        now >= c->allowed_until && (m->leader_commit > applied || disk->trouble != NULL))
         m->stalled_for += passed;
     else
         m->stalled_for = 0;

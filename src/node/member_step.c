@@ -434,7 +434,7 @@ member_update_view(struct member *m)
     const struct cluster *c = &m->machine;
     bool leads = c->role != CLUSTER_FOLLOWER && cluster_is_able(c), is_ready;
     bool follows = c->role == CLUSTER_FOLLOWER && c->leader < CLUSTER_MAX &&
-                   m->heard_term == c->term &&
+                   m->heard_term == c->term && c->starved_at == 0 &&
                    (c->now - m->heard_at < c->o.wait || c->now < c->allowed_until);
     uint64_t leader = 0;
 

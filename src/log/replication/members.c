@@ -34,13 +34,12 @@ has_restarted(const struct cluster *c, uint32_t i)
            cluster_same_directory(c->set.inc[i], c->peer[i].inc);
 }
 
-static bool
-has_settled(const struct cluster *c, uint32_t i)
+bool
+members_keeps_up(const struct cluster *c, uint32_t i)
 {
     const struct cluster_peer *p = &c->peer[i];
 
-    return p->kept_since != 0 && c->now - p->kept_since >= c->o.settle &&
-           c->now >= p->again;
+    return p->kept_since != 0 && c->now - p->kept_since >= c->o.settle;
 }
 
 static bool
@@ -52,7 +51,8 @@ keeps_place(const struct cluster *c, uint32_t i)
 static bool
 may_join(const struct cluster *c, uint32_t i)
 {
-    return cluster_is_eligible(c, i) && has_settled(c, i);
+    return cluster_is_eligible(c, i) && members_keeps_up(c, i) &&
+           c->now >= c->peer[i].again;
 }
 
 static bool
