@@ -557,6 +557,24 @@ def new_disks(d):
     yield done.returncode == 0 and "later writes" in done.stdout, "disks that have never had a leader do not vouch for the last writes", done
 
 
+@case("lock")
+def reseeded_from_follower(d):
+    east = d.world.primary
+
+    def lock_counter(machine):
+        return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
+
+    os.unlink(path_of(east.store) + "/leader-lock")
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")  # its counter comes from the clock
+    d.must("the new counter", lambda: serves(d, east.machines[0]) and max(map(lock_counter, east.machines)) > 1 << 40)
+    east.kill()
+    empty(path_of(east.store))
+    donor, east.store = min(east.machines, key=lock_counter), east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + donor.disk.path, "--to=" + east.store)
+    d.operator.follow_plan()
+    yield all(serves(d, machine) for machine in east.machines), "a disk that would refuse the new store is replaced"
+
+
 @case("single", hosted="fleet")
 def fleet(d):
     east = d.world.primary

@@ -168,6 +168,35 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
     give_up_other_primaries(i, keep);
 }
 
+/*
+ * A re-seed raises the counters only above those that its own disks have seen.  A start on a disk
+ * that has seen higher ones would take the new store for an old one.
+ */
+static bool
+remembers_too_much(const struct found_copy *c, const struct found_copy *store)
+{
+    const struct found_database *own = own_database(c), *stored = own_database(store);
+
+    if (c->kind != KIND_DIRECTORY || c->is_running || !has_outlived(store, c))
+        return false;
+    EACH_DATABASE (d, c)
+        if (database_counts(d) && !database_contains(copy_find(store, d->name), d))
+            return false;
+    return own->lock_counter > stored->lock_counter ||
+           own->manifest_counter > stored->manifest_counter;
+}
+
+static void
+give_up_refused_directories(const struct inventory *i)
+{
+    EACH_COPY (store, i)
+        EACH_COPY (c, i)
+            if (is_writable_store(i, store) && copy_role(i, c) != STORE_IS_STANDBY &&
+                (c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&
+                remembers_too_much(c, store))
+                set_standing(c, STANDING_GIVEN_UP);
+}
+
 /* --- forks -------------------------------------------------------------------------- */
 
 /* Among equal copies. */
@@ -300,6 +329,8 @@ standing_judge(struct recovery_plan *p, const struct found_copy *keep)
         apply_choice(i, keep);
     apply_promotions(i, keep);
     find_choices(p);
+    if (p->choices.len == 0)
+        give_up_refused_directories(i);
 }
 
 /* --- in words ----------------------------------------------------------------------- */
