@@ -127,7 +127,7 @@ static bool
 keeps_link_free(const struct cluster *c, uint32_t to)
 {
     uint64_t sent = c->peer[to].sent;
-    uint32_t ahead = c->set.inc[c->o.node] != 0;
+    uint32_t ahead = cluster_same_directory(c->set.inc[c->o.node], c->inc);
 
     if (sent >= higher(c->commit, c->base - 1) || c->set.inc[to] == 0 ||
         !c->peer[to].can_pledge || !votes_await_naming(c))
