@@ -55,6 +55,20 @@ leader_is_slow(uint64_t seed)
 }
 
 static void
+leading_is_slow(uint64_t seed)
+{
+    healthy_cluster(seed);
+    for (int step = 0; step < 400; step++) {
+        for (int i = 0; i < 3; i++)
+            S.n[i].sync_cost = i == leader() ? 200 * MS : 2 * MS;
+        sim_run(100 * MS);
+    }
+    if (S.leaders > 1)
+        sim_fail("the lead goes round, and takes its slowness with it");
+    finish();
+}
+
+static void
 leader_hangs(uint64_t seed)
 {
     healthy_cluster(seed);
@@ -152,6 +166,7 @@ long_write(uint64_t seed)
     sim_run(SEC);
     S.swaps = 0;
     node_announce_long_write(leader(), 5 * SEC);
+    node_announce_long_write(leader(), 100 * MS); /* a shorter one follows it */
     node_pause(leader(), 3 * SEC);
     S.quiet = false;
     expect_same_leader(10 * SEC);
@@ -165,6 +180,7 @@ long_write(uint64_t seed)
 
 const struct scenario SICK_SCENARIOS[] = {
     {"leader-is-slow", leader_is_slow},
+    {"leading-is-slow", leading_is_slow},
     {"leader-hangs", leader_hangs},
     {"follower-is-slow", follower_is_slow},
     {"slow-follower-is-needed", slow_follower_is_needed},

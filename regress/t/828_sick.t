@@ -66,8 +66,15 @@ def refusing_bucket(cluster, _disks, elections):
     tap.equal(stored.header.raft_term, term + 1, "it moves straight to the one server that can upload")
 
 
+def hanging_bucket(cluster, _disks, _elections):
+    a, b, c = cluster.settle()
+    a.store.control("hold any *")
+    write_until("the handover", b, lambda: b.leads() or c.leads())
+    tap.ok("only it cannot write to the object store" in a.log(), "a leader whose requests to the bucket hang hands over too")
+
+
 def play(part, elections):
-    with Cluster("--election-timeout=60000", "--elections=" + elections, "--upload-max-age=200ms") as cluster:
+    with Cluster("--election-timeout=60000", "--elections=" + elections, "--upload-max-age=200ms", "--object-store-timeout=2s") as cluster:
         disks = {server: Disk(server) for server in [cluster.add() for _ in range(3)]}
         for server in disks:
             server.start(wait=False)
@@ -75,7 +82,8 @@ def play(part, elections):
         part(cluster, disks, elections)
 
 
-with ThreadPoolExecutor(4) as pool:
-    for story in [pool.submit(play, part, elections) for part in (slow_disks, refusing_bucket) for elections in ("lock", "majority")]:
+STORIES = [(part, elections) for part in (slow_disks, refusing_bucket) for elections in ("lock", "majority")] + [(hanging_bucket, "lock")]
+with ThreadPoolExecutor(len(STORIES)) as pool:
+    for story in [pool.submit(play, *row) for row in STORIES]:
         story.result()
 tap.done()

@@ -179,9 +179,9 @@ t4_status identity_write(struct core *c, struct error *error);
 t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
 /* Brings the directory's files up to date after a successful start. */
 t4_status identity_upgrade(struct core *c, struct error *error);
-/* Records that the log may lack committed entries, until it has caught up with a leader. */
-t4_status identity_note_incomplete(struct core *c, struct error *error);
-/* The same for a directory that has lost entries; it also takes a new incarnation. */
+/* Records that the log is new.  Until it has caught up, it vouches for nothing in a re-seed. */
+t4_status identity_note_new_log(struct core *c, struct error *error);
+/* Records that the directory has lost entries, and takes a new incarnation. */
 t4_status identity_renew(struct core *c, struct error *error);
 /* True from then until the next function has run, also across restarts. */
 bool identity_has_lost_entries(struct core *c);

@@ -214,20 +214,27 @@ incomplete_text(void *arg, const struct env_stat *st, struct buffer *out)
 {
     (void)arg, (void)st;
     buffer_printf(out,
-                  "The log may lack entries, and has not caught up with a leader yet.\n");
+                  "The log has lost entries, and no leader has restored them yet.\n");
+}
+
+static void
+new_text(void *arg, const struct env_stat *st, struct buffer *out)
+{
+    (void)arg, (void)st;
+    buffer_printf(out, "The log is new, and has not caught up with a leader yet.\n");
 }
 
 t4_status
-identity_note_incomplete(struct core *c, struct error *error)
+identity_note_new_log(struct core *c, struct error *error)
 {
-    return env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE, incomplete_text,
-                            NULL, error);
+    return env_replace_file(c->options.env, c->data_dir, WAL_NEW, new_text, NULL, error);
 }
 
 t4_status
 identity_renew(struct core *c, struct error *error)
 {
-    t4_status status = identity_note_incomplete(c, error);
+    t4_status status = env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE,
+                                        incomplete_text, NULL, error);
 
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",
@@ -252,12 +259,16 @@ void
 identity_record_catching_up(struct core *c, uint64_t incarnation)
 {
     struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, WAL_INCOMPLETE);
+    static const char *const notes[] = {WAL_INCOMPLETE, WAL_NEW};
 
-    /* If a power failure brought the file back, a whole log would count as a second bad one. */
-    if (env->unlink(env->state, path, NULL) == T4_OK)
-        env->sync_dir(env->state, c->data_dir, NULL);
-    mem_free(path);
+    for (size_t i = 0; i < sizeof notes / sizeof *notes; i++) {
+        char *path = env_path(c->data_dir, notes[i]);
+
+        /* If a power failure brought the file back, a whole log would count as a bad one. */
+        if (env->unlink(env->state, path, NULL) == T4_OK)
+            env->sync_dir(env->state, c->data_dir, NULL);
+        mem_free(path);
+    }
     if (c->identity.format <= DATA_FORMAT_MEMBERS) {
         c->identity.process = incarnation;
         identity_write(c, &(struct error){0});

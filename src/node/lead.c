@@ -826,7 +826,7 @@ lead_identify(struct lead *l, struct error *error)
             status = create_store(l, &ids, &there, error);
         else if (status == T4_OK && o->clustered && o->guest == NULL)
             /* It may replace a lost disk, whose last writes the store lacks. */
-            status = identity_note_incomplete(l->core, error);
+            status = identity_note_new_log(l->core, error);
         if (status != T4_OK)
             return status;
         if (there.found) {

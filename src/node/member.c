@@ -472,7 +472,7 @@ on_timer(struct timer *t)
     struct member *m = container_of(t, struct member, timer);
     uint64_t now = core_now(m->core), interval;
     bool is_due = keeper_tick(m->keeper, now), has_changed, has_led, is_comparing;
-    bool cannot_fetch = m->core->leading && filling_fails(m->lead->filling, NULL, 0);
+    bool cannot_fetch = m->ticked_as_leader && filling_fails(m->lead->filling, NULL, 0);
     struct disk_view disk;
 
     limits_look_at_disk(m->limits, &disk);
@@ -485,6 +485,7 @@ on_timer(struct timer *t)
     tick(m, cannot_fetch);
     interval = tick_period(m);
     is_comparing = m->machine.role == CLUSTER_COMPARING;
+    m->ticked_as_leader = member_leads(m);
     has_led = is_due && m->applied != m->ticked_index && member_leads(m);
     if (is_due)
         m->ticked_index = m->applied;
@@ -840,6 +841,7 @@ member_new(struct node *n)
     timer_init(&m->timer, on_timer);
     lazy_init(&m->reader.thread);
     lazy_init(&m->swapper.thread);
+    lazy_init(&m->fitness.tester);
     return m;
 }
 
@@ -870,6 +872,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     m->said.complain_ns = core_now(m->core) + COMPLAIN_NS;
     lazy_start(&m->reader.thread, "t4-lock", member_lock_turn, &m->reader);
     lazy_start(&m->swapper.thread, "t4-lock", member_lock_turn, &m->swapper);
+    lazy_start(&m->fitness.tester, "t4-lock", member_test_store, m);
 
     mutex_lock(&m->lock);
     m->options = *o;
@@ -904,6 +907,7 @@ member_stop(struct member *m)
     timer_stop(&m->timer);
     lazy_stop(&m->reader.thread);
     lazy_stop(&m->swapper.thread);
+    lazy_stop(&m->fitness.tester);
     if (m->has_threads)
         thread_join(&m->log_thread);
     leadership_end(m->core->leadership);
@@ -928,6 +932,7 @@ member_free(struct member *m)
     timer_destroy(&m->timer);
     lazy_destroy(&m->reader.thread);
     lazy_destroy(&m->swapper.thread);
+    lazy_destroy(&m->fitness.tester);
     each_condition(m, condition_destroy);
     mutex_destroy(&m->lock);
     mem_free(m);

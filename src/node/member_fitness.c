@@ -28,8 +28,8 @@
 
 /* --- the store ---------------------------------------------------------------------- */
 
-t4_status
-member_test_write(struct member *m)
+static t4_status
+write_scratch_object(struct member *m)
 {
     struct object_store *store = m->core->options.store;
     char key[40];
@@ -45,8 +45,9 @@ member_test_write(struct member *m)
     return status;
 }
 
-void
-member_note_test(struct member *m, int result)
+/* 1: the test has passed; -1: it has failed; 0: it says nothing about this server. */
+static void
+note_test(struct member *m, int result)
 {
     struct member_fitness *f = &m->fitness;
 
@@ -56,6 +57,34 @@ member_note_test(struct member *m, int result)
     if (f->tests * result < TESTS_IN_A_ROW)
         f->tests += result;
     f->tested_at = m->machine.now;
+}
+
+uint64_t
+member_test_store(void *member)
+{
+    struct member *m = member;
+    struct object_version known;
+    struct lock_version v;
+    t4_status status;
+    bool is_due, is_void;
+
+    mutex_lock(&m->lock);
+    is_due = m->is_running && m->fitness.must_test;
+    m->fitness.must_test = false;
+    known = VERSION_OF(&m->known.body);
+    mutex_unlock(&m->lock);
+    if (!is_due)
+        return UNTIL_WOKEN;
+    status = member_get_lock(m->core, TEST_TIMEOUT_NS, known, &v, &(struct error){0});
+    /* A store that is lost or has moved fails for everyone, and must not get a scratch object. */
+    is_void =
+        member_lock_is_lost(status) || (status == T4_OK && v.body.move != MOVE_NONE);
+    if (status == T4_OK && !is_void)
+        status = write_scratch_object(m);
+    mutex_lock(&m->lock);
+    note_test(m, is_void ? 0 : status == T4_OK ? 1 : -1);
+    mutex_unlock(&m->lock);
+    return UNTIL_WOKEN;
 }
 
 static void
@@ -71,8 +100,8 @@ look_at_store(struct member *m, struct cluster_event *tick)
         f->tests = 0;
     if (leader_fails && !m->machine.o.replica && now >= f->test_at) {
         f->test_at = now + TEST_EVERY_US;
-        m->reader.must_test = true;
-        lazy_wake(&m->reader.thread);
+        f->must_test = true;
+        lazy_wake(&f->tester);
     }
     if (leader_fails && f->tests == -TESTS_IN_A_ROW)
         tick->trouble |= TROUBLE_STORE;

@@ -5,8 +5,8 @@
  *   member_eras.c   keeps out peers of another history
  *   member_step.c   feeds the state machine, and performs or queues its actions
  *   member_waits.c  requests that wait for a read index
- *   member_fitness.c finds out what keeps this server from leading well
  *   member_lock.c   the threads that read and swap the lock
+ *   member_fitness.c finds out what keeps this server from leading well
  *   member_log.c    the log thread: writes and applies a leader's entries, changes roles
  *   member.c        the interface in cluster.h, and the tick
  *
@@ -30,6 +30,7 @@
 
 #include "base/env/defer.h"
 #include "format/voters.h"
+#include "log/objectlog/newest.h"
 #include "node/catchup_int.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
@@ -78,13 +79,15 @@ struct lock_worker {
     bool is_due;         /* [lock] */
     uint64_t refused_ns; /* [lock] see node_peer_refused() */
     bool must_mark;      /* [lock] see mark_prefix() */
-    bool must_test;      /* [lock] see test_store() */
     uint32_t n_misses;   /* [thread] reads in a row that found no usable lock */
     uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */
 };
 
 /* Its times are on the machine's clock. */
 struct member_fitness {
+    struct lazy_thread
+        tester; /* of its own, because the other requests may hang for long */
+    bool must_test;
     uint64_t had_thread_at; /* when no write last waited for a thread */
     uint64_t fetched_at;    /* when no part of the checkpoint last failed to arrive */
     int tests; /* of the store: so many in a row have passed; negative: failed */
@@ -120,6 +123,7 @@ struct member {
     struct timer timer;
     struct logged said;    /* [timer] */
     uint64_t ticked_index; /* [timer] what was applied at the last tick */
+    bool ticked_as_leader; /* [timer] */
     bool has_threads;
     struct deferred nudge;          /* runs member_log_nudge() */
     struct deferred ask;            /* runs member_ask() */
@@ -284,10 +288,8 @@ void member_expire(struct member *m);
 
 /* member_fitness.c; all but the first need the lock */
 
-/* Writes a scratch object to the store, and removes it. */
-t4_status member_test_write(struct member *m);
-/* 1: a test of the store has passed; -1: it has failed; 0: it says nothing about this server. */
-void member_note_test(struct member *m, int result);
+/* The turn of the thread that tests the store. */
+uint64_t member_test_store(void *member);
 /* Decides node_is_stalled(). */
 void member_watch_progress(struct member *m, const struct disk_view *disk);
 /* Fills in the tick's `full`, `trouble` and `doubts`. */
@@ -297,6 +299,12 @@ void member_log_fitness(struct member *m);
 
 /* member_lock.c */
 uint64_t member_lock_turn(void *worker);
+/* One attempt.  A lock that is older than `known` is CORRUPT. */
+t4_status member_get_lock(const struct core *c, uint64_t timeout_ns,
+                          struct object_version known, struct lock_version *v,
+                          struct error *error);
+/* Whether that outcome means that the store has no usable lock. */
+bool member_lock_is_lost(t4_status status);
 
 /* member_log.c */
 struct recovered;

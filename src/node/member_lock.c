@@ -19,9 +19,9 @@
 
 _Static_assert(LOCK_MEMBERS_MAX >= CLUSTER_MAX, "the lock must hold any set");
 
-static t4_status
-get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
-         struct lock_version *v, struct error *error)
+t4_status
+member_get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
+                struct lock_version *v, struct error *error)
 {
     struct buffer text = {0};
     t4_status status;
@@ -43,8 +43,8 @@ get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
     return status;
 }
 
-static bool
-lock_is_lost(t4_status status)
+bool
+member_lock_is_lost(t4_status status)
 {
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT || status == T4_E_INVALID;
 }
@@ -176,21 +176,6 @@ mark_prefix(struct lock_worker *w)
     w->mark_at_ns = core_now(w->member->core) + MARK_AGAIN_NS;
 }
 
-/* A store that has lost its lock fails for everyone, and must not get a scratch object. */
-static void
-test_store(struct member *m, struct object_version known)
-{
-    struct lock_version v;
-    t4_status status = get_lock(m->core, FIRST_TIMEOUT_NS, known, &v, &(struct error){0});
-    bool is_void = lock_is_lost(status) || (status == T4_OK && v.body.move != MOVE_NONE);
-
-    if (status == T4_OK && !is_void)
-        status = member_test_write(m);
-    mutex_lock(&m->lock);
-    member_note_test(m, is_void ? 0 : status == T4_OK ? 1 : -1);
-    mutex_unlock(&m->lock);
-}
-
 /* [lock] A repair has opened the lock to any server, but only a start can convert it for a cluster. */
 static bool
 must_reopen(const struct member *m, const struct lock_object *l)
@@ -209,7 +194,7 @@ member_lock_turn(void *worker)
     struct member *m = w->member;
     bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached, is_lost;
     bool expects_mark; /* of a switchover */
-    bool reopens, is_fenced, must_test;
+    bool reopens, is_fenced;
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
@@ -224,20 +209,17 @@ member_lock_turn(void *worker)
     v = m->swap;
     known = VERSION_OF(&m->known.body);
     must_mark = w->must_mark && !is_due; /* an election must not wait for it */
-    must_test = w->must_test && !is_due;
-    w->must_mark = w->must_test = false;
+    w->must_mark = false;
     expects_mark = m->machine.leaving || m->core->options.lock_wanted != NULL;
     must_ask = swaps && m->swap_needs_consent;
     mutex_unlock(&m->lock);
     if (must_mark)
         mark_prefix(w);
-    if (must_test)
-        test_store(m, known);
     if (!is_due || (must_ask && !gets_consent(m, event)))
         return UNTIL_WOKEN;
     status = swaps ? put_lock(m->core, timeout_ns, &v, &error)
-                   : get_lock(m->core, timeout_ns, known, &v, &error);
-    is_lost = lock_is_lost(status);
+                   : member_get_lock(m->core, timeout_ns, known, &v, &error);
+    is_lost = member_lock_is_lost(status);
     /* A promotion also fences a store that was set back, whose lock then looks old (I17). */
     is_fenced = !swaps && status == T4_E_CORRUPT && v.body.move == MOVE_FENCED;
     if (status == T4_OK)

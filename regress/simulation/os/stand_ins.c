@@ -133,6 +133,33 @@ mutual_has_ca(const struct mutual_tls *m)
     return false;
 }
 
+bool
+mutual_accepts_keys(const struct mutual_tls *m)
+{
+    return !mutual_has_ca(m);
+}
+
+bool
+mutual_peer_is_certified(const struct tls_session *s)
+{
+    (void)s;
+    return false;
+}
+
+void
+mutual_begin_change(struct mutual_tls *m, const char *dir, bool was_listed,
+                    uint8_t fingerprint[TLS_FINGERPRINT_BYTES])
+{
+    (void)dir, (void)was_listed, (void)fingerprint;
+    CHECK(mutual_has_ca(m));
+}
+
+void
+mutual_end_change(struct mutual_tls *m)
+{
+    CHECK(mutual_has_ca(m));
+}
+
 void
 mutual_refresh(struct mutual_tls *m)
 {

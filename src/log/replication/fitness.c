@@ -105,6 +105,8 @@ fitness_on_stored(struct cluster *c, uint32_t i, uint64_t index)
             p->slow_until = lower(p->slow_until, c->now + RECOVERY_US);
         return;
     }
+    if (i == c->o.node && c->now < c->bears_slowness_until)
+        return;
     if (p->score == 0)
         p->scored_at = p->began;
     p->score += p->score < SCORE_MAX;
@@ -145,6 +147,13 @@ fitness_on_ack(struct cluster *c, const struct cluster_msg *m)
     if (p->seq == 0 && m->is_slow)
         p->pace.slow_until = c->now + REMEMBER_US;
     p->trouble = (m->lacks_keys ? TROUBLE_KEYS : 0) | (m->has_store ? 0 : TROUBLE_STORE);
+}
+
+/* The work of a leader may be what makes it slow, and that would move on with the lead. */
+void
+fitness_on_invitation(struct cluster *c)
+{
+    c->bears_slowness_until = c->now + REMEMBER_US;
 }
 
 void

@@ -255,7 +255,8 @@ cluster_pause_peer(struct cluster *c, uint32_t peer, uint64_t last)
 void
 leader_announce(struct cluster *c, uint32_t count, uint64_t allowance)
 {
-    c->allowed_until = c->now + lower(allowance, ALLOWANCE_MAX_US);
+    c->allowed_until =
+        higher(c->allowed_until, c->now + lower(allowance, ALLOWANCE_MAX_US));
     c->long_index = c->log.last + count;
     leader_broadcast(c);
 }

@@ -51,6 +51,8 @@ void fitness_describe(const struct cluster *c, struct cluster_msg *ack);
 void fitness_on_ack(struct cluster *c, const struct cluster_msg *m);
 /* A follower stays slow for as long as a leader says so, and tells the next one. */
 void fitness_follow(struct cluster *c, bool is_slow);
+/* A leader that wants no part in the next term has invited this server. */
+void fitness_on_invitation(struct cluster *c);
 /* Whether this leader should hand over to that peer. */
 bool fitness_is_better(const struct cluster *c, uint32_t peer);
 

@@ -108,8 +108,10 @@ t4_status wal_open(const struct wal_options *options, uint64_t flushed,
 /* The names of folders with a saved log begin with these. */
 #define WAL_DAMAGED_PREFIX "damaged-"
 #define WAL_DIVERGED_PREFIX "wal-diverged-"
-/* This file beside a member's log says that it has lost entries, or is new, and has not caught up. */
+/* This file beside a member's log says that it has lost entries. */
 #define WAL_INCOMPLETE "log-incomplete"
+/* And this one that the directory is new, and has not caught up with a leader yet. */
+#define WAL_NEW "log-new"
 
 /*
  * These two save a damaged log as `wal` in a new folder below `parent`, where wal_inspect()
