@@ -67,7 +67,7 @@ def small_volume(name, volume, options):
         while put(client, stored, b"key-%d" % len(stored), 2):
             pass
         TAP.diag("%d MB of values fit" % (len(stored) * VALUE // MB))
-        TAP.ok(re.search(r"no space left.*MiB free, \S+ MiB needed.*engine/ [1-9].*wal/ [1-9].*"
+        TAP.ok(re.search(r"no space left.*MiB free, \S+ MiB needed.*engine/ [1-9].*wal/ (0\.)?[1-9].*"
                          r"store/ .*other files", server.log()),
                "the alarm says how much space is needed and what uses it", server.log_tail())
         TAP.equal(lost(client, stored), [], "every acknowledged value is readable")

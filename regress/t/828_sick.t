@@ -19,6 +19,7 @@ from diskfault import Disk
 from etcdclient import api
 from fleettest import PATIENT
 from sitetest import t4
+from storetest import until
 
 tap = t4test.Tap()
 
@@ -31,7 +32,7 @@ def slow_disks(cluster, disks, elections):
     a, b, c = cluster.settle()
     disks[a].says("slow")
     write_until("another leader", b, lambda: b.leads() or c.leads())
-    tap.ok("its disk is far slower" in a.log(), elections + ": a leader with a slow disk hands over, and says why")
+    tap.ok(until(lambda: "its disk is far slower" in a.log()), elections + ": a leader with a slow disk hands over, and says why")
     if elections == "majority":
         return
     disks[a].good()
@@ -70,7 +71,7 @@ def hanging_bucket(cluster, _disks, _elections):
     a, b, c = cluster.settle()
     a.store.control("hold any *")
     write_until("the handover", b, lambda: b.leads() or c.leads())
-    tap.ok("only it cannot write to the object store" in a.log(), "a leader whose requests to the bucket hang hands over too")
+    tap.ok(until(lambda: "only it cannot write to the object store" in a.log()), "a leader whose requests to the bucket hang hands over too")
 
 
 def play(part, elections):

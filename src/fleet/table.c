@@ -264,9 +264,9 @@ set_last_failure(struct fleet_database *d, const struct error *error)
     d->last_failure = error != NULL ? mem_strdup(error->message) : NULL;
 }
 
-/* Ends the entry's job, after its instance has gone.  Releases the lock. */
+/* Ends the entry's job, which began at that time, after its instance has gone.  Releases the lock. */
 static void
-become_closed(struct fleet_database *d, bool is_marked)
+become_closed(struct fleet_database *d, bool is_marked, uint64_t began_ns)
 {
     struct fleet *f = d->fleet;
     struct fleet_use *refused = NULL;
@@ -285,7 +285,9 @@ become_closed(struct fleet_database *d, bool is_marked)
         if (d->failure->status == T4_E_REFUSED ||
             (d->failure->status == T4_E_NOMEM && delay > SECOND))
             delay = SECOND;
-        refused = take_waiting(d, UINT64_MAX);
+        /* A later request may follow the database's creation, so it gets a lookup of its own. */
+        refused = take_waiting(d, d->failure->status == T4_E_NOTFOUND ? began_ns + WAIT_NS
+                                                                      : UINT64_MAX);
         for (struct fleet_use *u = refused; u != NULL; u = u->next)
             refuse(u, d, d->failure);
         if (d->failure->status == T4_E_NOTFOUND) { /* it may be created at any moment */
@@ -423,7 +425,7 @@ run_wake(struct job *job)
         mutex_unlock(&f->lock);
         instance_tell_health(d);
         mutex_lock(&f->lock);
-        become_closed(d, is_marked);
+        become_closed(d, is_marked, began_ns);
         return;
     }
     meters_add(f->meters, d->name, d->instance->node, env_now_ns(f->env) - began_ns);
@@ -523,7 +525,7 @@ run_close(struct job *job)
     if (!is_marked)
         mark_clear(f, d->name);
     mutex_lock(&f->lock);
-    become_closed(d, is_marked);
+    become_closed(d, is_marked, env_now_ns(f->env));
 }
 
 static void

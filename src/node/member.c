@@ -439,7 +439,7 @@ tick(struct member *m, bool cannot_fetch)
     attach_to_store(m);
     member_examine(m, cannot_fetch, &event);
     member_step(m, event, NULL);
-    member_log_fitness(m);
+    member_log_drops(m);
     /* A reader keeps segments on the disk. */
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (!member_leads(m) || c->now - c->peer[i].kept > c->o.drop)

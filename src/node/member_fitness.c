@@ -1,6 +1,6 @@
 /*
- * member_fitness.c - finds out what keeps this server from leading well, and logs what the
- * protocol makes of it (log/replication/fitness.c).
+ * member_fitness.c - finds out what keeps this server from leading well, for the rule in
+ * log/replication/fitness.c, and logs why a member is dropped.
  *
  * Only a leader uses the store all the time.  If it fails, every server makes the same test, so
  * the lead moves only if the fault is the leader's.
@@ -169,15 +169,6 @@ member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick)
 /* --- the log ------------------------------------------------------------------------ */
 
 static const char *
-explain_trouble(uint32_t trouble)
-{
-    return trouble & TROUBLE_UNABLE ? "it has no room or no threads, or is not a voter"
-           : trouble & TROUBLE_KEYS ? "it cannot fetch all keys"
-           : trouble & TROUBLE_SLOW ? "its disk is far slower than those of the others"
-                                    : "only it cannot write to the object store";
-}
-
-static const char *
 explain_drop(const struct member *m, uint32_t i)
 {
     const struct cluster *c = &m->machine;
@@ -191,21 +182,13 @@ explain_drop(const struct member *m, uint32_t i)
 }
 
 void
-member_log_fitness(struct member *m)
+member_log_drops(struct member *m)
 {
     const struct cluster *c = &m->machine;
-    struct member_fitness *f = &m->fitness;
     bool has_members = c->role == CLUSTER_LEADER && !c->by_votes;
-    uint32_t trouble = cluster_trouble(c, SELF);
-    bool gives_way = c->role == CLUSTER_LEADER && c->yield_at != 0 && trouble != 0;
     char id[24];
 
     ASSERT(mutex_is_held(&m->lock));
-    if (gives_way && f->gave_way_in != c->term) {
-        f->gave_way_in = c->term;
-        LOG_WARN("this server hands over the lead", "reason", explain_trouble(trouble),
-                 NULL);
-    }
     for (uint32_t i = SELF + 1; i < c->o.nodes; i++) {
         bool is_dropped = has_members && c->set.inc[i] != 0 && c->wanted.inc[i] == 0;
 

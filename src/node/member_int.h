@@ -294,8 +294,8 @@ uint64_t member_test_store(void *member);
 void member_watch_progress(struct member *m, const struct disk_view *disk);
 /* Fills in the tick's `full`, `trouble` and `doubts`. */
 void member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick);
-/* Logs why this leader hands over, or drops a member. */
-void member_log_fitness(struct member *m);
+/* Logs why this leader drops a member. */
+void member_log_drops(struct member *m);
 
 /* member_lock.c */
 uint64_t member_lock_turn(void *worker);

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "format/epoch.h"
@@ -167,6 +168,26 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
     wal_reader_close(reader);
 }
 
+static const char *
+explain_trouble(uint32_t trouble)
+{
+    return trouble & TROUBLE_UNABLE ? "it has no room or no threads, or is not a voter"
+           : trouble & TROUBLE_KEYS ? "it cannot fetch all keys"
+           : trouble & TROUBLE_SLOW ? "its disk is far slower than those of the others"
+                                    : "only it cannot write to the object store";
+}
+
+static void
+log_invitation(struct member *m)
+{
+    uint32_t trouble = cluster_trouble(&m->machine, SELF);
+
+    if (trouble == 0 || m->fitness.gave_way_in == m->machine.term)
+        return;
+    m->fitness.gave_way_in = m->machine.term;
+    LOG_WARN("this server hands over the lead", "reason", explain_trouble(trouble), NULL);
+}
+
 static void
 send_message(struct member *m, const struct cluster_msg *msg)
 {
@@ -179,6 +200,8 @@ send_message(struct member *m, const struct cluster_msg *msg)
         if (head.prev_term == 0)
             return;
     }
+    if (msg->take_over)
+        log_invitation(m);
     head.needs_lock |= m->machine.now < m->suspended_until;
     if (msg->yields)
         m->own.stored_revision = (uint64_t)m->publication->stored_revision;
