@@ -25,6 +25,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import storetest  # noqa: E402
 import t4test  # noqa: E402
 from clustertest import Cluster  # noqa: E402
+from etcdclient import api  # noqa: E402
 from fleettest import Fleet  # noqa: E402
 from resttest import Rest  # noqa: E402
 from running import Running  # noqa: E402
@@ -448,6 +449,25 @@ def unknown_names():
         TAP.equal(t4(main, "get k --branch=real").returncode, 0, "and known names still work")
 
 
+def created_during_lookup():
+    with Cluster("--log-level=debug", *SMALL) as cluster:
+        main = cluster.add().start()
+        fork(main, "first")
+
+        def begin_get():
+            return main.client.begin("KV/Range", api.RangeRequest(key=b"k"), metadata=[("t4-branch", "late")])
+
+        main.store.control("hold-answer get branches/latest")
+        early = begin_get()
+        storetest.until(lambda: "holding a request for branches/latest" in main.log())
+        must(main, "branch fork late --object-store=" + cluster.store.plain_url)
+        later = begin_get()
+        main.client.status()  # it follows that request on their connection
+        main.store.control()
+        early.exception()
+        TAP.equal(later.exception(), None, "a request after a fork does not share the outcome of an earlier lookup")
+
+
 def other_servers():
     etcd = t4test.reference()
     if etcd is None:
@@ -461,7 +481,7 @@ def other_servers():
 
 for part in (built_in_store, restarts, yields, missed_object, aborted_promotion, killed_promotion, killed_leader,
              asynchronous, in_a_cluster, in_a_fleet, leases, emptied_store, store_set_back, store_set_back_into_fork,
-             unknown_names, other_servers):
+             unknown_names, created_during_lookup, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()
