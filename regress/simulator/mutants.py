@@ -81,6 +81,13 @@ MUTANTS = {
     "a-busy-leader-ignores-the-lock": ("lock.c", "if (c->now - c->read_at >= watch_interval(c))", "if (false)"),
     "an-idle-leader-does-not-wait": ("lock.c", "return c->now < c->pause_until;", "return false;"),
     "trust-below-the-commit-index": ("follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0"),
+    "nobody-is-slow": ("fitness.c", "return c->now < c->peer[i].pace.slow_until;", "return false;"),
+    "slow-without-comparison": ("fitness.c", "return faster >= fitness_majority(c);", "return true;"),
+    "hand-over-to-as-much-trouble": ("fitness.c", "return theirs < own;", "return true;"),
+    "slowness-follows-the-lead": ("fitness.c", "c->now < c->bears_slowness_until", "false"),
+    "a-hung-leader-drains": ("members.c", "!cannot_finish(c)", "true"),
+    "drop-a-needed-slow-member": ("members.c", "fill_set(c, &set, least, true, may_join);", ";"),
+    "no-allowance": ("step.c", "if (before >= c->allowed_until)", "if (true)"),
     "invite-one-successor": ("members.c", "c->peer[c->successor].was_invited = true;", ";"),
     # The rule `votes`. The comments name the variants in contrib/models.
     "take-the-lock-from-voters": ("lock.c", "if (votes_decide(c))",  # LONE
