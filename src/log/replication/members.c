@@ -91,7 +91,7 @@ best_set(const struct cluster *c)
     fill_set(c, &set, CLUSTER_MAX, wants_all, keeps_place);
     fill_set(c, &set, wants_all ? servers : higher(servers / 2 + 1, QUORUM_MIN),
              wants_all, may_join);
-    /* Speed is no reason to keep a write on fewer disks than a majority. */
+    /* Slow servers stay in if they are needed for a majority. */
     fill_set(c, &set, least, true, keeps_place);
     fill_set(c, &set, least, true, may_join);
     if (!cluster_set_is_empty(&set))

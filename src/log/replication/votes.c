@@ -346,7 +346,7 @@ has_waited(const struct cluster *c)
 }
 
 /*
- * A quorum that could not commit for a whole wait is no better than most disks.  We trust those
+ * If a quorum has failed to commit for a whole wait, we fall back on the disks.  We trust those
  * only when the trial `has_ended`, so that the jump names every voter that answers.
  */
 static void

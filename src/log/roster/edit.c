@@ -191,7 +191,7 @@ roster_was_removed(const struct server_list *list, uint64_t id)
 }
 
 /*
- * A replica has no say, or it could promote itself.  A list that has merely lost us is no use:
+ * We ignore replicas, or one could promote itself.  We also ignore a list that just omits us:
  * we could not register again, and would take it for our removal.
  */
 bool
