@@ -55,6 +55,32 @@ leader_is_slow(uint64_t seed)
 }
 
 static void
+slow_links_of(int i, uint64_t delay)
+{
+    for (int k = 0; k < 3; k++)
+        S.slow[i][k] = S.slow[k][i] = delay;
+}
+
+static void
+leaders_link_is_slow(uint64_t seed)
+{
+    healthy_cluster(seed);
+    slow_links_of(leader(), 100 * MS);
+    expect_fast_writes(6 * SEC);
+    finish();
+}
+
+static void
+all_links_are_slow(uint64_t seed)
+{
+    healthy_cluster(seed);
+    for (int i = 0; i < 3; i++)
+        slow_links_of(i, 100 * MS);
+    expect_same_leader(60 * SEC);
+    finish();
+}
+
+static void
 leading_is_slow(uint64_t seed)
 {
     healthy_cluster(seed);
@@ -90,7 +116,7 @@ follower_is_slow(uint64_t seed)
         S.n[watched].sync_cost = slow_sync(seed);
     else
         S.slow[l][watched] = S.slow[watched][l] = 100 * MS;
-    expect_fast_writes(10 * SEC);
+    expect_fast_writes(2 * SEC);
     heal();
     if (!S.uses_votes && !sim_until(all_members, 20 * SEC))
         sim_fail("a server that has recovered does not become a member again");
@@ -180,6 +206,8 @@ long_write(uint64_t seed)
 
 const struct scenario SICK_SCENARIOS[] = {
     {"leader-is-slow", leader_is_slow},
+    {"leaders-link-is-slow", leaders_link_is_slow},
+    {"all-links-are-slow", all_links_are_slow},
     {"leading-is-slow", leading_is_slow},
     {"leader-hangs", leader_hangs},
     {"follower-is-slow", follower_is_slow},

@@ -401,6 +401,7 @@ start_protocol(struct fleet_link *l)
         .check_ns = set->check_ns,
         .arg = l,
         .send = send_replication,
+        .send_request = send_request,
         .changed = on_view_changed};
 
     service_join(l->instance->service, &peers);

@@ -46,6 +46,8 @@ struct node_cluster_options {
     void (*send)(void *arg, uint64_t peer, struct t4_slice message);
     /* The same for the notice of a commit, which may arrive out of order. NULL: use send(). */
     void (*send_notice)(void *arg, uint64_t peer, struct t4_slice message);
+    /* The same for a ping, on the connection for requests.  NULL: it sends none. */
+    bool (*send_request)(void *arg, uint64_t peer, struct t4_slice message);
     /* The view's leader, term, is_ready or has_left changed. No lock is held. */
     void (*changed)(void *arg);
 };
@@ -65,6 +67,12 @@ void node_cluster_start(struct node *n, const struct node_cluster_options *o);
 bool node_peer_up(struct node *n, uint64_t peer);
 void node_peer_down(struct node *n, uint64_t peer);
 bool node_peer_message(struct node *n, uint64_t peer, struct t4_slice message);
+
+/* A ping begins with this byte, and this takes the rest.  t4 0.5.0 skips it. */
+#define NODE_PING 5u
+bool node_peer_ping(struct node *n, uint64_t peer, struct t4_slice rest);
+/* The oldest forwarded request has waited this long for the leader. */
+void node_cluster_note_wait(struct node *n, uint64_t ns);
 
 /* A greeting has failed. One side may have created a database in the other's emptied prefix. */
 void node_peer_refused(struct node *n);

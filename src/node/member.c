@@ -671,6 +671,28 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
 }
 
 void
+node_cluster_note_wait(struct node *n, uint64_t ns)
+{
+    atomic_store(&n->core.member->fitness.waited_ns, ns);
+}
+
+bool
+node_peer_ping(struct node *n, uint64_t peer, struct t4_slice rest)
+{
+    struct member *m = n->core.member;
+    struct byte_reader in = reader_of(rest);
+    struct cluster_msg msg = {.kind = reader_u8(&in) != 0 ? MSG_PONG : MSG_PING};
+
+    msg.id = reader_u64(&in);
+    mutex_lock(&m->lock);
+    msg.from = member_find(m, peer);
+    if (!in.bad && msg.from != SELF && msg.from < CLUSTER_MAX)
+        member_step(m, (struct cluster_event){.kind = EV_MESSAGE, .msg = &msg}, NULL);
+    mutex_unlock(&m->lock);
+    return !in.bad;
+}
+
+void
 node_peer_receiving(struct node *n, uint64_t peer)
 {
     struct member *m = n->core.member;

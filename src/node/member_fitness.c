@@ -154,6 +154,7 @@ void
 member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick)
 {
     struct member_fitness *f = &m->fitness;
+    uint64_t now = core_now(m->core) / 1000;
 
     ASSERT(mutex_is_held(&m->lock));
     tick->full = lacks_thread(m) || atomic_load(&m->limits->disk_full);
@@ -164,6 +165,9 @@ member_examine(struct member *m, bool cannot_fetch, struct cluster_event *tick)
     if (!filling_is_complete(m->lead->filling))
         tick->doubts |= TROUBLE_KEYS;
     look_at_store(m, tick);
+    tick->id = atomic_exchange(&f->waited_ns, 0) / 1000;
+    if (m->asked.head != NULL && m->read_sent != 0 && now - m->read_sent > tick->id)
+        tick->id = now - m->read_sent;
 }
 
 /* --- the log ------------------------------------------------------------------------ */

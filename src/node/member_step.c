@@ -169,10 +169,11 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
 }
 
 static const char *
-explain_trouble(uint32_t trouble)
+explain_trouble(const struct cluster *c, uint32_t trouble)
 {
     return trouble & TROUBLE_UNABLE ? "it has no room or no threads, or is not a voter"
            : trouble & TROUBLE_KEYS ? "it cannot fetch all keys"
+           : cluster_is_blamed(c) ? "it answers far more slowly than the others; check its network and its load"
            : trouble & TROUBLE_SLOW ? "its disk is far slower than those of the others"
                                     : "only it cannot write to the object store";
 }
@@ -185,7 +186,17 @@ log_invitation(struct member *m)
     if (trouble == 0 || m->fitness.gave_way_in == m->machine.term)
         return;
     m->fitness.gave_way_in = m->machine.term;
-    LOG_WARN("this server hands over the lead", "reason", explain_trouble(trouble), NULL);
+    LOG_WARN("this server hands over the lead", "reason", explain_trouble(&m->machine, trouble), NULL);
+}
+
+/* It waits behind the forwarded requests, so it shows what they meet on their way. */
+static void
+send_ping(struct member *m, const struct cluster_msg *msg)
+{
+    uint8_t bytes[10] = {NODE_PING, msg->kind == MSG_PONG};
+
+    put_u64le(bytes + 2, msg->id);
+    m->options.send_request(m->options.arg, m->peer[msg->to].id, slice_of(bytes, sizeof bytes));
 }
 
 static void
@@ -195,6 +206,11 @@ send_message(struct member *m, const struct cluster_msg *msg)
 
     if (!m->peer[msg->to].is_up)
         return;
+    if (msg->kind >= MSG_PING) {
+        if (m->options.send_request != NULL)
+            send_ping(m, msg);
+        return;
+    }
     if (msg->kind == MSG_APPEND && msg->prev > 0 && msg->prev < m->machine.log.start) {
         head.prev_term = read_old_term(m, &m->peer[msg->to], msg->prev);
         if (head.prev_term == 0)

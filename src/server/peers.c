@@ -567,6 +567,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                            .arg = p,
                            .send = send_replication,
                            .send_notice = send_notice,
+                           .send_request = send_request,
                            .changed = on_view_changed});
     fleet_join(parts->fleet, &(struct fleet_network){.roster = p->roster,
                                                      .self = p->self.id,

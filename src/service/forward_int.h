@@ -9,6 +9,7 @@
 #include "base/env/thread.h"
 #include "base/env/timer.h"
 #include "base/units.h"
+#include "node/cluster.h"
 #include "service/forward.h"
 #include "service/service_int.h"
 
@@ -81,7 +82,8 @@ enum envelope_kind {
     ENVELOPE_REQUEST = 1,
     ENVELOPE_RESPONSE,
     ENVELOPE_GOODBYE,
-    ENVELOPE_CANCEL
+    ENVELOPE_CANCEL,
+    ENVELOPE_NODE = NODE_PING
 };
 
 struct envelope_response {

@@ -115,18 +115,19 @@ hold(struct router *t, struct service_request *r)
 static bool
 forward(struct router *t, struct service_request *r, uint64_t leader)
 {
-    uint64_t now = r->deadline_ns != 0 ? router_now(t) : 0;
+    uint64_t now = router_now(t);
     struct t4_slice name = usage_account_name(r->node.account);
     struct buffer message = {0};
     bool sent;
 
-    if (now > r->deadline_ns)
+    if (r->deadline_ns != 0 && now > r->deadline_ns)
         return false;
     r->route.id =
         t->next_id++ * SENT_LISTS + hash_bytes(0, name.data, name.len) % SENT_LISTS;
     r->route.target = leader;
+    r->route.sent_ns = now;
     trace_step(r->node.trace, TRACE_FORWARD);
-    envelope_write_request(&message, r, r->deadline_ns - now);
+    envelope_write_request(&message, r, r->deadline_ns != 0 ? r->deadline_ns - now : 0);
     mutex_lock(&t->lock);
     sent = !t->stopping && t->peers.send(t->peers.arg, leader, buffer_slice(&message));
     if (sent)
@@ -378,6 +379,8 @@ service_peer_message(struct service *s, uint64_t peer, struct t4_slice message)
         return forwarded_serve(s->router, peer, rest);
     if (kind == ENVELOPE_RESPONSE)
         return on_response(s->router, peer, rest);
+    if (kind == ENVELOPE_NODE)
+        return node_peer_ping(s->node, peer, rest);
     if (kind == ENVELOPE_GOODBYE)
         replace_departed(s->router, 0, peer);
     if (kind == ENVELOPE_CANCEL) {
@@ -535,6 +538,7 @@ tick(struct timer *timer)
 {
     struct router *t = container_of(timer, struct router, timer);
     uint64_t now = router_now(t);
+    uint64_t oldest = now;
     bool leader_changed, must_hurry;
 
     mutex_lock(&t->lock);
@@ -547,7 +551,11 @@ tick(struct timer *timer)
     member_health_tick(t, now, leader_changed);
     mutex_lock(&t->lock);
     must_hurry = t->held.first != NULL || t->watches_callers;
+    for (const struct request_list *sent = t->sent; sent < t->sent + SENT_LISTS; sent++)
+        if (sent->first != NULL && sent->first->route.sent_ns < oldest)
+            oldest = sent->first->route.sent_ns;
     mutex_unlock(&t->lock);
+    node_cluster_note_wait(t->service->node, now - oldest);
     timer_set_tick(timer, must_hurry                                  ? RETRY_NS
                           : t->leader != 0 && t->peers.borrows_roster ? CALM_TICK_NS
                                                                       : TICK_NS);

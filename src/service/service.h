@@ -234,7 +234,7 @@ struct service_request;
 struct route {
     void (*done)(struct service_request *r); /* the transport's */
     struct service_request *next;
-    uint64_t id, target; /* once it is forwarded */
+    uint64_t id, target, sent_ns; /* once it is forwarded */
     uint64_t hold_until_ns;
     bool needs_leader;
     uint32_t charged;    /* bytes that count against the limit */

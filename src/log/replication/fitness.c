@@ -6,6 +6,9 @@
  * comparison with the time in which a majority has the write.  Fewer than half can be, and none
  * is if all are equally slow.
  *
+ * If the leader's own link or processor is slow, it cannot see that.  So followers that wait for
+ * it ping all servers, and compare its answers with the others' in the same way.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/assert.h"
@@ -13,15 +16,18 @@
 
 /* These describe hardware, so they do not follow the election timeout. */
 #define SLOW_US 40000u       /* a faster write is never slow */
-#define SLOW_FOR_US 2000000u /* until slow writes make a slow server */
 #define HUNG_US 1000000u     /* one write of the leader is enough if it takes this long */
-#define RECOVERY_US 5000000u /* from fast writes until the server counts as fit */
-#define REMEMBER_US 60000000u /* the same without any writes */
+#define RECOVERY_US 5000000u /* from the last slow write until the server counts as fit */
+#define REMEMBER_US 15000000u /* the same if no fast ones follow */
+#define BEAR_US 60000000u     /* see fitness_on_append() */
+#define PINGS_US 2000000u     /* they go on for this long after the last sign of trouble */
 #define SLOW_FACTOR 4u
 
-/* A slow write adds one, and a fast one takes two away. */
-#define SCORE_SLOW 3u
-#define SCORE_MAX 6u
+/* The time in slow writes that makes a slow server.  A handover costs more than a drop. */
+#define FOLLOWER_DEBT_US 600000u
+#define LEADER_DEBT_US 1500000u
+#define WRITES_MIN 3u  /* each counts for at most this part, so one stall is not enough */
+#define FORGIVENESS 8u /* this part of the time up to a fast write is taken off */
 
 bool
 cluster_is_slow(const struct cluster *c, uint32_t i)
@@ -46,7 +52,11 @@ fitness_majority(const struct cluster *c)
 static bool
 is_timed(const struct cluster *c, uint32_t i)
 {
-    return i == c->o.node || (cluster_is_eligible(c, i) && c->peer[i].kept_since != 0);
+    if (i == c->o.node)
+        return true;
+    return c->role == CLUSTER_FOLLOWER
+               ? c->o.may_vote[i]
+               : cluster_is_eligible(c, i) && c->peer[i].kept_since != 0;
 }
 
 /* How long that server has been at its write.  A disk can also hang in one without entries. */
@@ -55,7 +65,7 @@ pending_for(const struct cluster *c, uint32_t i)
 {
     const struct cluster_pace *p = &c->peer[i].pace;
 
-    if (i == c->o.node && c->now - c->working_at >= HUNG_US)
+    if (i == c->leader && i == c->o.node && c->now - c->working_at >= HUNG_US)
         return c->now - c->working_at;
     return p->index != 0 ? c->now - p->began : 0;
 }
@@ -85,45 +95,132 @@ fitness_on_proposal(struct cluster *c)
     }
 }
 
+/* A server at the threshold must not come and go. */
+static bool
+is_slow_time(const struct cluster *c, uint32_t i, uint64_t time)
+{
+    uint64_t weighed = cluster_is_slow(c, i) ? 2 * time : time;
+
+    return weighed >= SLOW_US && majority_is_faster(c, weighed / SLOW_FACTOR);
+}
+
+static bool
+bears_slowness(const struct cluster *c, uint32_t i)
+{
+    return i == c->o.node && c->now < c->bears_slowness_until;
+}
+
+/* Returns that server's debt with this slow write or ping, and calls it slow if that is enough. */
+static uint64_t
+add_debt(struct cluster *c, uint32_t i, uint64_t time)
+{
+    uint64_t most = i == c->leader ? LEADER_DEBT_US : FOLLOWER_DEBT_US;
+    uint64_t debt = c->peer[i].pace.debt + lower(time, most / WRITES_MIN);
+
+    if (bears_slowness(c, i))
+        return 0;
+    if (debt < most && !cluster_is_slow(c, i))
+        return debt;
+    c->peer[i].pace.slow_until = c->now + REMEMBER_US;
+    return 0;
+}
+
+static void
+end_timing(struct cluster *c, uint32_t i)
+{
+    struct cluster_pace *p = &c->peer[i].pace;
+
+    ASSERT(p->index != 0 && p->began <= c->now && p->ended <= c->now);
+    p->index = 0;
+    p->took = higher(c->now - p->began, 1);
+    if (is_slow_time(c, i, p->took)) {
+        p->debt = add_debt(c, i, p->took);
+    } else {
+        p->debt -= lower(p->debt, (c->now - p->ended) / FORGIVENESS);
+        p->slow_until = lower(p->slow_until, c->now + RECOVERY_US);
+    }
+    p->ended = c->now;
+}
+
+/* A follower that hangs is simply dropped or outvoted, but everything waits for the leader. */
+static void
+judge_pending(struct cluster *c, uint32_t i)
+{
+    uint64_t pending = pending_for(c, i);
+
+    if (!is_slow_time(c, i, pending))
+        return;
+    add_debt(c, i, pending);
+    if (i == c->leader && pending >= higher(HUNG_US, c->o.wait + c->o.jitter))
+        c->peer[i].pace.slow_until = c->now + REMEMBER_US;
+}
+
 void
 fitness_on_stored(struct cluster *c, uint32_t i, uint64_t index)
 {
-    struct cluster_pace *p = &c->peer[i].pace;
-    bool was_slow = cluster_is_slow(c, i);
-    uint64_t weighed;
+    const struct cluster_peer *p = &c->peer[i];
 
-    ASSERT(c->role == CLUSTER_LEADER && p->began <= c->now);
-    if (p->index == 0 || index < p->index)
+    ASSERT(c->role == CLUSTER_LEADER);
+    if (p->pace.index == 0 || index < p->pace.index)
         return;
-    p->index = 0;
-    p->took = higher(c->now - p->began, 1);
-    /* A server at the threshold must not come and go. */
-    weighed = was_slow ? 2 * p->took : p->took;
-    if (weighed < SLOW_US || !majority_is_faster(c, weighed / SLOW_FACTOR)) {
-        p->score -= (uint32_t)lower(p->score, 2);
-        if (p->score == 0)
-            p->slow_until = lower(p->slow_until, c->now + RECOVERY_US);
-        return;
-    }
-    if (i == c->o.node && c->now < c->bears_slowness_until)
-        return;
-    if (p->score == 0)
-        p->scored_at = p->began;
-    p->score += p->score < SCORE_MAX;
-    if (was_slow || (p->score >= SCORE_SLOW && c->now - p->scored_at >= SLOW_FOR_US))
-        p->slow_until = c->now + REMEMBER_US;
+    end_timing(c, i);
+    /* Either this leader's link is slow, or most followers are.  They can tell which. */
+    if (p->blames_leader || (p->pace.took >= SLOW_US && !majority_is_faster(c, SLOW_US)))
+        c->pings_until = c->now + c->o.heartbeat + SLOW_US;
 }
 
-/* A follower that hangs is simply dropped or outvoted, but all writes wait for the leader. */
+bool
+cluster_is_blamed(const struct cluster *c)
+{
+    uint32_t blaming = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        blaming += c->o.may_vote[i] && leader_hears(c, i) && c->peer[i].blames_leader;
+    return blaming >= fitness_majority(c);
+}
+
 void
 fitness_tick(struct cluster *c)
 {
-    uint64_t pending = pending_for(c, c->o.node);
-
-    ASSERT(c->role == CLUSTER_LEADER);
-    if (pending >= higher(HUNG_US, c->o.wait + c->o.jitter) &&
-        majority_is_faster(c, pending / SLOW_FACTOR))
+    ASSERT(c->role == CLUSTER_LEADER && c->leader == c->o.node);
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        judge_pending(c, i);
+    if (cluster_is_blamed(c) && !bears_slowness(c, c->o.node))
         c->peer[c->o.node].pace.slow_until = c->now + REMEMBER_US;
+}
+
+/* --- pings -------------------------------------------------------------------------- */
+
+void
+fitness_send_pings(struct cluster *c, uint64_t waited)
+{
+    if (c->role != CLUSTER_FOLLOWER || c->leader == CLUSTER_MAX || c->o.replica)
+        return;
+    if (waited >= SLOW_US)
+        c->pings_until = c->now + PINGS_US;
+    c->peer[c->o.node].pace.took = 1;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        struct cluster_pace *p = &c->peer[i].pace;
+
+        if (i == c->o.node || !is_timed(c, i))
+            continue;
+        if (i == c->leader)
+            judge_pending(c, i);
+        /* The ping may be lost, or the server may run t4 0.5.0. */
+        if (pending_for(c, i) > higher(HUNG_US, c->o.wait + c->o.jitter) + PINGS_US)
+            end_timing(c, i);
+        if (p->index == 0 && c->now < c->pings_until) {
+            p->index = step_send(c, MSG_PING, i)->id = ++c->ids;
+            p->began = c->now;
+        }
+    }
+}
+
+void
+fitness_on_pong(struct cluster *c, const struct cluster_msg *m)
+{
+    if (c->role == CLUSTER_FOLLOWER && m->id != 0 && m->id == c->peer[m->from].pace.index)
+        end_timing(c, m->from);
 }
 
 /* --- what the servers tell each other ----------------------------------------------- */
@@ -134,6 +231,7 @@ fitness_describe(const struct cluster *c, struct cluster_msg *ack)
     uint32_t trouble = c->trouble | c->doubts;
 
     ack->is_slow = cluster_is_slow(c, c->o.node);
+    ack->blames_leader = ack->to == c->leader && cluster_is_slow(c, ack->to);
     ack->lacks_keys = trouble & TROUBLE_KEYS;
     ack->has_store = !(trouble & TROUBLE_STORE);
 }
@@ -147,20 +245,31 @@ fitness_on_ack(struct cluster *c, const struct cluster_msg *m)
     if (p->seq == 0 && m->is_slow)
         p->pace.slow_until = c->now + REMEMBER_US;
     p->trouble = (m->lacks_keys ? TROUBLE_KEYS : 0) | (m->has_store ? 0 : TROUBLE_STORE);
-}
-
-/* The work of a leader may be what makes it slow, and that would move on with the lead. */
-void
-fitness_on_invitation(struct cluster *c)
-{
-    c->bears_slowness_until = c->now + REMEMBER_US;
+    p->blames_leader = m->blames_leader;
 }
 
 void
-fitness_follow(struct cluster *c, bool is_slow)
+fitness_on_append(struct cluster *c, const struct cluster_msg *m)
 {
-    if (is_slow)
+    /* A follower stays slow for as long as a leader says so, and tells the next one. */
+    if (m->is_slow)
         c->peer[c->o.node].pace.slow_until = c->now + RECOVERY_US;
+    if (m->blames_leader)
+        c->pings_until = c->now + PINGS_US;
+    /* The work of a leader may be what makes it slow, and that would move on with the lead. */
+    if (m->take_over && m->abstains)
+        c->bears_slowness_until = c->now + BEAR_US;
+}
+
+void
+fitness_follow(struct cluster *c, bool led)
+{
+    uint64_t until = c->peer[c->o.node].pace.slow_until;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        c->peer[i].pace = (struct cluster_pace){0};
+    c->peer[c->o.node].pace.slow_until = led && c->now < until ? c->now + RECOVERY_US : until;
+    c->pings_until = 0;
 }
 
 /* --- the rule ----------------------------------------------------------------------- */

@@ -176,9 +176,7 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
     if (m->seq > c->seq)
         c->allowed_until = c->now + lower(m->allowance, ALLOWANCE_MAX_US);
     c->seq = higher(c->seq, m->seq);
-    fitness_follow(c, m->is_slow);
-    if (m->take_over && m->abstains)
-        fitness_on_invitation(c);
+    fitness_on_append(c, m);
     /* A candidate stays, because it must release the lock if it wins. */
     if (c->leaving && !m->member && !awaits_removal(c, m) &&
         !(c->swap.open && c->swap.want.term > m->term))

@@ -120,7 +120,7 @@ enum cluster_majority {
 /* What keeps a server from leading well.  These are bits, and a lower sum is a fitter server. */
 enum cluster_trouble {
     TROUBLE_STORE = 1, /* it cannot write to the store */
-    TROUBLE_SLOW = 2,  /* it stores entries far more slowly than a majority does */
+    TROUBLE_SLOW = 2,  /* it stores or answers far more slowly than a majority does */
     TROUBLE_KEYS = 4,  /* it cannot fetch a part of its checkpoint */
     TROUBLE_UNABLE = 8 /* it can take no writes, or may not lead */
 };
@@ -146,7 +146,10 @@ enum cluster_msg_kind {
     MSG_PULL, /* term, prev: a winner that compares logs wants the entries after prev */
     MSG_ENTRIES, /* term, prev, last: the caller adds as many as it can, all of one term */
     MSG_CAMPAIGN, /* id, term (0: a trial); end, prev_term: the candidate's last entry */
-    MSG_VOTE /* id, term, lost_entries; matched: granted; able: it has a better log */
+    MSG_VOTE, /* id, term, lost_entries; matched: granted; able: it has a better log */
+    /* These have only an id.  The caller sends them the way of forwarded requests. */
+    MSG_PING,
+    MSG_PONG
 };
 
 struct cluster_msg {
@@ -193,6 +196,7 @@ struct cluster_msg {
     /* t4 0.5.0 knows none of these. */
     bool is_slow;               /* APPEND: the receiver is; ACK: the sender is */
     bool lacks_keys, has_store; /* ACK: its fitness */
+    bool blames_leader; /* ACK: it answers pings slowly; APPEND: please find that out */
     uint64_t allowance;         /* APPEND: what is left of that of a long write */
 };
 
@@ -206,7 +210,8 @@ enum cluster_role {
 enum cluster_event_kind {
     /*
      * Every 50 ms or so.  full: the disk is; busy: a write is under way; trouble: what this
-     * server knows that it has; doubts: what it cannot rule out.
+     * server knows that it has; doubts: what it cannot rule out; id: how long its clients' oldest
+     * request has waited for the leader.
      */
     EV_TICK,
     EV_MESSAGE,   /* msg */
@@ -325,16 +330,15 @@ struct cluster_answer {
     uint64_t last, term; /* 0: it has nothing that continues our permanent entries */
 };
 
-/* How long a server takes to store the leader's entries. */
+/* How long a server takes to store the leader's entries, or to answer a follower's pings. */
 struct cluster_pace {
-    uint64_t index, began; /* the entry that is being timed, or 0; when it was proposed */
-    uint64_t took;         /* the one before; 0: none */
-    uint32_t score;        /* rises with slow writes, and falls with fast ones */
-    uint64_t scored_at;    /* when it last rose from 0 */
+    uint64_t index, began; /* the entry or ping that is being timed, or 0; its start */
+    uint64_t took, ended;  /* the one before; 0: none */
+    uint64_t debt;         /* grows during slow ones, and shrinks in the time between */
     uint64_t slow_until;
 };
 
-/* What the leader knows of another server.  A server's own row has only `pace`. */
+/* What the leader knows of another server.  Its own row, and a follower's, has only `pace`. */
 struct cluster_peer {
     uint64_t inc;               /* the incarnation that the other fields describe */
     uint64_t match, sent;       /* acknowledged; sent at least once */
@@ -348,6 +352,7 @@ struct cluster_peer {
     uint32_t flaps, trouble;
     struct cluster_pace pace;
     bool abstains, reset, lost_entries, wants_votes, needs_lock, can_pledge;
+    bool blames_leader;
     bool was_invited; /* in this handover */
     bool is_preparing;
     struct cluster_answer answer;
@@ -403,6 +408,7 @@ struct cluster {
     uint32_t trouble, doubts; /* as in the last tick */
     /* While a long write is on its way, heartbeats are late, so the timeouts stand still. */
     uint64_t allowed_until, long_index;
+    uint64_t pings_until; /* a follower sends pings, and a leader asks for that */
 
     /* Follower */
     uint64_t heard;    /* when the election timer started */
@@ -559,8 +565,10 @@ bool cluster_is_able(const struct cluster *c);
 /* The leader's connection has closed, so a long write no longer explains its silence. */
 void cluster_end_allowance(struct cluster *c);
 
-/* Whether that server, or this one, stores entries far more slowly than a majority does. */
+/* Whether that server, or this one, is far slower than a majority. */
 bool cluster_is_slow(const struct cluster *c, uint32_t peer);
+/* Whether most servers find that this leader answers far more slowly than the others. */
+bool cluster_is_blamed(const struct cluster *c);
 /* The trouble that this leader has, or that a peer may have. */
 uint32_t cluster_trouble(const struct cluster *c, uint32_t peer);
 

@@ -47,12 +47,14 @@ uint32_t fitness_majority(const struct cluster *c);
 void fitness_on_proposal(struct cluster *c);
 void fitness_on_stored(struct cluster *c, uint32_t peer, uint64_t index);
 void fitness_tick(struct cluster *c);
+/* A follower times pings, for a while after a request has waited this long for the leader. */
+void fitness_send_pings(struct cluster *c, uint64_t waited);
+void fitness_on_pong(struct cluster *c, const struct cluster_msg *m);
+void fitness_on_append(struct cluster *c, const struct cluster_msg *m);
 void fitness_describe(const struct cluster *c, struct cluster_msg *ack);
 void fitness_on_ack(struct cluster *c, const struct cluster_msg *m);
-/* A follower stays slow for as long as a leader says so, and tells the next one. */
-void fitness_follow(struct cluster *c, bool is_slow);
-/* A leader that wants no part in the next term has invited this server. */
-void fitness_on_invitation(struct cluster *c);
+/* Forgets the times of the last leader's term, but not that this server was a slow leader. */
+void fitness_follow(struct cluster *c, bool led);
 /* Whether this leader should hand over to that peer. */
 bool fitness_is_better(const struct cluster *c, uint32_t peer);
 

@@ -169,7 +169,7 @@ step_follow(struct cluster *c, uint64_t term, uint32_t leader)
     }
     c->is_preparing = c->inviter_yields = false;
     c->yield_until = c->allowed_until = 0;
-    fitness_follow(c, led && cluster_is_slow(c, c->o.node));
+    fitness_follow(c, led);
     /* The outcome of our swap no longer matters once its term has another leader. */
     if (led || c->swap.want.term <= term)
         c->swap.open = false;
@@ -260,6 +260,8 @@ on_message(struct cluster *c, const struct cluster_msg *m)
     case MSG_ENTRIES: compare_on_entries(c, m); break;
     case MSG_CAMPAIGN: votes_on_request(c, m); break;
     case MSG_VOTE: votes_on_vote(c, m); break;
+    case MSG_PING: step_send(c, MSG_PONG, m->from)->id = m->id; break;
+    case MSG_PONG: fitness_on_pong(c, m); break;
     }
 }
 
@@ -353,6 +355,7 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
         lock_tick(c);
         votes_tick(c);
         leader_tick(c, ev->busy);
+        fitness_send_pings(c, ev->id);
         break;
     case EV_MESSAGE: on_message(c, ev->msg); break;
     case EV_SYNCED: on_synced(c, ev); break;
