@@ -56,6 +56,21 @@ seal_load(const struct view *v, const MDB_val *state, const uint8_t **seal)
     return load_u64(*seal + 8) == hash_state(state) ? 0 : MDB_CORRUPTED;
 }
 
+/* Every release with a higher format writes the seal, so a number without one is damage. */
+static int
+explain_unknown_format(const struct view *v, const MDB_val *state)
+{
+    MDB_val seal;
+    int rc = must_exist(view_get(v, TABLE_STATE, text_val(SEAL_KEY), &seal));
+
+    if (rc != 0)
+        return rc;
+    return seal.mv_size >= SEAL_SIZE &&
+                   load_u64((const uint8_t *)seal.mv_data + 8) == hash_state(state)
+               ? MDB_VERSION_MISMATCH
+               : MDB_CORRUPTED;
+}
+
 int
 state_load(const struct view *v, struct state *out)
 {
@@ -71,7 +86,7 @@ state_load(const struct view *v, struct state *out)
         return MDB_CORRUPTED;
     format = load_u64(value.mv_data);
     if (format != FORMAT_PLAIN && format != FORMAT_PACKS)
-        return MDB_VERSION_MISMATCH;
+        return explain_unknown_format(v, &value);
     if (value.mv_size > sizeof p)
         return MDB_CORRUPTED;
     memcpy(p, value.mv_data, value.mv_size);

@@ -111,11 +111,21 @@ write_generation(uint64_t g)
 }
 
 static void
-begin(size_t large)
+close_and_keep_image(void)
 {
     ssize_t n;
     int fd;
 
+    bed_close(&bed);
+    fd = open_file("data.mdb", 0);
+    while ((n = read(fd, buffer_reserve(&image, 65536), 65536)) > 0)
+        image.len += (size_t)n;
+    close(fd);
+}
+
+static void
+begin(size_t large)
+{
     chance.state = test_seed();
     for (size_t i = 0; i < KEYS; i++)
         make_key(i, large);
@@ -124,11 +134,7 @@ begin(size_t large)
     assert_true(open_engine());
     for (uint64_t g = 1; g <= STORED; g++)
         assert_true(write_generation(g));
-    bed_close(&bed);
-    fd = open_file("data.mdb", 0);
-    while ((n = read(fd, buffer_reserve(&image, 65536), 65536)) > 0)
-        image.len += (size_t)n;
-    close(fd);
+    close_and_keep_image();
 }
 
 static int
@@ -329,6 +335,37 @@ test_flipped_keys_without_a_seal(void **unused)
     flip_often(byte_of_a_key, false, use_engine);
 }
 
+static t4_status
+open_image(void)
+{
+    restore();
+    return engine_open(&bed.ops, plugin_state(bed.plugin), "lmdb", bed.dir, &bed.engine,
+                       &(struct error){0});
+}
+
+/* The server rebuilds an engine after CORRUPT, and leaves it alone after UNSUPPORTED. */
+static void
+test_a_newer_format_needs_its_seal(void **unused)
+{
+    uint8_t *state, *seal;
+
+    (void)unused;
+    bed_init(&bed, "lmdb", NULL);
+    assert_true(open_engine());
+    close_and_keep_image();
+    assert_non_null(state = memmem(image.data, image.len, "state\2", 6));
+    assert_non_null(seal = memmem(image.data, image.len, "seal", 4));
+    state[5] = 3;
+    seal[4 + 5] ^= 1; /* it names another transaction */
+    assert_int_equal(open_image(), T4_E_CORRUPT);
+    put_u64le(seal + 4 + 8, 0x2c355bd0); /* the checksum of an empty state of format 3 */
+    assert_int_equal(open_image(), T4_E_UNSUPPORTED);
+    seal[4 + 5] ^= 1;
+    assert_int_equal(open_image(), T4_E_UNSUPPORTED);
+    seal[3] = 'm';
+    assert_int_equal(open_image(), T4_E_CORRUPT);
+}
+
 static void
 test_the_host_verifies_an_older_plugin(void **unused)
 {
@@ -381,6 +418,7 @@ main(void)
         cmocka_unit_test_teardown(test_flips_in_a_closed_file, end),
         cmocka_unit_test_teardown(test_flips_in_pages_that_were_read, end),
         cmocka_unit_test_teardown(test_flipped_keys_without_a_seal, end),
+        cmocka_unit_test_teardown(test_a_newer_format_needs_its_seal, end),
         cmocka_unit_test_teardown(test_the_host_verifies_an_older_plugin, end),
         cmocka_unit_test_teardown(test_checksums_spare_the_values, end),
     };
