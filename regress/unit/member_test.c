@@ -9,6 +9,7 @@
 
 #include "data/watch/watch_int.h"
 #include "format/segment.h"
+#include "node/settle.h"
 
 #define PEER 42u
 
@@ -16,6 +17,8 @@ static struct peer_news news; /* what the peer tells */
 static struct t4_slice value; /* of the keys that it puts */
 static _Atomic uint64_t acknowledged, synced_term, read_id, announced;
 static _Atomic unsigned elections;
+static _Atomic bool is_invited;
+static _Atomic int lost_entries; /* as in the last acknowledgement */
 COUNTING(count_election, elections)
 static void (*hear_of_copy)(uint64_t peer, struct catchup_message m);
 
@@ -40,8 +43,12 @@ hear(void *arg, uint64_t peer, struct t4_slice message)
         return;
     if (m.msg.kind == MSG_ACK && m.msg.matched)
         acknowledged = position(m.msg.term, m.msg.index);
-    if (m.msg.kind == MSG_ACK)
+    if (m.msg.kind == MSG_ACK) {
+        lost_entries = m.msg.lost_entries;
         synced_term = m.msg.synced_term;
+    }
+    if (m.msg.kind == MSG_APPEND && m.msg.take_over)
+        is_invited = true;
     if (m.msg.kind == MSG_APPEND && m.entries.len == 0 && m.msg.allowance > announced)
         announced = m.msg.allowance;
     if (m.msg.kind == MSG_READ)
@@ -430,6 +437,39 @@ test_a_follower_takes_the_leaders_news(void **unused)
     clean_up(0);
 }
 
+/* A single server leaves a key in a checkpoint.  Then a member starts on an empty disk. */
+static void
+start_on_new_disk(const char *faults)
+{
+    prepare_member();
+    here.options.clustered = false;
+    here.options.checkpoint.interval_ns = HOUR;
+    start();
+    assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
+    node_settle(here.node, SECOND);
+    stop();
+    place_remove(&here, "");
+    here.options.clustered = true;
+    store_control(faults);
+    elections = is_invited = 0;
+    start();
+}
+
+/* A re-seed distrusts such a log, but to elections it is whole. */
+static void
+test_a_new_log_has_lost_nothing(void **unused)
+{
+    (void)unused;
+    start_on_new_disk("");
+    assert_true(core_has_file(&here.node->core, WAL_NEW));
+    lost_entries = -1;
+    join(false);
+    append(5, 9009, 0, 9);
+    AWAIT(lost_entries != -1);
+    assert_false(lost_entries);
+    clean_up(0);
+}
+
 /* --- leading ------------------------------------------------------------------------ */
 
 static void
@@ -445,6 +485,38 @@ test_a_long_write_is_announced(void **unused)
     assert_int_equal(announced, 0);
     assert_int_equal(put(&here, 2, 5000000, 0), ETCD_OK);
     assert_in_range(announced, 100000, 1000000);
+    clean_up(0);
+}
+
+/* It can neither fetch its checkpoint nor finish its last write. */
+static void
+test_a_leader_without_its_keys_hands_over(void **unused)
+{
+    struct call unstored;
+    struct member *m;
+    uint64_t last;
+
+    (void)unused;
+    start_on_new_disk("fail get sst/ 1000000 denied");
+    m = here.node->core.member;
+    join(true);
+    AWAIT(elections == 1 && filling_fails(&here.node->filling, NULL, 0));
+    assert_int_equal(put(&here, 2, 10, 0), ETCD_OK);
+    last = status_now().index;
+    store_control("fail get sst/ 1000000 denied\nhold put wal/");
+    put_begin(&unstored, 3, false);
+    AWAIT(status_now().leadership.synced_index > last && !waits_for_disk());
+    for (int i = 0; i < 60 && !is_invited; i++) {
+        say((struct cluster_msg){MSG_ACK, .term = status_now().term, .matched = true,
+                                 .index = last + 1, .end = last + 1, .has_store = true},
+            0);
+        clock_ahead += SECOND / 10;
+        AWAIT(has_looked_at_progress(m));
+    }
+    assert_true(is_invited);
+    assert_false(call_is_done(&unstored));
+    store_control("");
+    call_end(&unstored);
     clean_up(0);
 }
 
@@ -953,7 +1025,9 @@ main(void)
         cmocka_unit_test(test_a_read_waits_for_its_index),
         cmocka_unit_test(test_a_follower_takes_the_leaders_news),
         cmocka_unit_test(test_a_follower_waits_for_a_long_write),
+        cmocka_unit_test(test_a_new_log_has_lost_nothing),
         cmocka_unit_test(test_a_long_write_is_announced),
+        cmocka_unit_test(test_a_leader_without_its_keys_hands_over),
         cmocka_unit_test(test_a_leader_steps_down),
         cmocka_unit_test(test_what_a_server_makes_of_the_lock),
         cmocka_unit_test(test_a_source_sends_what_is_committed),
