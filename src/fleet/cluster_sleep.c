@@ -59,6 +59,15 @@ has_voters(const struct fleet_link *l)
     return view.by_majority;
 }
 
+static bool
+has_members(const struct fleet_link *l)
+{
+    struct node_cluster_view view;
+
+    node_cluster_look(l->instance->node, &view);
+    return view.n_members > 0;
+}
+
 /* Waits a little.  True: no follower that we hear has it open any more. */
 static bool
 followers_have_gone(struct fleet_link *l)
@@ -101,9 +110,13 @@ link_dismiss_followers(struct fleet_link *l)
     link_peers(l, &peers);
     for (uint32_t i = 0; i < peers.n; i++)
         link_say(l, peers.id[i], SAY_SLEEP);
-    for (until = cluster_now(l->cluster) + DISMISS_NS; !followers_have_gone(l);)
-        if (cluster_now(l->cluster) >= until || !table_is_idle(l->database))
+    for (until = cluster_now(l->cluster) + DISMISS_NS; !followers_have_gone(l);) {
+        if (!table_is_idle(l->database))
             return false; /* link_tick() calls back those that have left */
+        /* A follower whose disk hangs leaves the sync set, but never finishes closing. */
+        if (cluster_now(l->cluster) >= until)
+            return !has_members(l);
+    }
     return true;
 }
 
@@ -113,6 +126,9 @@ link_on_sleep(struct fleet_link *l, uint64_t leader)
 {
     if (node_is_diverged(l->instance->node) || !table_sleep(l->database, l->told_ns))
         link_say(l, leader, SAY_BUSY);
+    else if (!activity_of(l)
+                  .has_failed) /* all threads that close databases may be stuck */
+        node_cluster_leave(l->instance->node, 0);
 }
 
 /* A node that has failed must write nothing more (I2), so its peers elect a leader instead. */
