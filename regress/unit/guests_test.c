@@ -18,6 +18,7 @@
 #include "base/units.h"
 #include "base/usage/connections.h"
 #include "base/usage/guests.h"
+#include "fleet/cluster_int.h"
 
 #define POOL USAGE_LEASES
 #define CAPACITY 100000u
@@ -300,6 +301,29 @@ the_urgent_go_first_and_parties_take_turns(void **state)
     gate_destroy(&gate);
 }
 
+/* A peer opens one of 100 databases in each of the first seconds.  --member-wait is 12 s. */
+static uint64_t
+seconds_of_waiting(uint64_t openings)
+{
+    struct opening_wait w = {0};
+    uint64_t s = 0;
+
+    while (s < 1000 && opening_wait_lasts(&w, HOUR + s * SECOND,
+                                          HOUR + (s < openings ? s : openings) * SECOND,
+                                          100, 12 * SECOND))
+        s++;
+    return s;
+}
+
+static void
+a_peer_is_awaited_while_it_opens_its_databases(void **state)
+{
+    (void)state;
+    assert_int_equal(seconds_of_waiting(0), 24);
+    assert_int_equal(seconds_of_waiting(99), 99 + 24);
+    assert_int_equal(seconds_of_waiting(1000), 100 + 24);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int
@@ -314,6 +338,7 @@ main(void)
         TEST(memtables_share_a_budget),
         TEST(wakes_and_connections_share_the_descriptors),
         TEST(the_urgent_go_first_and_parties_take_turns),
+        TEST(a_peer_is_awaited_while_it_opens_its_databases),
     };
 
     log_configure(LOG_LEVEL_ERROR, LOG_FORMAT_TEXT);

@@ -10,6 +10,7 @@
 
 #define MOVES_PER_TICK 16u
 #define QUESTION_NS (2 * SECOND)
+#define OPENING_WAITS 2u /* times --member-wait, for a peer that opens nothing */
 
 /* --- the peers ---------------------------------------------------------------------- */
 
@@ -103,7 +104,7 @@ cluster_lists(struct fleet *f, uint64_t server)
 bool
 fleet_hears_all(struct fleet *f)
 {
-    const struct fleet_cluster *c = f->cluster;
+    struct fleet_cluster *c = f->cluster;
     struct server_list list;
 
     if (c == NULL)
@@ -112,7 +113,7 @@ fleet_hears_all(struct fleet *f)
     for (uint32_t i = 0; i < list.n; i++)
         if (list.server[i].id != c->network.self && !cluster_hears(c, list.server[i].id))
             return false;
-    return true;
+    return !holds_are_overdue(c);
 }
 
 bool
@@ -256,6 +257,54 @@ each_link(struct fleet_cluster *c, void (*fn)(struct fleet_link *l, void *arg), 
         give_back(l);
     }
     mem_free(ids);
+}
+
+/* --- peers that are still opening --------------------------------------------------- */
+
+void
+cluster_note_opened(struct fleet_link *l, uint64_t peer)
+{
+    struct fleet_cluster *c = l->cluster;
+    struct fleet_peer *p;
+
+    mutex_lock(&c->lock);
+    if ((p = peer_entry(c, peer)) != NULL)
+        p->opened_ns = cluster_now(c);
+    l->opening = (struct opening_wait){0};
+    mutex_unlock(&c->lock);
+}
+
+/*
+ * A peer that opens other databases is working through its queue.  But that is no longer than
+ * the list of open databases, so later wakes cannot hide an opening that hangs.
+ */
+bool
+opening_wait_lasts(struct opening_wait *w, uint64_t now, uint64_t opened_ns,
+                   size_t n_databases, uint64_t member_wait_ns)
+{
+    ASSERT(w->since_ns <= now && opened_ns <= now);
+    if (w->since_ns == 0) {
+        w->since_ns = now;
+    } else if (opened_ns > w->since_ns && w->n_renewals < n_databases) {
+        w->since_ns = opened_ns;
+        w->n_renewals++;
+    }
+    return (now - w->since_ns) / OPENING_WAITS < member_wait_ns;
+}
+
+bool
+cluster_awaits_opening(struct fleet_link *l, uint64_t peer)
+{
+    struct fleet_cluster *c = l->cluster;
+    const struct fleet_peer *p;
+    bool awaits;
+
+    mutex_lock(&c->lock);
+    awaits = (p = peer_entry(c, peer)) != NULL &&
+             opening_wait_lasts(&l->opening, cluster_now(c), p->opened_ns, c->n_links,
+                                c->fleet->options.set->peers.member_wait_ns);
+    mutex_unlock(&c->lock);
+    return awaits;
 }
 
 /* --- announcements ------------------------------------------------------------------ */

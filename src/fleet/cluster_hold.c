@@ -2,7 +2,8 @@
  * cluster_hold.c - keeps a database closed on all servers.
  *
  * A hold ends with its holder's connection, and does not wait for a server that is out of
- * reach.  So a hold is not a lock: only the store's lock makes the holder's work safe.
+ * reach, nor long for a minority that cannot close the database.  So a hold is not a lock: only
+ * the store's lock makes the holder's work safe.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -10,6 +11,7 @@
 #include "fleet/cluster_int.h"
 
 #define HOLD_NS (30 * SECOND)
+#define OVERDUE_NS (15 * SECOND) /* after that, a majority is enough */
 #define LOOK_NS (100 * MILLISECOND)
 #define FROZEN_MS 30000u /* a holder that is silent this long loses its holds */
 
@@ -19,6 +21,8 @@ struct hold {
     uint64_t holder;         /* of a granted one */
     bool is_confirmed;       /* likewise: we have said that it is closed */
     struct peer_ids waiting; /* of an own one: the peers that have not */
+    uint32_t n_servers;      /* likewise: those that were asked, and this one */
+    uint64_t overdue_ns;     /* likewise */
     char name[];
 };
 
@@ -49,10 +53,24 @@ remove_id(struct peer_ids *ids, uint64_t id)
 static bool
 is_held_by_peers(const struct fleet_cluster *c, const struct hold *h)
 {
+    if (cluster_now(c) >= h->overdue_ns && 2 * h->waiting.n < h->n_servers)
+        return true;
     for (uint32_t i = 0; i < h->waiting.n && !c->is_stopped; i++)
         if (cluster_hears(c, h->waiting.id[i]))
             return false;
     return true;
+}
+
+bool
+holds_are_overdue(struct fleet_cluster *c)
+{
+    bool are = false;
+
+    mutex_lock(&c->lock);
+    for (const struct hold *h = c->own; h != NULL; h = h->next)
+        are |= h->waiting.n > 0 && cluster_now(c) >= h->overdue_ns;
+    mutex_unlock(&c->lock);
+    return are;
 }
 
 /* [lock] */
@@ -104,6 +122,8 @@ fleet_hold(struct fleet *f, const char *name, struct error *error)
     number = cluster_next_serial(c);
     h = add_hold(&c->own, number, name);
     cluster_peers(c, FLEET_REPLICATION, &h->waiting);
+    h->n_servers = h->waiting.n + 1;
+    h->overdue_ns = cluster_now(c) + OVERDUE_NS;
     for (uint32_t i = 0; i < h->waiting.n; i++)
         cluster_tell(c, h->waiting.id[i], SAY_HOLD, number, name);
     mutex_unlock(&c->lock);

@@ -23,7 +23,14 @@ struct fleet_peer {
     uint64_t id;
     bool is_up[FLEET_CHANNELS]; /* neither: the entry is free */
     bool is_leaving;
-    bool is_older; /* its hello had no data format */
+    bool is_older;      /* its hello had no data format */
+    uint64_t opened_ns; /* when it last opened a database that is open here */
+};
+
+/* How long peers have been opening a database. */
+struct opening_wait {
+    uint64_t since_ns; /* 0: none has said so since a peer last opened it */
+    size_t n_renewals;
 };
 
 struct peer_ids {
@@ -52,6 +59,7 @@ struct fleet_link {
     struct fleet_link *same_slot; /* [cluster.lock] */
     uint32_t n_calls;             /* [cluster.lock] they keep the instance */
     bool is_listed;               /* [cluster.lock] */
+    struct opening_wait opening;  /* [cluster.lock] */
 
     _Atomic bool closes_everywhere;
     _Atomic bool
@@ -104,6 +112,12 @@ uint32_t cluster_next_serial(struct fleet_cluster *c); /* [lock] never 0 */
 bool cluster_hears(const struct fleet_cluster *c, uint64_t peer);
 /* The server that should lead the database, among this one and those that it hears. */
 uint64_t cluster_preferred(struct fleet_cluster *c, const char *name);
+void cluster_note_opened(struct fleet_link *l, uint64_t peer);
+/* The peer says that it is still opening the database.  True: that is worth waiting for. */
+bool cluster_awaits_opening(struct fleet_link *l, uint64_t peer);
+/* The rule of that function. */
+bool opening_wait_lasts(struct opening_wait *w, uint64_t now, uint64_t opened_ns,
+                        size_t n_databases, uint64_t member_wait_ns);
 /* Closes it on this server, knowing that the others do the same. */
 void cluster_close_here(struct fleet *f, const char *name);
 /* Adds the link, and tells the peers.  Returns true if this server is leaving. */
@@ -137,6 +151,8 @@ void link_tick(struct fleet_link *l, const struct peer_ids *connected, uint32_t 
 /* --- cluster_hold.c ----------------------------------------------------------------- */
 
 void holds_receive(struct fleet_cluster *c, uint64_t peer, const struct said *m);
+/* Whether a peer has taken so long to close a database that a hold no longer waits for it. */
+bool holds_are_overdue(struct fleet_cluster *c);
 void holds_peer_up(struct fleet_cluster *c, uint64_t peer); /* [lock] */
 /* Ends the holds of this peer, or with 0 those of all that have long been silent. */
 void holds_end(struct fleet_cluster *c, uint64_t peer);

@@ -279,8 +279,10 @@ on_open(struct fleet_link *l, struct fleet_address from, const struct said *m)
     p->up_ns = p->heard_ns = cluster_now(l->cluster);
     mutex_unlock(&l->lock);
     l->may_return_lead = true;
-    if (from.channel == FLEET_REPLICATION)
+    if (from.channel == FLEET_REPLICATION) {
+        cluster_note_opened(l, from.peer);
         node_peer_up(l->instance->node, from.peer);
+    }
     service_leader_changed(l->instance->service); /* sends it our report */
 }
 
@@ -329,7 +331,8 @@ link_receive(struct fleet_link *l, struct fleet_address from, const struct said 
     } else if (m->kind == SAY_OPEN && (m->number == 0 || m->number == l->session)) {
         on_open(l, from, m);
     } else if (m->kind == SAY_OPENING && m->number == l->session) {
-        node_cluster_await_peer(l->instance->node, from.peer);
+        if (cluster_awaits_opening(l, from.peer))
+            node_cluster_await_peer(l->instance->node, from.peer);
     } else if (m->number == l->session &&
                hear(l, from, m->kind == SAY_REPORT ? &m->body : NULL)) {
         switch (m->kind) {

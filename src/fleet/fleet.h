@@ -149,8 +149,8 @@ fleet_tenant_name(const struct fleet_database *d)
 void fleet_close(struct fleet *f, const char *name);
 /*
  * Closes it on all servers, and keeps it closed until fleet_release().  Requests wait
- * meanwhile.  It blocks.  After an error nothing is held.  A server that is out of reach may
- * still have it open, so the lock in the store may not be released.
+ * meanwhile.  It blocks.  After an error nothing is held.  A server that is out of reach or
+ * stuck may still have it open, so the lock in the store may not be released.
  */
 t4_status fleet_hold(struct fleet *f, const char *name, struct error *error);
 void fleet_release(struct fleet *f, const char *name);

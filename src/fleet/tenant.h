@@ -77,7 +77,7 @@ void fleet_wake(struct fleet *f, const char *name);
 /* True if this fleet has the logs that a database's unreleased lock relies on.  It blocks. */
 struct lock_object;
 bool fleet_has_log(struct fleet *f, uint64_t id, const struct lock_object *lock);
-/* False if another server of the cluster is silent. */
+/* False if another server of the cluster is silent, or a hold has stopped waiting for one. */
 bool fleet_hears_all(struct fleet *f);
 /* True if a connected server runs release 0.4.0. */
 bool fleet_has_older_peer(struct fleet *f);
