@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """828_sick.t - a half-broken server leaves the sync set, or gives up the lead.
 
-The simulator has the timing, and the cases in which nothing may move.  Here the election timeout is
-a minute, so only the servers' fitness moves the lead.
+The simulator has the timing, and the cases in which nothing may move.  In play() the election timeout is
+a minute, so only the servers' fitness moves the lead.  In a fleet, such a server holds up no tenant.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import glob
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +18,7 @@ import t4test
 from clustertest import Cluster, retry, wait_for
 from diskfault import Disk
 from etcdclient import api
-from fleettest import PATIENT
+from fleettest import PATIENT, FleetCluster
 from sitetest import t4
 from storetest import until
 
@@ -74,6 +75,47 @@ def hanging_bucket(cluster, _disks, _elections):
     tap.ok(until(lambda: "only it cannot write to the object store" in a.log()), "a leader whose requests to the bucket hang hands over too")
 
 
+def put(server, database):
+    return server.rest(database).put("/keys/k", b"v").status in (200, 201)
+
+
+def create(server, name, sleep):
+    wait_for(name, lambda: server.admin.post("/databases", {"name": name, "no_auth": True, "sleep": sleep}).status in (200, 201, 409))
+
+
+def endless_opening(elections):
+    with FleetCluster("--member-wait=3s", "--elections=" + elections) as fleet:  # a peer says once a second that it is opening
+        a, b, c = fleet.start(3)
+        create(a, "blue", "never")
+        joined = "database=blue members=3" if elections == "lock" else "elects the leader database=blue"
+        wait_for("three members", lambda: put(a, "blue") and put(c, "blue") and joined in a.log() + b.log() + c.log())
+        for server in (a, b, c):
+            server.pause()
+        for server in (a, b, c):
+            server.kill()
+        identity, = glob.glob(c.data_dir + "/db/*/identity")
+        os.unlink(identity)
+        os.mkfifo(identity)  # opening it hangs
+        for server in (a, b, c):
+            server.start(wait=False)
+        tap.ok(wait_for("blue", lambda: put(a, "blue")), elections + ": a tenant goes on without a server that never finishes opening it")
+
+
+def endless_closing():
+    with FleetCluster("--sleep-after=1s") as fleet:
+        a, b = fleet.start(2)
+        c = fleet.add("--replica")  # so that it never leads
+        disk = Disk(c)
+        c.start()
+        disk.says("engine")
+        for name, sleep in (("idle", "auto"), ("gone", "never")):
+            create(a, name, sleep)
+            wait_for(name, lambda name=name: put(c, name))
+        tap.ok(wait_for("the drop", lambda: a.t4("database", "drop", "gone", *PATIENT)[0] == 0 or a.rest("gone").get("/keys/k").status == 404),
+               "a drop goes on without a server that cannot close the tenant")
+        tap.ok(wait_for("sleep", lambda: all(server.show("idle").get("run_state") == "asleep" for server in (a, b))), "and so does sleep")
+
+
 def play(part, elections):
     with Cluster("--election-timeout=60000", "--elections=" + elections, "--upload-max-age=200ms", "--object-store-timeout=2s") as cluster:
         disks = {server: Disk(server) for server in [cluster.add() for _ in range(3)]}
@@ -84,7 +126,8 @@ def play(part, elections):
 
 
 STORIES = [(part, elections) for part in (slow_disks, refusing_bucket) for elections in ("lock", "majority")] + [(hanging_bucket, "lock")]
-with ThreadPoolExecutor(len(STORIES)) as pool:
-    for story in [pool.submit(play, *row) for row in STORIES]:
+JOBS = [(play, *row) for row in STORIES] + [(endless_opening, "lock"), (endless_opening, "majority"), (endless_closing,)]
+with ThreadPoolExecutor(len(JOBS)) as pool:
+    for story in [pool.submit(*job) for job in JOBS]:
         story.result()
 tap.done()
