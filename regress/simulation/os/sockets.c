@@ -209,7 +209,8 @@ static void
 transmit(struct timer *t)
 {
     struct socket *s = container_of(t, struct socket, timer);
-    bool arrives = passes(s->machine, s->peer_machine);
+    size_t mtu = link_between(s->machine, s->peer_machine)->mtu_bytes;
+    bool arrives = (mtu == 0 || s->out.len <= mtu) && passes(s->machine, s->peer_machine);
     bool is_answered = arrives && passes(s->peer_machine, s->machine);
     bool is_refused = s->state == CONNECTED &&
                       (s->peer->state == ENDED || (s->peer->is_orphan && s->out.len > 0));

@@ -13,6 +13,7 @@ struct link {
     unsigned cuts;         /* nothing passes while it is above 0 */
     unsigned loss_percent; /* a lost packet is sent again, later each time */
     size_t packet_bytes;   /* one packet at a time is on its way; 0: of any size */
+    size_t mtu_bytes;      /* a socket with more to send gets nothing through; 0: none */
     uint64_t delay_ns;     /* at most */
 };
 
