@@ -60,6 +60,7 @@ operate(void *arg)
     clients_begin();
     faults_run();
     faults_cripple_minority();
+    sick_server_check();
     faults_outlast_bucket();
     sim_note("the faults and operations are over");
     world.is_calm = true;

@@ -54,7 +54,7 @@ with tempfile.NamedTemporaryFile() as record:
     passes("seeds of fleets pass", ["Database/Create"], 1000, 5, "--rate=5", "--fleet=1")
     passes("seeds whose bucket loses objects pass", ["losses that the servers repaired", "re-seeds from"],
            2000, 14, "--rate=3", "--losses=100")
-    passes("seeds that elect by majority pass", ["switch"], 3000, 8, "--rate=5", "--majority=1", "--losses=25")
+    passes("seeds that elect by majority pass", ["switch", "sick"], 3000, 8, "--rate=5", "--majority=1", "--losses=25")
     if not tap.failed and "-fsanitize" not in Path(t4test.BUILD_DIR, "build.flags").read_text():
         # Unlucky seeds only need more seeds. A fault that is no longer injected stays missing.
         first, more = 10, standby

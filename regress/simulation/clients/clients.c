@@ -121,6 +121,7 @@ clients_see_log(const struct server *s, const char *line)
     voters_see_log(s, line);
     members_see_log(line);
     guests_see_log(line);
+    sick_see_log(line);
     if (s->own_flags != NULL || strstr(line, " database=") != NULL)
         return;
     if (strstr(line, " INFO writes commit ") != NULL)

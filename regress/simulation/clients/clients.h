@@ -136,6 +136,11 @@ void members_see_log(const char *line);
  */
 bool members_end_wait_for_directory(void);
 
+/* --- sick.c -------------------------------------------------------------------------- */
+
+bool server_is_sick(const struct server *s);
+void sick_see_log(const char *line);
+
 /* --- voters.c ------------------------------------------------------------------------ */
 
 void voters_see_log(const struct server *s, const char *line);

@@ -152,7 +152,8 @@ can_take_over(struct server *s)
     if (!world.is_cluster || written[s->machine->index].process != s->process ||
         trouble_since(TROUBLE_LOCK, sim_now()) ||
         trouble_since(TROUBLE_MISS, sim_now()) || s->may_exit || s->is_damaged ||
-        s->twin != NULL || !store_is_well(s->machine) || !disk_is_well(s->machine))
+        s->twin != NULL || server_is_sick(s) || !store_is_well(s->machine) ||
+        !disk_is_well(s->machine))
         return false;
     a = ask(&(struct call){.server = s, .patience_ns = LOOK_NS}, "Server/Describe", &q);
     for (size_t i = 0; a != NULL && a->knows_sync_set && i < a->n_members; i++)

@@ -46,7 +46,7 @@ is_healthy(const struct server *s)
     const unsigned *refusals = s->process->refusals;
 
     return server_runs(s) && !s->process->is_frozen && !s->may_exit && !s->is_damaged &&
-           !s->is_crippled && disk_is_well(s->machine) &&
+           !s->is_crippled && !server_is_sick(s) && disk_is_well(s->machine) &&
            refusals[SIM_THREAD] + refusals[SIM_DESCRIPTOR] + refusals[SIM_MEMORY] == 0 &&
            strcmp(writers[s->machine->index].address.key, s->machine->ip) == 0;
 }

@@ -107,10 +107,14 @@ lists_have(const struct action *const *lists, const char *name)
 bool
 faults_know(const char *name)
 {
-    return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
-           lists_have(loss_lists, name) || strcmp(name, "lasting") == 0 ||
-           strcmp(name, "lasting-outage") == 0 || strcmp(name, "first-clock") == 0 ||
-           strcmp(name, "missed-drop") == 0 || strcmp(name, "none") == 0;
+    for (const char *const *s = sicknesses; *s != NULL; s++)
+        if (strcmp(name, *s) == 0)
+            return true;
+    return strcmp(name, "sick") == 0 || lists_have(fault_lists, name) ||
+           lists_have(operation_lists, name) || lists_have(loss_lists, name) ||
+           strcmp(name, "lasting") == 0 || strcmp(name, "lasting-outage") == 0 ||
+           strcmp(name, "first-clock") == 0 || strcmp(name, "missed-drop") == 0 ||
+           strcmp(name, "none") == 0;
 }
 
 bool
@@ -222,7 +226,9 @@ faults_run(void)
     while (world.has_losses && harm.n == 0)
         fill(&harm, loss_lists);
     start("losses", &harm, 1);
-    sim_wait(NULL, end_ns);
+    /* A sickness comes afterwards, and need not wait for nothing. */
+    if (n_running > 0 || wishes.only == NULL || strstr(wishes.only, ",sick") == NULL)
+        sim_wait(NULL, end_ns);
     while (n_running > 0)
         sim_wait(&all_done, SIM_NEVER);
 }
@@ -326,13 +332,19 @@ cripple_minority(void)
 }
 
 void
+faults_settle(void)
+{
+    clients_expect_service("the faults");
+    if (world.may_have_votes)
+        elections_expect(world.wants_majority && world.data_format >= DATA_FORMAT_VOTES);
+}
+
+void
 faults_cripple_minority(void)
 {
     if (servers_that_may_vote() < 3 || !is_chosen("lasting", 50))
         return;
-    clients_expect_service("the faults");
-    if (world.may_have_votes)
-        elections_expect(world.wants_majority && world.data_format >= DATA_FORMAT_VOTES);
+    faults_settle();
     /* Under the lock only a member can lead, and restarted servers take a moment to rejoin. */
     if (servers_that_may_vote() == 5 && !world.may_have_votes && world.has_two_members)
         sim_sleep(5 * world.election_ns);

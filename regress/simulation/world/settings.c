@@ -35,7 +35,6 @@ struct wishes wishes;
 
 static struct words common, clustered; /* flags of all servers; of world.servers */
 static struct machine *machines[SIM_MACHINES];
-static const char *wait_mode;
 static bool is_sealed;
 static unsigned current_key;
 static uint64_t link_ns;
@@ -125,7 +124,7 @@ choose_cluster(void)
     world.member_wait_ns = SIM_PICK(uint64_t, 4, 12, 12) * SECOND;
     world.waits_forever = sim_percent(60);
     add(&clustered, "--election-timeout=%" PRIu64, world.election_ns / MILLISECOND);
-    wait_mode = PICK_TEXT("quorum", "quorum", "quorum", "all", "none");
+    world.wait_mode = PICK_TEXT("quorum", "quorum", "quorum", "all", "none");
     add(&clustered, "--peer-check-interval=%s", PICK_TEXT("5s", "1m"));
     if (world.waits_forever)
         add(&clustered, "--member-wait=forever");
@@ -306,7 +305,7 @@ settings_command(const struct server *s)
     if (world.wants_majority)
         add(w, "--elections=majority");
     else if (world.is_cluster)
-        add(w, "--follower-wait-mode=%s", wait_mode);
+        add(w, "--follower-wait-mode=%s", world.wait_mode);
     if (s->is_replica)
         add(w, "--replica");
     if (s->is_moved)

@@ -60,6 +60,7 @@ struct world {
     /* What the seed has chosen. */
     bool is_cluster;        /* the servers have --peer-listen; otherwise there is one */
     bool has_bucket;        /* otherwise the one server uses its built-in store */
+    const char *wait_mode;  /* --follower-wait-mode, which voters do not get */
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     bool has_losses;        /* the bucket loses objects */
@@ -230,6 +231,9 @@ void clients_read_all(struct server *s);
 void clients_expect_checkpoint(struct server *s);
 /* As clients_are_served_by(), for all guests.  It may wait for the administrator. */
 bool guests_are_served_by(struct server *s);
+/* Makes one server half-broken, or all equally slow, if the seed chooses that. */
+void sick_server_check(void);
+extern const char *const sicknesses[]; /* their names, up to a NULL */
 /* After the faults: stops the clients and the servers, and makes all remaining checks. */
 void clients_end(void);
 /* Sees each line that a server logs.  It runs in the server's task, and must not wait. */

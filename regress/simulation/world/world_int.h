@@ -43,6 +43,8 @@ bool faults_name_losses(void);
 void faults_before_start(void);
 /* Returns when world.chaos_ns has passed, and the last fault and operation have ended. */
 void faults_run(void);
+/* Waits until all servers serve, with the same --elections. */
+void faults_settle(void);
 /* Cripples a minority for as long as the others need to serve again. */
 void faults_cripple_minority(void);
 /* The same for voters whose bucket is down, with cold starts and lost disks. */
