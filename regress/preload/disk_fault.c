@@ -19,7 +19,8 @@
  *   slow                     every fdatasync takes 200 ms
  *   crawl                    the same with 600 ms, which the server calls slow
  *   rename TEXT              SIGKILL follows a rename to a path that ends in TEXT
- *   zeros                    so does the write of a page of zeros, on any thread
+ *   zeros                    like `hang`, for the write of a page of zeros on any thread. It then
+ *                            removes CONTROL.hung
  *   kill                     a write of several pages ends after the first, with SIGKILL
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
@@ -228,6 +229,8 @@ hang_during(enum fault f)
     close(creat(path, 0600));
     while (fault_is(f))
         usleep(5000);
+    if (f == FAULT_ZEROS)
+        unlink(path);
 }
 
 static void

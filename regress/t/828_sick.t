@@ -7,6 +7,7 @@ a minute, so only the servers' fitness moves the lead.  In a fleet, such a serve
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import glob
 import os
 import sys
@@ -17,7 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import t4test
 from clustertest import Cluster, retry, wait_for
 from diskfault import Disk
-from etcdclient import api
+from etcdclient import api, grpc
 from fleettest import PATIENT, FleetCluster
 from sitetest import t4
 from storetest import until
@@ -48,6 +49,22 @@ def slow_disks(cluster, disks, elections):
     write_until("its own report", leader, lambda: "far more slowly" in other.page("/readyz")[1])
     advice = t4("doctor", "--json", "--endpoints=" + leader.address, *PATIENT).stdout
     tap.ok("sync_set_small" in advice, "t4 doctor reports the smaller sync set", advice)
+
+
+def starved_leader(cluster, _disks, elections):
+    a, b, c = cluster.settle()
+
+    def has_moved():
+        """The leader runs only until it has answered the last write, so its followers always wait for it."""
+        with a.frozen():
+            put = b.client.begin("KV/Put", api.PutRequest(key=b"k"))
+            with contextlib.suppress(grpc.FutureTimeoutError):
+                put.exception(0.3)
+        put.exception()
+        return b.leads() or c.leads()
+
+    wait_for("another leader", has_moved)
+    tap.ok(until(lambda: "it answers far more slowly" in a.log()), elections + ": a leader that rarely runs hands over, and says why")
 
 
 def tests_of(server):
@@ -125,7 +142,7 @@ def play(part, elections):
         part(cluster, disks, elections)
 
 
-STORIES = [(part, elections) for part in (slow_disks, refusing_bucket) for elections in ("lock", "majority")] + [(hanging_bucket, "lock")]
+STORIES = [(part, elections) for part in (slow_disks, starved_leader, refusing_bucket) for elections in ("lock", "majority")] + [(hanging_bucket, "lock")]
 JOBS = [(play, *row) for row in STORIES] + [(endless_opening, "lock"), (endless_opening, "majority"), (endless_closing,)]
 with ThreadPoolExecutor(len(JOBS)) as pool:
     for story in [pool.submit(*job) for job in JOBS]:

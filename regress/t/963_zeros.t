@@ -40,12 +40,17 @@ def hang(name, disk, client):
     return puts
 
 
+def release(disk):
+    """A thread that missed the good spell would stay in its old hang, and report no new one."""
+    disk.good()
+    until(lambda: not os.path.exists(disk.path + ".hung"))
+
+
 def check(name, server, disk, client):
     puts = hang(name, disk, client)
     key, put = list(puts.items())[-1]
     TAP.ok(not is_logged(server, key) or put.exception() is None, "no write in its log waits for them")
-    disk.good()
-    os.unlink(disk.path + ".hung")
+    release(disk)
     put.result()
     return puts
 
@@ -93,8 +98,7 @@ def stays_stuck(follower, disk, leader, other):
     TAP.ok(code == 503 and "the disk does not respond" in page, "it is not ready, and blames its disk", page)
     advice = t4("doctor", "--endpoints=" + follower.address, *PATIENT).stdout
     TAP.ok("Check this server's disk" in advice, "so does t4 doctor", advice)
-    disk.good()
-    os.unlink(disk.path + ".hung")
+    release(disk)
     until(follower.is_ready)
     clustertest.retry(leader.client.put, b"watched")
     TAP.equal(outcome(healthy), b"watched", "the other follower has kept its watch")

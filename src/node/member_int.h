@@ -92,7 +92,7 @@ struct member_fitness {
     uint64_t fetched_at;    /* when no part of the checkpoint last failed to arrive */
     int tests; /* of the store: so many in a row have passed; negative: failed */
     uint64_t tested_at, test_at; /* the last one; the earliest time for the next */
-    _Atomic uint64_t waited_ns; /* see node_cluster_note_wait(); 0 after a tick */
+    _Atomic uint64_t waited_ns;  /* see node_cluster_note_wait(); 0 after a tick */
     uint64_t gave_way_in;        /* the last term whose handover we have logged */
 };
 

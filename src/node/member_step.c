@@ -17,7 +17,8 @@
 #define LAG_MAX_US 5000000u     /* a server that is further behind is not ready */
 #define COPY_BYTES_PER_US 4u    /* even a busy server copies a long write this fast */
 #define BUFFER_KEEP (16u << 20)
-#define READERS_MIN 8u /* fewer never wait for each other */
+#define PING_BYTES 1500u /* more than a packet, because a link may lose only large ones */
+#define READERS_MIN 8u   /* fewer never wait for each other */
 
 /* --- peers -------------------------------------------------------------------------- */
 
@@ -173,7 +174,8 @@ explain_trouble(const struct cluster *c, uint32_t trouble)
 {
     return trouble & TROUBLE_UNABLE ? "it has no room or no threads, or is not a voter"
            : trouble & TROUBLE_KEYS ? "it cannot fetch all keys"
-           : cluster_is_blamed(c) ? "it answers far more slowly than the others; check its network and its load"
+           : cluster_is_blamed(c)   ? "it answers far more slowly than the others; check "
+                                      "its network and its load"
            : trouble & TROUBLE_SLOW ? "its disk is far slower than those of the others"
                                     : "only it cannot write to the object store";
 }
@@ -186,17 +188,19 @@ log_invitation(struct member *m)
     if (trouble == 0 || m->fitness.gave_way_in == m->machine.term)
         return;
     m->fitness.gave_way_in = m->machine.term;
-    LOG_WARN("this server hands over the lead", "reason", explain_trouble(&m->machine, trouble), NULL);
+    LOG_WARN("this server hands over the lead", "reason",
+             explain_trouble(&m->machine, trouble), NULL);
 }
 
 /* It waits behind the forwarded requests, so it shows what they meet on their way. */
 static void
 send_ping(struct member *m, const struct cluster_msg *msg)
 {
-    uint8_t bytes[10] = {NODE_PING, msg->kind == MSG_PONG};
+    uint8_t bytes[PING_BYTES] = {NODE_PING, msg->kind == MSG_PONG};
 
     put_u64le(bytes + 2, msg->id);
-    m->options.send_request(m->options.arg, m->peer[msg->to].id, slice_of(bytes, sizeof bytes));
+    m->options.send_request(m->options.arg, m->peer[msg->to].id,
+                            slice_of(bytes, sizeof bytes));
 }
 
 static void

@@ -34,7 +34,7 @@ static const size_t flags[] = {
     AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
     AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
     AT(news.paces),         AT(msg.is_slow),         AT(msg.lacks_keys),
-    AT(msg.has_store),      AT(msg.can_pledge), AT(msg.blames_leader)};
+    AT(msg.has_store),      AT(msg.can_pledge),      AT(msg.blames_leader)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),

@@ -48,27 +48,6 @@ mode(void)
     return world.may_have_votes ? "majority" : world.wait_mode;
 }
 
-/* SWITCHED OFF: t4 fails these cases.  Delete each line with its fix, and then the function. */
-static bool
-is_switched_off(bool leads)
-{
-    bool by_bucket = strcmp(mode(), "none") == 0, is_off = false;
-
-    is_off |= leads && (sickness == LINK || sickness == LOSSY || sickness == CPU);
-    is_off |= !leads && !world.may_have_votes && (sickness == LOSSY || sickness == CPU);
-    /* Syncs of 25 to 75 ms straddle the threshold, so it hands over late or never. */
-    is_off |= leads && sickness == DISK && delay_ns < FAST_NS;
-    /* Large forwarded writes never arrive, and the leader has no large entry to miss. */
-    is_off |= leads && sickness == MTU && !patient_has_clients;
-    /* Each write and read waits for the leader's bucket, but that counts as no trouble. */
-    is_off |= leads && sickness == BUCKET && by_bucket;
-    /* The answer to a claim discards the read of the lock for which clients wait. */
-    is_off |= sickness == MTU && by_bucket;
-    /* A leader gives up after five election timeouts in one write, though nobody is faster. */
-    is_off |= patient == NULL && sickness == DISK && delay_ns > world.election_ns;
-    return is_off;
-}
-
 bool
 server_is_sick(const struct server *s)
 {
@@ -267,7 +246,8 @@ sick_server_check(void)
     if (sickness >= HUNG || sim_percent(75))
         patient = sim_percent(25) ? leader : server_any();
     patient_has_clients = sim_percent(50);
-    if (is_switched_off(patient == leader))
+    /* In this mode each write waits for the leader's bucket, and t4 does not compare its speed. */
+    if (patient == leader && sickness == BUCKET && strcmp(mode(), "none") == 0)
         return;
     what = text_of("%s (%" PRIu64 " ms) on %s %s, in mode %s", sicknesses[sickness],
                    delay_ns / MILLISECOND,

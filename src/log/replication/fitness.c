@@ -20,14 +20,16 @@
 #define RECOVERY_US 5000000u /* from the last slow write until the server counts as fit */
 #define REMEMBER_US 15000000u /* the same if no fast ones follow */
 #define BEAR_US 60000000u     /* see fitness_on_append() */
-#define PINGS_US 2000000u     /* they go on for this long after the last sign of trouble */
+#define PINGS_US 2000000u /* they go on for this long after the last sign of trouble */
+#define CALM_PINGS_US 250000u /* between two pings while the leader has no debt */
 #define SLOW_FACTOR 4u
 
 /* The time in slow writes that makes a slow server.  A handover costs more than a drop. */
 #define FOLLOWER_DEBT_US 600000u
 #define LEADER_DEBT_US 1500000u
-#define WRITES_MIN 3u  /* each counts for at most this part, so one stall is not enough */
-#define FORGIVENESS 8u /* this part of the time up to a fast write is taken off */
+#define PING_DEBT_US 300000u /* at least, because a write crosses the link more often */
+#define WRITES_MIN 3u /* each counts for at most this part, so one stall is not enough */
+#define FORGIVENESS 16u /* this part of the time between them is taken off */
 
 bool
 cluster_is_slow(const struct cluster *c, uint32_t i)
@@ -110,17 +112,39 @@ bears_slowness(const struct cluster *c, uint32_t i)
     return i == c->o.node && c->now < c->bears_slowness_until;
 }
 
+static uint64_t
+debt_of(const struct cluster *c, uint32_t i)
+{
+    const struct cluster_pace *p = &c->peer[i].pace;
+
+    return p->debt - lower(p->debt, (c->now - p->ended) / FORGIVENESS);
+}
+
+/* If all servers stall now and then, each is sometimes the slowest. */
+static bool
+majority_has_less_debt(const struct cluster *c, uint64_t debt)
+{
+    uint32_t less = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        less += is_timed(c, i) && !cluster_is_slow(c, i) && debt_of(c, i) < debt;
+    return less >= fitness_majority(c);
+}
+
 /* Returns that server's debt with this slow write or ping, and calls it slow if that is enough. */
 static uint64_t
 add_debt(struct cluster *c, uint32_t i, uint64_t time)
 {
-    uint64_t most = i == c->leader ? LEADER_DEBT_US : FOLLOWER_DEBT_US;
-    uint64_t debt = c->peer[i].pace.debt + lower(time, most / WRITES_MIN);
+    uint64_t most =
+        i == c->leader || c->role == CLUSTER_FOLLOWER ? LEADER_DEBT_US : FOLLOWER_DEBT_US;
+    uint64_t least = c->role == CLUSTER_FOLLOWER ? PING_DEBT_US : 0;
+    uint64_t debt = c->peer[i].pace.debt + lower(higher(time, least), most / WRITES_MIN);
 
     if (bears_slowness(c, i))
         return 0;
-    if (debt < most && !cluster_is_slow(c, i))
-        return debt;
+    if (!cluster_is_slow(c, i) &&
+        (debt < most || !majority_has_less_debt(c, most / SLOW_FACTOR)))
+        return lower(debt, most);
     c->peer[i].pace.slow_until = c->now + REMEMBER_US;
     return 0;
 }
@@ -136,10 +160,31 @@ end_timing(struct cluster *c, uint32_t i)
     if (is_slow_time(c, i, p->took)) {
         p->debt = add_debt(c, i, p->took);
     } else {
-        p->debt -= lower(p->debt, (c->now - p->ended) / FORGIVENESS);
+        p->debt = debt_of(c, i);
         p->slow_until = lower(p->slow_until, c->now + RECOVERY_US);
     }
     p->ended = c->now;
+}
+
+bool
+fitness_is_proven(const struct cluster *c, uint32_t i)
+{
+    return debt_of(c, i) == 0 && !is_slow_time(c, i, pending_for(c, i));
+}
+
+/* One write may need several syncs, so on slow disks it can take long without hanging. */
+bool
+fitness_is_stuck(const struct cluster *c)
+{
+    uint64_t fastest = UINT64_MAX;
+
+    if (c->now - c->working_at < c->o.stuck)
+        return false;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        if (leader_hears(c, i))
+            fastest = lower(fastest, higher(c->peer[i].pace.took, pending_for(c, i)));
+    return fastest == UINT64_MAX ||
+           c->now - c->working_at >= SLOW_FACTOR * lower(fastest, c->o.stuck);
 }
 
 /* A follower that hangs is simply dropped or outvoted, but everything waits for the leader. */
@@ -183,8 +228,12 @@ void
 fitness_tick(struct cluster *c)
 {
     ASSERT(c->role == CLUSTER_LEADER && c->leader == c->o.node);
-    for (uint32_t i = 0; i < c->o.nodes; i++)
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        if (i != c->o.node &&
+            !leader_hears(c, i)) /* silence says nothing about its speed */
+            c->peer[i].pace.index = 0;
         judge_pending(c, i);
+    }
     if (cluster_is_blamed(c) && !bears_slowness(c, c->o.node))
         c->peer[c->o.node].pace.slow_until = c->now + REMEMBER_US;
 }
@@ -209,7 +258,8 @@ fitness_send_pings(struct cluster *c, uint64_t waited)
         /* The ping may be lost, or the server may run t4 0.5.0. */
         if (pending_for(c, i) > higher(HUNG_US, c->o.wait + c->o.jitter) + PINGS_US)
             end_timing(c, i);
-        if (p->index == 0 && c->now < c->pings_until) {
+        if (p->index == 0 && c->now < c->pings_until &&
+            (c->now - p->ended >= CALM_PINGS_US || debt_of(c, c->leader) > 0)) {
             p->index = step_send(c, MSG_PING, i)->id = ++c->ids;
             p->began = c->now;
         }
@@ -268,7 +318,8 @@ fitness_follow(struct cluster *c, bool led)
 
     for (uint32_t i = 0; i < c->o.nodes; i++)
         c->peer[i].pace = (struct cluster_pace){0};
-    c->peer[c->o.node].pace.slow_until = led && c->now < until ? c->now + RECOVERY_US : until;
+    c->peer[c->o.node].pace.slow_until =
+        led && c->now < until ? c->now + RECOVERY_US : until;
     c->pings_until = 0;
 }
 

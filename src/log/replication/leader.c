@@ -176,7 +176,7 @@ cluster_is_able(const struct cluster *c)
     uint64_t limit =
         c->o.able + (cluster_set_is_empty(&c->set) ? c->o.lock_lease / 2 : 0);
 
-    return c->now - c->confirmed_at < limit && c->now - c->working_at < c->o.stuck;
+    return c->now - c->confirmed_at < limit && !fitness_is_stuck(c);
 }
 
 static struct cluster_msg *

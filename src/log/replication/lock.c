@@ -154,6 +154,10 @@ settle(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
         if (!cluster_set_equal(&l->set, &c->swap.want.set))
             keep_members(c);
         leader_rule(c, c->by_votes ? &c->electors.set : &c->lock.set);
+        /* Clients may wait for a read of the lock that is outdated now. */
+        if (c->role == CLUSTER_LEADER && !c->by_votes && c->reads > 0 &&
+            cluster_needs_chain(c))
+            lock_read(c);
     }
 }
 
@@ -243,8 +247,7 @@ static void
 answer_claim(struct cluster *c)
 {
     c->is_outvoted |= !c->by_votes && c->lock.for_majority && leader_fails_majority(c);
-    if (!c->is_outvoted && !cluster_awaits_whole_log(c) &&
-        c->now - c->working_at < c->o.stuck)
+    if (!c->is_outvoted && !cluster_awaits_whole_log(c) && !fitness_is_stuck(c))
         lock_swap(c, &c->lock);
 }
 

@@ -56,6 +56,12 @@ may_join(const struct cluster *c, uint32_t i)
 }
 
 static bool
+deserves_place(const struct cluster *c, uint32_t i)
+{
+    return may_join(c, i) && (c->o.mode == CLUSTER_WAIT_ALL || fitness_is_proven(c, i));
+}
+
+static bool
 is_target(const struct cluster *c, uint32_t i)
 {
     return i == c->target && cluster_is_eligible(c, i);
@@ -90,7 +96,7 @@ best_set(const struct cluster *c)
     fill_set(c, &set, CLUSTER_MAX, true, is_target);
     fill_set(c, &set, CLUSTER_MAX, wants_all, keeps_place);
     fill_set(c, &set, wants_all ? servers : higher(servers / 2 + 1, QUORUM_MIN),
-             wants_all, may_join);
+             wants_all, deserves_place);
     /* Slow servers stay in if they are needed for a majority. */
     fill_set(c, &set, least, true, keeps_place);
     fill_set(c, &set, least, true, may_join);

@@ -197,7 +197,7 @@ struct cluster_msg {
     bool is_slow;               /* APPEND: the receiver is; ACK: the sender is */
     bool lacks_keys, has_store; /* ACK: its fitness */
     bool blames_leader; /* ACK: it answers pings slowly; APPEND: please find that out */
-    uint64_t allowance;         /* APPEND: what is left of that of a long write */
+    uint64_t allowance; /* APPEND: what is left of that of a long write */
 };
 
 enum cluster_role {

@@ -47,6 +47,10 @@ uint32_t fitness_majority(const struct cluster *c);
 void fitness_on_proposal(struct cluster *c);
 void fitness_on_stored(struct cluster *c, uint32_t peer, uint64_t index);
 void fitness_tick(struct cluster *c);
+/* Whether that follower's recent writes were fast, so that waiting for it would delay nothing. */
+bool fitness_is_proven(const struct cluster *c, uint32_t peer);
+/* Whether this leader's disk hangs. */
+bool fitness_is_stuck(const struct cluster *c);
 /* A follower times pings, for a while after a request has waited this long for the leader. */
 void fitness_send_pings(struct cluster *c, uint64_t waited);
 void fitness_on_pong(struct cluster *c, const struct cluster_msg *m);
