@@ -84,7 +84,7 @@ static void
 leading_is_slow(uint64_t seed)
 {
     healthy_cluster(seed);
-    for (int step = 0; step < 400; step++) {
+    for (int step = 0; step < 1500; step++) {
         for (int i = 0; i < 3; i++)
             S.n[i].sync_cost = i == leader() ? 200 * MS : 2 * MS;
         sim_run(100 * MS);

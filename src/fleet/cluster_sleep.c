@@ -120,15 +120,22 @@ link_dismiss_followers(struct fleet_link *l)
     return true;
 }
 
+/* All threads that close databases may be stuck.  The next leader must not be such a server. */
+static void
+leave_early(struct fleet_link *l)
+{
+    if (!activity_of(l).has_failed)
+        node_cluster_leave(l->instance->node, 0);
+}
+
 /* The alarm DIVERGED keeps it awake, because this server cannot leave. */
 void
 link_on_sleep(struct fleet_link *l, uint64_t leader)
 {
     if (node_is_diverged(l->instance->node) || !table_sleep(l->database, l->told_ns))
         link_say(l, leader, SAY_BUSY);
-    else if (!activity_of(l)
-                  .has_failed) /* all threads that close databases may be stuck */
-        node_cluster_leave(l->instance->node, 0);
+    else
+        leave_early(l);
 }
 
 /* A node that has failed must write nothing more (I2), so its peers elect a leader instead. */
@@ -218,6 +225,9 @@ link_tick(struct fleet_link *l, const struct peer_ids *connected, uint32_t *n_mo
     uint64_t leader = node_cluster_leader(l->instance->node);
     struct activity a = activity_of(l);
 
+    if (l->closes_everywhere && leader != 0 && !link_leads(l) &&
+        !l->instance->options.wants_majority && !has_voters(l))
+        leave_early(l);
     if (a.has_job || a.must_close)
         return;
     if (!a.is_awake)

@@ -9,6 +9,7 @@
  *              [enum failure_cause; without a limit, it follows an empty name and a 0]
  *   goodbye    3
  *   cancel     4, id
+ *   node       5, and a ping that times this connection: see node_peer_ping()
  *
  * A request without a method is a ping. Version 0.3.0 answers it too, with an error.
  *

@@ -552,7 +552,8 @@ tick(struct timer *timer)
     mutex_lock(&t->lock);
     must_hurry = t->held.first != NULL || t->watches_callers;
     for (const struct request_list *sent = t->sent; sent < t->sent + SENT_LISTS; sent++)
-        if (sent->first != NULL && sent->first->route.sent_ns < oldest)
+        if (sent->first != NULL && sent->first->route.target == t->leader &&
+            sent->first->route.sent_ns < oldest)
             oldest = sent->first->route.sent_ns;
     mutex_unlock(&t->lock);
     node_cluster_note_wait(t->service->node, now - oldest);

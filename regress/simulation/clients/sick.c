@@ -199,7 +199,7 @@ judge(const char *what, const struct window *usual, bool has_stayed)
 
         /* The operator has asked to wait for it. */
         if (strcmp(mode(), "all") == 0 && sickness != BUCKET)
-            most += 4 * delay_ns;
+            most += 4 * (sickness == LOSSY || sickness == CPU ? SECOND : delay_ns);
         if (window.slowest[p] > most)
             sim_fail(
                 "stays-slow", "long after %s, a %s %s; the limit is %" PRIu64 " ms", what,

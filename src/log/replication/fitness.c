@@ -19,7 +19,8 @@
 #define HUNG_US 1000000u     /* one write of the leader is enough if it takes this long */
 #define RECOVERY_US 5000000u /* from the last slow write until the server counts as fit */
 #define REMEMBER_US 15000000u /* the same if no fast ones follow */
-#define BEAR_US 60000000u     /* see fitness_on_append() */
+#define BEAR_US 60000000u     /* see call_slow() */
+#define BEAR_LOAD_US 600000000u
 #define PINGS_US 2000000u /* they go on for this long after the last sign of trouble */
 #define CALM_PINGS_US 250000u /* between two pings while the leader has no debt */
 #define SLOW_FACTOR 4u
@@ -106,10 +107,17 @@ is_slow_time(const struct cluster *c, uint32_t i, uint64_t time)
     return weighed >= SLOW_US && majority_is_faster(c, weighed / SLOW_FACTOR);
 }
 
-static bool
-bears_slowness(const struct cluster *c, uint32_t i)
+/*
+ * The work of a leader may be what makes it slow, and that would move on with the lead.  So a
+ * server that has relieved one bears its own slowness for a while, and longer if it does come.
+ */
+static void
+call_slow(struct cluster *c, uint32_t i)
 {
-    return i == c->o.node && c->now < c->bears_slowness_until;
+    if (i == c->o.node && c->now < c->bears_slowness_until)
+        c->bears_slowness_until = c->relieved_at + BEAR_LOAD_US;
+    else
+        c->peer[i].pace.slow_until = c->now + REMEMBER_US;
 }
 
 static uint64_t
@@ -140,12 +148,10 @@ add_debt(struct cluster *c, uint32_t i, uint64_t time)
     uint64_t least = c->role == CLUSTER_FOLLOWER ? PING_DEBT_US : 0;
     uint64_t debt = c->peer[i].pace.debt + lower(higher(time, least), most / WRITES_MIN);
 
-    if (bears_slowness(c, i))
-        return 0;
     if (!cluster_is_slow(c, i) &&
         (debt < most || !majority_has_less_debt(c, most / SLOW_FACTOR)))
         return lower(debt, most);
-    c->peer[i].pace.slow_until = c->now + REMEMBER_US;
+    call_slow(c, i);
     return 0;
 }
 
@@ -169,7 +175,8 @@ end_timing(struct cluster *c, uint32_t i)
 bool
 fitness_is_proven(const struct cluster *c, uint32_t i)
 {
-    return debt_of(c, i) == 0 && !is_slow_time(c, i, pending_for(c, i));
+    return !majority_has_less_debt(c, debt_of(c, i) / SLOW_FACTOR) &&
+           !is_slow_time(c, i, pending_for(c, i));
 }
 
 /* One write may need several syncs, so on slow disks it can take long without hanging. */
@@ -181,7 +188,7 @@ fitness_is_stuck(const struct cluster *c)
     if (c->now - c->working_at < c->o.stuck)
         return false;
     for (uint32_t i = 0; i < c->o.nodes; i++)
-        if (leader_hears(c, i))
+        if (leader_hears(c, i) && !c->peer[i].abstains)
             fastest = lower(fastest, higher(c->peer[i].pace.took, pending_for(c, i)));
     return fastest == UINT64_MAX ||
            c->now - c->working_at >= SLOW_FACTOR * lower(fastest, c->o.stuck);
@@ -204,13 +211,16 @@ void
 fitness_on_stored(struct cluster *c, uint32_t i, uint64_t index)
 {
     const struct cluster_peer *p = &c->peer[i];
+    /* In the other modes, writes gain nothing from a leader that is close to a majority. */
+    bool needs_majority = c->by_votes || c->o.mode == CLUSTER_WAIT_QUORUM;
 
     ASSERT(c->role == CLUSTER_LEADER);
     if (p->pace.index == 0 || index < p->pace.index)
         return;
     end_timing(c, i);
     /* Either this leader's link is slow, or most followers are.  They can tell which. */
-    if (p->blames_leader || (p->pace.took >= SLOW_US && !majority_is_faster(c, SLOW_US)))
+    if (p->blames_leader ||
+        (needs_majority && p->pace.took >= SLOW_US && !majority_is_faster(c, SLOW_US)))
         c->pings_until = c->now + c->o.heartbeat + SLOW_US;
 }
 
@@ -234,8 +244,8 @@ fitness_tick(struct cluster *c)
             c->peer[i].pace.index = 0;
         judge_pending(c, i);
     }
-    if (cluster_is_blamed(c) && !bears_slowness(c, c->o.node))
-        c->peer[c->o.node].pace.slow_until = c->now + REMEMBER_US;
+    if (cluster_is_blamed(c))
+        call_slow(c, c->o.node);
 }
 
 /* --- pings -------------------------------------------------------------------------- */
@@ -306,9 +316,10 @@ fitness_on_append(struct cluster *c, const struct cluster_msg *m)
         c->peer[c->o.node].pace.slow_until = c->now + RECOVERY_US;
     if (m->blames_leader)
         c->pings_until = c->now + PINGS_US;
-    /* The work of a leader may be what makes it slow, and that would move on with the lead. */
-    if (m->take_over && m->abstains)
+    if (m->take_over && m->abstains) {
+        c->relieved_at = c->now;
         c->bears_slowness_until = c->now + BEAR_US;
+    }
 }
 
 void

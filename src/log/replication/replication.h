@@ -495,7 +495,7 @@ struct cluster {
     /* Handover. CLUSTER_MAX: no such server. */
     uint32_t target, successor; /* requested; invited */
     uint64_t target_at, invited_at, hold_until;
-    uint64_t bears_slowness_until; /* until then, only a hung write counts */
+    uint64_t relieved_at, bears_slowness_until; /* meanwhile, only a hung write counts */
     uint32_t
         held_trouble; /* it had this when a handover failed; more ends `hold_until` */
     bool has_no_successor; /* it is leaving, and no invitation was taken up */
