@@ -85,7 +85,7 @@ MUTANTS = {
     "slow-without-comparison": ("fitness.c", "return faster >= fitness_majority(c);", "return true;"),
     "hand-over-to-as-much-trouble": ("fitness.c", "return theirs < own;", "return true;"),
     "slowness-follows-the-lead": ("fitness.c", "c->now < c->bears_slowness_until", "false"),
-    "nobody-blames-the-leader": ("fitness.c", "return blaming >= fitness_majority(c);", "return false;"),
+    "nobody-blames-the-leader": ("fitness.c", "blaming < fitness_majority(c)", "true"),
     "a-hung-leader-drains": ("members.c", "!cannot_finish(c)", "true"),
     "drop-a-needed-slow-member": ("members.c", "fill_set(c, &set, least, true, may_join);", ";"),
     "no-allowance": ("step.c", "if (before >= c->allowed_until)", "if (true)"),

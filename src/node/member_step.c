@@ -17,8 +17,9 @@
 #define LAG_MAX_US 5000000u     /* a server that is further behind is not ready */
 #define COPY_BYTES_PER_US 4u    /* even a busy server copies a long write this fast */
 #define BUFFER_KEEP (16u << 20)
-#define PING_BYTES 1500u /* more than a packet, because a link may lose only large ones */
-#define READERS_MIN 8u   /* fewer never wait for each other */
+#define PING_BYTES 10u
+#define LARGE_PING_BYTES 1500u
+#define READERS_MIN 8u /* fewer never wait for each other */
 
 /* --- peers -------------------------------------------------------------------------- */
 
@@ -192,15 +193,20 @@ log_invitation(struct member *m)
              explain_trouble(&m->machine, trouble), NULL);
 }
 
-/* It waits behind the forwarded requests, so it shows what they meet on their way. */
+/*
+ * It waits behind the forwarded requests, so it shows what they meet on their way.  A large one
+ * finds a link that loses only large packets.  Small ones show other losses better, because TCP
+ * is slowest to repeat a lone packet.
+ */
 static void
 send_ping(struct member *m, const struct cluster_msg *msg)
 {
-    uint8_t bytes[PING_BYTES] = {NODE_PING, msg->kind == MSG_PONG};
+    uint8_t bytes[LARGE_PING_BYTES] = {NODE_PING, msg->kind == MSG_PONG};
+    bool is_large = msg->kind == MSG_PING && m->machine.peer[msg->to].pace.debt == 0;
 
     put_u64le(bytes + 2, msg->id);
     m->options.send_request(m->options.arg, m->peer[msg->to].id,
-                            slice_of(bytes, sizeof bytes));
+                            slice_of(bytes, is_large ? LARGE_PING_BYTES : PING_BYTES));
 }
 
 static void

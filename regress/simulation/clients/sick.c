@@ -39,7 +39,7 @@ static uint64_t handed_over_at;
 static struct window {
     uint64_t from, to;        /* only probes that begin in between count */
     uint64_t slowest[PROBES]; /* SIM_NEVER: one has failed */
-    unsigned n_probers;
+    unsigned n_probers, n_probes, n_slow;
 } window;
 
 static const char *
@@ -137,6 +137,8 @@ probe(void *server)
             sim_note("the slowest probe so far is %s, with %" PRIu64 " ms %s", c.name,
                      (sim_now() - c.began) / MILLISECOND, c.message);
         window.slowest[p] = MAX(window.slowest[p], took);
+        window.n_probes++;
+        window.n_slow += took > FAST_NS;
     }
     window.n_probers--;
 }
@@ -200,6 +202,9 @@ judge(const char *what, const struct window *usual, bool has_stayed)
         /* The operator has asked to wait for it. */
         if (strcmp(mode(), "all") == 0 && sickness != BUCKET)
             most += 4 * (sickness == LOSSY || sickness == CPU ? SECOND : delay_ns);
+        /* A link may lose nothing for a while, and its server is then tried again. */
+        if (sickness == LOSSY && window.n_slow <= window.n_probes / 20)
+            most += world.election_ns;
         if (window.slowest[p] > most)
             sim_fail(
                 "stays-slow", "long after %s, a %s %s; the limit is %" PRIu64 " ms", what,

@@ -149,8 +149,8 @@ add_debt(struct cluster *c, uint32_t i, uint64_t time)
     uint64_t debt = c->peer[i].pace.debt + lower(higher(time, least), most / WRITES_MIN);
 
     if (!cluster_is_slow(c, i) &&
-        (debt < most || !majority_has_less_debt(c, most / SLOW_FACTOR)))
-        return lower(debt, most);
+        (debt < most || !majority_has_less_debt(c, debt / SLOW_FACTOR)))
+        return lower(debt, SLOW_FACTOR * most);
     call_slow(c, i);
     return 0;
 }
@@ -203,7 +203,9 @@ judge_pending(struct cluster *c, uint32_t i)
     if (!is_slow_time(c, i, pending))
         return;
     add_debt(c, i, pending);
-    if (i == c->leader && pending >= higher(HUNG_US, c->o.wait + c->o.jitter))
+    /* One write may need several syncs, so it must be slower still. */
+    if (i == c->leader && pending >= higher(HUNG_US, c->o.wait + c->o.jitter) &&
+        majority_is_faster(c, pending / SLOW_FACTOR / SLOW_FACTOR))
         c->peer[i].pace.slow_until = c->now + REMEMBER_US;
 }
 
@@ -227,11 +229,26 @@ fitness_on_stored(struct cluster *c, uint32_t i, uint64_t index)
 bool
 cluster_is_blamed(const struct cluster *c)
 {
+    return c->now < c->blamed_until;
+}
+
+static void
+count_blame(struct cluster *c)
+{
     uint32_t blaming = 0;
 
     for (uint32_t i = 0; i < c->o.nodes; i++)
-        blaming += c->o.may_vote[i] && leader_hears(c, i) && c->peer[i].blames_leader;
-    return blaming >= fitness_majority(c);
+        blaming += c->o.may_vote[i] && c->peer[i].blames_leader &&
+                   c->now - c->peer[i].heard < c->o.able;
+    if (blaming < fitness_majority(c))
+        return;
+    call_slow(c, c->o.node);
+    if (!cluster_is_slow(c, c->o.node))
+        return;
+    c->blamed_until = c->now + RECOVERY_US;
+    for (uint32_t i = 0; i < c->o.nodes; i++) /* we have timed our own link */
+        if (i != c->o.node)
+            c->peer[i].pace.slow_until = c->peer[i].pace.debt = 0;
 }
 
 void
@@ -244,8 +261,7 @@ fitness_tick(struct cluster *c)
             c->peer[i].pace.index = 0;
         judge_pending(c, i);
     }
-    if (cluster_is_blamed(c))
-        call_slow(c, c->o.node);
+    count_blame(c);
 }
 
 /* --- pings -------------------------------------------------------------------------- */
@@ -331,7 +347,7 @@ fitness_follow(struct cluster *c, bool led)
         c->peer[i].pace = (struct cluster_pace){0};
     c->peer[c->o.node].pace.slow_until =
         led && c->now < until ? c->now + RECOVERY_US : until;
-    c->pings_until = 0;
+    c->pings_until = c->blamed_until = 0;
 }
 
 /* --- the rule ----------------------------------------------------------------------- */

@@ -164,6 +164,15 @@ best_successor(struct cluster *c)
 }
 
 static void
+stop_accepting(struct cluster *c)
+{
+    if (c->yield_at != 0)
+        return;
+    c->yield_at = c->now;
+    c->drained = false;
+}
+
+static void
 resume(struct cluster *c)
 {
     c->yield_at = c->preparing.seq = 0;
@@ -182,6 +191,19 @@ cannot_finish(const struct cluster *c)
     return cluster_trouble(c, c->o.node) != 0 &&
            c->now - lower(c->working_at, c->yield_at) >= c->o.wait &&
            c->now >= c->allowed_until;
+}
+
+/* No follower may qualify until a pause in writes has cleared this leader's slow link. */
+static bool
+clears_link(const struct cluster *c)
+{
+    bool has_backlog = false;
+
+    if (!cluster_is_blamed(c) || (!c->by_votes && (c->trouble & TROUBLE_STORE)))
+        return false;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        has_backlog |= c->peer[i].blames_leader && c->peer[i].match < c->log.last;
+    return has_backlog;
 }
 
 /* The last voter to lead uploads what it can, and leaves the lock as it is. */
@@ -235,7 +257,9 @@ members_hand_over(struct cluster *c)
         return;
     if (c->target != CLUSTER_MAX && c->now - c->target_at >= timeout)
         c->target = CLUSTER_MAX;
-    if (c->yield_at != 0 && c->now - c->yield_at >= timeout) {
+    if (c->yield_at != 0 && c->now - c->yield_at < 2 * timeout && clears_link(c))
+        c->clearing_at = c->now;
+    if (c->yield_at != 0 && c->now - higher(c->yield_at, c->clearing_at) >= timeout) {
         c->hold_until = c->now + (trouble == 0 || (trouble & TROUBLE_UNABLE)
                                       ? timeout
                                       : RETRY_WAITS * c->o.wait);
@@ -249,17 +273,18 @@ members_hand_over(struct cluster *c)
         return;
     }
     best = best_successor(c);
+    if (best == CLUSTER_MAX && !c->leaving && clears_link(c)) {
+        stop_accepting(c);
+        return;
+    }
     if (best == CLUSTER_MAX &&
         !(c->leaving && (c->by_votes || cluster_set_is_empty(&c->set)))) {
         resume(c);
         return;
     }
-    if (c->yield_at == 0) {
-        if (!c->by_votes && best != CLUSTER_MAX && !is_prepared(c, best))
-            return;
-        c->yield_at = c->now;
-        c->drained = false;
-    }
+    if (c->yield_at == 0 && !c->by_votes && best != CLUSTER_MAX && !is_prepared(c, best))
+        return;
+    stop_accepting(c);
     if ((!c->drained || (c->by_votes ? c->has_next : c->swap.open) ||
          c->commit < higher(c->log.last, c->base)) &&
         (best == CLUSTER_MAX || !cannot_finish(c)))

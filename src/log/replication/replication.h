@@ -495,6 +495,7 @@ struct cluster {
     /* Handover. CLUSTER_MAX: no such server. */
     uint32_t target, successor; /* requested; invited */
     uint64_t target_at, invited_at, hold_until;
+    uint64_t blamed_until, clearing_at; /* see cluster_is_blamed() and clears_link() */
     uint64_t relieved_at, bears_slowness_until; /* meanwhile, only a hung write counts */
     uint32_t
         held_trouble; /* it had this when a handover failed; more ends `hold_until` */
