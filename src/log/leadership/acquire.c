@@ -393,6 +393,41 @@ look_ahead(struct leadership *l)
     }
 }
 
+/*
+ * A refused directory has seen that another one led after it.  If the store is set back later, it
+ * must not pass for the last leader (I16), and after a repair it must jump (I10).
+ */
+static void
+note_later_leader(struct leadership *l)
+{
+    const struct lock_object *lock = objectlog_lock(l->chain);
+    struct store_memory *m = &l->memory;
+
+    if (turn_is_ours(l) || lock->n_members > 0 || lock->term <= m->term ||
+        lock->counter <= m->lock_counter || lock->cluster_id != m->cluster_id ||
+        lock->lineage != m->lineage || strcmp(m->url, store_name(l)) != 0)
+        return;
+    m->lock_counter = lock->counter;
+    m->joining = true;
+    m->taken = (struct previous_lock){.rule = RULE_LOCAL};
+    store_memory_write(l, &(struct error){0});
+}
+
+/* These checks can refuse the start, so they run before we depose the leader. */
+static t4_status
+await_turn(struct leadership *l, struct error *error)
+{
+    t4_status status = turn_wait(l, error);
+
+    if (status == T4_OK)
+        status = check_loss(l, error);
+    if (status == T4_OK)
+        status = check_tail(l, error);
+    if (status == T4_E_INVALID && l->chain != NULL)
+        note_later_leader(l);
+    return status;
+}
+
 /* One attempt, from looking at the store to a joined log. */
 t4_status
 acquire_attempt(struct leadership *l, struct leadership_acquired *out,
@@ -415,13 +450,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         !objectlog_lock(l->chain)->released)
         status = acquire_note_counters(l, error);
     if (status == T4_OK)
-        status = turn_wait(l, error);
-    if (status != T4_OK)
-        return status;
-    /* These checks can refuse the start, so they run before we depose the leader. */
-    status = check_loss(l, error);
-    if (status == T4_OK)
-        status = check_tail(l, error);
+        status = await_turn(l, error);
     if (status != T4_OK)
         return status;
     look_ahead(l);
