@@ -28,6 +28,7 @@
 #define FENCE_AGAIN_NS (2 * SECOND)
 #define FENCE_REFUSED_NS (30 * SECOND) /* the old store answers, but is not what it was */
 #define OTHER_LOOK_NS (5 * SECOND)
+#define MOVES_MAX 16u /* marks may form a circle */
 
 /* What other stores say about a promotion.  A lock with term 0 was not read. */
 struct promotion_signs {
@@ -116,6 +117,40 @@ role_open_sites(const struct run_options *o, struct sites *out, struct error *er
                          backends_object_options(&o->backends), out, error);
 }
 
+/*
+ * The writers of a store that was moved or re-seeded elsewhere are at the URL in its mark.  As for
+ * a running server, that keeps the kind and the settings of the store.
+ */
+static bool
+follow_move(const struct run_options *o, const char *url, struct object_store **store)
+{
+    const struct sites timing = {.env = o->other_site.env, .timeout_ns = OTHER_LOOK_NS};
+    struct objectlog *root = sites_handle(&timing, *store);
+    char from[LOCATION_BYTES], to[LOCATION_BYTES] = "", *next_url = NULL;
+    const char *mark = objectlog_lock(root)->moved, *last;
+    struct object_store *next = NULL;
+    struct error ignored = {0};
+    bool has_lock;
+
+    url_address(url, o->set.fleet.enabled, from);
+    if (objectlog_look_at_lock(root, &ignored) == T4_OK &&
+        objectlog_lock(root)->move == MOVE_DONE && (last = strrchr(mark, '/')) != NULL)
+        url_address(mark, o->set.fleet.enabled && strcmp(last + 1, FLEET_CATALOG) == 0,
+                    to);
+    objectlog_close(root);
+    if (strncmp(from, to, strcspn(from, "/") + 2) == 0)
+        next_url = url_readdress(url, from, to);
+    has_lock = next_url != NULL &&
+               role_open_other(o, next_url, &next, &ignored) == T4_OK &&
+               object_head(next, slice_str(LOCK_KEY), OBJECT_RETRY(OTHER_LOOK_NS), NULL,
+                           &ignored) == T4_OK;
+    mem_free(next_url);
+    object_close(has_lock ? *store : next);
+    if (has_lock)
+        *store = next;
+    return has_lock;
+}
+
 t4_status
 role_reach_other(const struct run_options *o, const struct site_object *site,
                  struct object_store **out, struct error *error)
@@ -130,6 +165,9 @@ role_reach_other(const struct run_options *o, const struct site_object *site,
         return status;
     status =
         object_head(*out, slice_str(LOCK_KEY), OBJECT_RETRY(5 * SECOND), NULL, error);
+    for (unsigned n = 0; status == T4_OK && site->must_fence && n < MOVES_MAX; n++)
+        if (!follow_move(o, url, out))
+            break;
     if (status == T4_OK || status == T4_E_NOTFOUND)
         return T4_OK;
     object_close(*out);

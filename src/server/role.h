@@ -52,7 +52,7 @@ t4_status role_other_url(const struct run_options *o, const struct site_object *
 /* Opens main of the other site.  It creates no missing folder, which may be a lost mount. */
 t4_status role_open_other(const struct run_options *o, const char *url,
                           struct object_store **out, struct error *error);
-/* Both, and it fails unless that store answers within five seconds. */
+/* Both, and it fails unless that store answers within five seconds.  A fence follows its moves. */
 t4_status role_reach_other(const struct run_options *o, const struct site_object *site,
                            struct object_store **out, struct error *error);
 /* Fills *out, and opens `own`.  Call role_close_sites() in any case. */
