@@ -12,6 +12,7 @@
 #include "node/disk_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
+#include "node/reseed.h"
 
 #define LOOK_NS (SECOND / 2)
 #define RECENT_NS (3 * SECOND)
@@ -51,7 +52,7 @@ give_up_engine(struct catchup *k, uint64_t lacking)
     if (disk_folder_bytes(c, "engine") < lacking)
         return false;
     k->needs_room = true;
-    if (c->awaits_copy || wal_has(c->wal, 1) || core_has_file(c, ENGINE_ASIDE))
+    if (c->awaits_copy || wal_has(c->wal, 1) || core_has_file(c, NODE_ENGINE_ASIDE))
         return false;
     LOG_WARN("the disk has no room for two storage engines; giving up the old one", NULL);
     return core_doom_engine(c);

@@ -200,11 +200,11 @@ void identity_close(struct core *c);
 bool core_has_file(const struct core *c, const char *name);
 void core_remove_file(const struct core *c, const char *name); /* or a whole folder */
 t4_status core_sync_folder(const struct core *c, const char *name, struct error *error);
-#define ENGINE_ASIDE "engine/set-aside"
 #define ENGINE_INCOMING "engine/incoming"
 enum old_engine {
     OLD_ENGINE_KEEP,      /* unless it is damaged: then it is set aside */
-    OLD_ENGINE_SET_ASIDE, /* it is damaged, or does not match the log */
+    OLD_ENGINE_DAMAGED,   /* it is set aside */
+    OLD_ENGINE_SET_ASIDE, /* it is sound, but may not match the log or the store */
     OLD_ENGINE_DELETE     /* it is sound, and a checkpoint supersedes it */
 };
 t4_status core_open_engine(struct core *c, enum old_engine old, struct error *error);

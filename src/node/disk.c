@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/disk_int.h"
+#include "node/reseed.h"
 
 #define KIB UINT64_C(1024)
 #define MIB (1024 * KIB)
@@ -164,7 +165,7 @@ disk_check_replacement(const struct core *c, struct error *error)
         return T4_OK;
     free_bytes = disk_free_bytes(c);
     if (free_bytes >= needed || free_bytes + disk_folder_bytes(c, "engine") >=
-                                    needed + disk_folder_bytes(c, ENGINE_ASIDE))
+                                    needed + disk_folder_bytes(c, NODE_ENGINE_ASIDE))
         return T4_OK;
     error_set(error, T4_E_NOSPACE,
               "the disk of %s has %.1f MiB free, and loading a checkpoint needs %.1f MiB",

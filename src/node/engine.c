@@ -4,7 +4,7 @@
  * The engine is a cache of the log and of the newest checkpoint in the object store. A
  * damaged engine can therefore be emptied, and refilled while the server runs
  * (filling.c). If a read or a compaction finds damage, the process exits, because we
- * cannot know what else is affected. The next start moves the files to ENGINE_ASIDE, where they
+ * cannot know what else is affected. The next start moves the files to NODE_ENGINE_ASIDE, where they
  * stay until engine_aside.c finds the new engine complete. That is inside the engine's folder,
  * which may be a link to another disk.
  *
@@ -21,14 +21,15 @@
 #include "data/sort/sort.h"
 #include "data/txn/request.h"
 #include "node/core_int.h"
+#include "node/reseed.h"
 
 #define ASIDE_NAME "set-aside"
 #define INCOMING_NAME "incoming"
 #define LATECOMER "latecomer"
 #define KEEP_ENGINE "keep-engine"
-#define UNFINISHED_KEPT ENGINE_ASIDE ".kept"
-#define UNFINISHED_ASIDE ENGINE_ASIDE ".new"
-#define DELETED_ASIDE ENGINE_ASIDE ".deleted"
+#define UNFINISHED_KEPT NODE_ENGINE_ASIDE ".kept"
+#define UNFINISHED_ASIDE NODE_ENGINE_ASIDE ".new"
+#define DELETED_ASIDE NODE_ENGINE_ASIDE ".deleted"
 
 /* --- damage ------------------------------------------------------------------------- */
 
@@ -189,7 +190,7 @@ static t4_status
 finish_aside(struct core *c, const char *unfinished, struct error *error)
 {
     struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, ENGINE_ASIDE);
+    char *path = env_path(c->data_dir, NODE_ENGINE_ASIDE);
     t4_status status = env->sync_dir(env->state, unfinished, error);
 
     if (status == T4_OK)
@@ -212,7 +213,7 @@ keep_for_operator(struct core *c, const char *dir, struct error *error)
     struct emptying e = {env, dir, unfinished, T4_OK, error};
     t4_status status;
 
-    snprintf(name, sizeof name, ENGINE_ASIDE "-%" PRIu64,
+    snprintf(name, sizeof name, NODE_ENGINE_ASIDE "-%" PRIu64,
              env->wall_ns(env->state) / MILLISECOND);
     path = env_path(c->data_dir, name);
     status = env->list(env->state, dir, take_out, &e, error);
@@ -274,11 +275,13 @@ void
 core_delete_engine_aside(struct core *c)
 {
     struct env *env = c->options.env;
-    char *from = env_path(c->data_dir, ENGINE_ASIDE),
+    char *from = env_path(c->data_dir, NODE_ENGINE_ASIDE),
          *to = env_path(c->data_dir, DELETED_ASIDE);
     char *dir = env_path(c->data_dir, "engine");
-    bool is_renamed = env->rename(env->state, from, to, NULL) == T4_OK;
+    bool is_renamed;
 
+    core_remove_file(c, NODE_ASIDE_IS_SOUND);
+    is_renamed = env->rename(env->state, from, to, NULL) == T4_OK;
     env->sync_dir(env->state, dir, NULL);
     temporary_remove(env, is_renamed ? to : from);
     LOG_INFO("deleted the old storage engine, which is no longer needed", NULL);
@@ -294,7 +297,7 @@ core_explain_engine_aside(const struct core *c, struct error *error)
     if (c->has_engine_aside && error != NULL && error->status == T4_E_NOSPACE)
         error_hint(
             error,
-            "make room on the disk, or move the old storage engine, %s/" ENGINE_ASIDE
+            "make room on the disk, or move the old storage engine, %s/" NODE_ENGINE_ASIDE
             ", to another one",
             c->data_dir);
 }
@@ -353,13 +356,16 @@ core_open_engine(struct core *c, enum old_engine old, struct error *error)
     char *dir = env_path(c->data_dir, "engine");
     bool doomed = core_has_file(c, NODE_ENGINE_DOOMED) ||
                   core_has_file(c, UNFINISHED_ASIDE) || core_has_file(c, UNFINISHED_KEPT);
+    bool stays_sound =
+        old == OLD_ENGINE_SET_ASIDE && !doomed &&
+        (!core_has_file(c, NODE_ENGINE_ASIDE) || core_has_file(c, NODE_ASIDE_IS_SOUND));
     t4_status status = T4_OK;
 
     if (c->engine != NULL)
         engine_close(c->engine);
     c->engine = NULL;
     core_remove_file(c, DELETED_ASIDE);
-    note_aside(c, core_has_file(c, ENGINE_ASIDE));
+    note_aside(c, core_has_file(c, NODE_ENGINE_ASIDE));
     if (doomed)
         LOG_WARN("the storage engine was found damaged or incomplete; rebuilding it from "
                  "the log and the object store",
@@ -369,6 +375,8 @@ core_open_engine(struct core *c, enum old_engine old, struct error *error)
         core_doom_engine(c);
     if (old != OLD_ENGINE_KEEP || doomed)
         status = empty_folder(c, dir, old != OLD_ENGINE_DELETE || doomed, error);
+    if (status == T4_OK && stays_sound && c->has_engine_aside)
+        create_empty_file(c, NODE_ASIDE_IS_SOUND);
     if (status == T4_OK)
         status = open_engine(c, dir, &c->engine, error);
     if (status == T4_E_CORRUPT) {

@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "data/history/history.h"
 #include "node/member_int.h"
+#include "node/reseed.h"
 
 #define PAUSE_MAX_NS (256 * SECOND) /* each attempt may read most of the checkpoint */
 
@@ -67,7 +68,8 @@ store_has_checkpoint(struct engine_aside *a)
         LOG_ERROR("the disk is full, but the old storage engine stays: it may have keys "
                   "that the object store lacks",
                   "reason", error.message, "hint",
-                  "move " ENGINE_ASIDE " from the data directory to another disk", NULL);
+                  "move " NODE_ENGINE_ASIDE " from the data directory to another disk",
+                  NULL);
     if (a->pause_ns < PAUSE_MAX_NS)
         a->pause_ns = a->pause_ns > 0 ? 2 * a->pause_ns : SECOND;
     a->verify_after_ns = core_now(c) + a->pause_ns;

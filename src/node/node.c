@@ -229,7 +229,8 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     const struct node_options *o = &n->core.options;
     /* Lock first, so that we never touch a directory that another server is using. */
     t4_status status = identity_open(&n->core, error);
-    bool is_wrong = false, is_suspect;
+    enum old_engine old = OLD_ENGINE_KEEP;
+    bool is_wrong = false;
 
     if (status == T4_OK) {
         disk_fit(&n->core);
@@ -258,11 +259,12 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     /* Discard the engine if it may hold entries that the surviving history lacks. */
     n->core.awaits_fork =
         core_history_was_doomed(&n->core) || o->lead.discard_divergent_tail;
-    is_suspect =
-        o->store != NULL && (n->core.awaits_fork || n->core.identity.copied || is_wrong);
+    if (o->store != NULL && is_wrong)
+        old = OLD_ENGINE_DAMAGED;
+    else if (o->store != NULL && (n->core.awaits_fork || n->core.identity.copied))
+        old = OLD_ENGINE_SET_ASIDE;
     if (status == T4_OK)
-        status = core_open_engine(
-            &n->core, is_suspect ? OLD_ENGINE_SET_ASIDE : OLD_ENGINE_KEEP, error);
+        status = core_open_engine(&n->core, old, error);
     if (status == T4_OK && is_wrong)
         status = divergence_emptied(&n->core, error);
     if (status == T4_OK) {

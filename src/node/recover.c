@@ -431,7 +431,7 @@ resume_engine(struct evaluation *e, struct error *error)
     LOG_ERROR(
         "the storage engine is damaged; rebuilding it from the log and the object store",
         "reason", error->message, NULL);
-    return begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
+    return begin_without_engine(e, OLD_ENGINE_DAMAGED, error);
 }
 
 /* --- the log -------------------------------------------------------------------------------- */

@@ -10,6 +10,13 @@
 #include "log/leadership/reseed.h"
 #include "node/node.h"
 
+#define NODE_ENGINE_ASIDE "engine/set-aside"
+/*
+ * That engine is not damaged, and no checkpoint or peer's copy has replaced it yet.  If the store
+ * is lost, it may be the only copy (I16).  The file goes whenever the folder is emptied.
+ */
+#define NODE_ASIDE_IS_SOUND "engine/aside-is-sound"
+
 struct node_copy {
     uint64_t index, records; /* records: an estimate */
     int64_t revision, compacted;

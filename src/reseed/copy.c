@@ -131,23 +131,6 @@ still_loading(struct error *error)
 }
 
 static t4_status
-open_node(struct subject *s, struct copy *c, struct error *error)
-{
-    struct node_cluster_view view;
-    t4_status status = node_read_copy(s->node, &c->own, &c->base, error);
-
-    if (status != T4_OK)
-        return status;
-    c->reader = &c->own;
-    c->leads = node_holds_term(s->node);
-    status = scan_log(s, c, error);
-    node_cluster_look(s->node, &view);
-    if (view.term > c->term)
-        c->term = view.term;
-    return status == T4_OK && !c->own.complete ? still_loading(error) : status;
-}
-
-static t4_status
 inspect(const struct subject *s, const struct inspection_options *o, struct copy *c,
         struct error *error)
 {
@@ -167,6 +150,17 @@ inspect(const struct subject *s, const struct inspection_options *o, struct copy
     return status == T4_OK && facts->hydrating ? still_loading(error) : status;
 }
 
+static bool
+has_file(const struct subject *s, const char *name)
+{
+    struct env *env = s->donor->env;
+    char *path = env_path(s->dir, name);
+    bool has = env->stat(env->state, path, &(struct env_stat){0}, NULL) == T4_OK;
+
+    mem_free(path);
+    return has;
+}
+
 static t4_status
 open_directory(const struct subject *s, bool applies_log, struct copy *c,
                struct error *error)
@@ -183,7 +177,8 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
     if (b->engine_plugin != NULL) {
         o.engine_ops = &b->engine_ops;
         o.engine_plugin = plugin_state(b->engine_plugin);
-        status = inspect(s, &o, c, error);
+        if (s->node == NULL) /* a process must not open an engine twice */
+            status = inspect(s, &o, c, error);
     }
     if (status != T4_OK && c->inspection == NULL) { /* the log may have everything */
         struct error why = {0};
@@ -194,6 +189,12 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
         else if (b->engine_plugin == NULL)
             error_set(error, status, "its log does not begin with the first entry");
     }
+    if ((status != T4_OK || c->base.index == 0) && b->engine_plugin != NULL &&
+        has_file(s, NODE_ASIDE_IS_SOUND)) {
+        o.ignores_engine = false;
+        o.engine_folder = NODE_ENGINE_ASIDE;
+        status = inspect(s, &o, c, error);
+    }
     /* The engine may have carried out a compaction that only the log records. */
     o.last_index = applies_log         ? c->last_index
                    : c->base.index > 1 ? c->last_compaction
@@ -202,17 +203,30 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
                                                            : status;
 }
 
-static bool
-has_diverged(const struct subject *s)
+static t4_status
+open_node(struct subject *s, bool applies_log, struct copy *c, struct error *error)
 {
-    struct env *env = s->donor->env;
-    char *path = env_path(s->dir, "diverged");
-    struct env_stat st;
-    bool has = s->node != NULL ? node_is_diverged(s->node)
-                               : env->stat(env->state, path, &st, NULL) == T4_OK;
+    struct node_cluster_view view;
+    struct copy files = {0};
+    t4_status status = node_read_copy(s->node, &c->own, &c->base, error);
 
-    mem_free(path);
-    return has;
+    if (status != T4_OK)
+        return status;
+    c->reader = &c->own;
+    c->leads = node_holds_term(s->node);
+    /* A server that has had no leader may have applied nothing of what its disk has. */
+    if (c->base.index == 0 && !c->leads &&
+        open_directory(s, applies_log, &files, &(struct error){0}) == T4_OK) {
+        copy_close(c);
+        *c = files;
+    } else {
+        copy_close(&files);
+        status = scan_log(s, c, error);
+    }
+    node_cluster_look(s->node, &view);
+    if (view.term > c->term)
+        c->term = view.term;
+    return status == T4_OK && !c->reader->complete ? still_loading(error) : status;
 }
 
 t4_status
@@ -223,11 +237,12 @@ copy_open(struct subject *s, bool applies_log, struct copy *out, struct error *e
     *out = (struct copy){0};
     if (s->identity.lineage == 0)
         return error_set(error, T4_E_NOTFOUND, "it has no copy");
-    out->is_diverged = has_diverged(s);
+    out->is_diverged =
+        s->node != NULL ? node_is_diverged(s->node) : has_file(s, "diverged");
     if (out->is_diverged)
         return error_set(error, T4_E_CORRUPT, "its data differs from the other servers'");
     if (s->node != NULL)
-        return open_node(s, out, error);
+        return open_node(s, applies_log, out, error);
     if (fleet != NULL && !s->is_held) {
         if (table_hold(fleet, s->request->name, error) != T4_OK)
             return error->status = T4_E_TIMEOUT;
@@ -244,6 +259,16 @@ copy_close(struct copy *c)
     inspection_close(c->inspection);
     c->reader = NULL;
     c->inspection = NULL;
+}
+
+t4_status
+copy_check_has_entries(const struct copy *c, const struct chain_floor *known,
+                       struct error *error)
+{
+    return c->base.index == 0 && known->last_index > 0
+               ? error_set(error, T4_E_CORRUPT,
+                           "its storage engine and its log are empty")
+               : T4_OK;
 }
 
 uint64_t

@@ -56,6 +56,8 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     struct copy c;
     t4_status status = copy_open(s, false, &c, error);
 
+    if (status == T4_OK && !c.leads)
+        status = copy_check_has_entries(&c, &memory->place, error);
     if (status != T4_OK)
         state.defect = error->message;
     if (s->identity.lineage != 0)

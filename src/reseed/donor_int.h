@@ -149,6 +149,9 @@ t4_status copy_open(struct subject *s, bool applies_log, struct copy *out,
 t4_status copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take,
                         void *arg, struct wal_inspection *found, struct error *error);
 void copy_close(struct copy *c);
+/* CORRUPT if it has no entry, although the chain had some at the place `known`. */
+t4_status copy_check_has_entries(const struct copy *c, const struct chain_floor *known,
+                                 struct error *error);
 /* How far the directory knows the store's log to have come. */
 uint64_t copy_stored_end(const struct subject *s, const struct copy *c);
 /* The last entry that it knows to be committed, because its engine or the store had it. */

@@ -122,10 +122,8 @@ write_fences(struct seed *z, struct error *error)
 {
     const struct chain_floor *known =
         z->request->keeps_leading ? &z->leader.place : &z->subject->identity.memory.place;
-    t4_status status = T4_OK;
+    t4_status status = copy_check_has_entries(&z->copy, known, error);
 
-    if (known->last_index > 0)
-        return error_set(error, T4_E_CORRUPT, "its storage engine and its log are empty");
     while (z->end.next_slot < known->next_slot &&
            (status == T4_OK || status == T4_E_EXISTS))
         status = put_slot(z, &(struct segment){.term = 1, .fence = true}, error);

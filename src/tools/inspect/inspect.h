@@ -32,7 +32,8 @@ struct inspection_options {
     const struct t4_engine_ops *engine_ops; /* of the plugin; NULL: the memory engine */
     void *engine_plugin;
     const char *engine_name;
-    uint64_t log_bytes;  /* largest part of the log to hold in memory; 0: 1 GiB */
+    const char *engine_folder; /* in data_dir; NULL: the one in use */
+    uint64_t log_bytes;        /* largest part of the log to hold in memory; 0: 1 GiB */
     bool ignores_engine; /* read only the log, which must begin with the first entry */
     uint64_t last_index; /* ignore the log after it, and any damage there; 0: none */
 };

@@ -166,7 +166,8 @@ static t4_status
 open_engine(struct inspection *i, struct error *error)
 {
     const struct inspection_options *o = &i->options;
-    char *dir = env_path(o->data_dir, "engine");
+    char *dir =
+        env_path(o->data_dir, o->engine_folder != NULL ? o->engine_folder : "engine");
     t4_status status =
         o->ignores_engine
             ? engine_open(engine_memory_ops(), NULL, "memory", dir, &i->engine, error)
