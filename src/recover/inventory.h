@@ -85,8 +85,9 @@ struct found_database {
     uint64_t stray_slot;  /* it does not continue the log; 0: none */
     bool
         is_forked_from_other_site; /* inventory_check_store() has found two slots that differ */
-    uint64_t dropped_id;           /* of a tenant that was dropped */
-    bool has_lost_history;         /* only such a tenant is read that far */
+    uint64_t tenant_id;            /* also in a fleet's backup */
+    bool is_dropped;
+    bool has_lost_history; /* only a dropped tenant is read that far */
 };
 
 /* What t4 store repair --dry-run has found. */

@@ -200,6 +200,24 @@ check_objects(struct recovery_plan *p)
                                   copied->state == STATE_SOUND && refill_standby(p)));
 }
 
+/* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
+static const struct found_database *
+find_higher_revision(const struct recovery_plan *p, const struct found_copy *backup)
+{
+    EACH_DATABASE (d, backup) {
+        const struct found_database *stored = copy_find(p->primary, d->name),
+                                    *best = NULL;
+
+        if (d->name[0] == '\0')
+            best = p->best;
+        else if (stored != NULL && stored->tenant_id == d->tenant_id)
+            best = standing_best(p->inventory, stored);
+        if (best != NULL && d->revision > best->revision)
+            return d;
+    }
+    return NULL;
+}
+
 /* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
 static void
 note_doubts(struct recovery_plan *p)
@@ -207,17 +225,17 @@ note_doubts(struct recovery_plan *p)
     const struct found_database *branch = unlisted_branch(p);
 
     EACH_COPY (c, p->inventory) {
-        const struct found_database *own = own_database(c);
+        const struct found_database *higher;
 
         if (c->check.has_failed)
             step_add(p, ACTION_OTHER, c,
                      "Not all objects of %s could be read. Try again.", c->name);
-        if ((c->kind == KIND_SNAPSHOT || c->kind == KIND_FLEET_BACKUP) && own != NULL &&
-            p->best != NULL && own->revision > p->best->revision)
+        if ((c->kind == KIND_SNAPSHOT || c->kind == KIND_FLEET_BACKUP) &&
+            (higher = find_higher_revision(p, c)) != NULL)
             step_add(p, ACTION_OTHER, c,
-                     "Check %s, which has a higher revision than the database. If it is "
+                     "Check %s, which has a higher revision than %s. If it is "
                      "this database's, choose it with --keep. Otherwise leave it out.",
-                     c->name);
+                     c->name, higher->name[0] != '\0' ? higher->name : "the database");
     }
     if (branch != NULL && own_database(branch->copy)->leads)
         step_add(p, ACTION_OTHER, branch->copy,

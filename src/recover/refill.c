@@ -413,19 +413,25 @@ can_continue(const struct found_copy *directory, const struct found_copy *standb
 }
 
 static void
+name_unseen_writes(struct recovery_plan *p, struct plan_step *s,
+                   const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name);
+
+    if (stored->has_state && (best == NULL || !best->leads))
+        step_loses_after(p, s, database_contains(best, stored) ? best : stored,
+                         "that a disk which is not named here has");
+}
+
+static void
 refill_from_standby(struct recovery_plan *p)
 {
     struct plan_step *s = repair(
         p, p->primary, p->standby, false,
         "Copy the objects back from the standby. The servers add what else they have.");
 
-    EACH_DATABASE (d, p->standby) {
-        const struct found_database *best = best_directory(p, d->name);
-
-        if (d->has_state && (best == NULL || !best->leads))
-            step_loses_after(p, s, database_contains(best, d) ? best : d,
-                             "that a disk which is not named here has");
-    }
+    EACH_DATABASE (d, p->standby)
+        name_unseen_writes(p, s, d);
 }
 
 /* The store has nothing that can be used. */
@@ -597,7 +603,10 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
               stored->stray_slot == 0 && unlisted_branch(p) == NULL) ||
              directory == NULL || best_directory(p, "") == NULL)
-        repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew.");
+        name_unseen_writes(
+            p,
+            repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew."),
+            stored);
     else
         refill_from_directories(p, stored);
     return true;
@@ -729,7 +738,7 @@ refill_lost_hosted(struct recovery_plan *p)
                                         (*dropped)->name));
 
         step_word(p, s, "%s", (*dropped)->name);
-        step_word(p, s, "--id=%016" PRIx64, (*dropped)->dropped_id);
+        step_word(p, s, "--id=%016" PRIx64, (*dropped)->tenant_id);
         step_word(p, s, "--force");
         s->endpoints = primary_endpoints(p);
         s->needs_no_settings = true;

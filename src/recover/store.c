@@ -328,7 +328,7 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         d->stray_slot = objectlog_stray_slot(log);
         d->has_later_slots = has_later_slots(log, &end, d);
         d->has_lost_history =
-            d->dropped_id != 0 && objectlog_check_chain(log, error) == T4_E_CORRUPT;
+            d->is_dropped && objectlog_check_chain(log, error) == T4_E_CORRUPT;
         compare_with_earlier(i, log, d);
         status = T4_OK;
     }
@@ -447,7 +447,8 @@ read_tenant(struct job *job)
     d->name = inventory_text(i, "%s", t->record->name);
     d->place = inventory_text(i, "%s", url);
     d->state = STATE_EMPTY;
-    d->dropped_id = is_ready ? 0 : t->record->tenant.id;
+    d->tenant_id = t->record->tenant.id;
+    d->is_dropped = !is_ready;
     if (key[0] != '\0' && i->set->fleet.key_dir != NULL)
         d->key_file = inventory_text(i, "%s/%s", i->set->fleet.key_dir, key);
     if (key[0] != '\0' && d->key_file == NULL) {
@@ -632,6 +633,7 @@ take_index(void *reading, const struct backup_index *x)
             continue;
         d = e == x->at ? own : copy_add(r->inventory, r->copy, e->name);
         d->has_state = true;
+        d->tenant_id = e->id;
         d->revision = e->revision;
         d->time_ms = e->saved_in == x->number ? x->time_ms : 0;
     }
