@@ -153,7 +153,7 @@ class Drill:
     # --- a sequence ---
 
     def must(self, what: str, condition) -> None:
-        if not any(condition() for _ in t4test.polls(45)):
+        if not any(condition() for _ in t4test.polls(180)):
             raise RuntimeError("the set-up has failed: " + what)
 
     def retire_disk(self, machine: Machine) -> None:

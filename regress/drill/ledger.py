@@ -27,6 +27,7 @@ class Write:
     state: frozenset
     is_stored: bool = False  # the bucket had it when it was acknowledged, or a later one of its history
     is_copied: bool = False  # the standby has shown it
+    disks: frozenset = frozenset()  # their servers ran when it was acknowledged, or a later one of its history
 
 
 class Book:
@@ -102,8 +103,9 @@ class Ledger:
         book.states.add(state)
         book.writes[key] = Write(key, revision, state)
         is_stored = (durable or self.world.setup.shape == "single") and machine.process not in self.unaware
-        for earlier in state if is_stored else ():
-            book.writes[earlier].is_stored = True
+        for earlier in map(book.writes.get, state):
+            earlier.is_stored |= is_stored
+            earlier.disks |= {m.disk for m in machine.site.running()}
         if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur:
             raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")
         if machine.store not in self.doomed:

@@ -189,6 +189,22 @@ def empty_bucket(d: "Drill") -> None:
     perhaps_restart(d, site)
 
 
+def note_unwitnessed(d: "Drill", site: Site) -> None:
+    """Only a disk that has seen a newer state can tell that the store was set back (I16).
+
+    Every start shows a server its own database. But a branch or a tenant may not have been opened, and voters do not ask the store (I4).
+    """
+    present = {machine.disk for machine in site.machines}
+
+    def is_unseen(write) -> bool:
+        return not write.disks & present and any(disk.machine.site is site for disk in write.disks)
+
+    for name, book in d.ledger.books.items():
+        if (name or d.world.setup.shape == "majority") and any(map(is_unseen, book.writes.values())):
+            d.ledger.excuse("a store that is old without a sign of it", is_unseen, name)
+            d.ledger.revisions_may_recur = True
+
+
 @operation
 def set_back_bucket(d: "Drill") -> None:
     site = a_site(d, d.world.primary)
@@ -202,6 +218,7 @@ def set_back_bucket(d: "Drill") -> None:
         empty(path_of(url))
         subprocess.run(["cp", "-aT", snapshot, path_of(url)], check=True)
     note_hurt_store(d, site)
+    note_unwitnessed(d, site)
     d.ledger.revisions_may_recur |= url in d.restored_stores  # the disk that had seen the newer state is gone (I16)
     perhaps_restart(d, site)
 

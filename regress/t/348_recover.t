@@ -557,6 +557,77 @@ def new_disks(d):
     yield done.returncode == 0 and "later writes" in done.stdout, "disks that have never had a leader do not vouch for the last writes", done
 
 
+@case("majority")
+def nothing_applied(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    east.kill()
+    machine.swap_disk()
+    machine.start()
+    d.must("its wait", lambda: "joining the cluster" in machine.last_log())
+    machine.kill()
+    empty(path_of(east.store))
+    machine.start()
+    d.must("its answer", lambda: machine.ask("", "/v3/maintenance/status", {}))
+    done = d.world.t4("store", "reseed", "--endpoints=" + machine.address, "--accept-loss")
+    yield done.returncode == 0, "a running server that has applied nothing gives its log", done
+
+
+@case("single")
+def engine_set_aside(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--checkpoint-interval=100ms")
+    d.must("a checkpoint", lambda: serves(d, machine) and glob.glob(path_of(east.store) + "/checkpoint+/*"))
+    machine.stop()
+    machine.swap_disk()
+    machine.start()  # its log begins after the checkpoint
+    d.must("its engine", lambda: serves(d, machine) and "holds the whole checkpoint" in machine.last_log())
+    machine.stop()
+    empty(path_of(east.store))
+    for _ in range(2):
+        machine.start("--discard-divergent-tail")
+        machine.process.wait(60)
+    copy_tree(machine.disk.path, hollow := d.world.new_name("copy"))
+    Path(hollow, "engine", "aside-is-sound").unlink(missing_ok=True)
+    for path in Path(hollow, "wal").glob("*.wal"):
+        path.unlink()
+    plan = look(d, hollow, "--backup=" + d.backups[-1].name)
+    yield commands(plan)[0][1] == "restore", "a directory without an entry does not hide a backup", plan
+    done = d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    machine.start()
+    yield done.returncode == 0 and serves(d, machine), "a flag that sets the engine aside does not cost the only copy", done
+
+
+@case("single", standby=True, hosted="fleet")
+def promoted_after_reseeds(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    east.kill()
+    for _ in range(2):
+        empty(path_of(east.store))
+        east.store = east.new_store()
+        d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+        machine.start(names_other_site=False)
+        d.must("the new store", machine.leads)
+        machine.kill()
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    machine.start(names_other_site=False)
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs, "a promotion fences a primary that has moved on", done
+
+
+@case("single", hosted="fleet")
+def newer_backup(d):
+    east = d.world.primary
+    d.must("a backup", d.take_backup)
+    east.kill()
+    set_store_back(d)
+    plan = look(d, east.store, "--backup=" + d.backups[-1].name)
+    yield "higher revision than blue" in str(plan["steps"]), "a backup shows that a tenant was set back", plan
+
+
 @case("lock")
 def reseeded_from_follower(d):
     east = d.world.primary
