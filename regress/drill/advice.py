@@ -185,6 +185,8 @@ class Operator:
             self.set_up_standby()
         elif action == "other" and place:
             self.drill.replace_hosted(place)
+        elif action == "other":  # he did not choose that backup, so he leaves it out
+            self.drill.backups[1:] = [backup for backup in self.drill.backups[1:] if backup.name != step.get("copy")]
         return True
 
     def wait(self, step: dict) -> None:

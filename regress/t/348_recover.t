@@ -130,6 +130,36 @@ def fork(d):
     yield serves(d, machine) and max(d.ledger.books[""].meaning) > highest + (1 << 38), "the chosen history goes on above the other's revisions"
 
 
+def keep_older_tenant(d, loses_store):
+    east = d.world.primary
+    machine, old, book = east.machines[0], east.machines[0].disk, d.ledger.books["blue"]
+    kept = d.ledger.read(machine, "blue")
+    machine.swap_disk()
+    d.ledger.excuse("the take-over")
+    machine.start("--take-over-now")
+    d.must("the other history", lambda: serves(d, machine, "blue"))
+    machine.stop()
+    highest, book.promised = max(book.meaning), set(kept)
+    if loses_store:
+        empty(path_of(east.store))
+    plan = look(d, east.store, old.path, machine.disk.path, "--keep=" + old.path)
+    for step in plan["steps"]:
+        if step["action"] != "start":
+            d.operator.do(step | {"gives_up": []})
+    machine.start()
+    return any(f"--above-revision={highest}" in step["words"] for step in plan["steps"]) and serves(d, machine, "blue")
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant(d):
+    yield keep_older_tenant(d, False), "the chosen history of a tenant goes on above the other's revisions"
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant_without_store(d):
+    yield keep_older_tenant(d, True), "a re-seed does not take the history that was given up"
+
+
 @case("single", standby=True, seal=True, users=True)
 def standby(d):
     east, west = d.world.sites

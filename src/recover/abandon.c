@@ -39,8 +39,12 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
 {
     const struct found_copy *c = d->copy;
     bool is_whole = d->name[0] == '\0' || c->is_branch_server;
-    struct plan_step *s =
-        is_whole
+    struct plan_step *s, **earlier;
+
+    EACH (earlier, p->steps)
+        if ((*earlier)->action == ACTION_SET_ASIDE && (*earlier)->place == d->place)
+            return;
+    s = is_whole
             ? step_add(p, ACTION_SET_ASIDE, c,
                        "Move the data directory%s %s away, and leave it out from now on. "
                        "t4 inspect and t4 wal export can still read it.",
@@ -52,6 +56,16 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
 
     s->place = is_whole ? c->path : d->place;
     name_lost_writes(p, s, c, is_whole ? NULL : d);
+}
+
+void
+set_aside_rivals(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
+                best_directory(p, d->name) != NULL)
+                set_aside(p, d);
 }
 
 /* Unless a mark makes it refuse every server, or the plan leaves such a mark. */

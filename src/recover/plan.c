@@ -301,6 +301,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
         settle_old_site(p);
     if (is_sound || p->can_start || keep != NULL)
         remove_abandoned(p);
+    is_sound = is_sound && !refill_given_up(p);
     if (!is_sound && best_directory(p, "") != NULL)
         start.has_leader = best_directory(p, "")->leads;
     if (is_sound || p->can_start) {

@@ -97,6 +97,8 @@ void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *l
 /* refill.c: those that return a bool return true if they have added steps. */
 bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);
 bool refill_hosted(struct recovery_plan *p);
+/* After remove_abandoned().  A later plan could no longer see the revisions to jump over (I10). */
+bool refill_given_up(struct recovery_plan *p);
 /* For the branches and tenants of which no store or directory has a copy. */
 void refill_lost_hosted(struct recovery_plan *p);
 /* These read all objects of the primary's store, and of the standby's. */
@@ -114,6 +116,8 @@ void refill_from_directories(struct recovery_plan *p,
 void stop_abandoned(struct recovery_plan *p);
 /* Fences the site that a promotion has replaced, and saves its writes. */
 void settle_old_site(struct recovery_plan *p);
+/* Before a re-seed, which would choose again among the branches and tenants of its directories. */
+void set_aside_rivals(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 
 /* start.c */

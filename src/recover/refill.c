@@ -35,17 +35,17 @@ repair(struct recovery_plan *p, const struct found_copy *store,
 
 /* --- from the directories ----------------------------------------------------------- */
 
-/* The highest revision that a copy has given to writes which `kept` lacks, or 0. */
+/* The highest revision that a copy has given to writes that a restore, or else a re-seed, lacks; or 0. */
 static int64_t
-highest_abandoned(const struct inventory *i, const struct found_database *kept)
+highest_abandoned(const struct recovery_plan *p, bool is_restore)
 {
     int64_t highest = 0;
 
-    EACH_COPY (c, i)
+    EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (copy_is_live(c) && d->has_state && d->revision > highest &&
-                (kept == NULL || (d->standing != STANDING_KEPT &&
-                                  !database_contains(copy_find(kept->copy, d->name), d))))
+                (is_restore || (d->standing != STANDING_KEPT &&
+                                !database_contains(best_directory(p, d->name), d))))
                 highest = d->revision;
     return highest;
 }
@@ -71,7 +71,8 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
     bool must_accept =
         stored != NULL && stored->state != STATE_EMPTY && stored->state != STATE_SILENT;
 
-    if (is_in_place && stored != NULL && stored->lock.counter > 0)
+    if (is_in_place && stored != NULL && stored->lock.counter > 0 &&
+        stored->standing == STANDING_KEPT)
         return false;
     if (best == NULL) {
         step_loses(
@@ -191,7 +192,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *own = best_directory(p, ""),
                                 *old = own_database(p->primary);
-    int64_t above = highest_abandoned(p->inventory, own);
+    int64_t above = highest_abandoned(p, false);
     bool is_lost =
         old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
     bool has_branches = false;
@@ -201,6 +202,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     if (!stop_donors(p, !is_lost || above > 0 ||
                             (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
+    set_aside_rivals(p);
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
     if (old == NULL || old->state != STATE_SOUND || !is_in_place)
         reseed_branch_servers(p, p->store_url);
@@ -286,7 +288,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 {
     struct env *env = p->inventory->env;
     const struct found_database *own = own_database(backup);
-    int64_t highest = highest_abandoned(p->inventory, NULL),
+    int64_t highest = highest_abandoned(p, true),
             clock = (int64_t)(env->wall_ns(env->state) / 1000);
     struct plan_step *s;
 
@@ -722,6 +724,19 @@ refill_hosted(struct recovery_plan *p)
         refill_by_reseed(p, true);
     p->can_start = false;
     return needs_reseed;
+}
+
+bool
+refill_given_up(struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary)
+        if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
+            best_directory(p, "") != NULL) {
+            refill_by_reseed(p, true);
+            p->can_start = false;
+            return true;
+        }
+    return false;
 }
 
 void
