@@ -413,6 +413,17 @@ note_later_leader(struct leadership *l)
     store_memory_write(l, &(struct error){0});
 }
 
+/* A start heals its log only from the remembered place on, and doubt_place() has gone further back. */
+static void
+note_older_damage(struct leadership *l, struct error *error)
+{
+    if (error_is_in(error, l->data_dir) &&
+        l->memory.place.last_index < l->stored.place.last_index &&
+        store_memory_write(l, &(struct error){0}) == T4_OK)
+        error_hint(error, "start the server again: it repairs the log from the object "
+                          "store; also check the disk");
+}
+
 /* These checks can refuse the start, so they run before we depose the leader. */
 static t4_status
 await_turn(struct leadership *l, struct error *error)
@@ -421,8 +432,8 @@ await_turn(struct leadership *l, struct error *error)
 
     if (status == T4_OK)
         status = check_loss(l, error);
-    if (status == T4_OK)
-        status = check_tail(l, error);
+    if (status == T4_OK && (status = check_tail(l, error)) == T4_E_CORRUPT)
+        note_older_damage(l, error);
     if (status == T4_E_INVALID && l->chain != NULL)
         note_later_leader(l);
     return status;
