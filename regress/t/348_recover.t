@@ -59,6 +59,10 @@ def zero(path):
         segment.write(bytes(os.path.getsize(path) - 32))
 
 
+def lock_counter(machine):
+    return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
+
+
 def set_store_back(d):
     east = d.world.primary
     empty(path_of(east.store))
@@ -371,6 +375,21 @@ def set_back(d):
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
 
 
+@case("lock")
+def follower_as_witness(d):
+    east = d.world.primary
+    d.must("the sync set", lambda: d.ledger.write(east.machines[0], "") and b"members 3" in Path(path_of(east.store), "leader-lock").read_bytes())
+    east.kill()
+    copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    east.start()
+    d.must("a new term", lambda: all(d.ledger.write(machine, "") for machine in east.machines))
+    east.kill()
+    set_store_back(d)
+    plan = look(d, min(east.machines, key=lock_counter).disk.path)
+    yield "set back" in str(plan["copies"]), "the term of a follower's log shows that the store was set back", plan
+
+
 def set_back_behind_standby(d):
     east, west = d.world.sites
     d.must("the standby", lambda: d.operator.is_well(30) is None)
@@ -661,10 +680,6 @@ def newer_backup(d):
 @case("lock")
 def reseeded_from_follower(d):
     east = d.world.primary
-
-    def lock_counter(machine):
-        return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
-
     os.unlink(path_of(east.store) + "/leader-lock")
     d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")  # its counter comes from the clock
     d.must("the new counter", lambda: serves(d, east.machines[0]) and max(map(lock_counter, east.machines)) > 1 << 40)

@@ -484,6 +484,14 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
                  "store, or a backup.");
 }
 
+/* A follower notes no counters.  But without votes, each term of its log has come from the lock. */
+static bool
+has_later_term(const struct found_database *d, const struct found_database *stored)
+{
+    return stored->lock.n_members > 0 && !lock_has_votes(&stored->lock) &&
+           database_contains(d, stored) && d->summary.last_term > stored->lock.term;
+}
+
 /* Returns a copy that has seen a later state of this stored database, or NULL. */
 static const struct found_database *
 find_witness(const struct recovery_plan *p, const struct found_database *stored)
@@ -498,7 +506,8 @@ find_witness(const struct recovery_plan *p, const struct found_database *stored)
                 : c->kind == KIND_DIRECTORY && c->moved_from[0] == '\0' &&
                       strcmp(c->address, stored->copy->address) == 0 &&
                       (d->has_lost_store || d->lock_counter > stored->lock_counter ||
-                       d->manifest_counter > stored->manifest_counter))
+                       d->manifest_counter > stored->manifest_counter ||
+                       has_later_term(d, stored)))
             return d;
     }
     return NULL;
