@@ -2,7 +2,8 @@
  * plan.c - puts the steps for both sites in order.
  *
  * Servers stop first, then the stores are mended, then what was given up is set aside, and the
- * servers start last.  So the commands can still see everything that the plan was made from.
+ * servers start last.  So the commands can still see everything that the plan was made from.  Only
+ * a re-seed must not see a branch or a tenant that was given up.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
