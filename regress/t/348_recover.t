@@ -59,6 +59,10 @@ def zero(path):
         segment.write(bytes(os.path.getsize(path) - 32))
 
 
+def lock_counter(machine):
+    return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
+
+
 def set_store_back(d):
     east = d.world.primary
     empty(path_of(east.store))
@@ -128,6 +132,36 @@ def fork(d):
     east.store = target
     machine.start()
     yield serves(d, machine) and max(d.ledger.books[""].meaning) > highest + (1 << 38), "the chosen history goes on above the other's revisions"
+
+
+def keep_older_tenant(d, loses_store):
+    east = d.world.primary
+    machine, old, book = east.machines[0], east.machines[0].disk, d.ledger.books["blue"]
+    kept = d.ledger.read(machine, "blue")
+    machine.swap_disk()
+    d.ledger.excuse("the take-over")
+    machine.start("--take-over-now")
+    d.must("the other history", lambda: serves(d, machine, "blue"))
+    machine.stop()
+    highest, book.promised = max(book.meaning), set(kept)
+    if loses_store:
+        empty(path_of(east.store))
+    plan = look(d, east.store, old.path, machine.disk.path, "--keep=" + old.path)
+    for step in plan["steps"]:
+        if step["action"] != "start":
+            d.operator.do(step | {"gives_up": []})
+    machine.start()
+    return any(f"--above-revision={highest}" in step["words"] for step in plan["steps"]) and serves(d, machine, "blue")
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant(d):
+    yield keep_older_tenant(d, False), "the chosen history of a tenant goes on above the other's revisions"
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant_without_store(d):
+    yield keep_older_tenant(d, True), "a re-seed does not take the history that was given up"
 
 
 @case("single", standby=True, seal=True, users=True)
@@ -339,6 +373,21 @@ def set_back(d):
     for machine in east.machines:
         d.ledger.write(machine, "")
     yield any(d.world.t4(*words).returncode == 0 for _ in t4test.polls(60)), "running servers leave a store that was set back"
+
+
+@case("lock")
+def follower_as_witness(d):
+    east = d.world.primary
+    d.must("the sync set", lambda: d.ledger.write(east.machines[0], "") and b"members 3" in Path(path_of(east.store), "leader-lock").read_bytes())
+    east.kill()
+    copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    east.start()
+    d.must("a new term", lambda: all(d.ledger.write(machine, "") for machine in east.machines))
+    east.kill()
+    set_store_back(d)
+    plan = look(d, min(east.machines, key=lock_counter).disk.path)
+    yield "set back" in str(plan["copies"]), "the term of a follower's log shows that the store was set back", plan
 
 
 def set_back_behind_standby(d):
@@ -557,13 +606,80 @@ def new_disks(d):
     yield done.returncode == 0 and "later writes" in done.stdout, "disks that have never had a leader do not vouch for the last writes", done
 
 
+@case("majority")
+def nothing_applied(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    east.kill()
+    machine.swap_disk()
+    machine.start()
+    d.must("its wait", lambda: "joining the cluster" in machine.last_log())
+    machine.kill()
+    empty(path_of(east.store))
+    machine.start()
+    d.must("its answer", lambda: machine.ask("", "/v3/maintenance/status", {}))
+    done = d.world.t4("store", "reseed", "--endpoints=" + machine.address, "--accept-loss")
+    yield done.returncode == 0, "a running server that has applied nothing gives its log", done
+
+
+@case("single")
+def engine_set_aside(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--checkpoint-interval=100ms")
+    d.must("a checkpoint", lambda: serves(d, machine) and glob.glob(path_of(east.store) + "/checkpoint+/*"))
+    machine.stop()
+    machine.swap_disk()
+    machine.start()  # its log begins after the checkpoint
+    d.must("its engine", lambda: serves(d, machine) and "holds the whole checkpoint" in machine.last_log())
+    machine.stop()
+    empty(path_of(east.store))
+    for _ in range(2):
+        machine.start("--discard-divergent-tail")
+        machine.process.wait(60)
+    copy_tree(machine.disk.path, hollow := d.world.new_name("copy"))
+    Path(hollow, "engine", "aside-is-sound").unlink(missing_ok=True)
+    for path in Path(hollow, "wal").glob("*.wal"):
+        path.unlink()
+    plan = look(d, hollow, "--backup=" + d.backups[-1].name)
+    yield commands(plan)[0][1] == "restore", "a directory without an entry does not hide a backup", plan
+    done = d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    machine.start()
+    yield done.returncode == 0 and serves(d, machine), "a flag that sets the engine aside does not cost the only copy", done
+
+
+@case("single", standby=True, hosted="fleet")
+def promoted_after_reseeds(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    east.kill()
+    for _ in range(2):
+        empty(path_of(east.store))
+        east.store = east.new_store()
+        d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+        machine.start(names_other_site=False)
+        d.must("the new store", machine.leads)
+        machine.kill()
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    machine.start(names_other_site=False)
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs, "a promotion fences a primary that has moved on", done
+
+
+@case("single", hosted="fleet")
+def newer_backup(d):
+    east = d.world.primary
+    d.must("a backup", d.take_backup)
+    east.kill()
+    set_store_back(d)
+    plan = look(d, east.store, "--backup=" + d.backups[-1].name)
+    yield "higher revision than blue" in str(plan["steps"]), "a backup shows that a tenant was set back", plan
+
+
 @case("lock")
 def reseeded_from_follower(d):
     east = d.world.primary
-
-    def lock_counter(machine):
-        return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
-
     os.unlink(path_of(east.store) + "/leader-lock")
     d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")  # its counter comes from the clock
     d.must("the new counter", lambda: serves(d, east.machines[0]) and max(map(lock_counter, east.machines)) > 1 << 40)

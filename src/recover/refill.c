@@ -35,17 +35,17 @@ repair(struct recovery_plan *p, const struct found_copy *store,
 
 /* --- from the directories ----------------------------------------------------------- */
 
-/* The highest revision that a copy has given to writes which `kept` lacks, or 0. */
+/* The highest revision that a copy has given to writes that a restore, or else a re-seed, lacks; or 0. */
 static int64_t
-highest_abandoned(const struct inventory *i, const struct found_database *kept)
+highest_abandoned(const struct recovery_plan *p, bool is_restore)
 {
     int64_t highest = 0;
 
-    EACH_COPY (c, i)
+    EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (copy_is_live(c) && d->has_state && d->revision > highest &&
-                (kept == NULL || (d->standing != STANDING_KEPT &&
-                                  !database_contains(copy_find(kept->copy, d->name), d))))
+                (is_restore || (d->standing != STANDING_KEPT &&
+                                !database_contains(best_directory(p, d->name), d))))
                 highest = d->revision;
     return highest;
 }
@@ -71,7 +71,8 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
     bool must_accept =
         stored != NULL && stored->state != STATE_EMPTY && stored->state != STATE_SILENT;
 
-    if (is_in_place && stored != NULL && stored->lock.counter > 0)
+    if (is_in_place && stored != NULL && stored->lock.counter > 0 &&
+        stored->standing == STANDING_KEPT)
         return false;
     if (best == NULL) {
         step_loses(
@@ -191,7 +192,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *own = best_directory(p, ""),
                                 *old = own_database(p->primary);
-    int64_t above = highest_abandoned(p->inventory, own);
+    int64_t above = highest_abandoned(p, false);
     bool is_lost =
         old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
     bool has_branches = false;
@@ -201,6 +202,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     if (!stop_donors(p, !is_lost || above > 0 ||
                             (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
+    set_aside_rivals(p);
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
     if (old == NULL || old->state != STATE_SOUND || !is_in_place)
         reseed_branch_servers(p, p->store_url);
@@ -286,7 +288,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 {
     struct env *env = p->inventory->env;
     const struct found_database *own = own_database(backup);
-    int64_t highest = highest_abandoned(p->inventory, NULL),
+    int64_t highest = highest_abandoned(p, true),
             clock = (int64_t)(env->wall_ns(env->state) / 1000);
     struct plan_step *s;
 
@@ -413,19 +415,25 @@ can_continue(const struct found_copy *directory, const struct found_copy *standb
 }
 
 static void
+name_unseen_writes(struct recovery_plan *p, struct plan_step *s,
+                   const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name);
+
+    if (stored->has_state && (best == NULL || !best->leads))
+        step_loses_after(p, s, database_contains(best, stored) ? best : stored,
+                         "that a disk which is not named here has");
+}
+
+static void
 refill_from_standby(struct recovery_plan *p)
 {
     struct plan_step *s = repair(
         p, p->primary, p->standby, false,
         "Copy the objects back from the standby. The servers add what else they have.");
 
-    EACH_DATABASE (d, p->standby) {
-        const struct found_database *best = best_directory(p, d->name);
-
-        if (d->has_state && (best == NULL || !best->leads))
-            step_loses_after(p, s, database_contains(best, d) ? best : d,
-                             "that a disk which is not named here has");
-    }
+    EACH_DATABASE (d, p->standby)
+        name_unseen_writes(p, s, d);
 }
 
 /* The store has nothing that can be used. */
@@ -476,6 +484,14 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
                  "store, or a backup.");
 }
 
+/* A follower notes no counters.  But without votes, each term of its log has come from the lock. */
+static bool
+has_later_term(const struct found_database *d, const struct found_database *stored)
+{
+    return stored->lock.n_members > 0 && !lock_has_votes(&stored->lock) &&
+           database_contains(d, stored) && d->summary.last_term > stored->lock.term;
+}
+
 /* Returns a copy that has seen a later state of this stored database, or NULL. */
 static const struct found_database *
 find_witness(const struct recovery_plan *p, const struct found_database *stored)
@@ -490,7 +506,8 @@ find_witness(const struct recovery_plan *p, const struct found_database *stored)
                 : c->kind == KIND_DIRECTORY && c->moved_from[0] == '\0' &&
                       strcmp(c->address, stored->copy->address) == 0 &&
                       (d->has_lost_store || d->lock_counter > stored->lock_counter ||
-                       d->manifest_counter > stored->manifest_counter))
+                       d->manifest_counter > stored->manifest_counter ||
+                       has_later_term(d, stored)))
             return d;
     }
     return NULL;
@@ -597,7 +614,10 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
               stored->stray_slot == 0 && unlisted_branch(p) == NULL) ||
              directory == NULL || best_directory(p, "") == NULL)
-        repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew.");
+        name_unseen_writes(
+            p,
+            repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew."),
+            stored);
     else
         refill_from_directories(p, stored);
     return true;
@@ -715,6 +735,19 @@ refill_hosted(struct recovery_plan *p)
     return needs_reseed;
 }
 
+bool
+refill_given_up(struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary)
+        if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
+            best_directory(p, "") != NULL) {
+            refill_by_reseed(p, true);
+            p->can_start = false;
+            return true;
+        }
+    return false;
+}
+
 void
 refill_lost_hosted(struct recovery_plan *p)
 {
@@ -729,7 +762,7 @@ refill_lost_hosted(struct recovery_plan *p)
                                         (*dropped)->name));
 
         step_word(p, s, "%s", (*dropped)->name);
-        step_word(p, s, "--id=%016" PRIx64, (*dropped)->dropped_id);
+        step_word(p, s, "--id=%016" PRIx64, (*dropped)->tenant_id);
         step_word(p, s, "--force");
         s->endpoints = primary_endpoints(p);
         s->needs_no_settings = true;
