@@ -202,7 +202,7 @@ static void
 send_ping(struct member *m, const struct cluster_msg *msg)
 {
     uint8_t bytes[LARGE_PING_BYTES] = {NODE_PING, msg->kind == MSG_PONG};
-    bool is_large = msg->kind == MSG_PING && m->machine.peer[msg->to].pace.debt == 0;
+    bool is_large = msg->kind == MSG_PING && !cluster_doubts_leader(&m->machine);
 
     put_u64le(bytes + 2, msg->id);
     m->options.send_request(m->options.arg, m->peer[msg->to].id,

@@ -214,8 +214,11 @@ open_node(struct subject *s, bool applies_log, struct copy *c, struct error *err
         return status;
     c->reader = &c->own;
     c->leads = node_holds_term(s->node);
-    /* A server that has had no leader may have applied nothing of what its disk has. */
-    if (c->base.index == 0 && !c->leads &&
+    /*
+     * A server that has had no leader may have applied nothing of what its disk has.  The re-seed
+     * of a branch does not finish from such a copy, so only the server's own database gives one.
+     */
+    if (c->base.index == 0 && !c->leads && s->request->name[0] == '\0' &&
         open_directory(s, applies_log, &files, &(struct error){0}) == T4_OK) {
         copy_close(c);
         *c = files;

@@ -22,7 +22,8 @@
 #define BEAR_US 60000000u     /* see call_slow() */
 #define BEAR_LOAD_US 600000000u
 #define PINGS_US 2000000u /* they go on for this long after the last sign of trouble */
-#define CALM_PINGS_US 250000u /* between two pings while the leader has no debt */
+#define CALM_PINGS_US                                                                    \
+    1000000u /* at most between two pings, while the leader is not in doubt */
 #define SLOW_FACTOR 4u
 
 /* The time in slow writes that makes a slow server.  A handover costs more than a drop. */
@@ -266,6 +267,13 @@ fitness_tick(struct cluster *c)
 
 /* --- pings -------------------------------------------------------------------------- */
 
+bool
+cluster_doubts_leader(const struct cluster *c)
+{
+    return c->leader < CLUSTER_MAX &&
+           (debt_of(c, c->leader) > 0 || cluster_is_slow(c, c->leader));
+}
+
 void
 fitness_send_pings(struct cluster *c, uint64_t waited)
 {
@@ -284,8 +292,10 @@ fitness_send_pings(struct cluster *c, uint64_t waited)
         /* The ping may be lost, or the server may run t4 0.5.0. */
         if (pending_for(c, i) > higher(HUNG_US, c->o.wait + c->o.jitter) + PINGS_US)
             end_timing(c, i);
+        /* In step with a client's requests, every lost ping could be repeated at once. */
         if (p->index == 0 && c->now < c->pings_until &&
-            (c->now - p->ended >= CALM_PINGS_US || debt_of(c, c->leader) > 0)) {
+            (cluster_doubts_leader(c) ||
+             c->now - p->ended >= step_random_below(c, CALM_PINGS_US))) {
             p->index = step_send(c, MSG_PING, i)->id = ++c->ids;
             p->began = c->now;
         }

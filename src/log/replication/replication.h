@@ -568,6 +568,8 @@ void cluster_end_allowance(struct cluster *c);
 
 /* Whether that server, or this one, is far slower than a majority. */
 bool cluster_is_slow(const struct cluster *c, uint32_t peer);
+/* Whether this follower has lately found the leader slow.  It then pings at every tick. */
+bool cluster_doubts_leader(const struct cluster *c);
 /* Whether most servers find that this leader answers far more slowly than the others. */
 bool cluster_is_blamed(const struct cluster *c);
 /* The trouble that this leader has, or that a peer may have. */
