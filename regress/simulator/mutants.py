@@ -85,6 +85,8 @@ MUTANTS = {
     "slow-without-comparison": ("fitness.c", "return faster >= fitness_majority(c);", "return true;"),
     "hand-over-to-as-much-trouble": ("fitness.c", "return theirs < own;", "return true;"),
     "slowness-follows-the-lead": ("fitness.c", "c->now < c->bears_slowness_until", "false"),
+    "every-successor-bears-slowness": ("fitness.c", "m->abstains && m->blames_leader", "m->abstains"),
+    "load-moves-the-lead-each-minute": ("fitness.c", "c->bears_slowness_until = c->relieved_at + BEAR_LOAD_US;", ";"),
     "nobody-blames-the-leader": ("fitness.c", "blaming < fitness_majority(c)", "true"),
     "a-hung-leader-drains": ("members.c", "!cannot_finish(c)", "true"),
     "drop-a-needed-slow-member": ("members.c", "fill_set(c, &set, least, true, may_join);", ";"),

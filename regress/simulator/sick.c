@@ -70,6 +70,23 @@ leaders_link_is_slow(uint64_t seed)
     finish();
 }
 
+/* Only a server that has relieved a slow leader has a reason to bear its own slowness. */
+static void
+successor_turns_slow(uint64_t seed)
+{
+    int l;
+
+    healthy_cluster(seed);
+    l = leader();
+    S.n[l].full = true;
+    sim_run(2 * SEC);
+    S.n[l].full = false;
+    sim_run(5 * SEC);
+    S.n[leader()].sync_cost = 200 * MS;
+    expect_fast_writes(10 * SEC);
+    finish();
+}
+
 static void
 all_links_are_slow(uint64_t seed)
 {
@@ -207,6 +224,7 @@ long_write(uint64_t seed)
 const struct scenario SICK_SCENARIOS[] = {
     {"leader-is-slow", leader_is_slow},
     {"leaders-link-is-slow", leaders_link_is_slow},
+    {"successor-turns-slow", successor_turns_slow},
     {"all-links-are-slow", all_links_are_slow},
     {"leading-is-slow", leading_is_slow},
     {"leader-hangs", leader_hangs},

@@ -342,7 +342,7 @@ fitness_on_append(struct cluster *c, const struct cluster_msg *m)
         c->peer[c->o.node].pace.slow_until = c->now + RECOVERY_US;
     if (m->blames_leader)
         c->pings_until = c->now + PINGS_US;
-    if (m->take_over && m->abstains) {
+    if (m->take_over && m->abstains && m->blames_leader) {
         c->relieved_at = c->now;
         c->bears_slowness_until = c->now + BEAR_US;
     }

@@ -203,7 +203,7 @@ send_append(struct cluster *c, uint32_t to)
     m->id = m->prepare ? c->lock.version : 0;
     m->abstains = c->leaving || c->full || cluster_is_slow(c, c->o.node);
     m->is_slow = cluster_is_slow(c, to);
-    m->blames_leader = c->now < c->pings_until;
+    m->blames_leader = c->now < c->pings_until || cluster_is_slow(c, c->o.node);
     m->allowance = c->allowed_until - lower(c->allowed_until, c->now);
     m->install = p->sent < sendable_after(c);
     m->last = m->prev = higher(p->sent, sendable_after(c));

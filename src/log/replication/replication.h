@@ -196,7 +196,8 @@ struct cluster_msg {
     /* t4 0.5.0 knows none of these. */
     bool is_slow;               /* APPEND: the receiver is; ACK: the sender is */
     bool lacks_keys, has_store; /* ACK: its fitness */
-    bool blames_leader; /* ACK: it answers pings slowly; APPEND: please find that out */
+    bool
+        blames_leader; /* ACK: it answers pings slowly; APPEND: it may be slow, so ping */
     uint64_t allowance; /* APPEND: what is left of that of a long write */
 };
 
