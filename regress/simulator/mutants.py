@@ -87,6 +87,7 @@ MUTANTS = {
     "slowness-follows-the-lead": ("fitness.c", "c->now < c->bears_slowness_until", "false"),
     "every-successor-bears-slowness": ("fitness.c", "m->abstains && m->blames_leader", "m->abstains"),
     "load-moves-the-lead-each-minute": ("fitness.c", "c->bears_slowness_until = c->relieved_at + BEAR_LOAD_US;", ";"),
+    "a-slow-follower-blames-nobody": ("fitness.c", "less += is_judge ||", "less += (is_judge && false) ||"),
     "nobody-blames-the-leader": ("fitness.c", "blaming < fitness_majority(c)", "true"),
     "a-hung-leader-drains": ("members.c", "!cannot_finish(c)", "true"),
     "drop-a-needed-slow-member": ("members.c", "fill_set(c, &set, least, true, may_join);", ";"),

@@ -65,6 +65,10 @@ static void
 leaders_link_is_slow(uint64_t seed)
 {
     healthy_cluster(seed);
+    if (seed / 2 % 2 == 0) { /* the leader blames one follower first */
+        S.slow[leader()][other(leader())] = 100 * MS;
+        sim_run(2 * SEC);
+    }
     slow_links_of(leader(), 100 * MS);
     expect_fast_writes(6 * SEC);
     finish();

@@ -135,8 +135,13 @@ majority_has_less_debt(const struct cluster *c, uint64_t debt)
 {
     uint32_t less = 0;
 
-    for (uint32_t i = 0; i < c->o.nodes; i++)
-        less += is_timed(c, i) && !cluster_is_slow(c, i) && debt_of(c, i) < debt;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        /* A leader with a bad link may have called this follower slow. */
+        bool is_judge = i == c->o.node && c->role == CLUSTER_FOLLOWER;
+
+        less += is_judge ||
+                (is_timed(c, i) && !cluster_is_slow(c, i) && debt_of(c, i) < debt);
+    }
     return less >= fitness_majority(c);
 }
 
