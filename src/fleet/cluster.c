@@ -275,8 +275,8 @@ cluster_note_opened(struct fleet_link *l, uint64_t peer)
 }
 
 /*
- * A peer that opens other databases is working through its queue.  But that is no longer than
- * the list of open databases, so later wakes cannot hide an opening that hangs.
+ * A peer that opens other databases is working through its queue, so the wait starts again.  It
+ * does so at most once per open database, so that later wakes cannot hide an opening that hangs.
  */
 bool
 opening_wait_lasts(struct opening_wait *w, uint64_t now, uint64_t opened_ns,
