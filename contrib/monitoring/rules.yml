@@ -48,7 +48,7 @@ groups:
 
       # The checks of t4 doctor that have no rule of their own.
       - alert: T4NeedsAttention
-        expr: t4_doctor_findings{job=~".*t4.*", check=~"log_removed|open_access|unsafe_store|degraded|catalog_open"} > 0
+        expr: t4_doctor_findings{job=~".*t4.*", check=~"log_removed|credential_expired|open_access|unsafe_store|self_test_failing|degraded|scrub_overdue|backup_overdue|one_member|catalog_open|credential_expiring"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
