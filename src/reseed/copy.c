@@ -208,6 +208,7 @@ open_node(struct subject *s, bool applies_log, struct copy *c, struct error *err
 {
     struct node_cluster_view view;
     struct copy files = {0};
+    bool is_own = s->request == NULL || s->request->name[0] == '\0';
     t4_status status = node_read_copy(s->node, &c->own, &c->base, error);
 
     if (status != T4_OK)
@@ -218,7 +219,7 @@ open_node(struct subject *s, bool applies_log, struct copy *c, struct error *err
      * A server that has had no leader may have applied nothing of what its disk has.  The re-seed
      * of a branch does not finish from such a copy, so only the server's own database gives one.
      */
-    if (c->base.index == 0 && !c->leads && s->request->name[0] == '\0' &&
+    if (c->base.index == 0 && !c->leads && is_own &&
         open_directory(s, applies_log, &files, &(struct error){0}) == T4_OK) {
         copy_close(c);
         *c = files;

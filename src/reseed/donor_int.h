@@ -62,8 +62,8 @@ struct donor {
 /* The database of one step. */
 struct subject {
     struct donor *donor;
-    const T4__V1__ReseedRequest *request;
-    struct catalog_place place; /* id 0 outside a fleet, and for the catalog */
+    const T4__V1__ReseedRequest *request; /* may be NULL for the open, own database */
+    struct catalog_place place;           /* id 0 outside a fleet, and for the catalog */
     struct ancestry ancestry;
     struct object_store *store; /* in the target */
     struct objectlog *log;      /* on that */
