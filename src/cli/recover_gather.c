@@ -267,8 +267,8 @@ add_named(struct gathering *g, bool names_store, struct error *error)
                       "or --endpoints");
 }
 
-int
-recover_gather(struct gathering *g)
+static int
+gather_named(struct gathering *g)
 {
     const struct invocation *v = g->v;
     bool names_store = setting_word(v, "object-store") != NULL ||
@@ -285,8 +285,36 @@ recover_gather(struct gathering *g)
     if (read_settings(g, names_store, &error) != T4_OK ||
         add_named(g, names_store, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
-    inventory_read_stores(&g->inventory);
     return EXIT_OK;
+}
+
+/* That directory is a copy of the server's, or else the server has stopped since it answered. */
+static bool
+has_stopped_twin_of_server(const struct inventory *i)
+{
+    EACH_COPY (server, i)
+        EACH_COPY (c, i)
+            if (server->endpoint != NULL && server->path == NULL && c->path != NULL &&
+                c->kind == KIND_DIRECTORY && copy_find(server, "") != NULL &&
+                copy_find(c, "") != NULL &&
+                copy_find(server, "")->incarnation == copy_find(c, "")->incarnation)
+                return true;
+    return false;
+}
+
+int
+recover_gather(struct gathering *g)
+{
+    int status = gather_named(g);
+
+    if (status == EXIT_OK && has_stopped_twin_of_server(&g->inventory)) {
+        recover_gather_free(g);
+        *g = (struct gathering){.v = g->v};
+        status = gather_named(g);
+    }
+    if (status == EXIT_OK)
+        inventory_read_stores(&g->inventory);
+    return status;
 }
 
 void
