@@ -321,6 +321,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     const struct found_database *best = best_directory(p, d->name);
     bool has_own_servers = !is_own && !d->lock.released && !lock_is_hosted(&d->lock);
     bool loses_end = d->has_lost_end && !v.has_leader && !lead_can_restore_end(p, d);
+    /* A repair releases the lock without knowing what the last leader had. */
+    bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&
+                    d->lock.rule == RULE_LOCAL;
 
     if ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER ||
          (!v.has_leader && names_wrong_members(p, d))) &&
@@ -342,7 +345,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     start->accept_loss |= loses_end && v.need != NEEDS_NEW_MEMBERS;
     if (loses_end && v.need != NEEDS_NEW_MEMBERS)
         step_loses_after(p, &start->losses, d, "that the log has lost");
-    else if (v.need == NEEDS_TAKE_OVER)
+    else if (v.need == NEEDS_TAKE_OVER || (is_freed && !database_contains(best, d)))
         step_loses_after(p, &start->losses, d, "that the last leader had not uploaded");
     else if (v.lacks_members && v.need == NEEDS_NOTHING && best != NULL)
         step_loses_after(p, &start->losses, best, "that only the other members have");
