@@ -210,6 +210,7 @@ run_doctor(struct client_session *s)
         return s->status;
     q.limit = f->limit;
     q.details = f->report != NULL;
+    q.fresh = true;
     code = client_session_call(s, s->client, "/t4.v1.Server/Diagnose", &q,
                                &t4__v1__diagnose_response__descriptor, &r, &error);
     if (code != 0)

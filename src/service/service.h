@@ -184,7 +184,7 @@ struct service_rest {
 struct service_usage {
     const char *sort;              /* USAGE: a pool's name, or "" */
     int64_t limit;                 /* USAGE, DIAGNOSE */
-    bool with_details;             /* DIAGNOSE */
+    bool with_details, is_fresh;   /* DIAGNOSE */
     struct t4_slice user, address; /* DISCONNECT: one of them */
 };
 

@@ -109,8 +109,8 @@ server_diagnose(struct call *c, const ProtobufCMessage *message)
 {
     const T4__V1__DiagnoseRequest *m = (const void *)message;
 
-    c->request.usage =
-        (struct service_usage){.sort = "", .limit = m->limit, .with_details = m->details};
+    c->request.usage = (struct service_usage){
+        .sort = "", .limit = m->limit, .with_details = m->details, .is_fresh = m->fresh};
     call_submit(c, SERVICE_DIAGNOSE);
 }
 
