@@ -9,6 +9,7 @@
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
 #include "node/fitness.h"
+#include "node/self_test.h"
 #include "node/standby.h"
 #include "service/member_health.h"
 #include "service/mirror.h"
@@ -88,6 +89,35 @@ examine_space(struct exam *e)
 }
 
 static void
+examine_self_test(struct exam *e, bool uses_store)
+{
+    struct self_test_view test;
+    json_t *f;
+
+    if (!node_self_test_fails(service_node(e->service), &test))
+        return;
+    f = finding_add(e, FOUND_SELF_TEST_FAILING, test.why,
+                    "This server fails its self-test, so it could not %s.",
+                    test.blames == BLAMES_PEER ? "rejoin after a restart"
+                    : uses_store               ? "be replaced"
+                                               : "take over");
+    if (f == NULL || service_limits(e->service)->is_guest)
+        return;
+    if (test.blames == BLAMES_PEER) {
+        member_set_text(
+            f, "advice",
+            "Check the peer addresses, the firewall and the peer certificates.");
+        finding_command(finding_about(f, "peers", 0), "t4 member list");
+    } else if (test.blames == BLAMES_OBJECTS) {
+        member_set_text(f, "advice",
+                        "Keep the disks, and find out what the store has lost.");
+        finding_store_command(e, finding_about(f, "objects", 0), "verify");
+    } else {
+        finding_host_command(f, "t4 plugin check ", e->store);
+    }
+}
+
+static void
 examine_store(struct exam *e, bool uses_store)
 {
     const struct node_status *s = &e->status;
@@ -112,6 +142,8 @@ examine_store(struct exam *e, bool uses_store)
         f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,
                         "The object store is failing or slow.");
         finding_command(f, "t4 status");
+    } else {
+        examine_self_test(e, uses_store);
     }
     if (s->checkpoint.failing) {
         f = finding_add(e, FOUND_CHECKPOINTS_FAILING, s->checkpoint.why,

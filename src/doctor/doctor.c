@@ -8,8 +8,10 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "base/units.h"
 #include "catalog/message.h"
 #include "doctor/doctor_int.h"
+#include "node/self_test.h"
 #include "pb/t4pb/server.pb-c.h"
 #include "plugin/object/place.h"
 #include "service/catalog.h"
@@ -17,7 +19,8 @@
 #include "service/survey.h"
 
 #define LIMIT_DEFAULT 5
-#define QUEUED_MAX 64u /* guests get half */
+#define SELF_TEST_NS (4 * SECOND) /* the longest wait for it */
+#define QUEUED_MAX 64u            /* guests get half */
 
 struct doctor {
     struct doctor_options options; /* [const] */
@@ -71,16 +74,60 @@ doctor_alarms(struct service *s)
 }
 
 /* The other databases have series of their own, with their names. */
-void
-doctor_render_metrics(void *doctor, struct buffer *page)
+static void
+examine_own(struct exam *e, struct service *s, const struct doctor_options *o,
+            struct t4_slice metrics)
 {
-    const struct doctor_options *o = &((const struct doctor *)doctor)->options;
+    begin_exam(e, s, o);
+    examine_database(e);
+    examine_host(e, o, metrics);
+}
+
+/* Anybody may read /readyz, and it is about this server, as it works now. */
+static bool
+degrades(const json_t *f)
+{
+    enum check_id id = finding_check(f);
+
+    return id != FOUND_OPEN_ACCESS && id != FOUND_MEMBER_UNREACHABLE &&
+           id != FOUND_MEMBER_UNHEALTHY &&
+           (health_checks[id].alarm != NULL ||
+            strcmp(member_text(f, "severity"), "critical") == 0);
+}
+
+void
+doctor_summarize(const struct doctor *d, struct service *s, struct t4_slice metrics,
+                 struct doctor_summary *out)
+{
+    struct exam e;
+    json_t *all;
+
+    *out = (struct doctor_summary){0};
+    examine_own(&e, s, &d->options, metrics);
+    all = findings_merge(e.findings);
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        const json_t *f = json_array_get(all, i);
+        const char *name = health_checks[finding_check(f)].name;
+
+        if (strcmp(member_text(f, "severity"), "note") == 0)
+            break;
+        if (out->n < DOCTOR_SUMMARY_MAX &&
+            (out->n == 0 || out->check[out->n - 1] != name))
+            out->check[out->n++] = name;
+        if (out->degraded[0] == '\0' && degrades(f))
+            snprintf(out->degraded, sizeof out->degraded, "t4 doctor reports %s", name);
+    }
+    json_decref(all);
+    json_decref(e.findings);
+}
+
+void
+doctor_render_metrics(const struct doctor *d, struct buffer *page)
+{
     unsigned count[N_HEALTH_CHECKS + 1] = {0};
     struct exam e;
 
-    begin_exam(&e, fleet_own_service(o->fleet), o);
-    examine_database(&e);
-    examine_host(&e, o, buffer_slice(page));
+    examine_own(&e, fleet_own_service(d->options.fleet), &d->options, buffer_slice(page));
     for (size_t i = 0; i < json_array_size(e.findings); i++)
         count[finding_check(json_array_get(e.findings, i))]++;
     metrics_head(page, "t4_doctor_findings", "gauge",
@@ -204,11 +251,26 @@ diagnose(const struct doctor_options *o, struct service_request *r)
     service_ask_others(r, merge_diagnoses);
 }
 
+/* The server that was asked leaves time for the others. */
+static void
+await_self_test(const struct service_request *r)
+{
+    struct node *node = service_node(r->service);
+    uint64_t now = env_now_ns(node_env(node)), ns = SELF_TEST_NS;
+
+    if (r->deadline_ns != 0)
+        ns = r->deadline_ns > now ? (r->deadline_ns - now) / 3 * (r->is_forwarded ? 2 : 1)
+                                  : 0;
+    node_self_test(node, ns < SELF_TEST_NS ? ns : SELF_TEST_NS);
+}
+
 static void
 run_consultation(struct job *job)
 {
     struct consultation *c = container_of(job, struct consultation, job);
 
+    if (c->request->usage.is_fresh)
+        await_self_test(c->request);
     diagnose(&c->doctor->options, c->request);
     c->doctor->n_queued--;
     mem_free(c);

@@ -36,8 +36,20 @@ struct doctor *doctor_start(const struct doctor_options *o);
 void doctor_stop(struct doctor *d);
 void doctor_free(struct doctor *d);
 
-/* Appends t4_doctor_findings.  `page` must already have what render_metrics() appends. */
-void doctor_render_metrics(void *doctor, struct buffer *page);
+#define DOCTOR_SUMMARY_MAX 64
+
+/* What this server finds, for /status and /readyz. */
+struct doctor_summary {
+    const char *check[DOCTOR_SUMMARY_MAX]; /* worst first, without notes */
+    size_t n;
+    char degraded[80]; /* what does not work on this server; or empty */
+};
+
+/* `metrics` is what render_metrics() appends.  It does not block. */
+void doctor_summarize(const struct doctor *d, struct service *s, struct t4_slice metrics,
+                      struct doctor_summary *out);
+/* Appends t4_doctor_findings.  `page` must already have those metrics. */
+void doctor_render_metrics(const struct doctor *d, struct buffer *page);
 /* The alarms of the REST route /status, as a new array.  It does not block. */
 json_t *doctor_alarms(struct service *s);
 bool doctor_has_check(const char *name);

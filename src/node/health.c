@@ -110,14 +110,14 @@ look_at_uploads(struct node *n, struct node_health *h)
         explain(h, "object store: ", store.why);
 }
 
-/* It still serves, but could upload nothing as the leader. */
+/* It still serves, but could not take over or start again. */
 static void
-look_at_follower(struct node *n, struct node_health *h)
+look_at_self_test(struct node *n, struct node_health *h)
 {
-    char why[512];
+    struct self_test_view test;
 
-    if (leadership_follower_fails(n->core.leadership, why, sizeof why))
-        explain(h, "object store: this server cannot refresh the list of servers: ", why);
+    if (node_self_test_fails(n, &test))
+        explain(h, test.blames == BLAMES_PEER ? "" : "object store: ", test.why);
 }
 
 /* Only requests that ask for the store's durability wait, so this holds no writes either. */
@@ -227,8 +227,8 @@ node_health(struct node *n, struct node_health *out)
         look_at_checkpoints(n, out);
     if (out->is_ready && out->why[0] == '\0')
         look_at_losses(n, out);
-    if (out->is_ready && out->why[0] == '\0' && !out->leads && node_is_clustered(n))
-        look_at_follower(n, out);
+    if (out->is_ready && out->why[0] == '\0')
+        look_at_self_test(n, out);
     if (out->why[0] == '\0' && out->is_ready &&
         metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(out, "clients are not reading their responses: ",

@@ -16,6 +16,7 @@
 #include "node/intake_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
+#include "node/self_test_int.h"
 
 #define LACKING_US 2000000u     /* until keys that cannot be fetched count as trouble */
 #define STALLED_MIN_US 5000000u /* a short election timeout makes no disk faster */
@@ -27,23 +28,6 @@
 #define TEST_VALID_US (4 * TEST_EVERY_US)
 
 /* --- the store ---------------------------------------------------------------------- */
-
-static t4_status
-write_scratch_object(struct member *m)
-{
-    struct object_store *store = m->core->options.store;
-    char key[40];
-    struct t4_put put = {.size = sizeof put, .body = slice_str("test")};
-    t4_status status;
-
-    snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64,
-             m->core->identity.member_id);
-    put.key = slice_str(key);
-    status = object_put(store, &put, OBJECT_ONCE(TEST_TIMEOUT_NS), NULL, NULL);
-    if (status == T4_OK)
-        object_remove(store, &put.key, 1, OBJECT_ONCE(TEST_TIMEOUT_NS), NULL);
-    return status;
-}
 
 /* 1: the test has passed; -1: it has failed; 0: it says nothing about this server. */
 static void
@@ -80,7 +64,8 @@ member_test_store(void *member)
     is_void =
         member_lock_is_lost(status) || (status == T4_OK && v.body.move != MOVE_NONE);
     if (status == T4_OK && !is_void)
-        status = write_scratch_object(m);
+        status = self_test_write(m->core, m->core->options.store,
+                                 OBJECT_ONCE(TEST_TIMEOUT_NS), &(struct error){0});
     mutex_lock(&m->lock);
     note_test(m, is_void ? 0 : status == T4_OK ? 1 : -1);
     mutex_unlock(&m->lock);

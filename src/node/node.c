@@ -125,6 +125,7 @@ release(struct node *n)
     rehearsals_free(&n->evaluation.rehearsals);
     if (n->core.hub != NULL) /* first: it uses filling, the log and mvcc */
         watch_hub_free(n->core.hub);
+    self_test_free(&n->self_test);
     lead_close(&n->lead);
     member_free(n->core.member);
     checking_free(&n->checking);
@@ -361,6 +362,7 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
         return status;
     }
     serve(n);
+    self_test_start(&n->self_test, &n->core);
     *out = n;
     return T4_OK;
 }
@@ -375,6 +377,7 @@ node_stop(struct node *n)
     atomic_store(&n->core.stopping, true);
     restore_stop(n);
     scrubbing_stop(&n->lead.scrubbing);
+    self_test_stop(&n->self_test);
     if (n->core.member != NULL)
         member_stop(n->core.member);
     if (n->core.options.standby !=

@@ -15,6 +15,7 @@
 #include "node/lead_int.h"
 #include "node/replace_int.h"
 #include "node/restore.h"
+#include "node/self_test_int.h"
 #include "node/sync_int.h"
 #include "node/upkeep_int.h"
 
@@ -59,6 +60,7 @@ struct node {
     struct replacement replacement;
     struct restoring restoring;
     struct checking checking;
+    struct self_test self_test;
 
     struct workers *workers; /* for the transports: long reads */
     struct whole_state whole_state;

@@ -17,6 +17,8 @@ struct node_standby {
     uint64_t interval_ns, max_lag_ms;
     /* The lag is as of now. */
     void (*look)(struct node_standby *self, struct standby_report *out);
+    /* Could this server read the primary's store, if it became the copier?  It blocks. */
+    t4_status (*test_primary)(struct node_standby *self, struct error *error);
     _Atomic bool is_copier; /* this server is, so it also scrubs the copy */
 };
 

@@ -15,6 +15,7 @@
 #include "base/units.h"
 #include "fleet/cluster.h"
 #include "node/cluster.h"
+#include "node/self_test.h"
 #include "server/empty_disk.h"
 #include "server/initial_members.h"
 #include "server/own_address.h"
@@ -299,6 +300,12 @@ on_roster_changed(void *arg)
 }
 
 static void
+on_cannot_redial(void *arg, const char *name)
+{
+    node_self_test_note_peer(((struct peers *)arg)->node, name);
+}
+
+static void
 on_store_asked(void *arg, const struct error *failure)
 {
     node_cluster_note_store(((struct peers *)arg)->node, failure);
@@ -408,6 +415,8 @@ new_network(struct peers *p)
         .term = term_with_leader,
         .outranked = end_at_once,
         .refused = on_refused,
+        .cannot_redial = on_cannot_redial,
+        .test_ms = 60 * election_ms,
         .welcomes = p->options->set.peers.elections == NODE_ELECTIONS_MAJORITY,
         .cluster_id = header.cluster_id,
         .arg = p,

@@ -1088,7 +1088,7 @@ stop_serving(struct server *s)
     if (s->tls != NULL)
         tls_serve_http2(s->tls, NULL, NULL);
     if (s->doctor != NULL)
-        http_remove_metrics(s->http, doctor_render_metrics);
+        http_set_doctor(s->http, NULL);
     doctor_stop(s->doctor);
     reseeder_stop(s->reseeder);
     standby_stop(s->standby);
@@ -1234,8 +1234,7 @@ start_serving(struct server *s, struct error *error)
     if (st == T4_OK && s->peers != NULL)
         http_add_metrics(s->http, peers_render_metrics, s->peers);
     if (st == T4_OK) {
-        /* Last, because it reads what the others have rendered. */
-        http_add_metrics(s->http, doctor_render_metrics, s->doctor);
+        http_set_doctor(s->http, s->doctor);
         s->rest = rest_start(&(struct rest_options){
             .http = s->http, .fleet = s->fleet, .settings = {&o->set, o->source}});
         console_mount(s->http);

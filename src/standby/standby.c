@@ -9,6 +9,7 @@
 #include "format/site.h"
 #include "standby/standby_int.h"
 
+#define TEST_NS (3 * SECOND) /* a stop waits for it */
 #define WAIT_NS (500 * MILLISECOND)
 
 static uint64_t
@@ -34,6 +35,29 @@ standby_check_seal(const struct settings *set, const char *source_url,
                       "the keys; for a copy in plain text, add --standby-unsealed");
 }
 
+static t4_status
+test_primary(struct node_standby *self, struct error *error)
+{
+    struct standby *s = container_of(self, struct standby, for_nodes);
+    struct object_store *source = NULL;
+    struct standby_report report;
+    struct buffer text = {0};
+    t4_status status;
+
+    standby_look(self, &report);
+    if (self->is_copier || report.problem[0] != '\0') /* that is a finding already */
+        return T4_OK;
+    status = s->options.open_source(s->options.arg, s->source_url, &source, error);
+    if (status == T4_OK)
+        status = object_get(source, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                            OBJECT_TEXT_MAX, OBJECT_RETRY(TEST_NS), &text, NULL, error);
+    if (status != T4_OK)
+        error_wrap(error, "cannot read the primary's store");
+    object_close(source);
+    buffer_free(&text);
+    return status;
+}
+
 struct standby *
 standby_start(const struct standby_options *options)
 {
@@ -48,9 +72,12 @@ standby_start(const struct standby_options *options)
     s->options.source_url = s->source_url;
     site_set_other(&site, s->source_url);
     memcpy(s->primary, site.other, sizeof s->primary);
-    s->for_nodes = (struct node_standby){s->primary, options->set->standby.interval_ns,
+    s->for_nodes = (struct node_standby){s->primary,
+                                         options->set->standby.interval_ns,
                                          options->set->standby.max_lag_ns / MILLISECOND,
-                                         standby_look, false};
+                                         standby_look,
+                                         test_primary,
+                                         false};
     env->random(env->state, &s->id, sizeof s->id);
     s->id |= 1;
     s->home = home_of(options->set);

@@ -24,6 +24,7 @@
 #include "base/env/thread.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
+#include "doctor/doctor.h"
 #include "fleet/metrics.h"
 #include "node/cluster.h"
 #include "node/node.h"
@@ -41,6 +42,7 @@ struct http_server {
     struct node_health health;         /* [lock] as of the last view_now() */
     struct service *service;           /* [lock] may be NULL */
     struct fleet *fleet;               /* [lock] may be NULL */
+    const struct doctor *doctor;       /* [lock] may be NULL */
     bool has_catalog;                  /* [lock] */
     struct probe_counts *counts;       /* [lock] */
     struct probe_counts *guest_counts; /* [lock] never shown */
@@ -135,6 +137,34 @@ is_excluded(void *request, const char *name)
     return has_parameter(request, "exclude", name);
 }
 
+/* [lock] */
+static void
+render_parts(struct http_server *s, struct buffer *out)
+{
+    probe_render_metrics(s->counts, out);
+    for (size_t i = 0; i < MORE_METRICS; i++)
+        if (s->more[i].render != NULL)
+            s->more[i].render(s->more[i].arg, out);
+}
+
+/* [lock] A probe must not open files, so it goes without the figures of the process. */
+static void
+ask_doctor(struct http_server *s, struct http_request *r, bool is_probe,
+           struct doctor_summary *out)
+{
+    struct buffer metrics = {0};
+
+    *out = (struct doctor_summary){0};
+    if (s->doctor == NULL || service_of(s, r) == NULL)
+        return;
+    if (!r->is_guest && !is_probe)
+        process_render(&metrics);
+    if (!r->is_guest)
+        render_parts(s, &metrics);
+    doctor_summarize(s->doctor, service_of(s, r), buffer_slice(&metrics), out);
+    buffer_free(&metrics);
+}
+
 /* With the lock held. */
 static unsigned
 answer_probe(struct http_server *s, struct http_request *r, const char *path,
@@ -146,7 +176,15 @@ answer_probe(struct http_server *s, struct http_request *r, const char *path,
         .excludes = is_excluded,
         .arg = r};
     struct probe_view view = view_now(s, r);
+    struct doctor_summary found;
 
+    if (view.state == HTTP_READY && strcmp(path, "/readyz") == 0) {
+        ask_doctor(s, r, true, &found);
+        if (found.degraded[0] != '\0') {
+            view.state = HTTP_DEGRADED;
+            view.reason = is_among_tenants(s, r) ? "" : found.degraded;
+        }
+    }
     return probe_answer(path, &view, &query, r->is_guest ? s->guest_counts : s->counts,
                         out);
 }
@@ -216,23 +254,14 @@ may_see_names(const struct http_server *s, struct http_request *r)
            !node_auth_is_enabled(service_node(s->service));
 }
 
-static void
-render_server(struct http_server *s, struct buffer *out)
-{
-    process_render(out);
-    probe_render_metrics(s->counts, out);
-    for (size_t i = 0; i < MORE_METRICS; i++)
-        if (s->more[i].render != NULL)
-            s->more[i].render(s->more[i].arg, out);
-}
-
 void
 http_render_process(void *arg, struct buffer *out)
 {
     struct http_server *s = arg;
 
     mutex_lock(&s->lock);
-    render_server(s, out);
+    process_render(out);
+    render_parts(s, out);
     mutex_unlock(&s->lock);
 }
 
@@ -249,8 +278,12 @@ page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
                             "# HELP t4_ready 1 while requests are served (as /readyz)\n"
                             "# TYPE t4_ready gauge\n");
     buffer_append_text(out, serves(&v) && !v.corrupt ? "t4_ready 1\n" : "t4_ready 0\n");
-    if (!r->is_guest)
-        render_server(s, out);
+    if (!r->is_guest) {
+        process_render(out);
+        render_parts(s, out);
+        if (s->doctor != NULL)
+            doctor_render_metrics(s->doctor, out);
+    }
     if (service != NULL) {
         struct node *node = service_node(service);
 
@@ -276,7 +309,10 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
         snprintf(database, sizeof database, "%.*s", SLICE_ARGS(name));
     }
     if (service_of(s, r) != NULL) {
-        status_render(service_of(s, r), database, text, out);
+        struct doctor_summary found;
+
+        ask_doctor(s, r, false, &found);
+        status_render(service_of(s, r), database, &found, text, out);
     } else if (text) {
         buffer_append_text(out, "starting or stopping\n");
     } else {
@@ -544,6 +580,14 @@ on_closing(void *arg, struct fleet_database *d, bool is_overdue)
 
     http_loop_evict(s->of_clients, d, is_overdue);
     http_loop_evict(s->of_probes, d, is_overdue);
+}
+
+void
+http_set_doctor(struct http_server *s, const struct doctor *doctor)
+{
+    mutex_lock(&s->lock);
+    s->doctor = doctor;
+    mutex_unlock(&s->lock);
 }
 
 void

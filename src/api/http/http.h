@@ -29,6 +29,7 @@
 #include "base/env/peer.h"
 #include "base/error.h"
 
+struct doctor;
 struct fleet;
 struct h2_web;
 struct http_server;
@@ -76,6 +77,8 @@ void http_set_service(struct http_server *s, struct service *service);
  * before fleet_start().
  */
 void http_set_fleet(struct http_server *s, struct fleet *fleet);
+/* /readyz, /status and /metrics show its findings, until it is set to NULL. */
+void http_set_doctor(struct http_server *s, const struct doctor *doctor);
 /*
  * Adds a renderer to /metrics, up to 8 in all. render() runs on any thread, and
  * never after http_remove_metrics() has returned.

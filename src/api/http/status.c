@@ -321,9 +321,29 @@ members(struct report *r, const struct service *service)
     buffer_free(&list);
 }
 
+static void
+findings(struct report *r, const struct doctor_summary *found)
+{
+    struct buffer list = {0}, line = {0};
+
+    jw_array(&list, NULL);
+    for (size_t i = 0; i < found->n; i++) {
+        jw_text(&list, NULL, found->check[i]);
+        buffer_printf(&line, "%s%s", found->check[i],
+                      i + 1 < found->n ? ", " : "; run t4 doctor");
+    }
+    jw_array_end(&list);
+    buffer_append_u8(&line, '\0');
+    report_json(r, "findings", buffer_slice(&list));
+    if (found->n > 0)
+        report_text(r, NULL, "needs attention", (const char *)line.data);
+    buffer_free(&line);
+    buffer_free(&list);
+}
+
 void
-status_render(struct service *service, const char *database, bool text,
-              struct buffer *out)
+status_render(struct service *service, const char *database,
+              const struct doctor_summary *found, bool text, struct buffer *out)
 {
     struct node *node = service_node(service);
     struct object_place place = object_place(node_options_of(node)->store);
@@ -352,6 +372,9 @@ status_render(struct service *service, const char *database, bool text,
     report_bool(&r, "ready", "ready", health.is_ready && !s.corrupt);
     if (health.why[0] != '\0')
         report_text(&r, "ready_reason", health.is_ready ? "but" : "because", health.why);
+    else if (found->degraded[0] != '\0')
+        report_text(&r, "ready_reason", "but", found->degraded);
+    findings(&r, found);
     report_u64(&r, "data_format", "data format", s.data_format);
     report_u64(&r, "term", "term", s.term);
     report_i64(&r, "revision", "revision", s.revision);

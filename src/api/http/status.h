@@ -7,11 +7,12 @@
 #define API_HTTP_STATUS_H
 
 #include "base/buffer.h"
+#include "doctor/doctor.h"
 
 struct service;
 
 /* Appends the status as JSON or as text.  `database` is "" outside a fleet.  Any thread. */
-void status_render(struct service *service, const char *database, bool text,
-                   struct buffer *out);
+void status_render(struct service *service, const char *database,
+                   const struct doctor_summary *found, bool text, struct buffer *out);
 
 #endif

@@ -23,6 +23,7 @@ send_hello(struct peer_connection *c)
     struct buffer b = {0};
 
     twin_describe_self(c->network, &own);
+    own.is_starting |= c->is_test; /* so the peer answers, and keeps its connections */
     buffer_append_u8(&b, PROTOCOL_VERSION); /* the oldest that the peer must know */
     buffer_append_u8(&b, (uint8_t)c->channel);
     buffer_append_u64(&b, c->network->options.self.id);

@@ -15,6 +15,7 @@
 #include "base/shortage.h"
 #include "base/units.h"
 
+#define TESTS_MAX 6u /* of new connections that may fail in a row */
 #define DIAL_PAUSE_MIN_MS 50u
 #define DIAL_PAUSE_MAX_MS 1000u
 #define NUMERIC_AFTER_MS 250u  /* without a connection, also dial the numeric address */
@@ -319,6 +320,20 @@ serve(struct peer_connection *c)
     standby_join(c);
 }
 
+static void
+note_handshake(struct peer_connection *c)
+{
+    struct network *n = c->network;
+    struct known_peer *p;
+
+    mutex_lock(&n->lock);
+    if ((p = known_peer_find(n, c->peer)) != NULL) {
+        p->test_ms = network_now_ms() + n->options.test_ms;
+        p->n_tests = 0;
+    }
+    mutex_unlock(&n->lock);
+}
+
 static void *
 connection_main(void *arg)
 {
@@ -326,6 +341,8 @@ connection_main(void *arg)
     const struct network_options *o = &c->network->options;
     bool is_authentic = authenticate(c);
 
+    if (is_authentic)
+        note_handshake(c);
     if (is_authentic && (c->is_probe || c->peer == o->self.id)) {
         twin_talk(c);
     } else if (is_authentic && twin_admit(c) && become_open(c) &&
@@ -392,7 +409,8 @@ dial(struct network *n, const struct listed_server *to, enum channel channel,
     c->peer = to->id;
     c->channel = channel;
     c->route = route;
-    c->is_probe = n->process.is_starting || to->id == n->options.self.id;
+    c->is_test = network_find(n, to->id, channel, CONNECTION_OPEN) != NULL;
+    c->is_probe = c->is_test || n->process.is_starting || to->id == n->options.self.id;
     launch(n, c);
 }
 
@@ -411,6 +429,28 @@ connect_peer(struct network *n, struct known_peer *p, const struct listed_server
         dial(n, to, channel, ROUTE_ADVERTISED);
         if (now - since >= NUMERIC_AFTER_MS)
             dial(n, to, channel, ROUTE_NUMERIC);
+    }
+}
+
+/*
+ * [lock] An open connection outlives a new firewall rule, a wrong name or an expired certificate,
+ * so only a new one shows that the two could meet after a restart.
+ */
+static void
+test_peer(struct network *n, struct known_peer *p, const struct listed_server *to,
+          uint64_t now)
+{
+    const struct peer_connection *c =
+        network_find(n, p->id, CHANNEL_REQUESTS, CONNECTION_OPEN);
+
+    if (c == NULL || c->process.id == 0) { /* version 0.3.0 would open it */
+        p->n_tests = 0;
+    } else if (now >= p->test_ms) {
+        p->test_ms = now + n->options.test_ms / TESTS_MAX;
+        p->n_tests += p->n_tests <= TESTS_MAX;
+        dial(n, to, CHANNEL_REQUESTS, ROUTE_ADVERTISED);
+        if (p->n_tests > 1)
+            dial(n, to, CHANNEL_REQUESTS, ROUTE_NUMERIC);
     }
 }
 
@@ -474,12 +514,19 @@ are_all_certified(const struct network *n)
 static void
 follow_roster(struct network *n, uint64_t now)
 {
+    const struct listed_server *lost = NULL;
     struct server_list list;
 
     roster_list(n->options.roster, &list);
     update_known(n, &list);
-    for (struct known_peer *p = n->known; p != NULL; p = p->next)
+    for (struct known_peer *p = n->known; p != NULL; p = p->next) {
         connect_peer(n, p, servers_find(&list, p->id), now);
+        test_peer(n, p, servers_find(&list, p->id), now);
+        if (p->n_tests > TESTS_MAX)
+            lost = servers_find(&list, p->id);
+    }
+    if (n->options.cannot_redial != NULL)
+        n->options.cannot_redial(n->options.arg, lost != NULL ? lost->name : NULL);
     probe_rival(n);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next) {
         if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REPLICATION)

@@ -52,6 +52,12 @@ struct network_options {
     void (*outranked)(void *arg, const struct error *why);
     /* Optional. The other side speaks TLS, but one of us did not accept the other's hello. */
     void (*refused)(void *arg);
+    /*
+     * Optional. Names a connected peer with which new connections keep failing, or NULL.  It is
+     * called all the time, with the network's lock held.
+     */
+    void (*cannot_redial)(void *arg, const char *name);
+    uint64_t test_ms; /* between such connections */
     uint64_t cluster_id;
     bool welcomes; /* a listed server may return with an empty disk without the store */
     void *arg;

@@ -44,6 +44,8 @@ struct known_peer {
     uint64_t id;
     struct known_peer *next;
     uint64_t missed_ms; /* since when a channel has no connection, or 0 */
+    uint64_t test_ms;   /* when to try a new connection beside the open ones, or 0 */
+    unsigned n_tests;   /* since the last handshake, in either direction */
     uint64_t count[PEER_COUNTS];
     struct histogram round_trip;
 };
@@ -63,7 +65,8 @@ struct peer_connection {
     bool is_certified;           /* the CA vouches for it; constant after the handshake */
     struct listed_server to;     /* [const] if dialed, like the next two */
     enum route route;
-    bool is_probe; /* it only looks for a twin of this server, and never opens */
+    bool is_probe; /* it looks for a twin of this server, or is a test; it never opens */
+    bool is_test;  /* of the way to a peer that is connected */
     _Atomic bool was_accepted; /* something listens at the dialed address */
     int fd, wake;              /* a socket and an eventfd */
     _Atomic bool cancelled;

@@ -1,0 +1,349 @@
+/*
+ * self_test.c - see self_test.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/units.h"
+#include "format/sst/sst.h"
+#include "log/objectlog/newest.h"
+#include "node/node_int.h"
+#include "node/standby.h"
+
+#define EVERY_NS (6 * MINUTE) /* the costs of an idle cluster depend on it */
+#define RETRY_NS (5 * SECOND)
+#define OVERDUE_NS (3 * EVERY_NS)
+/* One failure proves nothing: a leader may have deleted a file since we read the manifest. */
+#define FAILURES_IN_A_ROW 2u
+#define POLICY(t) OBJECT_RETRY((t)->core->options.lead.timeout_ns)
+
+/* --- the requests ------------------------------------------------------------------- */
+
+static t4_status
+get(struct self_test *t, const char *key, uint64_t length, size_t limit,
+    struct buffer *out, struct error *error)
+{
+    t4_status status;
+
+    buffer_clear(out);
+    status = object_get(t->store, slice_str(key), 0, length, limit, POLICY(t), out, NULL,
+                        error);
+    if (status != T4_OK)
+        error_wrap(error, "cannot read %s", key);
+    return status;
+}
+
+static t4_status
+undecodable(const char *key, struct error *error)
+{
+    return error_set(error, T4_E_CORRUPT,
+                     "%s is damaged, or a newer version of t4 wrote it", key);
+}
+
+static t4_status
+read_lock(struct self_test *t, struct lock_object *lock, struct buffer *text,
+          struct error *error)
+{
+    const struct object_version ours = {.cluster_id = t->core->identity.cluster_id,
+                                        .lineage = t->core->identity.lineage};
+    t4_status status = get(t, LOCK_KEY, T4_TO_THE_END, OBJECT_TEXT_MAX, text, error);
+
+    if (status != T4_OK)
+        return status;
+    if (lock_decode(buffer_slice(text), lock) != T4_OK)
+        return undecodable(LOCK_KEY, error);
+    return version_check(LOCK_KEY, VERSION_OF(lock), ours, error);
+}
+
+/* An index can be large, so each is read whole only once. */
+static t4_status
+choose_files(struct self_test *t, const struct checkpoint_run *run, const char *key,
+             struct buffer *text, struct error *error)
+{
+    t4_status status = get(t, key, T4_TO_THE_END, RUN_OBJECT_MAX, text, error);
+    const struct run_sst *chosen[2];
+    struct run_index index;
+
+    if (status != T4_OK)
+        return status;
+    if (run_index_decode(buffer_slice(text), &index, error) != T4_OK)
+        return undecodable(key, error);
+    chosen[0] = chosen[1] = index.sst;
+    for (size_t i = 1; i < index.n; i++) {
+        if (index.sst[i].index < chosen[0]->index)
+            chosen[0] = &index.sst[i];
+        if (index.sst[i].info.object_bytes > chosen[1]->info.object_bytes)
+            chosen[1] = &index.sst[i];
+    }
+    memset(t->file, 0, sizeof t->file);
+    for (size_t i = 0; i < 2 && index.n > 0; i++)
+        sst_key(t->file[i], chosen[i]->info.sha256, chosen[i]->term, chosen[i]->index);
+    memcpy(t->run, run->sha256, sizeof t->run);
+    run_index_free(&index);
+    return T4_OK;
+}
+
+static t4_status
+sample_checkpoint(struct self_test *t, const struct checkpoint_object *c,
+                  struct buffer *text, struct error *error)
+{
+    const struct checkpoint_run *run = c->run;
+    char key[SCRUB_KEY_BYTES];
+    t4_status status;
+
+    ASSERT(c->n_runs > 0);
+    for (const struct checkpoint_run *r = c->run; r < c->run + c->n_runs; r++)
+        if (r->bytes >= run->bytes)
+            run = r;
+    run_key(key, run->sha256, run->term, run->index);
+    status = memcmp(t->run, run->sha256, sizeof t->run) == 0
+                 ? get(t, key, 1, 1, text, error)
+                 : choose_files(t, run, key, text, error);
+    for (size_t i = 0; i < 2 && status == T4_OK && t->file[i][0] != '\0'; i++)
+        status = get(t, t->file[i], 1, 1, text, error);
+    return status;
+}
+
+static t4_status
+note_segment(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    uint64_t slot;
+
+    if (info->length > 0 && slot_key_parse(key, &slot))
+        slot_key(found, slot);
+    return OBJECT_ENOUGH;
+}
+
+/* Reads the first segment from `slot` on, if there is one. */
+static t4_status
+sample_log(struct self_test *t, uint64_t slot, struct buffer *text, struct error *error)
+{
+    char after[SLOT_KEY_BYTES] = "", key[SLOT_KEY_BYTES] = "";
+    t4_status status;
+
+    if (slot > 0)
+        slot_key(after, slot - 1);
+    status = object_list(t->store, slice_str("wal/"), slice_str(after), 1, POLICY(t),
+                         note_segment, key, error);
+    if (status != T4_OK)
+        error_wrap(error, "cannot list wal/");
+    return status == T4_OK && key[0] != '\0' ? get(t, key, 1, 1, text, error) : status;
+}
+
+static t4_status
+sample_recovery(struct self_test *t, struct buffer *text, struct error *error)
+{
+    struct manifest_object *m = mem_alloc(sizeof *m);
+    t4_status status = get(t, MANIFEST_KEY, T4_TO_THE_END, OBJECT_TEXT_MAX, text, error);
+
+    if (status == T4_OK && manifest_decode(buffer_slice(text), m) != T4_OK)
+        status = undecodable(MANIFEST_KEY, error);
+    if (status == T4_OK && m->n_checkpoints > 0 && m->newest.n_runs > 0)
+        status = sample_checkpoint(t, &m->newest, text, error);
+    if (status == T4_OK)
+        status = sample_log(t, m->n_checkpoints > 0 ? m->newest.place.next_slot : 0, text,
+                            error);
+    mem_free(m);
+    return status;
+}
+
+t4_status
+self_test_write(const struct core *c, struct object_store *store,
+                const struct object_policy *policy, struct error *error)
+{
+    struct t4_put put = {
+        .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .body = slice_str("test")};
+    char key[40];
+    t4_status status;
+
+    snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64, c->identity.member_id);
+    put.key = slice_str(key);
+    status = object_put(store, &put, policy, NULL, error);
+    if (status == T4_OK) /* if this fails, the next test finds the object */
+        object_remove(store, &put.key, 1, policy, NULL);
+    else if (status == T4_E_PRECONDITION)
+        status = object_remove(store, &put.key, 1, policy, error);
+    if (status != T4_OK)
+        error_wrap(error, "cannot write or delete %s", key);
+    return status;
+}
+
+static t4_status
+run_test(struct self_test *t, struct error *error)
+{
+    const struct node_options *o = &t->core->options;
+    struct buffer text = {0};
+    struct lock_object lock;
+    t4_status status = read_lock(t, &lock, &text, error);
+    /* A store that is being moved or was replaced has no leader, and must get no object. */
+    bool is_in_use =
+        status == T4_OK && (lock.move == MOVE_NONE || lock.move == MOVE_STANDBY);
+
+    if (is_in_use)
+        status = sample_recovery(t, &text, error);
+    buffer_free(&text);
+    if (is_in_use && status == T4_OK)
+        status = self_test_write(t->core, t->store, POLICY(t), error);
+    if (is_in_use && status == T4_OK && o->standby != NULL)
+        status = o->standby->test_primary(o->standby, error);
+    return status;
+}
+
+/* --- the thread --------------------------------------------------------------------- */
+
+static uint64_t
+interval_of(const struct self_test *t)
+{
+    uint64_t ns = t->core->options.scrub.interval_ns;
+
+    return ns > 0 && ns < EVERY_NS ? ns : EVERY_NS;
+}
+
+static uint64_t
+take_turn(void *self_test)
+{
+    struct self_test *t = self_test;
+    struct error error = {0};
+    unsigned before, after;
+
+    error.status = run_test(t, &error);
+    if (t->core->stopping)
+        return UNTIL_WOKEN;
+    mutex_lock(&t->lock);
+    before = t->n_failures;
+    after = t->n_failures = error.status == T4_OK ? 0 : before + 1;
+    t->failure = error;
+    if (after == 0)
+        t->passed_ns = core_now(t->core);
+    if (after == 0 || after >= FAILURES_IN_A_ROW) {
+        t->is_late = false;
+        t->n_verdicts++;
+        t->core->options.watch->fails_self_test = after > 0;
+        condition_broadcast(&t->ended);
+    }
+    mutex_unlock(&t->lock);
+    if (after == FAILURES_IN_A_ROW)
+        LOG_WARN("this server fails its self-test, so it may not survive a failure",
+                 "reason", error.message, "remedy", "run t4 doctor", NULL);
+    else if (after == 0 && before >= FAILURES_IN_A_ROW)
+        LOG_INFO("this server passes its self-test again", NULL);
+    return after == 0 ? interval_of(t) : after < FAILURES_IN_A_ROW ? 0 : RETRY_NS;
+}
+
+static void
+on_first_turn(struct timer *timer)
+{
+    lazy_wake(&container_of(timer, struct self_test, delay)->thread);
+}
+
+void
+self_test_start(struct self_test *t, struct core *core)
+{
+    const struct node_options *o = &core->options;
+
+    t->core = core;
+    if (o->store == NULL || o->store_is_built_in || o->guest != NULL)
+        return;
+    mutex_init(&t->lock);
+    condition_init(&t->ended);
+    t->passed_ns = core_now(core);
+    t->store = object_view(o->store, object_folder(o->store));
+    object_cancel_alone(t->store);
+    lazy_init(&t->thread);
+    lazy_start(&t->thread, "t4-self-test", take_turn, t);
+    timer_init(&t->delay, on_first_turn);
+    timer_set(&t->delay, interval_of(t));
+}
+
+void
+self_test_stop(struct self_test *t)
+{
+    if (t->store == NULL)
+        return;
+    object_cancel(t->store);
+    lazy_stop(&t->thread);
+}
+
+void
+self_test_free(struct self_test *t)
+{
+    if (t->store == NULL)
+        return;
+    timer_destroy(&t->delay);
+    lazy_destroy(&t->thread);
+    object_close(t->store);
+    condition_destroy(&t->ended);
+    mutex_destroy(&t->lock);
+}
+
+/* --- its result --------------------------------------------------------------------- */
+
+void
+node_self_test(struct node *n, uint64_t ns)
+{
+    struct self_test *t = &n->self_test;
+    uint64_t until = core_now(&n->core) + ns, now, n_verdicts;
+
+    if (t->store == NULL)
+        return;
+    mutex_lock(&t->lock);
+    n_verdicts = t->n_verdicts;
+    mutex_unlock(&t->lock);
+    lazy_wake(&t->thread);
+    mutex_lock(&t->lock);
+    while (t->n_verdicts == n_verdicts && !t->is_late) {
+        if ((now = core_now(&n->core)) < until)
+            condition_wait_for(&t->ended, &t->lock, until - now);
+        else
+            t->is_late = true;
+    }
+    mutex_unlock(&t->lock);
+}
+
+void
+node_self_test_note_peer(struct node *n, const char *name)
+{
+    struct self_test *t = &n->self_test;
+
+    ASSERT(t->store != NULL);
+    mutex_lock(&t->lock);
+    snprintf(t->peer, sizeof t->peer, "%s", name != NULL ? name : "");
+    mutex_unlock(&t->lock);
+}
+
+bool
+node_self_test_fails(struct node *n, struct self_test_view *out)
+{
+    struct self_test *t = &n->self_test;
+    char why[sizeof out->why - 64];
+
+    *out = (struct self_test_view){0};
+    if (t->store == NULL) {
+        if (n->core.options.guest != NULL && n->core.options.watch->fails_self_test)
+            snprintf(out->why, sizeof out->why, "this server fails its self-test");
+        return out->why[0] != '\0';
+    }
+    mutex_lock(&t->lock);
+    if (t->n_failures >= FAILURES_IN_A_ROW || (t->is_late && t->n_failures > 0)) {
+        if (t->failure.status == T4_E_NOTFOUND || t->failure.status == T4_E_CORRUPT)
+            out->blames = BLAMES_OBJECTS;
+        snprintf(out->why, sizeof out->why, "%.500s", t->failure.message);
+    } else if (t->is_late || core_now(&n->core) > t->passed_ns + OVERDUE_NS) {
+        snprintf(out->why, sizeof out->why, "the self-test does not finish in time");
+    } else if (t->peer[0] != '\0') {
+        out->blames = BLAMES_PEER;
+        snprintf(out->why, sizeof out->why,
+                 "new connections between this server and %s fail", t->peer);
+    }
+    mutex_unlock(&t->lock);
+    /* A follower reads that list far more often than it runs the test. */
+    if (out->why[0] == '\0' && n->core.member != NULL && !n->core.leading &&
+        leadership_follower_fails(n->core.leadership, why, sizeof why))
+        snprintf(out->why, sizeof out->why,
+                 "this server cannot refresh the list of servers: %s", why);
+    return out->why[0] != '\0';
+}

@@ -1,0 +1,29 @@
+/*
+ * self_test.h - a server regularly makes the requests that it would need after a failure.
+ *
+ * It reads the lock, the manifest and samples of what a recovery needs, lists the log, and writes
+ * an object of its own with a condition.  A hosted database has no test: its server's covers it.
+ *
+ * Threads: any, from node_open() to node_close().
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef NODE_SELF_TEST_H
+#define NODE_SELF_TEST_H
+
+#include "node/node.h"
+
+struct self_test_view {
+    /* OBJECTS: the store answers, but an object is missing or wrong. */
+    enum { BLAMES_STORE, BLAMES_OBJECTS, BLAMES_PEER } blames;
+    char why[512];
+};
+
+/* True if the test fails, or has not passed lately.  It does not block. */
+bool node_self_test_fails(struct node *n, struct self_test_view *out);
+/* Runs it now, or joins a run.  Unless that ends within `ns`, the test fails until it does. */
+void node_self_test(struct node *n, uint64_t ns);
+/* The network tests its peers.  `name`: no new connection to that one succeeds; or NULL. */
+void node_self_test_note_peer(struct node *n, const char *name);
+
+#endif

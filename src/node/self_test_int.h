@@ -1,0 +1,41 @@
+/*
+ * self_test_int.h - the thread that runs the test of self_test.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef NODE_SELF_TEST_INT_H
+#define NODE_SELF_TEST_INT_H
+
+#include "format/scrub_record.h"
+#include "node/core_int.h"
+#include "node/self_test.h"
+
+struct self_test {
+    struct core *core;
+    struct object_store *store; /* a view with its own object_cancel(); NULL: no test */
+    struct lazy_thread thread;
+    struct timer delay;
+
+    /* [thread] The oldest and the largest file of this run, which lifecycle rules hit first. */
+    uint8_t run[HASH_BYTES];
+    char file[2][SCRUB_KEY_BYTES];
+
+    struct mutex lock;
+    struct condition ended;
+    uint64_t n_verdicts, passed_ns; /* [lock] the start counts as a pass */
+    unsigned n_failures;            /* [lock] in a row */
+    bool is_late;                   /* [lock] somebody has waited for this run in vain */
+    struct error failure;           /* [lock] the last */
+    char peer[256];                 /* [lock] see node_self_test_note_peer() */
+};
+
+void self_test_start(struct self_test *t, struct core *core);
+/* These two accept one that has not started. */
+void self_test_stop(struct self_test *t);
+void self_test_free(struct self_test *t);
+
+/* Creates and deletes this server's scratch object. */
+t4_status self_test_write(const struct core *c, struct object_store *store,
+                          const struct object_policy *policy, struct error *error);
+
+#endif
