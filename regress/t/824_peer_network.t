@@ -160,8 +160,9 @@ def list_without_bucket():
         code, text = wait_for("a warning", lambda: b_follows() and warning in (page := b.page("/readyz"))[1] and page)
         tap.ok(code == 200 and text.startswith("degraded") and metrictest.total(b, "t4_store_degraded") == 1,
                "it stays ready, but /readyz and the metric say degraded", text)
-        tap.ok(wait_for("a finding", lambda: b_follows() and warning in pki.t4("doctor", "--endpoints=" + b.address).stdout),
-               "so does t4 doctor")
+        tap.ok(wait_for("a finding", lambda: b_follows() and
+                        "could not take over" in pki.t4("doctor", "--endpoints=" + b.address).stdout),
+               "t4 doctor says what that means")
         a.kill()
         tap.ok(put(b, b"k"), "it and the new member are a majority")
         stored.with_name("earlier").write_bytes(earlier)

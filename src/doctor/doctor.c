@@ -35,6 +35,7 @@ struct consultation {
     struct job job;
     struct doctor *doctor;
     struct service_request *request;
+    uint64_t self_test; /* the run to wait for, or 0 */
 };
 
 /* Without `o`, commands about a fleet's store would name only the catalog's. */
@@ -253,7 +254,7 @@ diagnose(const struct doctor_options *o, struct service_request *r)
 
 /* The server that was asked leaves time for the others. */
 static void
-await_self_test(const struct service_request *r)
+await_self_test(const struct service_request *r, uint64_t run)
 {
     struct node *node = service_node(r->service);
     uint64_t now = env_now_ns(node_env(node)), ns = SELF_TEST_NS;
@@ -261,7 +262,7 @@ await_self_test(const struct service_request *r)
     if (r->deadline_ns != 0)
         ns = r->deadline_ns > now ? (r->deadline_ns - now) / 3 * (r->is_forwarded ? 2 : 1)
                                   : 0;
-    node_self_test(node, ns < SELF_TEST_NS ? ns : SELF_TEST_NS);
+    node_self_test_await(node, run, ns < SELF_TEST_NS ? ns : SELF_TEST_NS);
 }
 
 static void
@@ -269,8 +270,8 @@ run_consultation(struct job *job)
 {
     struct consultation *c = container_of(job, struct consultation, job);
 
-    if (c->request->usage.is_fresh)
-        await_self_test(c->request);
+    if (c->self_test != 0)
+        await_self_test(c->request, c->self_test);
     diagnose(&c->doctor->options, c->request);
     c->doctor->n_queued--;
     mem_free(c);
@@ -296,7 +297,9 @@ submit_diagnosis(void *doctor, struct service_request *r)
     } else {
         struct consultation *c = mem_alloc(sizeof *c);
 
-        *c = (struct consultation){{.run = run_consultation}, d, r};
+        *c = (struct consultation){{.run = run_consultation}, d, r, 0};
+        if (r->usage.is_fresh) /* now, so that queued requests share a run */
+            c->self_test = node_self_test_ask(service_node(r->service));
         d->n_queued++;
         workers_submit(d->worker, &c->job);
     }

@@ -110,13 +110,13 @@ look_at_uploads(struct node *n, struct node_health *h)
         explain(h, "object store: ", store.why);
 }
 
-/* It still serves, but could not take over or start again. */
+/* It still serves, but could not take over or start again.  The scrub names lost objects. */
 static void
 look_at_self_test(struct node *n, struct node_health *h)
 {
     struct self_test_view test;
 
-    if (node_self_test_fails(n, &test))
+    if (node_self_test_fails(n, &test) && test.blames != BLAMES_OBJECTS)
         explain(h, test.blames == BLAMES_PEER ? "" : "object store: ", test.why);
 }
 

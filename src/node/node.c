@@ -22,6 +22,12 @@
 
 /* --- the parts ------------------------------------------------------------------------------ */
 
+static void
+check_store(void *node)
+{
+    scrubbing_ask(&((struct node *)node)->lead.scrubbing, SCRUB_CHECK);
+}
+
 /* Each part is given those below it, and knows no others. */
 static void
 connect(struct node *n)
@@ -79,6 +85,8 @@ connect(struct node *n)
                             .filling = &n->filling,
                             .limits = &n->limits,
                             .publication = &n->publication};
+    n->self_test =
+        (struct self_test){.core = core, .suspect_loss = check_store, .arg = n};
     n->whole_state = (struct whole_state){.core = core,
                                           .filling = &n->filling,
                                           .publication = &n->publication,
@@ -362,7 +370,7 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
         return status;
     }
     serve(n);
-    self_test_start(&n->self_test, &n->core);
+    self_test_start(&n->self_test);
     *out = n;
     return T4_OK;
 }

@@ -203,12 +203,19 @@ interval_of(const struct self_test *t)
     return ns > 0 && ns < EVERY_NS ? ns : EVERY_NS;
 }
 
+static bool
+blames_objects(const struct error *failure)
+{
+    return failure->status == T4_E_NOTFOUND || failure->status == T4_E_CORRUPT;
+}
+
 static uint64_t
 take_turn(void *self_test)
 {
     struct self_test *t = self_test;
     struct error error = {0};
     unsigned before, after;
+    uint64_t run = ++t->n_runs;
 
     error.status = run_test(t, &error);
     if (t->core->stopping)
@@ -221,11 +228,13 @@ take_turn(void *self_test)
         t->passed_ns = core_now(t->core);
     if (after == 0 || after >= FAILURES_IN_A_ROW) {
         t->is_late = false;
-        t->n_verdicts++;
+        t->judged_run = run;
         t->core->options.watch->fails_self_test = after > 0;
         condition_broadcast(&t->ended);
     }
     mutex_unlock(&t->lock);
+    if (after == FAILURES_IN_A_ROW && blames_objects(&error))
+        t->suspect_loss(t->arg);
     if (after == FAILURES_IN_A_ROW)
         LOG_WARN("this server fails its self-test, so it may not survive a failure",
                  "reason", error.message, "remedy", "run t4 doctor", NULL);
@@ -241,16 +250,15 @@ on_first_turn(struct timer *timer)
 }
 
 void
-self_test_start(struct self_test *t, struct core *core)
+self_test_start(struct self_test *t)
 {
-    const struct node_options *o = &core->options;
+    const struct node_options *o = &t->core->options;
 
-    t->core = core;
     if (o->store == NULL || o->store_is_built_in || o->guest != NULL)
         return;
     mutex_init(&t->lock);
     condition_init(&t->ended);
-    t->passed_ns = core_now(core);
+    t->passed_ns = core_now(t->core);
     t->store = object_view(o->store, object_folder(o->store));
     object_cancel_alone(t->store);
     lazy_init(&t->thread);
@@ -282,20 +290,27 @@ self_test_free(struct self_test *t)
 
 /* --- its result --------------------------------------------------------------------- */
 
-void
-node_self_test(struct node *n, uint64_t ns)
+uint64_t
+node_self_test_ask(struct node *n)
 {
     struct self_test *t = &n->self_test;
-    uint64_t until = core_now(&n->core) + ns, now, n_verdicts;
+    uint64_t run = t->n_runs + 1;
+
+    if (t->store != NULL)
+        lazy_wake(&t->thread);
+    return run;
+}
+
+void
+node_self_test_await(struct node *n, uint64_t run, uint64_t ns)
+{
+    struct self_test *t = &n->self_test;
+    uint64_t until = core_now(&n->core) + ns, now;
 
     if (t->store == NULL)
         return;
     mutex_lock(&t->lock);
-    n_verdicts = t->n_verdicts;
-    mutex_unlock(&t->lock);
-    lazy_wake(&t->thread);
-    mutex_lock(&t->lock);
-    while (t->n_verdicts == n_verdicts && !t->is_late) {
+    while (t->judged_run < run && !t->is_late && !n->core.stopping) {
         if ((now = core_now(&n->core)) < until)
             condition_wait_for(&t->ended, &t->lock, until - now);
         else
@@ -329,7 +344,7 @@ node_self_test_fails(struct node *n, struct self_test_view *out)
     }
     mutex_lock(&t->lock);
     if (t->n_failures >= FAILURES_IN_A_ROW || (t->is_late && t->n_failures > 0)) {
-        if (t->failure.status == T4_E_NOTFOUND || t->failure.status == T4_E_CORRUPT)
+        if (blames_objects(&t->failure))
             out->blames = BLAMES_OBJECTS;
         snprintf(out->why, sizeof out->why, "%.500s", t->failure.message);
     } else if (t->is_late || core_now(&n->core) > t->passed_ns + OVERDUE_NS) {

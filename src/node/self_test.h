@@ -21,8 +21,10 @@ struct self_test_view {
 
 /* True if the test fails, or has not passed lately.  It does not block. */
 bool node_self_test_fails(struct node *n, struct self_test_view *out);
-/* Runs it now, or joins a run.  Unless that ends within `ns`, the test fails until it does. */
-void node_self_test(struct node *n, uint64_t ns);
+/* Has it run once more, and returns the number of that run. */
+uint64_t node_self_test_ask(struct node *n);
+/* Unless that run ends within `ns`, the test fails until it does. */
+void node_self_test_await(struct node *n, uint64_t run, uint64_t ns);
 /* The network tests its peers.  `name`: no new connection to that one succeeds; or NULL. */
 void node_self_test_note_peer(struct node *n, const char *name);
 

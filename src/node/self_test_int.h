@@ -12,9 +12,12 @@
 
 struct self_test {
     struct core *core;
+    void (*suspect_loss)(void *arg); /* only the scrub confirms and repairs one */
+    void *arg;
     struct object_store *store; /* a view with its own object_cancel(); NULL: no test */
     struct lazy_thread thread;
     struct timer delay;
+    _Atomic uint64_t n_runs; /* that have begun */
 
     /* [thread] The oldest and the largest file of this run, which lifecycle rules hit first. */
     uint8_t run[HASH_BYTES];
@@ -22,14 +25,16 @@ struct self_test {
 
     struct mutex lock;
     struct condition ended;
-    uint64_t n_verdicts, passed_ns; /* [lock] the start counts as a pass */
-    unsigned n_failures;            /* [lock] in a row */
-    bool is_late;                   /* [lock] somebody has waited for this run in vain */
-    struct error failure;           /* [lock] the last */
-    char peer[256];                 /* [lock] see node_self_test_note_peer() */
+    uint64_t judged_run;  /* [lock] the last that has passed, or has failed again */
+    uint64_t passed_ns;   /* [lock] the start counts as a pass */
+    unsigned n_failures;  /* [lock] in a row */
+    bool is_late;         /* [lock] somebody has waited for this run in vain */
+    struct error failure; /* [lock] the last */
+    char peer[256];       /* [lock] see node_self_test_note_peer() */
 };
 
-void self_test_start(struct self_test *t, struct core *core);
+/* Set the first three members before. */
+void self_test_start(struct self_test *t);
 /* These two accept one that has not started. */
 void self_test_stop(struct self_test *t);
 void self_test_free(struct self_test *t);
