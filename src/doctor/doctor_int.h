@@ -31,7 +31,7 @@ extern const struct health_check health_checks[N_HEALTH_CHECKS];
 
 /* One run of the checks, for one database on this server. */
 struct exam {
-    struct service *service;
+    struct service *service; /* NULL in doctor_compare() */
     bool only_alarms;
     struct t4_slice store; /* the URL for commands, without secrets */
     struct node_status status;
@@ -65,6 +65,15 @@ void examine_host(struct exam *e, const struct doctor_options *o,
                   struct t4_slice metrics);
 /* Each check lists the worst `limit` databases. */
 void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
+
+/* facts.c: adds what compare_servers() needs to a t4.v1.DiagnosedServer. */
+void facts_add(json_t *server, const struct exam *e, const struct doctor_options *o);
+int64_t doctor_time_ms(const struct service *s);
+
+/* compare.c: the servers are those of one database, and have answered within `took_ms`. */
+void compare_servers(struct exam *e, const json_t *servers, int64_t took_ms);
+/* Encodes a t4.v1.DiagnoseResponse with their promise.  Takes over both lists. */
+void diagnosis_pack(json_t *servers, json_t *findings, struct buffer *out);
 
 /* details.c: adds the settings and the metrics to a t4.v1.DiagnosedServer. */
 void details_add(json_t *server, struct service *s, const struct doctor_options *o,

@@ -64,7 +64,7 @@ json_t *
 finding_add(struct exam *e, enum check_id id, const char *reason, const char *format, ...)
 {
     const struct health_check *check = &health_checks[id];
-    bool is_guest = service_limits(e->service)->is_guest;
+    bool is_guest = e->service != NULL && service_limits(e->service)->is_guest;
     char text[TEXT_BYTES];
     va_list args;
     json_t *f;
@@ -80,7 +80,8 @@ finding_add(struct exam *e, enum check_id id, const char *reason, const char *fo
                   "servers", doctor_string(slice_str(e->status.name)));
     CHECK(json_array_append_new(e->findings, f) == 0);
     snprintf(text, sizeof text, "%s", reason);
-    service_conceal(e->service, text);
+    if (e->service != NULL)
+        service_conceal(e->service, text);
     if (text[0] != '\0')
         member_set(f, "reason", doctor_string(slice_str(text)));
     if (is_guest && check->audience == FOR_AFFECTED) {
