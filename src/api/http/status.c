@@ -19,6 +19,7 @@
 #include "service/conceal.h"
 #include "service/member_health.h"
 #include "service/service.h"
+#include "service/stakes.h"
 
 #define BAR 40 /* characters of a progress bar */
 
@@ -34,42 +35,6 @@ state_of(const struct node_status *s, const struct node_health *h)
     case LEADERSHIP_SEEKING: return "not leading yet";
     default: return "stopped";
     }
-}
-
-/* The sentence that operators look for. */
-static void
-at_stake(const struct node_status *s, bool shares_disk, bool is_clustered, char *out,
-         size_t n)
-{
-    const struct leadership_view *v = &s->leadership;
-    uint64_t entries =
-        v->synced_index > v->object_index ? v->synced_index - v->object_index : 0;
-
-    if (!s->has_store || s->store_is_built_in)
-        snprintf(out, n,
-                 "a disk lost now would lose everything: there is no object store but "
-                 "the one on it");
-    else if (s->loss.level == LOSS_OF_RECOVERY)
-        snprintf(out, n, "a disk lost now %s: no server can start from the object store",
-                 !is_clustered ? (v->is_lost ? "would lose everything"
-                                             : "would lose acknowledged writes")
-                 : v->is_lost  ? "could not be replaced, and would stop the cluster"
-                               : "could not be replaced");
-    else if (shares_disk)
-        snprintf(out, n,
-                 "a disk lost now would lose %s: the object store is on the same disk as "
-                 "the data directory",
-                 is_clustered ? "this server and the object store" : "everything");
-    else if (v->rule == RULE_OBJECT)
-        snprintf(out, n, "a disk lost now would lose nothing that was acknowledged");
-    else if (entries == 0)
-        snprintf(out, n, "a disk lost now would lose nothing");
-    else
-        snprintf(out, n,
-                 "a disk lost now would lose %" PRIu64 " writes (revisions %" PRId64
-                 " to %" PRId64 "), the oldest %.1f s old",
-                 entries, v->object_revision + 1, s->revision,
-                 (double)v->waiting_ns / 1e9);
 }
 
 static void
@@ -123,9 +88,8 @@ store(struct report *r, const struct node_status *s, const char *rule)
         report_text(r, "reason", "reason", v->why);
 }
 
-/* On a standby, it also replaces the sentence about this disk. */
 static void
-other_site(struct report *r, struct service *service, char *sentence, size_t n)
+other_site(struct report *r, struct service *service)
 {
     struct node *node = service_node(service);
     struct standby_report v;
@@ -146,15 +110,6 @@ other_site(struct report *r, struct service *service, char *sentence, size_t n)
     report_text(r, "standby_lag_seconds", "standby lag, seconds", seconds);
     if (v.problem[0] != '\0')
         report_text(r, "standby_reason", NULL, v.problem);
-    if (metric_get(node_metrics(node), METRIC_STORE_LOST) != 0)
-        snprintf(sentence, n, "a primary lost now would cost data: the copy is damaged");
-    else if (v.is_complete)
-        snprintf(sentence, n,
-                 "a primary lost now would cost the writes of the last %s s%s", seconds,
-                 v.uploads_later ? ", and those that it has not uploaded yet" : "");
-    else
-        snprintf(sentence, n,
-                 "a primary lost now would cost data: the first copy is not complete");
 }
 
 static void
@@ -330,14 +285,14 @@ status_render(struct service *service, const char *database, bool text,
     struct node_health health;
     struct report r = {0};
     struct node_status s;
-    char sentence[200];
+    struct stakes stakes;
     const char *rule;
 
     node_status(node, &s);
     service_conceal_status(service, &s);
     service_health(service, &health);
     rule = s.leadership.rule == RULE_OBJECT ? "object" : "local";
-    at_stake(&s, place.shares_disk, node_is_clustered(node), sentence, sizeof sentence);
+    service_stakes(service, &stakes);
     report_text(&r, "version", "version", T4_VERSION);
     report_text(&r, "name", "name", s.name);
     if (database[0] != '\0')
@@ -364,7 +319,7 @@ status_render(struct service *service, const char *database, bool text,
         report_bool(&r, "same_disk", NULL, place.shares_disk || s.store_is_built_in);
         store(&r, &s, node_is_standby(node) ? NULL : rule);
     }
-    other_site(&r, service, sentence, sizeof sentence);
+    other_site(&r, service);
     if (s.began_from_checkpoint)
         hydration(&r, &s.hydration);
     restore(&r, node);
@@ -378,8 +333,8 @@ status_render(struct service *service, const char *database, bool text,
     report_u64(&r, "alarms", "alarms", s.n_alarms);
     report_bool(&r, "nospace", "NOSPACE alarm", s.nospace);
     report_bool(&r, "disk_full", "disk full", s.disk_full);
-    report_text(&r, "at_stake", NULL, sentence);
-    report_line(&r, sentence);
+    report_text(&r, "at_stake", NULL, stakes.now);
+    report_line(&r, stakes.now);
     report_end(&r);
     buffer_append_slice(out, buffer_slice(text ? &r.lines : &r.json));
     report_free(&r);
