@@ -30,7 +30,7 @@ TAP = t4test.Tap()
 
 
 def doctor(server, *words):
-    return t4("doctor", "--endpoints=" + server.address, *PATIENT, *words)
+    return t4("doctor", "--endpoints=" + getattr(server, "address", server), *PATIENT, *words)
 
 
 def findings(server, *words):
@@ -64,6 +64,7 @@ def one_server():
         quiet = doctor(server, "--ignore=same_disk")
         TAP.equal([doctor(server).returncode, quiet.returncode, "Nothing needs attention" in quiet.stdout,
                    doctor(server, "--ignore=same-disc").returncode], [1, 0, True, 2], "a warning fails unless it is ignored")
+        TAP.ok("all data" in quiet.stdout.splitlines()[-1], "and then the last line says what that costs", quiet.stdout)
         nearly_fill(api)
         TAP.ok("% of its quota" in finding(server, "quota_nearly_full")["text"], "a nearly full quota")
         clock.set(360 * clocktest.DAY)
@@ -126,6 +127,7 @@ def branch_server():
         with t4test.T4(["--object-store=" + site.url, "--branch=a", "--quota-backend-bytes=1MiB"]).start() as server:
             assert Rest(site.first, database="a").get("/keys").status >= 400
             TAP.ok("database_failed a" not in findings(site.first), "a branch with a server of its own has not failed")
+            TAP.ok("different_databases" in findings(server.address + "," + site.first.address), "a branch is not main")
             name = Rest(server).post("/branches", {"name": "b"})["name"]
             while Rest(server, database=name).put("/keys/a", bytes(900000)).status < 300:
                 pass
@@ -138,6 +140,9 @@ def standby():
     with Site(1) as primary, Site(1, "--standby-max-lag=1s") as copy:
         pair(primary, copy, is_named=False)
         TAP.ok("auth enable" not in doctor(copy.first).stdout, "a standby gets no command that it would refuse")
+        TAP.ok(not any("differ" in name for name in findings(copy.first.address + "," + primary.first.address)),
+               "it is the same database as its primary")
+        TAP.ok("Losing the primary" in json.loads(doctor(copy.first, "--json").stdout)["promise"]["text"], "and has a promise of its own")
         copy.link.control("outage")
         TAP.ok(re.search(r"\d+ s behind", finding(copy.first, "standby_behind")["text"]), "a standby's lag")
         deleted = primary.path.rename(primary.path.with_name("deleted"))
@@ -175,7 +180,7 @@ def fleet():
         wait_for("the outage", lambda: server.t4("put", "a", "b", "--database=tight", "--command-timeout=1s")
                  and {"store_failing", "not_ready"} & set(findings(server, "--database=tight")))
         told = doctor(server, "--database=tight", "--json", "--report=%s" % path).stdout.replace(str(path), "") + path.read_text()
-        TAP.equal([word for word in ("broken", "unsafe", "process_", "t4_fleet", "://", server.store.path, server.directory) if word in told], [],
+        TAP.equal([word for word in ("broken", "unsafe", "process_", "t4_fleet", "shared_settings", "://", server.store.path, server.directory) if word in told], [],
                   "even during an outage, it learns nothing of the host or of others")
         TAP.ok(finding(server, "database_uploads tight"), "the administrator sees whose uploads fail")
         server.store.control()

@@ -5,12 +5,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/memory.h"
 #include "catalog/message.h"
 #include "doctor/doctor_int.h"
-#include "pb/t4pb/server.pb-c.h"
 #include "plugin/object/place.h"
 #include "service/catalog.h"
 #include "service/conceal.h"
@@ -70,6 +70,15 @@ doctor_alarms(struct service *s)
     return e.findings;
 }
 
+/* A series for one of these would always say that all is well. */
+static bool
+needs_several_servers(enum check_id id)
+{
+    return id == FOUND_NOT_CHECKED || id == FOUND_ENDPOINT_SILENT ||
+           id == FOUND_DIFFERENT_DATABASES || id == FOUND_LEADERS_DIFFER ||
+           id == FOUND_SETTINGS_DIFFER || id == FOUND_VERSIONS_DIFFER;
+}
+
 /* The other databases have series of their own, with their names. */
 void
 doctor_render_metrics(void *doctor, struct buffer *page)
@@ -86,7 +95,7 @@ doctor_render_metrics(void *doctor, struct buffer *page)
     metrics_head(page, "t4_doctor_findings", "gauge",
                  "What this check of t4 doctor finds on this server");
     for (enum check_id id = 0; id < N_HEALTH_CHECKS; id++)
-        if (health_checks[id].audience != FOR_FLEET && id != FOUND_NOT_CHECKED)
+        if (health_checks[id].audience != FOR_FLEET && !needs_several_servers(id))
             buffer_printf(page, "t4_doctor_findings{check=\"%s\"} %u\n",
                           health_checks[id].name, count[id]);
     json_decref(e.findings);
@@ -94,19 +103,15 @@ doctor_render_metrics(void *doctor, struct buffer *page)
 
 /* --- Diagnose ----------------------------------------------------------------------- */
 
-/* Takes over `response`. */
+/* Takes over both lists. */
 static void
-append_diagnosis(struct service_request *r, json_t *response)
+append_diagnosis(struct service_request *r, json_t *servers, json_t *findings)
 {
-    struct owned *memory;
-    void *root = owned_new(1, &memory);
-    const ProtobufCMessage *m =
-        message_from_json(&t4__v1__diagnose_response__descriptor, response, memory);
-    uint8_t *bytes = owned_add(memory, protobuf_c_message_get_packed_size(m) + 1);
+    struct buffer bytes = {0};
 
-    chain_append(&r->node.response, bytes, protobuf_c_message_pack(m, bytes));
-    owned_free(root);
-    json_decref(response);
+    diagnosis_pack(servers, findings, &bytes);
+    chain_append(&r->node.response, bytes.data, bytes.len);
+    buffer_free(&bytes);
 }
 
 /* Returns its t4.v1.DiagnosedServer. */
@@ -133,6 +138,7 @@ take_diagnosis(struct exam *e, const struct server_answer *a)
         server = json_pack("{so so}", "name", doctor_string(slice_str(a->name)), "error",
                            doctor_string(slice_str(why)));
     }
+    member_set_id(server, "member_id", a->id);
     t4__v1__diagnose_response__free_unpacked(m, NULL);
     return server;
 }
@@ -172,8 +178,10 @@ merge_diagnoses(struct service_request *r, const struct server_answer *answers, 
         CHECK(json_array_append_new(servers, take_diagnosis(&e, &answers[i])) == 0);
     for (size_t i = 0; i < n && n > 1; i++)
         account_for_server(&e, json_array_get(servers, i));
-    append_diagnosis(r, json_pack("{so so}", "servers", servers, "findings",
-                                  findings_merge(e.findings)));
+    compare_servers(&e, servers,
+                    imaxabs(doctor_time_ms(r->service) -
+                            member_int(json_array_get(servers, 0), "time_ms")));
+    append_diagnosis(r, servers, findings_merge(e.findings));
     json_decref(e.findings);
 }
 
@@ -196,11 +204,11 @@ diagnose(const struct doctor_options *o, struct service_request *r)
     server = json_pack("{so ss sb}", "name", doctor_string(slice_str(e.status.name)),
                        "version", T4_VERSION, "fleet",
                        !own->is_guest && fleet_has_catalog(o->fleet));
+    facts_add(server, &e, o);
     if (r->usage.with_details)
         details_add(server, r->service, o, &metrics);
     buffer_free(&metrics);
-    append_diagnosis(r,
-                     json_pack("{s[o] so}", "servers", server, "findings", e.findings));
+    append_diagnosis(r, json_pack("[o]", server), e.findings);
     service_ask_others(r, merge_diagnoses);
 }
 

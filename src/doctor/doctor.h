@@ -12,6 +12,7 @@
 
 #include "base/settings/shown.h"
 #include "fleet/fleet.h"
+#include "pb/t4pb/server.pb-c.h"
 
 #define DOCTOR_LIMIT_MAX 1000 /* of the databases that one check lists */
 
@@ -41,5 +42,20 @@ void doctor_render_metrics(void *doctor, struct buffer *page);
 /* The alarms of the REST route /status, as a new array.  It does not block. */
 json_t *doctor_alarms(struct service *s);
 bool doctor_has_check(const char *name);
+
+/* What one endpoint has said to Diagnose: a response, or else why there is none. */
+struct doctor_answer {
+    const char *endpoint;
+    const T4__V1__DiagnoseResponse *response;
+    const char *failure;
+    bool is_silent; /* it has not even refused */
+};
+
+/*
+ * Merges the answers, and adds findings for their differences and for the missing ones.  All
+ * were given within `took_ms`.  Free the result with protobuf_c_message_free_unpacked().
+ */
+T4__V1__DiagnoseResponse *doctor_compare(const struct doctor_answer *answers, size_t n,
+                                         int64_t took_ms);
 
 #endif
