@@ -121,12 +121,25 @@ get_diagnosis(struct rest_call *c)
 {
     T4__V1__DiagnoseRequest q = T4__V1__DIAGNOSE_REQUEST__INIT;
     const ProtobufCMessage *response;
+    json_t *servers;
 
     q.limit = rest_int(c->in, "limit");
     response = rest_rpc(c, "/t4.v1.Server/Diagnose", &q.base,
                         &t4__v1__diagnose_response__descriptor);
-    if (response != NULL)
-        CHECK(json_object_update_new(c->out, message_to_json(response)) == 0);
+    if (response == NULL)
+        return;
+    CHECK(json_object_update_new(c->out, message_to_json(response)) == 0);
+    /* The facts that the servers were compared by are not part of this route. */
+    servers = json_object_get(c->out, "servers");
+    for (size_t i = 0; i < json_array_size(servers); i++) {
+        const json_t *s = json_array_get(servers, i);
+
+        json_array_set_new(
+            servers, i,
+            json_pack("{sO* sO* sO* sO*}", "name", json_object_get(s, "name"), "version",
+                      json_object_get(s, "version"), "fleet", json_object_get(s, "fleet"),
+                      "error", json_object_get(s, "error")));
+    }
 }
 
 static const char *
@@ -227,7 +240,22 @@ static const struct rest_field finding_fields[] = {
     OPTIONAL("weight", INT, "It orders the findings of one check."),
     {0}};
 
+static const struct rest_field promise_fields[] = {
+    REQUIRED("text", TEXT, "The same for people."),
+    REQUIRED("setup", TEXT, "What the promise rests on.",
+             .choices =
+                 "no_bucket|synchronous|asynchronous|lock|majority|standby|mirror"),
+    OPTIONAL("servers", INT, "The running servers that may lead."),
+    REQUIRED("one_server_loses", TEXT, "The writes that are lost with a server's disk.",
+             .choices = "nothing|not_uploaded|everything"),
+    OPTIONAL("survives_one_server", BOOL, "The other servers then go on serving."),
+    REQUIRED("all_disks_lose", TEXT, "The writes that are lost with all disks.",
+             .choices = "nothing|not_uploaded|everything"),
+    {0}};
+
 static const struct rest_field diagnosis_fields[] = {
+    OPTIONAL("promise", OBJECT, "What the next failure costs, if all findings are notes.",
+             .of = promise_fields),
     REQUIRED("findings", OBJECT, "Worst first.", .list = true, .of = finding_fields),
     REQUIRED("servers", OBJECT, "This one comes first.", .list = true,
              .of = FIELDS(REQUIRED("name", TEXT, "Its `--node-id`."),
