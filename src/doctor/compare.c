@@ -67,7 +67,6 @@ compare_pair(struct exam *e, const json_t *a, const json_t *b, int64_t took_ms)
 {
     json_t *flags = json_object_get(a, "shared_settings");
     int64_t time_a = member_int(a, "time_ms"), time_b = member_int(b, "time_ms");
-    char reason[64];
 
     for (void *i = json_object_iter(flags); i != NULL;
          i = json_object_iter_next(flags, i))
@@ -86,6 +85,8 @@ compare_pair(struct exam *e, const json_t *a, const json_t *b, int64_t took_ms)
     /* They have read their clocks at different moments. */
     if (time_a > 0 && time_b > 0 &&
         imaxabs(time_a - time_b) - took_ms > CLOCK_TOLERANCE_MS) {
+        char reason[64];
+
         snprintf(reason, sizeof reason, "they are %jd s apart",
                  (imaxabs(time_a - time_b) + 500) / 1000);
         report_pair(e, FOUND_CLOCK, "clocks", a, b, "have different ", reason);
@@ -206,9 +207,9 @@ take_response(struct exam *e, json_t *databases, const struct doctor_answer *a)
     if (a->response->header != NULL) /* for t4 0.5.0 */
         member_set_id(json_array_get(servers, 0), "cluster_id",
                       a->response->header->cluster_id);
-    while ((database = json_array_get(databases, at++)) != NULL &&
+    while ((database = json_array_get(databases, at)) != NULL &&
            !belongs_to(database, servers))
-        continue;
+        at++;
     if (database == NULL) {
         database = json_pack("{s[] s[]}", "endpoints", "servers");
         CHECK(json_array_append_new(databases, database) == 0);
