@@ -64,20 +64,17 @@ cluster_stakes(const struct service *service, const struct node_status *s,
 {
     struct node_cluster_view v;
     struct cluster_health c;
-    uint32_t syncing = 0;
     bool waits;
     char who[48];
 
     node_cluster_look(service_node(service), &v);
     service_cluster_health(service, &c);
     out->n_servers = 0;
-    for (const struct member_health *m = c.member; m < c.member + c.n; m++) {
-        syncing += m->is_syncing;
+    for (const struct member_health *m = c.member; m < c.member + c.n; m++)
         out->n_servers += m->state != MEMBER_UNREACHABLE && !m->is_replica &&
                           (m->is_syncing || !v.by_majority);
-    }
-    /* Without a sync set, the bucket commits each write. */
-    waits = v.leader != 0 && c.knows_sync_set && syncing == 0;
+    /* Without a sync set, the bucket commits each write.  A follower learns that too late. */
+    waits = v.leader == s->member_id && v.n_members == 0;
     out->setup = v.by_majority ? "majority" : "lock";
     out->survives_one_server = out->n_servers > (v.by_majority ? v.n_voters / 2 + 1 : 1);
     out->one_server_loses = NOTHING;
