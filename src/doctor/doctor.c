@@ -81,8 +81,13 @@ doctor_render_metrics(void *doctor, struct buffer *page)
     begin_exam(&e, fleet_own_service(o->fleet), o);
     examine_database(&e);
     examine_host(&e, o, buffer_slice(page));
-    for (size_t i = 0; i < json_array_size(e.findings); i++)
-        count[finding_check(json_array_get(e.findings, i))]++;
+    for (size_t i = 0; i < json_array_size(e.findings); i++) {
+        const json_t *f = json_array_get(e.findings, i);
+        enum check_id id = finding_check(f);
+
+        /* A warning that is only a note in this set-up must raise no alert. */
+        count[id] += strcmp(member_text(f, "severity"), health_checks[id].severity) == 0;
+    }
     metrics_head(page, "t4_doctor_findings", "gauge",
                  "What this check of t4 doctor finds on this server");
     for (enum check_id id = 0; id < N_HEALTH_CHECKS; id++)

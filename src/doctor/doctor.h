@@ -41,5 +41,7 @@ void doctor_render_metrics(void *doctor, struct buffer *page);
 /* The alarms of the REST route /status, as a new array.  It does not block. */
 json_t *doctor_alarms(struct service *s);
 bool doctor_has_check(const char *name);
+/* A new t4.v1.Finding about a command's own chain, which has `left` seconds; or NULL. */
+json_t *doctor_own_certificate(int64_t left);
 
 #endif

@@ -63,6 +63,10 @@ json_t *doctor_string(struct t4_slice text);
 void examine_database(struct exam *e);
 void examine_host(struct exam *e, const struct doctor_options *o,
                   struct t4_slice metrics);
+/* Returns 0 for a missing series.  Each line of `metrics` ends with a newline. */
+int64_t series_value(struct t4_slice metrics, const char *prefix, const char *name);
+void examine_expiry(struct exam *e, const struct doctor_options *o,
+                    struct t4_slice metrics);
 /* Each check lists the worst `limit` databases. */
 void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
 

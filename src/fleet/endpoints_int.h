@@ -8,8 +8,6 @@
 
 #include "fleet/fleet.h"
 
-/* False: the name has no set.  Otherwise *ca_hash identifies its client CA, or is 0. */
-bool endpoints_find(struct fleet *f, struct t4_slice name, uint64_t *ca_hash);
 /* Returns how many names have bound this common name, and writes one of them. */
 size_t endpoints_bound(struct fleet *f, const char *common_name,
                        char name[FLEET_NAME_BYTES]);

@@ -44,6 +44,8 @@ char *endpoints_member_urls(void *database, const char *urls);
  */
 uint64_t fleet_select_ca(struct fleet *f, const struct peer_origin *origin,
                          char name[FLEET_NAME_BYTES], char owner[FLEET_NAME_BYTES]);
+/* False: the name has no set.  Otherwise *ca_hash identifies its client CA, or is 0. */
+bool endpoints_find(struct fleet *f, struct t4_slice name, uint64_t *ca_hash);
 /* Appends the client CA, if that still has this hash.  It may block briefly. */
 bool endpoints_read_ca(struct fleet *f, const char *owner, uint64_t hash,
                        struct buffer *pem);
