@@ -167,7 +167,6 @@ serve(const char *cert, const char *key, const char *crl, const uint8_t *data, s
         MUST(error.message[0] != '\0');
         return;
     }
-    chain_expiry(&c.source[SOURCE_PAIR].material);
     connect_with(&c, data, n);
     context_close(&c);
 }

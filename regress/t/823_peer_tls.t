@@ -88,6 +88,7 @@ with Cluster(PATIENT) as cluster:
     restart(a, *CA)
     tap.ok(retry(a.client.put, b"k") and retry(b.client.put, b"k") and accepts_keys(a),
            "the first server with a CA rejoins, and says that it still accepts keys")
+    tap.ok("peer_ca_pending" in pki.t4("doctor", "--endpoints=" + a.address, "--command-timeout=60s").stdout, "so does t4 doctor")
     tap.ok(is_answered(a, key, greeting) and not is_answered(a, pair("stranger"), greeting), "but only listed ones")
     with_key = {path: path.read_bytes() for path in (Path(cluster.store.path, "servers"), Path(a.data_dir, "servers"))}
     restart(b, *CA)

@@ -50,6 +50,11 @@ def move(etcd, source, *flags):
           "the mirror's user must be an administrator")
     t4 = Mirror(source, *flags, "--mirror-user=root", "--mirror-password-file=" + pki.path("password")).start()
     t4.login = ["--user=root:" + password_of("root")]
+    if flags:
+        pki.cert("--client=client", "--days=5")
+        check(until(lambda: "--mirror-cert" in t4.command("doctor").stdout), "t4 doctor announces the end of the mirror's certificate")
+        pki.cert("--client=client")
+        check(until(lambda: "--mirror-cert" not in t4.command("doctor").stdout), "until its file is renewed")
     app = log_in(t4, "app")
     check(until(lambda: put(app, b"app/a") == OK), "a user logs in with etcd's password, and writes")
     check((put(app, b"secret"), put(t4.client)) == (DENIED, NO_USER), "a forwarded write gains no rights")

@@ -1,5 +1,5 @@
 /*
- * host.c - the checks of how a server is set up: store, cluster, access and certificates.
+ * host.c - the checks of how a server is set up: store, cluster and access.
  *
  * The listeners lie above this folder, so their figures come from the series that the alerts
  * read.
@@ -10,19 +10,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/units.h"
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
 #include "node/standby.h"
 #include "plugin/object/place.h"
 #include "service/member_health.h"
 
-#define DAY_S 86400
-#define SHOW_CERTIFICATE "openssl x509 -noout -issuer -enddate -in "
 #define SYNC_SET_ENOUGH 3u
 
-/* Returns 0 for a missing series.  Each line of `metrics` ends with a newline. */
-static int64_t
+int64_t
 series_value(struct t4_slice metrics, const char *prefix, const char *name)
 {
     char start[100];
@@ -31,37 +27,6 @@ series_value(struct t4_slice metrics, const char *prefix, const char *name)
         metrics.len > 0 ? memmem(metrics.data, metrics.len, start, n) : NULL;
 
     return line != NULL ? strtoll(line + n, NULL, 10) : 0;
-}
-
-/* The command only looks: t4 cert would overwrite the files of another CA. */
-static void
-examine_certificate(struct exam *e, struct t4_slice metrics, const char *prefix,
-                    const char *whom, const char *path)
-{
-    struct env *env = node_env(service_node(e->service));
-    int64_t expiry = series_value(metrics, prefix, "certificate_expiry_seconds");
-    int64_t left = expiry - (int64_t)(env->wall_ns(env->state) / SECOND);
-    json_t *f = NULL;
-
-    if (expiry == 0 || path == NULL)
-        return;
-    if (left <= 0)
-        f = finding_add(e, FOUND_CERTIFICATE_EXPIRED, "",
-                        "The certificate for %s has expired.", whom);
-    else if ((double)left < health_checks[FOUND_CERTIFICATE_EXPIRING].limit)
-        f = finding_add(e, FOUND_CERTIFICATE_EXPIRING, "",
-                        "The certificate for %s expires within %" PRId64 " day%s.", whom,
-                        (left + DAY_S - 1) / DAY_S, left > DAY_S ? "s" : "");
-    finding_host_command(finding_about(f, whom, -expiry), SHOW_CERTIFICATE,
-                         slice_str(path));
-    if (series_value(metrics, prefix, "reload_failed") != 0) {
-        f = finding_add(
-            e, FOUND_CERTIFICATE_UNUSABLE, "",
-            "The changed TLS files for %s are unusable, so the old ones stay in use.",
-            whom);
-        finding_host_command(finding_about(f, whom, 0), SHOW_CERTIFICATE,
-                             slice_str(path));
-    }
 }
 
 static void
@@ -133,21 +98,44 @@ examine_placement(struct exam *e, const struct settings *set)
     }
 }
 
+/* One machine is a usual set-up for t4 etcd, which makes it a cluster without being asked. */
+static void
+report_size(struct exam *e, enum check_id id, bool is_one_etcd, const char *text)
+{
+    json_t *f = finding_add(e, id, "", "%s", text);
+
+    finding_command(f, "t4 member list");
+    if (f != NULL && is_one_etcd) {
+        member_set_text(f, "severity", "note");
+        member_set_text(f, "advice",
+                        "To survive the loss of a machine, add two members.");
+    }
+}
+
 static void
 examine_replication(struct exam *e, const struct settings *set)
 {
     struct node *node = service_node(e->service);
     struct node_cluster_view v;
     struct cluster_health c;
-    uint32_t running = 0;
+    bool is_etcd = service_limits(e->service)->peer_url != NULL, is_alone;
+    uint32_t running = 0, candidates = 0;
     json_t *f;
 
     node_cluster_look(node, &v);
     if (!node_is_clustered(node) || !v.is_ready)
         return;
     service_cluster_health(e->service, &c);
-    for (const struct member_health *m = c.member; m < c.member + c.n; m++)
+    for (const struct member_health *m = c.member; m < c.member + c.n; m++) {
+        candidates += !m->is_replica;
         running += !m->is_replica && m->state != MEMBER_UNREACHABLE;
+    }
+    /* Voters and a sync set are known before the list of members is. */
+    is_alone = candidates == 1 && v.n_voters <= 1 && v.n_members <= 1 &&
+               (v.is_replica || v.leader == e->status.member_id);
+    if (is_alone)
+        report_size(e, FOUND_ONE_MEMBER, is_etcd,
+                    "Only one member can lead, so no other could take over.");
     if (v.leader == e->status.member_id && set->peers.wait_mode != NODE_WAIT_NONE &&
         running > 1 && v.n_members < running && v.n_members < SYNC_SET_ENOUGH) {
         f = finding_add(e, FOUND_SYNC_SET_SMALL, "",
@@ -155,12 +143,11 @@ examine_replication(struct exam *e, const struct settings *set)
         finding_command(f, "t4 member list");
     }
     if (node_options_of(node)->wants_majority &&
-        (!v.by_majority || v.n_voters < health_checks[FOUND_FEW_VOTERS].limit)) {
-        f = finding_add(e, FOUND_FEW_VOTERS, "",
-                        "Despite --elections=majority, the cluster could not fail over "
-                        "without the object store.");
-        finding_command(f, "t4 member list");
-    }
+        (!v.by_majority || v.n_voters < health_checks[FOUND_FEW_VOTERS].limit))
+        report_size(e, FOUND_FEW_VOTERS, is_etcd && is_alone,
+                    is_etcd ? "The cluster could not fail over without the object store."
+                            : "Despite --elections=majority, the cluster could not fail "
+                              "over without the object store.");
 }
 
 void
@@ -171,8 +158,12 @@ examine_host(struct exam *e, const struct doctor_options *o, struct t4_slice met
     examine_access(e, o);
     examine_placement(e, set);
     examine_replication(e, set);
-    examine_certificate(e, metrics, "t4_tls_", "clients", set->tls.cert_file);
-    examine_certificate(e, metrics, "t4_peer_tls_", "peers", set->peers.cert_file);
+    examine_expiry(e, o, metrics);
+    if (series_value(metrics, "t4_peer_tls_", "accepts_keys") != 0)
+        finding_command(finding_add(e, FOUND_PEER_CA_PENDING, "",
+                                    "The change to a peer CA is not finished, so listed "
+                                    "peer keys are still accepted."),
+                        "t4 member list");
     examine_limit(e, "connections", series_value(metrics, "t4_", "connections"),
                   series_value(metrics, "t4_", "connections_max"));
     examine_limit(e, "file descriptors", series_value(metrics, "process_", "open_fds"),

@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/ends.h"
 #include "base/log.h"
 #include "format/jump.h"
 #include "mirror/mirror_int.h"
@@ -290,13 +291,17 @@ upkeep_main(void *arg)
 
     for (bool over = false; !over;) {
         struct service_request *r;
+        struct tls_client *tls;
 
         mutex_lock(&m->lock);
         if (m->promotion == NULL && !mirror_is_over(m))
             condition_wait_for(&m->changed, &m->lock, POLL_NS);
         r = m->promotion;
         over = mirror_is_over(m);
+        tls = m->has_begun && !over ? m->access.options.tls : NULL;
         mutex_unlock(&m->lock);
+        ends_announce("The certificate in --mirror-cert or --mirror-cacert",
+                      tls != NULL ? tls_client_end(tls) : END_NEVER);
         if (r != NULL)
             serve_promotion(m, r);
         else if (!over)

@@ -73,7 +73,8 @@ store_of(struct cas *c, const char *owner, uint64_t hash)
 static int
 accept_verdict(int ok, X509_STORE_CTX *store)
 {
-    (void)store;
+    if (!ok)
+        expiry_note_refusal(store);
     return ok;
 }
 

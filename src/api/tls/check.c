@@ -71,7 +71,7 @@ on_certificate(int ok, X509_STORE_CTX *store)
     const struct context *c = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
     bool revoked;
 
-    if (!ok)
+    if (!ok && X509_STORE_CTX_get_error(store) != X509_V_ERR_CERT_HAS_EXPIRED)
         return 0;
     if (c->lock != NULL)
         mutex_lock(c->lock);
@@ -88,7 +88,9 @@ on_certificate(int ok, X509_STORE_CTX *store)
         X509_STORE_CTX_set_error(store, X509_V_ERR_HOSTNAME_MISMATCH);
         return 0;
     }
-    return 1;
+    if (!ok) /* only now, because nobody should renew what is locked out anyway */
+        expiry_note_refusal(store);
+    return ok;
 }
 
 void

@@ -6,8 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdatomic.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -16,10 +14,6 @@
 
 #include "api/tls/tls_int.h"
 #include "base/log.h"
-
-#define EXPIRY_LOG_MS (3600u * 1000)
-#define DAY_S (24 * 3600)
-#define EXPIRY_WARNING_S (14 * DAY_S)
 
 /* For TLS 1.2: forward secrecy and authenticated encryption, as HTTP/2 requires. */
 #define DEFAULT_CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
@@ -76,7 +70,8 @@ typedef X509 issued_certificate;
 
 /*
  * During a rotation, two trusted CAs have the same name.  Without a key identifier, OpenSSL
- * takes the first and fails on the signature.  Go tries each, and so does this.
+ * takes the first and fails on the signature.  Go tries each, and so does this.  Of a CA and
+ * its renewal, it takes the later one, so that the old one's end raises no alarm.
  */
 static int
 find_issuer(X509 **issuer, X509_STORE_CTX *store, issued_certificate *c)
@@ -89,7 +84,8 @@ find_issuer(X509 **issuer, X509_STORE_CTX *store, issued_certificate *c)
     for (int i = 0; sk_X509_num(named) > 1 && i < sk_X509_num(named); i++) {
         X509 *ca = sk_X509_value(named, i);
 
-        if ((signer == NULL || !is_current(signer)) &&
+        if ((signer == NULL || !is_current(signer) ||
+             (is_current(ca) && certificate_end(ca) > certificate_end(signer))) &&
             X509_verify(c, X509_get0_pubkey(ca)) == 1)
             signer = ca;
     }
@@ -244,6 +240,8 @@ rebuild(struct context *c, struct error *error)
     }
     SSL_CTX_free(c->ssl); /* open sessions keep their reference */
     c->ssl = ssl;
+    c->end =
+        chain_expiry(&c->source[SOURCE_PAIR].material, &c->source[SOURCE_CAS].material);
     return T4_OK;
 }
 
@@ -364,40 +362,6 @@ context_refresh(struct context *c)
         current = current && c->source[kind].status == T4_OK;
     }
     return current;
-}
-
-int64_t
-chain_expiry(const struct material *pair)
-{
-    int64_t first = INT64_MAX;
-
-    for (int i = 0; i < sk_X509_num(pair->certificates); i++) {
-        const X509 *certificate = sk_X509_value(pair->certificates, i);
-        struct tm end;
-
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1 &&
-            timegm(&end) < first)
-            first = timegm(&end);
-    }
-    return first;
-}
-
-void
-expiry_watch(struct expiry *e, int64_t at, const char *path, const char *soon,
-             const char *expired)
-{
-    int64_t left = at - (int64_t)time(NULL);
-    uint64_t now = tls_now_ms();
-    char days[24];
-
-    if (atomic_exchange(&e->at, at) == at && now < e->next_log_ms)
-        return;
-    e->next_log_ms = now + EXPIRY_LOG_MS;
-    if (left > EXPIRY_WARNING_S)
-        return;
-    snprintf(days, sizeof days, "%" PRId64, left / DAY_S);
-    LOG_WARN(left > 0 ? soon : expired, "days", days, "certificate", path, "remedy",
-             "replace the file; no restart is needed", NULL);
 }
 
 void

@@ -41,6 +41,11 @@ t4_status material_read_pair(struct material *m, struct tls_file cert,
                              struct error *error);
 void material_free(struct material *m);
 
+/* In seconds since 1970. */
+int64_t certificate_end(const X509 *c);
+/* NULL if it has no usable one.  Free it with OPENSSL_free(). */
+unsigned char *certificate_common_name(const X509 *certificate);
+
 /* Returns OpenSSL's latest error, and clears the thread's error queue. */
 const char *tls_reason(void);
 

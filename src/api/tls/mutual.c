@@ -89,7 +89,7 @@ load_files(struct mutual_tls *m, struct error *error)
         st = build_context(m, &pair, cert.path, &cas, error);
     if (m->ssl != NULL)
         expiry_watch(
-            &m->expiry, st == T4_OK ? chain_expiry(&pair) : m->expiry.at, cert.path,
+            &m->expiry, st == T4_OK ? chain_expiry(&pair, &cas) : m->expiry.at, cert.path,
             "the peer certificate expires soon",
             "the peer certificate has expired, and peers refuse new connections");
     material_free(&pair);
@@ -127,7 +127,7 @@ mutual_render_metrics(const struct mutual_tls *m, struct buffer *out)
     if (!mutual_has_ca(m))
         return;
     metrics_head(out, "t4_peer_tls_certificate_expiry_seconds", "gauge",
-                 "When the peer certificate expires, in seconds since 1970");
+                 "When the peer certificate or its CA expires, in seconds since 1970");
     buffer_printf(out, "t4_peer_tls_certificate_expiry_seconds %" PRId64 "\n",
                   atomic_load(&m->expiry.at));
     metrics_head(out, "t4_peer_tls_reload_failed", "gauge",

@@ -312,9 +312,8 @@ refresh(struct lane *l)
     l->next_refresh = l->now + REFRESH_MS;
     mutex_lock(&l->tls->files);
     atomic_store(&l->tls->reload_failed, !context_refresh(&l->tls->context));
-    expiry_watch(&l->tls->expiry,
-                 chain_expiry(&l->tls->context.source[SOURCE_PAIR].material),
-                 l->tls->context.set->cert_file, "the server's certificate expires soon",
+    expiry_watch(&l->tls->expiry, l->tls->context.end, l->tls->context.set->cert_file,
+                 "the server's certificate expires soon",
                  "the server's certificate has expired, and clients refuse it");
     mutex_unlock(&l->tls->files);
 }
@@ -331,6 +330,8 @@ begin(struct lane *l, struct link *k)
     mutex_lock(&l->tls->files);
     s = k->relay.session = session_new(l->tls->context.ssl, &l->wire);
     mutex_unlock(&l->tls->files);
+    if (s != NULL)
+        s->fd = k->relay.fd;
     if (s == NULL || !watch_link(l, k)) {
         mem_free(k->listener);
         drop(l, k);
@@ -339,7 +340,6 @@ begin(struct lane *l, struct link *k)
             SSL_set_verify(s->ssl, SSL_VERIFY_NONE, NULL);
         s->is_probe = true;
     } else {
-        s->fd = k->relay.fd;
         s->listener = k->listener;
         cas_install(&l->tls->cas, s);
     }
@@ -598,7 +598,8 @@ tls_render_metrics(void *arg, struct buffer *out)
                  "TLS handshakes that either side refused");
     buffer_printf(out, "t4_tls_refused_total %" PRIu64 "\n", atomic_load(&t->refused));
     metrics_head(out, "t4_tls_certificate_expiry_seconds", "gauge",
-                 "When the server's certificate expires, in seconds since 1970");
+                 "When the server's certificate or a CA that clients need expires, in "
+                 "seconds since 1970");
     buffer_printf(out, "t4_tls_certificate_expiry_seconds %" PRId64 "\n",
                   atomic_load(&t->expiry.at));
     metrics_head(out, "t4_tls_reload_failed", "gauge",

@@ -13,6 +13,7 @@
 #include <openssl/err.h>
 
 #include "api/tls/tls_int.h"
+#include "base/env/ends.h"
 #include "base/memory.h"
 
 #define IN_BYTES 65536u
@@ -126,6 +127,7 @@ tls_free(struct tls_session *s)
     if (s == NULL)
         return;
     SSL_free(s->ssl);
+    ends_release(s->end_ticket);
     peer_unref(s->peer);
     mem_free(s->listener);
     mem_free(s->ca_owner);
@@ -181,8 +183,8 @@ session_failure(const struct tls_session *s)
  * Like Go, takes the last CN of a subject that has several.  Returns NULL for a name that
  * contains a NUL byte: "root\0x" must not pass for "root".
  */
-static unsigned char *
-common_name(const X509 *certificate)
+unsigned char *
+certificate_common_name(const X509 *certificate)
 {
     const X509_NAME *subject = X509_get_subject_name(certificate);
     unsigned char *name = NULL;
@@ -206,7 +208,7 @@ session_identify(struct tls_session *s, int fd, bool names_user)
 {
     const X509 *certificate = SSL_get0_peer_certificate(s->ssl);
     bool verified = certificate != NULL && SSL_get_verify_result(s->ssl) == X509_V_OK;
-    unsigned char *name = verified ? common_name(certificate) : NULL;
+    unsigned char *name = verified ? certificate_common_name(certificate) : NULL;
     const struct peer_origin origin = {
         .listener = s->listener,
         .server_name = SSL_get_servername(s->ssl, TLSEXT_NAMETYPE_host_name),
@@ -217,6 +219,8 @@ session_identify(struct tls_session *s, int fd, bool names_user)
     s->peer->tls = true;
     s->peer->names_user = (names_user || s->ca_owner != NULL) && name != NULL;
     OPENSSL_free(name);
+    if (verified && SSL_get0_verified_chain(s->ssl) != NULL)
+        expiry_note_client(s, SSL_get0_verified_chain(s->ssl), false);
 }
 
 struct peer *

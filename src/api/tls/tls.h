@@ -107,6 +107,11 @@ struct tls_client_options {
 t4_status tls_client_new(const struct tls_client_options *o, struct tls_client **out,
                          struct error *error);
 void tls_client_free(struct tls_client *c);
+/*
+ * Checks the files, and returns when its chain or its last CA ends.  INT64_MAX: it has neither,
+ * or a certificate for under two days that is not due for renewal yet.
+ */
+int64_t tls_client_end(struct tls_client *c);
 
 /*
  * Takes over the connected socket *fd and does the handshake with `host`.  On success,

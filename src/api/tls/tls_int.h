@@ -67,6 +67,7 @@ struct context {
         *lock; /* a server's threads hold it to refresh and to read the sources */
     SSL_CTX *ssl;
     struct source source[SOURCES];
+    int64_t end; /* chain_expiry() of the sources */
 };
 
 /* Reads the files that *c names.  After an error, there is nothing to close. */
@@ -80,16 +81,27 @@ void context_close(struct context *c);
 
 #define REFRESH_MS 60000u /* keeps the metrics current while nobody connects */
 
+/* --- expiry.c ----------------------------------------------------------------------- */
+
 struct expiry {
     _Atomic int64_t at; /* in seconds since 1970 */
     uint64_t next_log_ms;
 };
 
-/* When the first certificate of the chain expires. */
-int64_t chain_expiry(const struct material *pair);
+/*
+ * The earliest end among the pair's certificate and its issuers in either file, or the last CA's
+ * end if that is sooner.  So a CA that has been replaced does not count.  Either may be empty.
+ */
+int64_t chain_expiry(const struct material *pair, const struct material *cas);
+/* For tls_client_end(). */
+int64_t expiry_of_client(const struct context *c);
 /* Sets e->at. From 14 days before, it logs `soon` or `expired` once an hour. */
 void expiry_watch(struct expiry *e, int64_t at, const char *path, const char *soon,
                   const char *expired);
+/* Reports a client's verified chain to base/env/ends.h. */
+void expiry_note_client(struct tls_session *s, STACK_OF(X509) * chain, bool was_refused);
+/* For a verification that has failed: does the same if the client's certificate has expired. */
+void expiry_note_refusal(X509_STORE_CTX *store);
 
 /* --- check.c ------------------------------------------------------------------------ */
 
@@ -125,6 +137,7 @@ struct tls_session {
     int fd;
     char *listener, *ca_owner;
     uint64_t ca_hash;
+    uint64_t end_ticket; /* of ends_present() */
     struct tls_wire *wire;
     const uint8_t *in; /* received, and not yet read by OpenSSL */
     size_t n_in;

@@ -94,6 +94,18 @@ tls_client_free(struct tls_client *c)
     mem_free(c);
 }
 
+int64_t
+tls_client_end(struct tls_client *c)
+{
+    int64_t end;
+
+    mutex_lock(&c->lock);
+    context_refresh(&c->context);
+    end = expiry_of_client(&c->context);
+    mutex_unlock(&c->lock);
+    return end;
+}
+
 /* A mirror or a watch outlives its certificates, so each connection checks the files. */
 static struct tls_session *
 client_session(struct tls_client *c, struct tls_wire *w)
