@@ -14,6 +14,7 @@
 #include "cli/commands.h"
 #include "cli/help.h"
 #include "cli/output.h"
+#include "cli/own_certificate.h"
 #include "cli/target.h"
 #include "doctor/doctor.h"
 #include "server/run.h"
@@ -195,7 +196,7 @@ run_doctor(struct client_session *s)
 {
     const struct doctor_flags *f = s->v->flags;
     T4__V1__DiagnoseRequest q = T4__V1__DIAGNOSE_REQUEST__INIT;
-    T4__V1__DiagnoseResponse *r = NULL, shown;
+    T4__V1__DiagnoseResponse *answer = NULL, *r, shown;
     struct error error = {0};
     bool is_well = true;
     int code;
@@ -211,9 +212,10 @@ run_doctor(struct client_session *s)
     q.limit = f->limit;
     q.details = f->report != NULL;
     code = client_session_call(s, s->client, "/t4.v1.Server/Diagnose", &q,
-                               &t4__v1__diagnose_response__descriptor, &r, &error);
+                               &t4__v1__diagnose_response__descriptor, &answer, &error);
     if (code != 0)
         return explain_no_diagnosis(s, code, &error);
+    r = with_own_certificate(s->v, answer);
     shown = *r;
     shown.findings = pool_alloc(s->v->pool, (r->n_findings + 1) * sizeof *r->findings);
     shown.n_findings = 0;
@@ -228,7 +230,7 @@ run_doctor(struct client_session *s)
         print_diagnosis(s, &shown, is_well);
     if (f->report != NULL && write_bug_report(s->v, r, f->report) != EXIT_OK)
         is_well = false;
-    client_free_answer(r);
+    client_free_answer(answer);
     return is_well ? EXIT_OK : EXIT_FAILED;
 }
 
