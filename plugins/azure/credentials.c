@@ -143,6 +143,8 @@ azure_announce_sas_end(struct azure *a, bool is_start)
 
     if (end == 0)
         return;
+    if (is_start && T4_HAS(a->host, announce_end))
+        a->host->announce_end(a->host, "The Azure SAS", a->sas.end_ms);
     now = http_wall_ms();
     is_near = a->sas.end_ms - now < 48 * HOUR_MS;
     if (is_near ? llabs(now - warned) < HOUR_MS ||

@@ -47,8 +47,10 @@ http_renewal_ended(struct http_renewal *r, const struct t4_host *host, t4_status
     uint64_t pause_ns = r->asked_ns;
 
     r->asked_ns = 0;
-    if (st == T4_OK)
+    if (st == T4_OK) {
         r->failures = 0;
+        http_renewal_announce(r, host, 0);
+    }
     /* These are the caller's own, and say nothing about the service. */
     if (st == T4_OK || st == T4_E_CANCELLED || st == T4_E_TIMEOUT || st == T4_E_NOMEM)
         return;
@@ -57,6 +59,16 @@ http_renewal_ended(struct http_renewal *r, const struct t4_host *host, t4_status
         pause_ns = MAX(pause_ns, (SECOND / 2) << (r->failures - FREE_FAILURES));
     r->status = st;
     r->pause_end_ns = host->now_ns() + pause_ns;
+}
+
+void
+http_renewal_announce(struct http_renewal *r, const struct t4_host *host, int64_t end_ms)
+{
+    if (!T4_HAS(host, announce_end) || (end_ms != 0 ? r->failures < 2 : !r->is_announced))
+        return;
+    r->is_announced = end_ms != 0;
+    host->announce_end(host, "The store's credential, whose renewal keeps failing,",
+                       end_ms);
 }
 
 bool

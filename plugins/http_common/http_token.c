@@ -108,6 +108,7 @@ refresh(struct http_token *t, struct t4_call *call, bool valid)
                  "%s: cannot renew the access token; the current one is still valid: %s",
                  t->plugin, t->renewal.why);
         t->host->log(t->host, T4_LOG_WARN, message);
+        http_renewal_announce(&t->renewal, t->host, http_wall_ms() + left_ms);
     }
     return st;
 }
@@ -191,6 +192,7 @@ http_token_close(struct http_token *t)
 {
     if (t == NULL)
         return;
+    http_renewal_announce(&t->renewal, t->host, 0);
     http_bytes_wipe(&t->token);
     pthread_cond_destroy(&t->changed);
     pthread_mutex_destroy(&t->lock);

@@ -62,6 +62,7 @@ credentials_forget(struct credentials_keeper *k)
 {
     const struct t4_host *host = k->host;
 
+    http_renewal_announce(&k->renewal, host, 0);
     pthread_cond_destroy(&k->changed);
     pthread_mutex_destroy(&k->lock);
     explicit_bzero(k, sizeof *k);
@@ -170,6 +171,7 @@ fetch(struct credentials_keeper *k, struct t4_call *call)
                  "s3: cannot renew the credentials; the current ones are still valid: %s",
                  k->renewal.why);
         k->host->log(k->host, T4_LOG_WARN, message);
+        http_renewal_announce(&k->renewal, k->host, k->current.expires_ms);
         k->renew_ms = now + http_renewal_retry_ms(k->current.expires_ms - now);
         st = T4_OK;
     }

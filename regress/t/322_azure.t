@@ -24,6 +24,7 @@ import t4test
 from azure_servers import ACCOUNT, KEY, AzureStore, Azurite, Microsoft, container_sas
 from branchtest import Family, begin, end, everything, must, start
 from clustertest import Cluster, retry
+from sitetest import t4
 from storetest import status_page, until
 
 TAP = t4test.Tap()
@@ -313,6 +314,14 @@ def listings(_, mock):
                   "a directory is not an object")
 
 
+def sas_in_doctor(azurite, _):
+    sas = container_sas("tests", expiry=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 5 * 86400)))
+    environment = {"AZURE_STORAGE_SAS_TOKEN": sas, "AZURE_STORAGE_SERVICE_ENDPOINT": azurite.endpoint}
+    with t4test.T4(["--object-store=az://%s/tests/doctor" % ACCOUNT], environment).start() as server:
+        said = t4("doctor", "--endpoints=" + server.address, "--command-timeout=60s").stdout
+    TAP.ok("The Azure SAS expires within 5 days" in said and "sig=" not in said, "t4 doctor announces the end of a SAS", said)
+
+
 def database(azurite, _):
     seal = "--object-store-encryption-key-command=echo k:" + "1a" * 32
     with Family(AzureStore(azurite, "database")) as family, Cluster(seal) as cluster:
@@ -352,7 +361,7 @@ def main():
         TAP.skip_all("no Azurite here: regress/object-servers/build installs it (needs npm)")
     with Azurite() as azurite, Microsoft(azurite.start()) as mock:
         azurite.make_container("tests")
-        for part in (secrets, wrong_settings, clouds, sas_ends, identities, failures, blocks, listings, database, conformance):
+        for part in (secrets, wrong_settings, clouds, sas_ends, sas_in_doctor, identities, failures, blocks, listings, database, conformance):
             part(azurite, mock)
     text = "\n".join(PRINTED)
     TAP.equal([word for word in ("secret-", KEY[:20], SIGNATURE, urllib.parse.unquote(SIGNATURE)) if word in text], [],

@@ -28,6 +28,7 @@
  *   1.5  the engine's verify_with(), avoid_disk() and is_in_memory();
  *        host->known_sha256(); t4_review.danger(), and a value format's functions
  *        from match() on
+ *   1.6  host->announce_end()
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -45,7 +46,7 @@ extern "C" {
 #endif
 
 #define T4_ABI_MAJOR 1
-#define T4_ABI_MINOR 5
+#define T4_ABI_MINOR 6
 #define T4_PLUGIN_MAGIC 0x54345047u /* "T4PG" */
 
 /* 0 = OK, negative = one of T4_E_*.  Treat an unknown one as INTERNAL: more may come. */
@@ -140,6 +141,12 @@ struct t4_host {
      * put() in this call, and had hashed it anyway.  Otherwise NULL.
      */
     const uint8_t *(*known_sha256)(const struct t4_call *, struct t4_slice body);
+    /*
+     * Since 1.6: tells t4 doctor when a credential ends that the plugin cannot renew, in
+     * milliseconds since 1970; 0 withdraws that.  `what` identifies it and begins the sentence,
+     * for example "The Azure SAS".  It is copied, up to 99 bytes, and must have no secret.
+     */
+    void (*announce_end)(const struct t4_host *, const char *what, int64_t end_ms);
 };
 
 #define T4_OPTION_STRING 1u

@@ -25,6 +25,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/env/ends.h"
 #include "base/env/env.h"
 #include "base/env/text.h"
 #include "base/env/thread.h"
@@ -212,6 +213,13 @@ host_known_sha256(const struct t4_call *call, struct t4_slice body)
                : NULL;
 }
 
+static void
+host_announce_end(const struct t4_host *host, const char *what, int64_t end_ms)
+{
+    (void)host;
+    ends_announce(what, end_ms > 0 ? end_ms / 1000 : END_NEVER);
+}
+
 static const struct t4_host host_services = {
     .size = sizeof(struct t4_host),
     .abi_major = T4_ABI_MAJOR,
@@ -228,6 +236,7 @@ static const struct t4_host host_services = {
     .read_text = host_read_text,
     .count_request = store_requests_count,
     .known_sha256 = host_known_sha256,
+    .announce_end = host_announce_end,
 };
 
 /* Gives back what the plugin did not, and says so: it is the plugin's mistake. */
