@@ -269,6 +269,22 @@ def exposure():
                       "a start beyond loopback with %d TLS flags advises %s" % (len(options), advice))
 
 
+def renewal():
+    write("p12-password", b"secret\n")
+    for words in (["--client=shop"], ["--client=locked-out"], ["--client=browser", "--p12-password-file=p12-password"]):
+        cert("--days=3", *words)
+    cert("--client=lasting", "--days=999")
+    revoke("locked-out")
+    issue("by-hand", "-days 3", subject="/O=group/CN=by-hand")
+    issue("stranger", "-days 3", ca=None)
+    TAP.ok("shop.pem expires soon" in cert("--client=second"), "issuing one client names the others that expire")
+    before = {name: read(name + ".pem") for name in ("shop", "second", "locked-out", "browser", "lasting", "by-hand", "stranger")}
+    said = cert()
+    TAP.equal([name for name, old in before.items() if read(name + ".pem") != old], ["shop", "second"],
+              "t4 cert renews all its clients, but revives, shortens and unprotects none")
+    TAP.equal(re.findall(r"([\w-]+).pem was not renewed", said), ["browser", "by-hand"], "it names those that it cannot renew")
+
+
 def cert_command():
     cert("--host=db.example, 10.1.2.3")
     TAP.equal(os.stat(path("server.key")).st_mode & 0o777, 0o600, "t4 cert keeps keys private")
@@ -285,6 +301,7 @@ def cert_command():
     names = openssl("x509 -in server.pem -noout -ext subjectAltName")
     TAP.ok(read("server.pem") != first and "DNS:db.example, IP Address:10.1.2.3" in names,
            "renewing it keeps its hosts", names)
+    renewal()
     for flag in ("--host=db:3379", "--host=10.1.2", "--client=ca", "--client=../x"):
         TAP.ok(t4("cert", "--dir=other", flag).returncode == 2 and not os.path.exists(path("other")),
                flag + " is refused before anything is written")

@@ -6,6 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cli/commands.h"
@@ -16,6 +17,9 @@
 #include "format/wire/failure.h"
 #include "server/run.h"
 #include "tools/cert/cert.h"
+
+#define DAY_S INT64_C(86400)
+#define SOON_S (14 * DAY_S)
 
 struct cert_flags {
     const char *dir, *hosts, *client, *password_file;
@@ -132,6 +136,55 @@ issue_server(const struct invocation *v, struct authority *a, bool new_ca,
     return status;
 }
 
+/* Renews another client of the folder, or says why not.  It never shortens a certificate. */
+static t4_status
+renew_client(const struct invocation *v, struct authority *a,
+             const struct issued_client *c, struct error *error)
+{
+    const struct cert_flags *f = v->flags;
+    const struct certificate_request r = {c->name, NULL, (int)f->days, NULL};
+    int64_t left = c->end - (int64_t)time(NULL);
+
+    if (strcmp(c->name, f->client) == 0 || left > f->days * DAY_S)
+        return T4_OK;
+    if (flag_given(v, "client")) {
+        if (left < SOON_S)
+            command_warn(v, "%s/%s.pem %s; to renew all clients, leave out --client",
+                         f->dir, c->name, left > 0 ? "expires soon" : "has expired");
+    } else if (!c->is_own) {
+        command_warn(v, "%s/%s.pem was not renewed, because another tool has made it",
+                     f->dir, c->name);
+    } else if (authority_check_bundle(a, &r, &(struct error){0}) != T4_OK) {
+        command_warn(v,
+                     "%s/%s.pem was not renewed, because its .p12 file has a password; "
+                     "renew it with --client=%s --p12-password-file=FILE",
+                     f->dir, c->name, shell_word(v, c->name));
+    } else {
+        return issue(v, a, &r, error);
+    }
+    return T4_OK;
+}
+
+static t4_status
+renew_clients(const struct invocation *v, struct authority *a, struct error *error)
+{
+    const struct cert_flags *f = v->flags;
+    int64_t left = authority_end(a) - (int64_t)time(NULL);
+    struct buffer all = {0};
+    t4_status status = authority_clients(a, &all, error);
+    const struct issued_client *list = (const void *)all.data;
+
+    for (size_t i = 0; i < all.len / sizeof *list && status == T4_OK; i++)
+        status = renew_client(v, a, &list[i], error);
+    buffer_free(&all);
+    if (left < (f->days - 1) * DAY_S)
+        command_warn(v,
+                     "the CA expires in %d days, and its certificates with it; make a "
+                     "new one in an empty folder",
+                     (int)(left / DAY_S));
+    return status;
+}
+
 static const char *
 file_path(const struct invocation *v, const char *name, const char *ending)
 {
@@ -191,6 +244,8 @@ cert(struct invocation *v)
         status = issue_server(v, authority, made, server, &error);
     if (status == T4_OK)
         status = issue(v, authority, &client, &error);
+    if (status == T4_OK)
+        status = renew_clients(v, authority, &error);
     authority_free(authority);
     if (status != T4_OK)
         return complain(v, &error, status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
@@ -219,9 +274,9 @@ const struct command cert_command = {
     .name = "cert",
     .what = "make certificates for a server and its clients",
     .usage = "[--dir=DIR] [--host=NAME[,NAME...]] [--client=NAME] [--days=N]",
-    .text = "Run it again to renew them, or with --client to add a client.  The CA "
-            "stays, and a\n"
-            "running server picks up the new files at the next connection.\n",
+    .text =
+        "Run it again to renew all of them, or with --client to add a client.  The CA\n"
+        "stays, and a running server picks up the new files at the next connection.\n",
     .flags = cert_flags,
     .flags_bytes = sizeof(struct cert_flags),
     .takes = GIVES_ADVICE,

@@ -7,6 +7,7 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <openssl/evp.h>
@@ -15,6 +16,7 @@
 #include <openssl/x509v3.h>
 
 #include "api/tls/files.h"
+#include "base/assert.h"
 #include "base/encode.h"
 #include "base/memory.h"
 
@@ -432,4 +434,106 @@ authority_issue(struct authority *a, const struct certificate_request *r,
     X509_free(c);
     EVP_PKEY_free(key);
     return status;
+}
+
+/* --- what it has issued -------------------------------------------------------------------- */
+
+struct inventory {
+    const struct authority *authority;
+    struct material revoked; /* the lists of all files */
+    struct buffer *clients;
+};
+
+static void
+read_revocations(void *arg, const char *file)
+{
+    struct inventory *all = arg;
+    const char *end = strrchr(file, '.');
+    struct material m = {0};
+    char path[PATH_BYTES];
+
+    if (end == NULL || (strcmp(end, ".pem") != 0 && strcmp(end, ".crl") != 0))
+        return;
+    format_path(all->authority, file, "", path);
+    material_read(&m, MATERIAL_CRL, (struct tls_file){"dir", path}, (struct tls_file){0},
+                  &(struct error){0});
+    while (sk_X509_CRL_num(m.crls) > 0)
+        CHECK(sk_X509_CRL_push(all->revoked.crls, sk_X509_CRL_pop(m.crls)) > 0);
+    material_free(&m);
+}
+
+/* A renewal would let a client back in that was locked out. */
+static bool
+is_valid_client(const struct inventory *all, X509 *c)
+{
+    for (int i = 0; i < sk_X509_CRL_num(all->revoked.crls); i++)
+        if (X509_CRL_get0_by_cert(sk_X509_CRL_value(all->revoked.crls, i), NULL, c) != 0)
+            return false;
+    return X509_verify(c, all->authority->key) == 1 && X509_check_ca(c) == 0 &&
+           (X509_get_extended_key_usage(c) & XKU_SSL_CLIENT) != 0;
+}
+
+static bool
+looks_like_ours(X509 *c, const char *name)
+{
+    unsigned char *user = certificate_common_name(c);
+    bool has_name = user != NULL && strcmp((const char *)user, name) == 0;
+
+    OPENSSL_free(user);
+    return has_name && X509_NAME_entry_count(X509_get_subject_name(c)) == 1 &&
+           X509_get_extended_key_usage(c) == XKU_SSL_CLIENT &&
+           X509_get_ext_by_NID(c, NID_subject_alt_name, -1) < 0;
+}
+
+static void
+read_client(void *arg, const char *file)
+{
+    struct inventory *all = arg;
+    const char *end = strrchr(file, '.');
+    struct issued_client client;
+    struct material m = {0};
+    char path[PATH_BYTES];
+
+    if (end == NULL || strcmp(end, ".pem") != 0)
+        return;
+    snprintf(client.name, sizeof client.name, "%.*s", (int)(end - file), file);
+    format_path(all->authority, file, "", path);
+    if (material_read(&m, MATERIAL_CERTIFICATE, (struct tls_file){"dir", path},
+                      (struct tls_file){0}, &(struct error){0}) == T4_OK &&
+        is_valid_client(all, sk_X509_value(m.certificates, 0))) {
+        client.end = certificate_end(sk_X509_value(m.certificates, 0));
+        client.is_own = m.key == NULL &&
+                        looks_like_ours(sk_X509_value(m.certificates, 0), client.name);
+        buffer_append(all->clients, &client, sizeof client);
+    }
+    material_free(&m);
+}
+
+static int
+by_client_name(const void *a, const void *b)
+{
+    return strcmp(((const struct issued_client *)a)->name,
+                  ((const struct issued_client *)b)->name);
+}
+
+t4_status
+authority_clients(const struct authority *a, struct buffer *out, struct error *error)
+{
+    struct inventory all = {a, {.crls = sk_X509_CRL_new_null()}, out};
+    t4_status status = a->env->list(a->env->state, a->dir, read_revocations, &all, error);
+
+    if (status == T4_OK)
+        status = a->env->list(a->env->state, a->dir, read_client, &all, error);
+    if (out->len > 0)
+        qsort(out->data, out->len / sizeof(struct issued_client),
+              sizeof(struct issued_client), by_client_name);
+    material_free(&all.revoked);
+    tls_reason(); /* clears OpenSSL's errors */
+    return status;
+}
+
+int64_t
+authority_end(const struct authority *a)
+{
+    return certificate_end(a->certificate);
 }

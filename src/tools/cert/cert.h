@@ -44,4 +44,17 @@ t4_status authority_issue(struct authority *a, const struct certificate_request 
 /* Appends the hosts of an existing certificate, comma-separated.  Nothing if it has none. */
 void authority_hosts(const struct authority *a, const char *name, struct buffer *out);
 
+/* A client certificate in the folder, which this CA has issued and no list there revokes. */
+struct issued_client {
+    char name[256]; /* of its file, without .pem */
+    int64_t end;    /* in seconds since 1970 */
+    bool
+        is_own; /* it looks like one of authority_issue(), so a renewal would lose nothing */
+};
+
+/* Appends a struct issued_client for each, sorted by name. */
+t4_status authority_clients(const struct authority *a, struct buffer *out,
+                            struct error *error);
+int64_t authority_end(const struct authority *a);
+
 #endif
