@@ -18,6 +18,7 @@
 #include "cli/endpoints.h"
 #include "cli/help.h"
 #include "cli/output.h"
+#include "cli/own_certificate.h"
 #include "cli/target.h"
 #include "cli/words.h"
 #include "doctor/doctor.h"
@@ -349,7 +350,7 @@ judge_visits(const struct visits *all, int64_t took_ms)
     if (first == NULL)
         return explain_no_diagnosis(all);
     r = doctor_compare(answers, all->n, took_ms);
-    status = show_diagnosis(all->v, first, r, &verdict);
+    status = show_diagnosis(all->v, first, with_own_certificate(all->v, r), &verdict);
     client_free_answer(r);
     return status;
 }
