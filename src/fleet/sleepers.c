@@ -14,17 +14,20 @@
 #include "base/hints.h"
 #include "base/memory.h"
 #include "data/branch/branch.h"
-#include "data/scrub/scrub.h"
+#include "data/scrub/overdue.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "format/servers.h"
+#include "format/unreadable.h"
 #include "node/standby.h"
 #include "plugin/object/guest.h"
 #include "plugin/object/place.h"
 
 #define ROUND_NS (24 * HOUR)
 #define BRIEF_TIMEOUT_NS (3 * SECOND)
-#define FAILURES_MAX 3u /* in a row; the next round tries again */
+#define FAILURES_MAX 3u /* in a row; it is visited again after RETRY_NS */
+#define RETRY_NS (10 * MINUTE)
+#define DUTY_NS (30 * SECOND)
 #define SUSPECTS_MAX 1000u
 
 struct suspect {
@@ -55,11 +58,18 @@ struct sleepers {
     struct visit of_round, of_suspect; /* [thread] */
     struct buffer queue;               /* [thread] the names that the round still lacks */
     uint64_t round_ns;                 /* [thread] when the next begins */
+    bool is_in_round;                  /* [thread] */
+    struct buffer failed;              /* [thread] the names to visit again */
+    uint64_t retry_ns, failing_ns;     /* [thread] when; since when there are any */
+    struct object_store *store;        /* a view for `duty`, from start to stop */
+    struct scrub_duty duty;            /* [thread] */
+    uint64_t duty_ns;                  /* [thread] when to note it again */
 
-    struct mutex lock;       /* a leaf */
-    struct suspect *suspect; /* [lock] */
-    size_t n;                /* [lock] */
-    bool is_stopping;        /* [lock] */
+    struct mutex lock;          /* a leaf */
+    struct suspect *suspect;    /* [lock] */
+    size_t n;                   /* [lock] */
+    bool is_stopping;           /* [lock] */
+    struct scrub_delays delays; /* [lock] */
 };
 
 static uint64_t
@@ -442,6 +452,7 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
     struct fleet *f = s->fleet;
     t4_status status = view->loss.level != LOSS_NONE ? confirm_name(s, v) : T4_E_NOTFOUND;
     enum fleet_state state = state_of(s, v->name);
+    bool is_unreadable = store_loss_is_unreadable(&view->loss);
 
     if (status == T4_E_NOTFOUND)
         acquit(s, v->name);
@@ -452,10 +463,11 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
     if (!note(s, v->name, v->id, &view->loss))
         return;
     LOG_ERROR("the object store has lost data of a sleeping database", "name", v->name,
-              "reason", view->loss.what, "hint", "if this lasts, " RECOVER_HINT, NULL);
+              "reason", view->loss.what, "hint",
+              is_unreadable ? UNREADABLE_HINT : "if this lasts, " RECOVER_HINT, NULL);
     /* Only its node can put back what the directory still has. */
-    if (!view->lacks_record && state == FLEET_ASLEEP && !node_is_standby(s->own) &&
-        cache_has(f, v->id))
+    if (!view->lacks_record && !is_unreadable && state == FLEET_ASLEEP &&
+        !node_is_standby(s->own) && cache_has(f, v->id))
         table_wake(f, v->name);
 }
 
@@ -469,17 +481,37 @@ enqueue(struct sleepers *s, const char *parent, const char *word)
         buffer_append(&s->queue, name, sizeof name);
 }
 
+/* A branch is found through its parents, so the retry begins at the top. */
+static void
+visit_again(struct sleepers *s, const struct visit *v)
+{
+    char name[FLEET_NAME_BYTES] = "";
+
+    if (v != &s->of_round)
+        return;
+    if (s->fleet->catalog != NULL)
+        memcpy(name, v->name, strcspn(v->name, "/"));
+    else
+        snprintf(name, sizeof name, "%s", own_name(s));
+    for (size_t at = 0; at < s->failed.len; at += sizeof name)
+        if (strcmp((const char *)s->failed.data + at, name) == 0)
+            return;
+    buffer_append(&s->failed, name, sizeof name);
+}
+
 static void
 begin(struct sleepers *s, struct visit *v)
 {
-    t4_status status = arrive(s, v);
+    t4_status status = arrive(s, v), listed = T4_OK;
     struct registry r = {0};
 
-    if (status == T4_OK && v == &s->of_round && read_registry(v, &r) == T4_OK)
+    if (status == T4_OK && v == &s->of_round && (listed = read_registry(v, &r)) == T4_OK)
         for (size_t i = 0; i < r.n; i++)
             if (r.line[i].name[0] != '\0')
                 enqueue(s, v->name, r.line[i].name);
     registry_free(&r);
+    if (listed != T4_OK && listed != T4_E_CORRUPT) /* a scrub reports a lost one */
+        visit_again(s, v);
     if (status == T4_OK && !v->is_removed && state_of(s, v->name) != FLEET_AWAKE) {
         v->scrub = new_scrub(s, v, false);
         return;
@@ -490,8 +522,10 @@ begin(struct sleepers *s, struct visit *v)
             &(struct scrub_view){.loss = {LOSS_OF_RECOVERY, "its folder is missing"}});
     else if (status == T4_OK || status == T4_E_NOTFOUND)
         acquit(s, v->name);
-    else if (status != T4_E_CANCELLED)
+    else if (status != T4_E_CANCELLED) {
         metric_add(node_metrics(s->own), METRIC_SCRUB_FAILURES, 1);
+        visit_again(s, v);
+    }
     leave(s, v);
 }
 
@@ -512,6 +546,8 @@ proceed(struct sleepers *s, struct visit *v)
     view.is_idle |= view.loss.level == LOSS_OF_RECOVERY; /* that cannot wait for a pass */
     if (view.is_idle)
         conclude(s, v, &view);
+    if (v->failures == FAILURES_MAX)
+        visit_again(s, v);
     if (view.is_idle || v->failures == FAILURES_MAX)
         leave(s, v);
     return v->due_ns;
@@ -547,6 +583,15 @@ enqueue_tenant(void *sleepers, const char *name)
         enqueue(sleepers, "", name);
 }
 
+/* Only a standby fills *copy. */
+static bool
+scrubs(const struct sleepers *s, struct standby_report *copy)
+{
+    return node_standby_look(s->own, copy)
+               ? node_options_of(s->own)->standby->is_copier && copy->is_complete
+               : node_leads(s->own);
+}
+
 /* A standby learns of a database before it has the data, so a round waits for the copier. */
 static bool
 may_visit(const struct sleepers *s, uint64_t now)
@@ -554,10 +599,33 @@ may_visit(const struct sleepers *s, uint64_t now)
     uint64_t began_ns = s->round_ns - period(s, ROUND_NS);
     struct standby_report copy;
 
-    if (!node_standby_look(s->own, &copy))
-        return node_leads(s->own);
-    return node_options_of(s->own)->standby->is_copier && copy.is_complete &&
-           (s->queue.len == 0 || copy.lag_ms < (now - began_ns) / MILLISECOND);
+    return scrubs(s, &copy) && (!node_is_standby(s->own) || s->queue.len == 0 ||
+                                copy.lag_ms < (now - began_ns) / MILLISECOND);
+}
+
+/* The end of a round, or of a retry of its failures. */
+static void
+end_round(struct sleepers *s, uint64_t now)
+{
+    struct env *env = s->fleet->env;
+    uint64_t grace_ns = scrub_grace_ns(s->fleet->options.node.scrub.interval_ns);
+    size_t n = s->failed.len / FLEET_NAME_BYTES;
+
+    s->is_in_round = false;
+    s->retry_ns = n > 0 ? now + period(s, RETRY_NS) : UINT64_MAX;
+    if (n == 0 || s->failing_ns == 0)
+        s->failing_ns = n == 0 ? 0 : now;
+    if (n == 0)
+        s->duty.now.round_ms = env->wall_ns(env->state) / MILLISECOND;
+    else if (now - s->failing_ns < grace_ns)
+        n = 0;
+    else
+        LOG_WARN("cannot scrub some sleeping databases or branches; trying again",
+                 "first",
+                 s->failed.data[0] != '\0' ? (const char *)s->failed.data : "main", NULL);
+    mutex_lock(&s->lock);
+    s->delays.n_failing = n;
+    mutex_unlock(&s->lock);
 }
 
 /* The order is random, so a leader that often restarts neglects no database. */
@@ -570,11 +638,20 @@ begin_next(struct sleepers *s, uint64_t now)
 
     if (f->options.node.scrub.interval_ns == 0)
         return UINT64_MAX;
-    if (s->queue.len == 0 && now < s->round_ns)
-        return s->round_ns;
+    if (s->queue.len == 0 && s->is_in_round)
+        end_round(s, now);
+    if (s->queue.len == 0 && now < least(s->round_ns, s->retry_ns))
+        return least(s->round_ns, s->retry_ns);
     if (!may_visit(s, now))
         return now + period(s, SCRUB_DELAY_NS);
+    s->is_in_round = true;
+    if (s->queue.len == 0 && now < s->round_ns) {
+        buffer_append_slice(&s->queue, buffer_slice(&s->failed));
+        buffer_free(&s->failed);
+        return now;
+    }
     if (s->queue.len == 0) {
+        buffer_free(&s->failed);
         s->round_ns = now + period(s, ROUND_NS);
         if (f->catalog != NULL)
             endpoints_list(f, enqueue_tenant, s);
@@ -594,6 +671,58 @@ begin_next(struct sleepers *s, uint64_t now)
     return now;
 }
 
+/* Far sooner than the scrub itself, which a series of short terms never reaches. */
+static uint64_t
+duty_period(const struct sleepers *s)
+{
+    return least(DUTY_NS,
+                 scrub_patience_ns(s->fleet->options.node.scrub.interval_ns) / 64);
+}
+
+/* Returns when to call it again. */
+static uint64_t
+note_duty(struct sleepers *s, uint64_t now)
+{
+    const struct node_options *o = &s->fleet->options.node;
+    uint64_t interval = o->scrub.interval_ns;
+    uint64_t finished_ms =
+        1000 * (uint64_t)metric_get(node_metrics(s->own), METRIC_SCRUB_FINISHED);
+    struct scrub_duty *d = &s->duty;
+    bool is_on_duty;
+
+    if (interval == 0 || now < s->duty_ns)
+        return interval == 0 ? UINT64_MAX : s->duty_ns;
+    if ((is_on_duty = scrubs(s, &(struct standby_report){0})))
+        scrub_duty_note(d,
+                        &(struct scrub_options){.env = o->env,
+                                                .store = s->store,
+                                                .timeout_ns = o->lead.timeout_ns,
+                                                .set = o->scrub},
+                        node_store_loss(s->own, NULL) != LOSS_OF_RECOVERY);
+    else
+        *d = (struct scrub_duty){0};
+    if (finished_ms > d->finished_ms)
+        d->finished_ms = finished_ms;
+    mutex_lock(&s->lock);
+    s->delays.pass_ms = scrub_duty_overdue_ms(d, interval, d->finished_ms);
+    s->delays.round_ms = scrub_duty_overdue_ms(d, interval, d->now.round_ms);
+    if (!is_on_duty)
+        s->delays.n_failing = s->failing_ns = 0;
+    mutex_unlock(&s->lock);
+    return s->duty_ns = now + duty_period(s);
+}
+
+struct scrub_delays
+fleet_scrub_delays(struct fleet *f)
+{
+    struct scrub_delays d;
+
+    mutex_lock(&f->sleepers->lock);
+    d = f->sleepers->delays;
+    mutex_unlock(&f->sleepers->lock);
+    return d;
+}
+
 static uint64_t
 turn(void *sleepers)
 {
@@ -603,6 +732,7 @@ turn(void *sleepers)
     at = s->of_round.scrub != NULL ? proceed(s, &s->of_round) : begin_next(s, now);
     at = least(at, s->of_suspect.scrub != NULL ? proceed(s, &s->of_suspect)
                                                : begin_suspect(s, now));
+    at = least(at, note_duty(s, now));
     now = env_now_ns(s->fleet->env);
     return at == UINT64_MAX ? UNTIL_WOKEN : at > now ? at - now : 0;
 }
@@ -630,16 +760,21 @@ sleepers_new(struct fleet *f)
 void
 sleepers_start(struct sleepers *s)
 {
+    struct object_store *store = s->fleet->options.node.store;
     bool has_suspects;
 
-    if (s->fleet->options.node.store == NULL)
+    if (store == NULL)
         return;
+    s->store = object_view(store, object_folder(store));
+    object_cancel_alone(s->store);
+    s->retry_ns = UINT64_MAX;
+    s->duty_ns = env_now_ns(s->fleet->env) + duty_period(s);
     s->round_ns = env_now_ns(s->fleet->env) + period(s, SCRUB_DELAY_NS);
     lazy_start(&s->thread, "t4-scrub", turn, s);
     mutex_lock(&s->lock);
     has_suspects = s->n > 0;
     mutex_unlock(&s->lock);
-    timer_set(&s->delay, has_suspects ? MILLISECOND : period(s, SCRUB_DELAY_NS));
+    timer_set(&s->delay, has_suspects ? MILLISECOND : duty_period(s));
 }
 
 void
@@ -647,6 +782,8 @@ sleepers_stop(struct sleepers *s)
 {
     mutex_lock(&s->lock);
     s->is_stopping = true;
+    if (s->store != NULL)
+        object_cancel(s->store);
     if (s->of_round.store != NULL)
         object_cancel(s->of_round.store);
     if (s->of_suspect.store != NULL)
@@ -655,6 +792,8 @@ sleepers_stop(struct sleepers *s)
     lazy_stop(&s->thread);
     leave(s, &s->of_round);
     leave(s, &s->of_suspect);
+    object_close(s->store);
+    s->store = NULL;
 }
 
 void
@@ -664,6 +803,7 @@ sleepers_free(struct sleepers *s)
     lazy_destroy(&s->thread);
     mutex_destroy(&s->lock);
     buffer_free(&s->queue);
+    buffer_free(&s->failed);
     mem_free(s->suspect);
     mem_free(s);
 }

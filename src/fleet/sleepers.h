@@ -30,6 +30,14 @@ void sleepers_take(struct sleepers *s, const char *name, uint64_t id,
  */
 t4_status sleepers_check(struct sleepers *s, const char *name, uint64_t id);
 
+/* All zeros while nothing is late, and on the servers that do not scrub. */
+struct scrub_delays {
+    uint64_t pass_ms;  /* without a finished pass over the server's own database */
+    uint64_t round_ms; /* without a round that has reached all sleepers */
+    size_t n_failing;  /* databases in which the visit to a sleeper keeps failing */
+};
+struct scrub_delays fleet_scrub_delays(struct fleet *f);
+
 /* Calls fn for each database that has lost objects, asleep or awake, without a lock. */
 typedef void fleet_loss_fn(void *arg, const char *name, const struct store_loss *loss);
 void fleet_list_losses(struct fleet *f, fleet_loss_fn *fn, void *arg);

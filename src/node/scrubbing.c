@@ -1,11 +1,13 @@
 /*
- * scrubbing.c - see scrubbing_int.h.
+ * scrubbing.c - see scrubbing.h and scrubbing_int.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "node/scrubbing.h"
+
 #include "base/memory.h"
 #include "data/scrub/scrub.h"
-#include "node/scrubbing_int.h"
+#include "node/node_int.h"
 #include "node/standby.h"
 
 static bool
@@ -53,6 +55,7 @@ turn(void *scrubbing)
     if (!is_scrubber(c) || (wishes & SCRUB_ANEW)) {
         scrub_free(s->scrub);
         s->scrub = NULL;
+        s->is_stuck = false;
     }
     /* A leader may pause without a new term, and the built-in store begins empty. */
     if (!is_scrubber(c) || s->end_slot == 0 || leadership_store_is_lost(c->leadership)) {
@@ -68,6 +71,7 @@ turn(void *scrubbing)
     if (wishes != 0)
         scrub_hurry(s->scrub, (wishes & SCRUB_PASS) != 0);
     ns = scrub_step(s->scrub, &view);
+    s->is_stuck = view.is_stuck;
     if (view.is_certain || view.status != T4_OK)
         s->is_confirming = false;
     metric_add(&c->metrics, METRIC_SCRUB_BYTES, (int64_t)view.bytes);
@@ -76,6 +80,12 @@ turn(void *scrubbing)
     if (is_scrubber(c) && (view.is_certain || view.loss.level == LOSS_OF_RECOVERY))
         store_loss_set(c, &view.loss);
     return ns;
+}
+
+bool
+node_scrub_is_stuck(struct node *n)
+{
+    return n->lead.scrubbing.is_stuck && is_scrubber(&n->core);
 }
 
 static void

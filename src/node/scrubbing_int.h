@@ -21,6 +21,7 @@ struct scrubbing {
     _Atomic uint64_t end_slot;
     _Atomic unsigned wishes;
     _Atomic bool is_confirming; /* a known loss of history, before it asks for a repair */
+    _Atomic bool is_stuck;      /* as in struct scrub_view */
     struct scrub *scrub;        /* [thread] */
 };
 

@@ -7,6 +7,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "format/unreadable.h"
 #include "node/core_int.h"
 
 #define FILE_NAME "store-loss"
@@ -34,12 +35,16 @@ store_loss_free(struct core *c)
 static void
 log_change(const struct store_loss *loss)
 {
+    bool is_unreadable = store_loss_is_unreadable(loss);
+
     if (loss->level == LOSS_OF_RECOVERY)
         LOG_ERROR("the object store has lost data that a recovery needs", "reason",
-                  loss->what, "hint", "if this lasts, " RECOVER_HINT, NULL);
+                  loss->what, "hint",
+                  is_unreadable ? UNREADABLE_HINT : "if this lasts, " RECOVER_HINT, NULL);
     else if (loss->level == LOSS_OF_HISTORY)
         LOG_WARN("the object store has lost data that the past or a branch needs",
-                 "reason", loss->what, "hint", "if this lasts, run t4 verify", NULL);
+                 "reason", loss->what, "hint",
+                 is_unreadable ? UNREADABLE_HINT : "if this lasts, run t4 verify", NULL);
     else
         LOG_INFO("the object store is complete again", NULL);
 }

@@ -89,6 +89,13 @@ lists_any(struct inventory *v, struct objectlog *log, const char *prefix)
     return is_listed;
 }
 
+/* Outages, timeouts and throttling have other statuses, and may last for one key alone. */
+static bool
+is_refusal(t4_status status)
+{
+    return status == T4_E_DENIED || status == T4_E_INVALID;
+}
+
 /* A store may miss an object for minutes, so a listing must agree (I8). */
 static bool
 fetch(struct inventory *v, struct objectlog *log, const struct store_damage *d,
@@ -96,6 +103,17 @@ fetch(struct inventory *v, struct objectlog *log, const struct store_damage *d,
 {
     t4_status status = goes_on(v) ? get(v, log, d->key, limit) : T4_E_CANCELLED;
 
+    /* Bad credentials would hit the manifest too, and have not just been renewed. */
+    if (is_refusal(status) && strcmp(d->key, MANIFEST_KEY) != 0) {
+        if (get(v, v->log, MANIFEST_KEY, OBJECT_TEXT_MAX) != T4_OK)
+            return judge(v, d, status);
+        if (is_refusal(status = get(v, log, d->key, limit))) {
+            require(v, d, false);
+            v->fault[v->n_faults - 1].is_unreadable = true;
+            v->refusal = v->error;
+            return false;
+        }
+    }
     if (status == T4_E_NOTFOUND && lists_any(v, log, d->key))
         status = error_set(&v->error, T4_E_UNAVAILABLE,
                            "the store lists %s, but does not return it", d->key);

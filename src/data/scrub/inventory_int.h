@@ -23,6 +23,7 @@ struct fault {
     struct store_damage damage;
     char suspect[SCRUB_KEY_BYTES]; /* reading this object shows the fault again */
     unsigned strikes;              /* checks in a row that have found it */
+    bool is_unreadable;            /* the store refuses it, so it may well be intact */
 };
 
 struct inventory {
@@ -39,6 +40,7 @@ struct inventory {
 
     struct fault fault[SCRUB_SUSPECTS_MAX]; /* later ones are dropped */
     uint32_t n_faults;
+    struct error refusal; /* of the last unreadable object */
     uint64_t requests, bytes;
     struct buffer object;
     /* After a request has failed, no more are made, and the faults mean nothing. */
@@ -55,5 +57,8 @@ void inventory_free(struct inventory *v); /* accepts NULL */
 struct objectlog *scrub_open_folder(const struct scrub_options *options,
                                     struct branch_folder folder);
 void scrub_close_folder(struct objectlog *log);
+/* One try.  NOTFOUND: there is no manifest, so nothing was written. */
+t4_status scrub_put(struct object_store *store, const char *key, struct t4_slice body,
+                    uint64_t timeout_ns);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/scrub/inventory_int.h"
+#include "format/unreadable.h"
 #include "plugin/object/guest.h"
 
 #define STRIKES 3u
@@ -18,7 +19,8 @@
 /* The checks of what a recovery needs, or those of everything. */
 struct series {
     uint64_t due_ns;
-    uint64_t pause_ns; /* during a loss; it doubles */
+    uint64_t pause_ns;   /* during a loss; it doubles */
+    uint64_t failing_ns; /* since when; 0: the last one succeeded */
 };
 
 struct scrub {
@@ -32,6 +34,7 @@ struct scrub {
 
     struct inventory *pass; /* while one is under way */
     size_t next;
+    uint64_t pass_ns, pass_failing_ns; /* when it began; as in struct series */
     uint64_t finished_ms, bytes;
     char after[SCRUB_KEY_BYTES];
 };
@@ -138,16 +141,18 @@ load(struct scrub *s, struct error *error)
     return status;
 }
 
-static void
-put(struct object_store *store, const char *key, struct t4_slice body,
-    uint64_t timeout_ns)
+t4_status
+scrub_put(struct object_store *store, const char *key, struct t4_slice body,
+          uint64_t timeout_ns)
 {
     struct t4_put request = {.size = sizeof request, .key = slice_str(key), .body = body};
-
     /* Leave nothing in the prefix of a database that has been deleted meanwhile. */
-    if (object_head(store, slice_str(MANIFEST_KEY), OBJECT_ONCE(timeout_ns), NULL,
-                    NULL) == T4_OK)
-        object_put(store, &request, OBJECT_ONCE(timeout_ns), NULL, NULL);
+    t4_status status =
+        object_head(store, slice_str(MANIFEST_KEY), OBJECT_ONCE(timeout_ns), NULL, NULL);
+
+    return status == T4_OK
+               ? object_put(store, &request, OBJECT_ONCE(timeout_ns), NULL, NULL)
+               : status;
 }
 
 /* A write that fails only makes the next leader repeat some reads. */
@@ -166,7 +171,7 @@ save(struct scrub *s)
          at += SCRUB_KEY_BYTES)
         memcpy(r.suspect[r.n++], s->suspects.data + at, SCRUB_KEY_BYTES);
     scrub_record_encode(&text, &r);
-    put(s->options.store, SCRUB_KEY, buffer_slice(&text), s->options.timeout_ns);
+    scrub_put(s->options.store, SCRUB_KEY, buffer_slice(&text), s->options.timeout_ns);
     buffer_free(&text);
     s->must_save = false;
     s->saved_ns = env_now_ns(s->options.env);
@@ -191,7 +196,7 @@ repair(struct scrub *s, const struct store_damage *d)
     struct object_store *root = object_view(o->store, (struct branch_folder){0, 0});
 
     if (strcmp(d->key, SEAL_NAMES_KEY) == 0)
-        put(root, d->key, slice_str(""), o->timeout_ns);
+        scrub_put(root, d->key, slice_str(""), o->timeout_ns);
     else if (o->repair != NULL)
         o->repair(o->arg, d);
     object_close(root);
@@ -203,7 +208,13 @@ take_faults(struct scrub *s, struct inventory *v, bool is_needed, struct buffer 
 {
     size_t n;
     const struct fault *old = faults_of(s, &n);
+    bool is_refused = false;
 
+    /* Whatever made one unreadable has probably hit more than we track. */
+    for (size_t i = 0; i < n; i++)
+        s->wants_pass |= old[i].is_unreadable && old[i].strikes >= STRIKES &&
+                         old[i].damage.is_needed == is_needed &&
+                         find_fault(v->fault, v->n_faults, old[i].damage.key) == NULL;
     for (struct fault *f = v->fault; f < v->fault + v->n_faults; f++) {
         const struct fault *before = find_fault(old, n, f->damage.key);
 
@@ -212,9 +223,14 @@ take_faults(struct scrub *s, struct inventory *v, bool is_needed, struct buffer 
         f->strikes = before != NULL ? before->strikes + 1 : 1;
         s->must_save |= f->strikes == STRIKES;
         buffer_append(out, f, sizeof *f);
-        if (f->strikes >= STRIKES && s->options.end_slot != NULL)
+        is_refused |= f->is_unreadable && f->strikes == STRIKES;
+        /* A repair could only give up history that a restore from the archive would keep. */
+        if (f->strikes >= STRIKES && s->options.end_slot != NULL && !f->is_unreadable)
             repair(s, &f->damage);
     }
+    if (is_refused)
+        LOG_WARN("the object store refuses to return some objects", "reason",
+                 v->refusal.message, "hint", v->refusal.hint, NULL);
 }
 
 /*
@@ -380,14 +396,17 @@ static t4_status
 work(struct scrub *s, uint64_t now)
 {
     struct inventory *v = s->pass;
+    uint64_t *failing_ns = &s->pass_failing_ns;
     t4_status status;
 
     if (needed_at(s) <= now) {
+        failing_ns = &s->needed.failing_ns;
         v = check(s, &s->needed);
         /* At a low rate, checks must leave room for the pass. */
         if (v->status == T4_OK && s->faults.len == 0 && s->needed.due_ns != UINT64_MAX)
             s->needed.due_ns += s->rest_until_ns - now;
     } else if (all_at(s) <= now) {
+        failing_ns = &s->all.failing_ns;
         v = check(s, &s->all);
     } else if (within_rate(s, pass_at(s, now)) > now) {
         return T4_OK;
@@ -395,10 +414,13 @@ work(struct scrub *s, uint64_t now)
         read_next(s, v);
     } else if ((v = check(s, &s->all))->status == T4_OK) {
         s->pass = v;
+        s->pass_ns = now;
         s->next = 0;
         s->wants_pass = false;
     }
     status = v->status;
+    if (status == T4_OK || *failing_ns == 0)
+        *failing_ns = status == T4_OK ? 0 : now;
     s->retry_pause_ns =
         status == T4_OK ? 0 : least(2 * s->retry_pause_ns + CONFIRM_NS, MINUTE);
     s->retry_ns = env_now_ns(s->options.env) + s->retry_pause_ns;
@@ -412,10 +434,23 @@ work(struct scrub *s, uint64_t now)
     return status;
 }
 
+static bool
+is_stuck(const struct scrub *s, uint64_t now)
+{
+    const uint64_t since[] = {s->needed.failing_ns, s->all.failing_ns,
+                              pass_at(s, now) == 0 ? s->pass_failing_ns : 0};
+    uint64_t interval = s->options.set.interval_ns;
+
+    for (size_t i = 0; i < sizeof since / sizeof *since; i++)
+        if (since[i] != 0 && now - since[i] > scrub_grace_ns(interval))
+            return true;
+    return s->pass != NULL && now - s->pass_ns > scrub_patience_ns(interval);
+}
+
 static void
 describe(const struct scrub *s, struct scrub_view *out)
 {
-    const struct store_damage *first = NULL;
+    const struct fault *first = NULL;
     size_t n, lost = 0;
     const struct fault *f = faults_of(s, &n);
     char more[48] = "";
@@ -428,7 +463,7 @@ describe(const struct scrub *s, struct scrub_view *out)
         if (f[i].strikes < STRIKES)
             continue;
         if (lost++ == 0) /* needed ones come first */
-            first = &f[i].damage;
+            first = &f[i];
         out->lacks_record |= f[i].damage.kind == DAMAGED_RECORD;
     }
     out->is_idle = out->is_certain && lost == n && s->needed.due_ns != 0 &&
@@ -437,10 +472,13 @@ describe(const struct scrub *s, struct scrub_view *out)
         return;
     if (lost > 1)
         snprintf(more, sizeof more, " (and at least %zu more)", lost - 1);
-    out->loss.level = first->is_needed ? LOSS_OF_RECOVERY : LOSS_OF_HISTORY;
-    snprintf(out->loss.what, sizeof out->loss.what, "%s%s is %s%s", first->key,
-             first->key[strlen(first->key) - 1] == '-' ? "*" : "",
-             first->is_missing ? "missing" : "damaged", more);
+    out->loss.level = first->damage.is_needed ? LOSS_OF_RECOVERY : LOSS_OF_HISTORY;
+    snprintf(out->loss.what, sizeof out->loss.what, "%s%s is %s%s", first->damage.key,
+             first->damage.key[strlen(first->damage.key) - 1] == '-' ? "*" : "",
+             first->is_unreadable       ? UNREADABLE
+             : first->damage.is_missing ? "missing"
+                                        : "damaged",
+             more);
 }
 
 uint64_t
@@ -460,6 +498,7 @@ scrub_step(struct scrub *s, struct scrub_view *out)
     out->finished_ms = s->finished_ms;
     out->bytes = s->bytes;
     now = env_now_ns(s->options.env);
+    out->is_stuck = is_stuck(s, now);
     at = least(least(needed_at(s), all_at(s)), within_rate(s, pass_at(s, now)));
     if (at < s->retry_ns)
         at = s->retry_ns;

@@ -18,6 +18,20 @@
 /* A start and a short wake have enough requests to make. */
 #define SCRUB_DELAY_NS (5 * MINUTE)
 
+/* How late a pass may be.  Tests set intervals in which no pass could succeed. */
+static inline uint64_t
+scrub_patience_ns(uint64_t interval_ns)
+{
+    return interval_ns > 10 * SECOND ? interval_ns : 10 * SECOND;
+}
+
+/* How long the scrub may keep failing. */
+static inline uint64_t
+scrub_grace_ns(uint64_t interval_ns)
+{
+    return scrub_patience_ns(interval_ns < HOUR ? interval_ns : HOUR);
+}
+
 struct scrub;
 
 struct scrub_options {
@@ -37,7 +51,7 @@ struct scrub_options {
     _Atomic uint64_t *end_slot; /* or NULL; the chain has all slots below this one */
     /* Only for a leader, which checks its lock and its manifest itself. */
     struct newest_manifest *newest;
-    /* Called for each lost object, whenever a check finds it still lost. */
+    /* Called for each missing or damaged object, whenever a check finds it still lost. */
     void (*repair)(void *arg, const struct store_damage *damage);
     void *arg;
 };
@@ -47,6 +61,7 @@ struct scrub_view {
     bool is_certain;   /* the store has answered, and no finding awaits confirmation */
     bool is_idle;      /* certain, and no pass is under way */
     bool lacks_record; /* a DAMAGED_RECORD is among the losses */
+    bool is_stuck;     /* some work keeps failing, or the pass takes too long */
     uint64_t finished_ms, bytes; /* bytes: read by the last step */
     t4_status status;            /* of the last step */
 };
