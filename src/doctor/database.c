@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "doctor/doctor_int.h"
+#include "format/unreadable.h"
 #include "node/cluster.h"
 #include "node/fitness.h"
 #include "node/standby.h"
@@ -87,6 +88,17 @@ examine_space(struct exam *e)
     }
 }
 
+/* Such an object may be intact, and t4 recover could not read it either. */
+static void
+advise_on_unreadable(struct exam *e, json_t *f)
+{
+    if (f == NULL || service_limits(e->service)->is_guest ||
+        !store_loss_is_unreadable(&e->status.loss))
+        return;
+    member_set_text(f, "advice", "As the store still has the data, " UNREADABLE_HINT ".");
+    finding_store_command(e, f, "verify --deep");
+}
+
 static void
 examine_store(struct exam *e, bool uses_store)
 {
@@ -97,6 +109,7 @@ examine_store(struct exam *e, bool uses_store)
         f = finding_add(
             e, FOUND_HISTORY_LOST, s->loss.what,
             "The object store has lost data that the past or a branch needs.");
+        advise_on_unreadable(e, f);
         finding_store_command(e, f, "verify");
     }
     if (s->n_damaged_guests > 0) {
@@ -107,6 +120,7 @@ examine_store(struct exam *e, bool uses_store)
     if (s->loss.level == LOSS_OF_RECOVERY) {
         f = finding_add(e, FOUND_STORE_LOST, s->loss.what,
                         "No server could start from the object store.");
+        advise_on_unreadable(e, f);
         finding_command(f, "t4 recover");
     } else if (uses_store && s->leadership.degraded) {
         f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,

@@ -63,6 +63,7 @@ json_t *doctor_string(struct t4_slice text);
 void examine_database(struct exam *e);
 void examine_host(struct exam *e, const struct doctor_options *o,
                   struct t4_slice metrics);
+void examine_background(struct exam *e, struct fleet *fleet);
 /* Each check lists the worst `limit` databases. */
 void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
 

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/shortage.h"
+#include "format/unreadable.h"
 #include "node/cluster.h"
 #include "node/node_int.h"
 #include "node/standby.h"
@@ -130,7 +131,8 @@ look_at_losses(struct node *n, struct node_health *h)
     store_loss_look(&n->core, &loss);
     if (loss.level != LOSS_NONE)
         snprintf(h->why, sizeof h->why, "object store: %s, so %s", loss.what,
-                 loss.level == LOSS_OF_RECOVERY
+                 store_loss_is_unreadable(&loss) ? UNREADABLE_HINT
+                 : loss.level == LOSS_OF_RECOVERY
                      ? STORE_LOSS_ADVICE
                      : "history or a branch is incomplete; run t4 verify");
     else if (guests > 0) /* anybody may read this, so it has no names */
