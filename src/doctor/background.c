@@ -1,0 +1,71 @@
+/*
+ * background.c - the checks of work that nobody waits for, and that must have succeeded lately.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "doctor/doctor_int.h"
+#include "fleet/sleepers.h"
+#include "node/scrubbing.h"
+
+#define HOUR_MS UINT64_C(3600000)
+
+static void
+count_stuck(void *count, const struct fleet_view *v)
+{
+    *(size_t *)count +=
+        v->service != NULL && node_scrub_is_stuck(service_node(v->service));
+}
+
+static void
+report_scrub(struct exam *e, json_t *f, const char *subject)
+{
+    finding_store_command(e, finding_about(f, subject, 0), "verify");
+}
+
+/* Only the server that scrubs a database reports it. */
+static void
+examine_scrub(struct exam *e, struct fleet *fleet)
+{
+    struct node *node = service_node(e->service);
+    struct scrub_delays d = fleet_scrub_delays(fleet);
+    json_t *f = NULL;
+
+    if (node_options_of(node)->scrub.interval_ns == 0) {
+        f = finding_add(e, FOUND_SCRUB_OFF, "",
+                        "The scrub is off, so a lost object may go unnoticed.");
+        report_scrub(e, f, "");
+        return;
+    }
+    if (d.pass_ms > 0)
+        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
+                        "The scrub has not finished for over %" PRIu64 " h.",
+                        d.pass_ms / HOUR_MS);
+    else if (node_scrub_is_stuck(node))
+        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
+                        "The scrub keeps failing, or is too slow.");
+    report_scrub(e, f, "");
+
+    fleet_list(fleet, count_stuck, &d.n_failing);
+    if (d.n_failing > 0)
+        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
+                        "The scrub keeps failing, or is too slow, for %zu of the hosted "
+                        "databases and branches.",
+                        d.n_failing);
+    else if (d.round_ms > 0 && f == NULL)
+        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
+                        "The scrub has not visited all sleeping databases and branches "
+                        "for over %" PRIu64 " h.",
+                        d.round_ms / HOUR_MS);
+    else
+        return;
+    report_scrub(e, f, "hosted");
+}
+
+void
+examine_background(struct exam *e, struct fleet *fleet)
+{
+    if (!service_limits(e->service)->is_guest)
+        examine_scrub(e, fleet);
+}
