@@ -81,6 +81,7 @@ doctor_render_metrics(void *doctor, struct buffer *page)
     begin_exam(&e, fleet_own_service(o->fleet), o);
     examine_database(&e);
     examine_host(&e, o, buffer_slice(page));
+    examine_background(&e, o->fleet);
     for (size_t i = 0; i < json_array_size(e.findings); i++)
         count[finding_check(json_array_get(e.findings, i))]++;
     metrics_head(page, "t4_doctor_findings", "gauge",
@@ -193,6 +194,7 @@ diagnose(const struct doctor_options *o, struct service_request *r)
                       r->usage.limit > 0 ? (size_t)r->usage.limit : LIMIT_DEFAULT);
     }
     examine_host(&e, o, buffer_slice(&metrics));
+    examine_background(&e, o->fleet);
     server = json_pack("{so ss sb}", "name", doctor_string(slice_str(e.status.name)),
                        "version", T4_VERSION, "fleet",
                        !own->is_guest && fleet_has_catalog(o->fleet));
