@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import json
 import os
 import pathlib
 import shutil
@@ -14,11 +15,13 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import sitetest
 import t4test
 from authtest import request
+from clocktest import Clock
 from clustertest import retry, wait_for
 from etcdclient import Client, api
-from fleettest import Fleet, FleetMember
+from fleettest import PATIENT, Fleet, FleetMember
 from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
 from resttest import Rest
 from storetest import metric, status_page
@@ -62,6 +65,15 @@ def durable_read(server):
     return server.client.begin("KV/Range", api.RangeRequest(key=b"key"), metadata=DURABLE)
 
 
+def findings(server, check):
+    found = json.loads(sitetest.t4("doctor", "--json", "--endpoints=" + server.address, *PATIENT).stdout)["findings"]
+    return {f.get("subject", ""): f for f in found if f["check"] == check}
+
+
+def overdue(server):
+    return metric(server, 't4_doctor_findings{check="scrub_overdue"}')
+
+
 def seal(cluster):
     keys = pathlib.Path(cluster.store.folder, "keys")
     keys.write_text("one:" + "1a" * 32)
@@ -92,6 +104,66 @@ def is_reported(cluster, pattern):
             assert not read.done() if is_needed else read.result()
         assert read.result().kvs
         wait_for("the end of the loss", lambda: "store_loss" not in server.status(), 60)
+
+
+def unreadable(cluster):
+    """a file that the store refuses is a loss until it is readable again, but a refusal of everything is none"""
+    server = single(cluster, ASYNC, *FAST)
+    server.start()
+    checkpoint(server)
+    server.store.control("fail get * 1000000 denied")
+    wait_for("failures", lambda: metric(server, "t4_scrub_failures_total") >= 3, 60)
+    assert metric(server, "t4_store_losses_total") == 0
+    files = {file: file.stat().st_mtime_ns for file in objects(cluster.store.path, "sst+/*")}
+    server.store.control("fail get sst/ 1000000 denied")
+    says(server, " is unreadable")
+    says(server, "restore the archived objects")
+    assert "t4 recover" not in str(findings(server, "store_lost")[""]) and "injected: access denied" in server.log()
+    passes(server, 1)
+    server.store.control()
+    is_ok(server)
+    assert all(file.stat().st_mtime_ns == then for file, then in files.items())
+
+
+def stuck(cluster):
+    """doctor reports a scrub that keeps failing, also that of a sleeper, and neither is a loss"""
+    server = single(cluster, *FAST)
+    server.start()
+    checkpoint(server)
+    t4("branch", "fork", "a", "--endpoints=" + server.address)
+    server.store.control("fail get sst/ 1000000 busy", "fail get branches/0 1000000 denied")
+    wait_for("the findings", lambda: overdue(server) == 2, 120)
+    assert findings(server, "scrub_overdue").keys() == {"", "hosted"} and "has lost" not in server.log()
+    server.store.control()
+    wait_for("their end", lambda: overdue(server) == 0, 120)
+
+
+def short_terms(cluster):
+    """restarts that leave the scrub no time are reported, but a new database and a long stop are not"""
+    server, clock, duty = single(cluster, "--scrub-interval=60s"), Clock(), path(cluster, "probe/duty")
+    server.environment = {**server.environment, **clock.environment}
+
+    def restart_after(seconds):
+        before = duty.read_bytes()
+        server.stop()
+        clock.set(clock.wrong_by + seconds)
+        server.start()
+        wait_for("its note", lambda: duty.read_bytes() != before, 60)
+
+    server.start()
+    wait_for("its note", duty.exists, 60)
+    restart_after(1000)
+    assert not findings(server, "scrub_overdue")
+    for _ in range(30):  # on a busy machine, a restart may count as a long stop
+        restart_after(20)
+        if findings(server, "scrub_overdue"):
+            break
+    assert clock.wrong_by > 1020 and "has not finished" in findings(server, "scrub_overdue")[""]["text"]
+    server.stop()
+    server.options.append("--scrub-interval=0")
+    server.options.remove("--scrub-interval=60s")
+    server.start()
+    assert findings(server, "scrub_off")[""]["severity"] == "note" and not overdue(server)
 
 
 def keeps_log(cluster):
@@ -163,7 +235,7 @@ def resumes(cluster):
     second = single(cluster, ASYNC, "--scrub-interval=3s")
     second.start()
     passes(second, 1)
-    reads = str(second.store.requests()).split("probe/scrub")[1]
+    reads = str(second.store.requests()).split("get probe/scrub")[2].split("probe/scrub")[0]  # the first read is for doctor
     assert after not in reads and "wal/%020d" % 11 in reads, reads
 
 
@@ -327,5 +399,6 @@ def built_in(_):
         wait_for("the report", lambda: 'reason="sst/' in server.log(), 60)
 
 
-run_cases([(sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
+run_cases([(stuck,), (short_terms,), (unreadable,),
+           (sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
            (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])
