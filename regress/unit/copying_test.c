@@ -572,6 +572,50 @@ a_running_follower_notices_a_loss(void **state)
 }
 
 static void
+never_mind(void *arg)
+{
+    (void)arg;
+}
+
+static void
+take_seconds(void)
+{
+    now_ns += 3 * SECOND;
+}
+
+static void
+resting_branches_are_checked_together_or_count_for_the_lag(void **state)
+{
+    struct follower *f = follower_new(&(struct follower_options){
+        &env, east.store, west.store, west_site, .wake = never_mind});
+    struct follower_progress p;
+    uint64_t checked_ns;
+
+    (void)state;
+    begin("wcfWCFS");
+    db_release(&family.deep);
+    EXPECT(follow(&p) == T4_OK && round_after(f, SECOND) == T4_OK);
+    /* Main's thread waits for no request to a single branch. */
+    set_trap((struct trap){.word = BRANCHES_PREFIX "0", .act = take_seconds});
+    checked_ns = now_ns += 11 * SECOND;
+    EXPECT(follower_round(f, false, &p, &error) == T4_OK && !trap_was_hit() &&
+           p.fresh_ns == checked_ns);
+
+    play(&family, "LWS");
+    EXPECT(round_after(f, 11 * SECOND) == T4_OK &&
+           has(SIDE, slot_name(family.side.end.next_slot - 1)));
+
+    /* This round has no time left for the branches. */
+    checked_ns = now_ns;
+    now_ns += 60 * SECOND;
+    set_trap((struct trap){.word = BOUND_NAMES_KEY, .act = take_seconds});
+    EXPECT(follower_round(f, false, &p, &error) == T4_OK && trap_was_hit() &&
+           p.fresh_ns == checked_ns + 10 * SECOND);
+    EXPECT(follower_round(f, false, &p, &error) == T4_OK && p.fresh_ns == now_ns);
+    follower_free(f);
+}
+
+static void
 the_data_format_and_the_bound_names_only_grow(void **state)
 {
     struct follower *f = new_follower(0);
@@ -803,6 +847,7 @@ main(void)
         cmocka_unit_test(another_history_changes_nothing),
         cmocka_unit_test(a_follower_replaces_nothing_in_a_primary),
         cmocka_unit_test(a_running_follower_notices_a_loss),
+        cmocka_unit_test(resting_branches_are_checked_together_or_count_for_the_lag),
         cmocka_unit_test(the_data_format_and_the_bound_names_only_grow),
         cmocka_unit_test(deleted_objects_stay_for_a_while),
         cmocka_unit_test(pruning_keeps_what_the_source_has),

@@ -7,7 +7,7 @@
 
 #define MEMORY_BYTES ((uint64_t)64 << 20) /* for the log, and as much for files */
 #define BRANCHES_NS (2 * SECOND) /* of each round, so that they do not hold up main */
-#define RESTING_NS (10 * SECOND) /* between visits to a branch without a server */
+#define RESTING_NS (10 * SECOND) /* between glances at a branch without a server */
 
 static struct followed *
 add(struct follower *f, struct branch_folder folder, uint64_t fresh_ns)
@@ -173,6 +173,44 @@ visit(struct follower *f, struct followed *b)
     }
 }
 
+/* Its last visit has left nothing to do. */
+static bool
+needs_only_glance(const struct follower *f, const struct followed *b)
+{
+    return !f->is_exact && is_resting(b) && b->is_surveyed &&
+           b->failure.status == T4_OK && b->fresh_ns >= b->visited_ns &&
+           (b->image.lock.move == MOVE_REMOVED ||
+            b->image.lock.released_index <= b->image.end.last_index);
+}
+
+/* `first` has waited longest. */
+static void
+glance_at_due(struct follower *f, struct followed *first, uint64_t began_ns)
+{
+    struct followed *due[COPIER_THREADS_MAX] = {first};
+    size_t n = 1;
+
+    for (size_t i = 1; i < f->n && n < COPIER_THREADS_MAX; i++)
+        if (f->at[i] != first && needs_only_glance(f, f->at[i]) &&
+            f->at[i]->visited_ns + RESTING_NS < began_ns)
+            due[n++] = f->at[i];
+    follower_glance(f, due, n);
+}
+
+/* A glance sees no damage.  One visit in each round does not hold up the others. */
+static void
+check_one_resting(struct follower *f, uint64_t began_ns)
+{
+    struct followed *oldest = NULL;
+
+    for (size_t i = 1; i < f->n; i++)
+        if (needs_only_glance(f, f->at[i]) &&
+            (oldest == NULL || f->at[i]->checked_ns < oldest->checked_ns))
+            oldest = f->at[i];
+    if (oldest != NULL && oldest->checked_ns + CHECK_NS <= began_ns)
+        visit(f, oldest);
+}
+
 static t4_status
 sum_up(const struct follower *f, struct follower_progress *out, struct error *error)
 {
@@ -187,9 +225,12 @@ sum_up(const struct follower *f, struct follower_progress *out, struct error *er
         out->revision = top->stored.newest.revision;
     for (size_t i = 0; i < f->n; i++) {
         const struct followed *b = f->at[i];
+        /* A resting branch counts from the moment at which its glance was due. */
+        uint64_t fresh_ns =
+            b->fresh_ns + (is_resting(b) && b->fresh_ns != 0 ? RESTING_NS : 0);
 
-        if (!is_resting(b) && b->fresh_ns < out->fresh_ns)
-            out->fresh_ns = b->fresh_ns;
+        if (fresh_ns < out->fresh_ns)
+            out->fresh_ns = fresh_ns;
         out->is_in_use |= !b->image.lock.released && b->image.lock.move == MOVE_NONE;
         out->registries = 31 * out->registries + b->stored_registry.counter;
         out->is_settled &= b->is_settled && b->is_surveyed;
@@ -223,7 +264,12 @@ follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
            (is_exact || f->options.wake == NULL ||
             env_now_ns(env) - began_ns < BRANCHES_NS) &&
            (b = next_due(f, began_ns)) != NULL)
-        visit(f, b);
+        if (needs_only_glance(f, b))
+            glance_at_due(f, b, began_ns);
+        else
+            visit(f, b);
+    if (top->failure.status == T4_OK)
+        check_one_resting(f, began_ns);
     for (size_t i = f->n; i-- > 0;) {
         b = f->at[i];
         if (b->failure.status == T4_OK && b->stored.counter > 0)

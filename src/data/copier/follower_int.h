@@ -14,6 +14,8 @@
 #include "data/copier/follower.h"
 #include "log/objectlog/site.h"
 
+#define CHECK_NS (30 * SECOND) /* a lost slot looks like an idle source, unless we list */
+
 /* Main, or a branch. */
 struct followed {
     struct database_image
@@ -97,6 +99,9 @@ t4_status follower_copy_endpoints(struct follower *f, struct error *error);
 /* prune.c */
 uint64_t follower_pruning_turn(void *follower);
 void follower_finish_pruning(struct follower *f);
+
+/* glance.c.  Each branch then counts as visited, or is no longer settled. */
+void follower_glance(const struct follower *f, struct followed *const *at, size_t n);
 
 /* job.c */
 uint64_t follower_job_turn(void *follower);

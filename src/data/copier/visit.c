@@ -10,7 +10,6 @@
 #include "log/objectlog/compare.h"
 
 #define ATTEMPTS 4
-#define CHECK_NS (30 * SECOND) /* a lost slot looks like an idle source, unless we list */
 
 struct visit {
     struct follower *follower;
