@@ -106,6 +106,7 @@ struct catalog {
     bool has_searched;                  /* [its chore] see losses_search() */
     uint64_t seed_epoch, seed_retry_ns; /* [its chore] see losses_follow_reseed() */
     uint64_t looked_ms;                 /* [its chore] */
+    int64_t backup_revision;            /* [its chore] see backup_watch() */
     uint64_t forget_ns; /* [its chore] when to look for expired records again */
 
     bool is_standby;      /* [const] */
@@ -129,6 +130,7 @@ struct catalog_request {
     const T4__V1__DatabaseAttachRequest *attach;
     const T4__V1__DatabaseListRequest *list;
     const T4__V1__DatabaseUploadRequest *upload;
+    const T4__V1__DatabaseFlushRequest *flush;
 };
 
 /* One request, or one step of the server's own. */
@@ -190,6 +192,7 @@ t4_status keys_succeed(struct work *w, const struct record *old, struct record *
 t4_status keys_get_plain(struct catalog *c, const char *key, struct buffer *out,
                          struct error *error);
 t4_status keys_create_plain(struct work *w, const char *key, struct t4_slice value);
+t4_status keys_put_plain(struct work *w, const char *key, struct t4_slice value);
 
 /* --- place.c: where a database lies in the bucket ----------------------------------- */
 
@@ -313,6 +316,9 @@ void home_watch(struct catalog *c);
 
 /* backup.c */
 t4_status backup_flush(struct work *w);
+/* Adds `last_backup` to the response. */
+void backup_show(struct work *w);
+void backup_watch(struct catalog *c); /* a chore */
 
 /* revisions.c.  The highest that is known of any database that has had the name; 0: none has. */
 t4_status revisions_find_last(struct work *w, const char *name, int64_t *revision);

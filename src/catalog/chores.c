@@ -407,6 +407,7 @@ static void
 update_records(struct catalog *c)
 {
     home_watch(c);
+    backup_watch(c);
     chores_for_each(c, "cannot record the size of a database", has_new_size, NULL,
                     save_size);
     if (c->is_standby)

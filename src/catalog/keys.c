@@ -342,6 +342,15 @@ keys_get_plain(struct catalog *c, const char *key, struct buffer *out,
 }
 
 t4_status
+keys_put_plain(struct work *w, const char *key, struct t4_slice value)
+{
+    struct operation put = {.kind = OPERATION_PUT,
+                            .put = {.key = slice_str(key), .value = value}};
+
+    return commit(w, (struct txn_request){.success = &put, .n_success = 1}, false);
+}
+
+t4_status
 keys_create_plain(struct work *w, const char *key, struct t4_slice value)
 {
     struct compare is_absent = {.key = slice_str(key)};

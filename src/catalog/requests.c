@@ -108,7 +108,8 @@ typed(const ProtobufCMessage *m)
                                     .set = IF_IT_IS(m, set_request),
                                     .attach = IF_IT_IS(m, attach_request),
                                     .list = IF_IT_IS(m, list_request),
-                                    .upload = IF_IT_IS(m, upload_request)};
+                                    .upload = IF_IT_IS(m, upload_request),
+                                    .flush = IF_IT_IS(m, flush_request)};
 }
 
 static void

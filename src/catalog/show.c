@@ -422,6 +422,7 @@ show_summary(struct work *w)
     mutex_unlock(&c->lock);
     member_set_int(w->out, "size_bytes", (int64_t)(size & (INT64_MAX >> 1)));
     fleet_list(c->fleet, count_open, w);
+    backup_show(w);
     member_set(w->out, "troubled", json_array());
     show_health(c, add_troubled, json_object_get(w->out, "troubled"));
     return keys_scan(c, DROPPED_PREFIX, slice_str(""), count_dropped, w->out, NULL,

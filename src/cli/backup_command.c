@@ -19,6 +19,7 @@
 #include "cli/given_store.h"
 #include "cli/output.h"
 #include "cli/words.h"
+#include "format/wire/failure.h"
 #include "pb/t4pb/database.pb-c.h"
 #include "server/progress.h"
 #include "server/run.h"
@@ -225,6 +226,24 @@ flush_fleet(struct backup_job *j, struct error *error)
     return T4_OK;
 }
 
+/* The job may have no right to write to the bucket, so the servers keep the record. */
+static void
+report_saved(struct backup_job *j)
+{
+    T4__V1__DatabaseFlushRequest request = T4__V1__DATABASE_FLUSH_REQUEST__INIT;
+    struct error error = {0};
+    void *response;
+
+    request.saved = true;
+    if (ask_fleet(j, "/t4.v1.Database/Flush", &request,
+                  &t4__v1__database_flush_response__descriptor, &response,
+                  &error) == T4_OK)
+        client_free_answer(response);
+    else if (error.code != CODE_INVALID_ARGUMENT) /* 0.5.0 keeps no record */
+        command_warn(j->v, "the servers have not recorded this backup: %s",
+                     error.message);
+}
+
 /* This needs root, as the last step does. */
 static t4_status
 find_fleet(struct backup_job *j, struct error *error)
@@ -337,6 +356,13 @@ choose_fleet(struct backup_job *j, enum backup_action action, struct error *erro
     return error_hint(error, "keep backups in another bucket");
 }
 
+/* --object-store may name another fleet than the endpoints. */
+static bool
+saves_served(const struct backup_job *j)
+{
+    return j->served_url != NULL && stores_overlap(j->served_url, j->options.fleet_url);
+}
+
 static t4_status
 perform(struct backup_job *j, struct backup *b, enum backup_action action,
         struct error *error)
@@ -378,6 +404,9 @@ run_action(struct invocation *v, struct client_session *s, enum backup_action ac
             status = perform(&j, b, action, &error);
         backup_close(b, &result);
     }
+    if (status == T4_OK && action == SAVE && result.counts.failed == 0 &&
+        saves_served(&j))
+        report_saved(&j);
     if (j.table.text.len > 0)
         cells_print_columns(
             &j.table, (const char *[]){"NUMBER", "DATABASES", "FAILED", "BEGAN", NULL});

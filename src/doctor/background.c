@@ -5,11 +5,14 @@
  */
 #include <inttypes.h>
 
+#include "base/units.h"
 #include "doctor/doctor_int.h"
+#include "fleet/backups.h"
 #include "fleet/sleepers.h"
 #include "node/scrubbing.h"
+#include "node/standby.h"
 
-#define HOUR_MS UINT64_C(3600000)
+#define HOUR_MS (HOUR / MILLISECOND)
 
 static void
 count_stuck(void *count, const struct fleet_view *v)
@@ -63,9 +66,29 @@ examine_scrub(struct exam *e, struct fleet *fleet)
     report_scrub(e, f, "hosted");
 }
 
+/* A standby has a copy of the record, but only the primary can change it. */
+static void
+examine_backups(struct exam *e, struct fleet *fleet)
+{
+    struct node *node = service_node(e->service);
+    struct env *env = node_env(node);
+    struct backup_times t = fleet_backup_times(fleet);
+    uint64_t now = env->wall_ns(env->state) / MILLISECOND;
+
+    if (t.last_ms == 0 || t.overdue_ms == 0 || now <= t.overdue_ms ||
+        node_is_standby(node))
+        return;
+    finding_command(finding_add(e, FOUND_BACKUP_OVERDUE, "",
+                                "The last complete backup is %" PRIu64 " h old.",
+                                (now - t.last_ms) / HOUR_MS),
+                    "t4 backup save URL");
+}
+
 void
 examine_background(struct exam *e, struct fleet *fleet)
 {
-    if (!service_limits(e->service)->is_guest)
-        examine_scrub(e, fleet);
+    if (service_limits(e->service)->is_guest)
+        return;
+    examine_scrub(e, fleet);
+    examine_backups(e, fleet);
 }

@@ -12,6 +12,7 @@
 
 #include "base/memory.h"
 #include "base/metrics.h"
+#include "fleet/backups.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "node/cluster.h"
@@ -27,6 +28,7 @@ struct meter {
 
 struct meters {
     _Atomic uint64_t events[FLEET_EVENTS];
+    _Atomic uint64_t backup_ms, backup_overdue_ms; /* see struct backup_times */
     struct mutex lock;
     struct buffer open;     /* [lock] struct meter, oldest first */
     struct metrics *closed; /* [lock] NULL until one has */
@@ -331,6 +333,23 @@ render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
     buffer_free(&s.shares);
 }
 
+/* A reader must not see a new backup with the deadline of none. */
+void
+fleet_set_backup_times(struct fleet *f, struct backup_times times)
+{
+    f->meters->backup_overdue_ms = times.overdue_ms;
+    f->meters->backup_ms = times.last_ms;
+}
+
+struct backup_times
+fleet_backup_times(struct fleet *f)
+{
+    struct backup_times times = {.last_ms = f->meters->backup_ms};
+
+    times.overdue_ms = f->meters->backup_overdue_ms;
+    return times;
+}
+
 void
 fleet_render_metrics(struct fleet *f, bool with_names, struct buffer *out)
 {
@@ -338,6 +357,9 @@ fleet_render_metrics(struct fleet *f, bool with_names, struct buffer *out)
 
     render_states(f, with_names, out);
     render_tenants(f, with_names, out);
+    render_one(out, "t4_fleet_backup_timestamp_seconds", "gauge",
+               "When the last t4 backup succeeded; 0 if none is recorded",
+               (double)(f->meters->backup_ms / 1000));
     mutex_lock(&all->lock);
     render_open(all, with_names, out);
     render_sums(all, node_metrics(service_node(f->options.own)), out);

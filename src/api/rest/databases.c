@@ -184,6 +184,7 @@ const struct rest_route rest_database_routes[] = {
               REQUIRED("dropped", INT, "Databases that can still be brought back."),
               REQUIRED("awake", INT, "Databases and branches that are open on this server."),
               REQUIRED("failed", INT, "Those that have failed on this server."),
+              OPTIONAL("last_backup", INT, "When the last backup succeeded, in milliseconds since 1970."),
               OPTIONAL("troubled", TEXT, "The first 100 databases with an alarm, a full quota or missing data.", .list = true),
               INCLUDE(load_fields))),
     ROUTE(GET, "/databases", list_databases, "List the databases", FLEET,
