@@ -24,6 +24,7 @@
 #include "base/env/thread.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
+#include "fleet/backups.h"
 #include "fleet/metrics.h"
 #include "node/cluster.h"
 #include "node/node.h"
@@ -276,7 +277,10 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
         snprintf(database, sizeof database, "%.*s", SLICE_ARGS(name));
     }
     if (service_of(s, r) != NULL) {
-        status_render(service_of(s, r), database, text, out);
+        status_render(
+            service_of(s, r), database,
+            r->is_guest || s->fleet == NULL ? 0 : fleet_backup_times(s->fleet).last_ms,
+            text, out);
     } else if (text) {
         buffer_append_text(out, "starting or stopping\n");
     } else {

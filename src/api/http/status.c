@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/env/task.h"
+#include "base/env/when.h"
 #include "base/json_writer.h"
 #include "base/report.h"
 #include "node/cluster.h"
@@ -322,8 +323,8 @@ members(struct report *r, const struct service *service)
 }
 
 void
-status_render(struct service *service, const char *database, bool text,
-              struct buffer *out)
+status_render(struct service *service, const char *database, uint64_t backup_ms,
+              bool text, struct buffer *out)
 {
     struct node *node = service_node(service);
     struct object_place place = object_place(node_options_of(node)->store);
@@ -365,6 +366,11 @@ status_render(struct service *service, const char *database, bool text,
         store(&r, &s, node_is_standby(node) ? NULL : rule);
     }
     other_site(&r, service, sentence, sizeof sentence);
+    if (backup_ms > 0) {
+        char time[WHEN_BYTES];
+
+        report_text(&r, "last_backup", "last backup", when_format(backup_ms, time));
+    }
     if (s.began_from_checkpoint)
         hydration(&r, &s.hydration);
     restore(&r, node);

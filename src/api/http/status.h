@@ -10,8 +10,11 @@
 
 struct service;
 
-/* Appends the status as JSON or as text.  `database` is "" outside a fleet.  Any thread. */
-void status_render(struct service *service, const char *database, bool text,
-                   struct buffer *out);
+/*
+ * Appends the status as JSON or as text.  `database` is "" outside a fleet.  `backup_ms` is the
+ * time of the fleet's last backup, or 0.  Any thread.
+ */
+void status_render(struct service *service, const char *database, uint64_t backup_ms,
+                   bool text, struct buffer *out);
 
 #endif
