@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import contextlib
 import glob
+import json
 import os
 import pathlib
 import shutil
@@ -15,6 +16,7 @@ import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import clocktest
 import storetest
 import t4test
 from backuptest import ENVIRONMENT, counts, destroy, key_file, listed, t4
@@ -120,6 +122,7 @@ def saving():
     before = {path: path.stat().st_ino for path in saved_files() if "wal" in str(path)}
     revision = put("blue", "saved")
     TAP.equal((counts(save())["databases"], listed(URL, 1)["blue"]), (5, revision), "a backup has writes that were not uploaded")
+    TAP.ok(int(FLEET.admin.get("/fleet")["last_backup"]) > 0, "that role has it recorded")
     TAP.ok(before and all(path.stat().st_ino == inode for path, inode in before.items()), "it has continued the interrupted one")
     TAP.equal([FLEET.show(name)["run_state"] for name in ("sealed", "far")], ["asleep"] * 2, "it wakes no sleeper")
     sealed = [body for path, body in saved_files().items() if FLEET.show("sealed")["id"] in str(path) and body]
@@ -133,6 +136,43 @@ def saving():
     for words in (["snapshot", "save", HOME + "/c.db"], ["export", HOME + "/c.json"]):
         TAP.ok("t4 backup save" in ask(*words, "--database=catalog", ADMIN), words[0] + " of the catalog says what it lacks")
     TAP.ok("t4 backup save" in t4("restore", "--from=%s/catalog" % FLEET.store.plain_url, "--into=file://%s/c" % HOME), "and so does a copy")
+
+
+def schedule():
+    clock = clocktest.Clock()
+    fleet = Fleet()
+    fleet.environment = {**fleet.environment, **clock.environment}
+    url, at = "file://%s/scheduled" % HOME, lambda: ("--endpoints=" + fleet.address, *PATIENT)
+
+    def recorded():
+        return storetest.metric(fleet, "t4_fleet_backup_timestamp_seconds")
+
+    def save_on(day):
+        clock.set(day * clocktest.DAY)
+        before = recorded()
+        t4("backup", "save", url, *at())
+        wait_for("the record", lambda: recorded() > before)
+
+    def is_overdue_on(day):
+        clock.set(day * clocktest.DAY)
+        return storetest.metric(fleet, 't4_doctor_findings{check="backup_overdue"}') == 1
+
+    with fleet:
+        blue = fleet.create("blue", no_auth=True)["url"].split("://")[1]
+        TAP.ok(not is_overdue_on(30) and recorded() == 0, "a fleet without backups has no finding")
+        save_on(30)
+        TAP.equal([is_overdue_on(day) for day in (37, 39)], [False, True], "after the first backup, the job may be a weekly one")
+        for day in (32, 34, 36, 38, 39):
+            save_on(day)
+        TAP.equal([is_overdue_on(day) for day in (43, 44)], [False, True], "later, a backup is overdue after twice the longest gap")
+        last = Rest(fleet).get("/fleet")["last_backup"]
+        with missing(blue):
+            t4("backup", "save", url, *at(), status=1)
+        TAP.equal(Rest(fleet).get("/fleet")["last_backup"], last, "a backup in which a database fails does not count")
+        TAP.ok(int(last) // 1000 == recorded() and "last backup" in t4("status", *at()), "the metric, GET /fleet and t4 status show the last one")
+        advice, = (f["advice"] for f in json.loads(t4("doctor", "--json", *at(), status=1))["findings"] if f["check"] == "backup_overdue")
+        t4(*advice.split("run t4 ")[1].rstrip(".").split(), *at())
+        TAP.ok(wait_for("its end", lambda: not is_overdue_on(44)), "doctor tells how to give backups up")
 
 
 def damage():
@@ -313,6 +353,7 @@ with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
         one_database()
         snapshots()
         tokens()
+    schedule()
     two_urls()
     archived_log()
 TAP.done()
