@@ -125,6 +125,21 @@ def unreadable(cluster):
     assert all(file.stat().st_mtime_ns == then for file, then in files.items())
 
 
+def unreadable_sleeper(_):
+    """a fleet reports a sleeper's unreadable file until it is readable again, and does not wake it"""
+    with Fleet(*FAST) as fleet:
+        folder = fleet.create("blue", no_auth=True)["url"].split("file://")[1]
+        fleet.rest("blue").put("/keys/a", b"1")
+        wait_for("a checkpoint", lambda: objects(folder, "checkpoint+/**/*") and objects(folder, "sst+/*"))
+        fleet.act("blue", "sleep")
+        fleet.wait_state("blue", "asleep")
+        fleet.store.control("fail get sst/ 1000000 denied")
+        wait_for("the problem", lambda: "is unreadable" in fleet.show("blue").get("problem", ""), 60)
+        fleet.store.control()
+        wait_for("its end", lambda: "problem" not in fleet.show("blue"), 60)
+        assert metric(fleet, "t4_fleet_wake_seconds_count") == 1
+
+
 def stuck(cluster):
     """doctor reports a scrub that keeps failing, also that of a sleeper, and neither is a loss"""
     server = single(cluster, *FAST)
@@ -399,6 +414,6 @@ def built_in(_):
         wait_for("the report", lambda: 'reason="sst/' in server.log(), 60)
 
 
-run_cases([(stuck,), (short_terms,), (unreadable,),
+run_cases([(stuck,), (short_terms,), (unreadable,), (unreadable_sleeper,),
            (sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
            (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

@@ -332,6 +332,7 @@ def scrub(site):
     with standby_of(site, "--scrub-interval=1s") as standby:
         server = standby.servers[0]
         wait_for("the copy", lambda: b"fix" in standby.objects.get(REGISTRY) and "endpoints" in standby.objects.list())
+        wait_for("the note for scrub_overdue", lambda: "probe/duty" in standby.objects.list())
         assert "has lost" not in server.log()
         standby.flip(standby.objects.list("wal/")[-1])
         standby.flip(next(key for key in standby.objects.list("branches/0") if "/sst/" in key))
