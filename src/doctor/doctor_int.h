@@ -67,6 +67,7 @@ void examine_host(struct exam *e, const struct doctor_options *o,
 int64_t series_value(struct t4_slice metrics, const char *prefix, const char *name);
 void examine_expiry(struct exam *e, const struct doctor_options *o,
                     struct t4_slice metrics);
+void examine_background(struct exam *e, struct fleet *fleet);
 /* Each check lists the worst `limit` databases. */
 void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
 
