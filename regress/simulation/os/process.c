@@ -365,14 +365,32 @@ SYS(int, sigpending, sigset_t *out)
     return 0;
 }
 
-SYS(int, sigwaitinfo, const sigset_t *set, siginfo_t *info)
+static int
+await_signal(const sigset_t *set, siginfo_t *info, uint64_t deadline)
 {
     struct signals *s = sim_self()->signals;
 
-    for (;; sim_wait(&s->waiters, SIM_NEVER))
+    for (;; sim_wait(&s->waiters, deadline)) {
         for (int number = 1; number < NSIG; number++)
             if (sigismember(set, number) == 1 && sigismember(&s->pending, number) == 1) {
                 *info = take_signal(s, number);
                 return number;
             }
+        if (sim_now() >= deadline) {
+            errno = EAGAIN;
+            return -1;
+        }
+    }
+}
+
+SYS(int, sigwaitinfo, const sigset_t *set, siginfo_t *info)
+{
+    return await_signal(set, info, SIM_NEVER);
+}
+
+SYS(int, sigtimedwait, const sigset_t *set, siginfo_t *info, const struct timespec *wait)
+{
+    return await_signal(
+        set, info,
+        clock_after((uint64_t)wait->tv_sec * SECOND + (uint64_t)wait->tv_nsec));
 }
