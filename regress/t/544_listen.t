@@ -8,6 +8,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import http.client
 import os
+import pathlib
 import shutil
 import socket
 import stat
@@ -20,6 +21,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
+from clustertest import Cluster, wait_for  # noqa: E402
 from diskfault import Disk  # noqa: E402
 from etcdclient import Client  # noqa: E402
 from storetest import until  # noqa: E402
@@ -332,6 +334,26 @@ def notification():
         manager.socket.close()
 
 
+def first_of_three():
+    """A script starts one voter after the other, and systemctl start waits for READY=1."""
+    with Cluster("--elections=majority") as cluster:
+        first, second, _ = cluster.start(3)
+        wait_for("the voters", lambda: all("voters elects" in server.log() for server in cluster.servers))
+        for server in cluster.servers:
+            server.kill()
+        pathlib.Path(first.log_path).write_text("")
+        manager = Manager(os.path.join(first.directory, "notify"))
+        first.environment = {"NOTIFY_SOCKET": os.path.join(first.directory, "notify")}
+        first.start(wait=False)
+        TAP.ok(manager.hears("READY=1") and manager.lines[-1].startswith("STATUS=Not ready"),
+               "the first of three voters lets systemd go on, and says that it is not ready", manager.lines)
+        TAP.ok("serving reads only endpoints=" + first.address in first.log() and "INFO ready" not in first.log(),
+               "so does its log, with its address", first.log_tail())
+        second.start(wait=False)
+        TAP.ok(manager.hears("STATUS=Serving " + first.address) and "INFO ready" in first.log(), "with a second one, it is ready", manager.lines)
+        manager.socket.close()
+
+
 def hung_disk():
     with t4test.T4(["--memory-limit=256MiB"]) as server, concurrent.futures.ThreadPoolExecutor() as pool:
         manager = Manager(os.path.join(server.directory, "notify"))
@@ -397,7 +419,7 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     for part in (addresses, unix_sockets, wildcards, errors, probes, activation, notification,
-                 hung_disk, units):
+                 first_of_three, hung_disk, units):
         if part.__name__ in sys.argv or len(sys.argv) == 1:
             part()
     TAP.done()

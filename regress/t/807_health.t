@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
@@ -221,7 +222,39 @@ def expired_token(cluster):
     tap.ok(authtest.log_in(first, "root").token, "that login works")
 
 
-for states in cluster_states, single_server_states, expired_token:
-    with Cluster("--bcrypt-cost=4") as servers:
-        states(servers)
+def is_true_to_its_word(server, before):
+    """Asks as soon as the log has a new line."""
+    wait_for("the line", lambda: server.log().count("INFO ready") > before)
+    return server.is_ready() and grpc_health(server, "Check", "unary_unary").status == SERVING
+
+
+def ready_line(cluster):
+    member = cluster.add("--elections=majority").start()
+    wait_for("the line", lambda: "INFO ready" in member.log())
+    member.stop()
+    member.store.control("latency 150")  # it leads long before its first commit
+    tap.ok(is_true_to_its_word(member.start(wait=False), 1), "a member is ready when its log says so")
+
+
+def creation_line(cluster):
+    def creations(*servers):
+        return [url for server in servers for url in re.findall(r"INFO created a new database.* store=(\S+)", server.log())]
+
+    servers = cluster.start(3)
+    tap.ok(len(found := creations(*servers)) == 1 and cluster.store.path in found[0], "one server of a new cluster says that it creates it", found)
+    for name, options in (("the built-in store", []), ("a bucket", ["--object-store=file://{}/store"]),
+                          ("a fleet", ["--object-store=file://{}/store", "--fleet"])):
+        with t4test.T4() as server:
+            server.options += [option.format(server.directory) for option in options]
+            for _ in range(2):
+                server.start(wait=False)
+                wait_for("a start", lambda server=server: metrictest.total(server, "t4_ready"))
+                server.stop()
+            tap.ok(len(found := creations(server)) == 1 and server.directory in found[0], "%s: only the first start says so" % name, found)
+
+
+for states in cluster_states, single_server_states, expired_token, ready_line, creation_line:
+    if states.__name__ in (sys.argv[1:] or [states.__name__]):
+        with Cluster("--bcrypt-cost=4") as servers:
+            states(servers)
 tap.done()

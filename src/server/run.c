@@ -92,6 +92,8 @@
 #define SILENCE_NS (1 * SECOND)
 /* Added to --max-request-memory per connection: its idle state and a small request. */
 #define CONNECTION_BYTES 32768u
+/* How long a service manager waits for a server that has started, but is not ready. */
+#define READY_PATIENCE_NS (5 * SECOND)
 #define LOOP_DESCRIPTORS                                                                 \
     3u /* of each polling thread; the reserve for files has the first's */
 
@@ -125,7 +127,9 @@ struct server {
     struct site_watch *role;
     struct site_object site; /* as of the last opening */
     bool was_refused;        /* the node did not open */
-    _Atomic bool leads, serves, said_ready;
+    _Atomic bool serves, said_ready;
+    enum { AWAITS_NOTHING, AWAITS_READY, AWAITS_LATE } awaits; /* await_ready() */
+    uint64_t serves_since_ns;
     _Atomic bool has_service; /* the node's threads may use it */
     bool returns;             /* started again after it was deposed */
     bool was_asked_to_stop;   /* by a signal from outside */
@@ -153,6 +157,93 @@ report(const struct error *e)
         LOG_ERROR(e->message, "hint", e->hint, NULL);
     else
         LOG_ERROR(e->message, NULL);
+}
+
+/* --- readiness ---------------------------------------------------------------------- */
+
+/* "127.0.0.1:3379,unix:/path" */
+static void
+append_addresses(struct buffer *out, const struct address *addresses, size_t n)
+{
+    char text[ADDRESS_TEXT_BYTES];
+
+    for (size_t i = 0; i < n; i++) {
+        address_format(&addresses[i], text, sizeof text);
+        if (i > 0)
+            buffer_append_u8(out, ',');
+        buffer_append(out, text, strlen(text));
+    }
+    buffer_append_u8(out, '\0');
+}
+
+/* Logs where to connect. */
+static void
+log_serving(struct server *s, const char *message)
+{
+    const struct run_options *o = &s->options;
+    struct buffer endpoints = {0}, metrics = {0};
+    struct node_status status;
+    char revision[24];
+
+    append_addresses(&endpoints, o->listen, o->n_listen);
+    append_addresses(&metrics, o->metrics, o->n_metrics);
+    node_status(s->node, &status);
+    snprintf(revision, sizeof revision, "%" PRId64, status.revision);
+    LOG_INFO(message, "endpoints", (const char *)endpoints.data, "revision", revision,
+             "data_dir", o->set.place.data_dir, "engine", status.engine_name, "metrics",
+             o->n_metrics > 0 ? (const char *)metrics.data : "off",
+             s->standby != NULL ? "role" : NULL, "standby", NULL);
+    buffer_free(&endpoints);
+    buffer_free(&metrics);
+}
+
+/* Logs "ready" the first time that /readyz and gRPC's health check would pass.  Any thread. */
+static bool
+has_been_ready(struct server *s)
+{
+    if (s->serves && !s->said_ready && service_is_ready(s->service) &&
+        !atomic_exchange(&s->said_ready, true))
+        log_serving(s, "ready");
+    return s->said_ready;
+}
+
+static void
+notify_started(const struct run_options *o, bool is_ready)
+{
+    struct buffer endpoints = {0};
+    char text[600];
+
+    append_addresses(&endpoints, o->listen, o->n_listen);
+    snprintf(text, sizeof text, "READY=1\nSTATUS=%s %s",
+             is_ready ? "Serving" : "Not ready; t4 status says why. Listening on",
+             (const char *)endpoints.data);
+    systemd_notify(text);
+    buffer_free(&endpoints);
+}
+
+/*
+ * Looks whether a server that has started is ready; no event tells that of a standby or a mirror.
+ * Returns the time until the next look, or 0 for none.
+ *
+ * systemd does not wait for long.  The first of three voters needs a second one, whose start may
+ * come after this one in a script, and a boot must not hang on an outage of the store.
+ */
+static uint64_t
+await_ready(struct server *s)
+{
+    if (s->awaits != AWAITS_NOTHING && has_been_ready(s)) {
+        notify_started(&s->options, true);
+        s->awaits = AWAITS_NOTHING;
+    } else if (s->awaits == AWAITS_READY &&
+               env_now_ns(env_posix()) - s->serves_since_ns >= READY_PATIENCE_NS) {
+        if (s->options.set.peers.listen != NULL)
+            log_serving(s, "serving reads only");
+        notify_started(&s->options, false);
+        s->awaits = AWAITS_LATE;
+    }
+    return s->awaits == AWAITS_NOTHING ? 0
+           : s->awaits == AWAITS_READY ? 20 * MILLISECOND
+                                       : 200 * MILLISECOND;
 }
 
 #define SIGNAL_VACANT SIGRTMIN
@@ -297,16 +388,19 @@ feed_watchdog(struct server *s, uint64_t every)
     return every;
 }
 
-/* Waits for a signal, feeding systemd's watchdog meanwhile. */
+/* Waits for a signal.  Meanwhile it reports readiness, and feeds systemd's watchdog. */
 static int
 next_signal(struct server *s, const sigset_t *set, siginfo_t *info)
 {
     uint64_t every = systemd_watchdog_ns();
 
     for (;;) {
-        uint64_t ns = every > 0 ? feed_watchdog(s, every) : 0;
+        uint64_t look_ns = await_ready(s);
+        uint64_t feed_ns = every > 0 ? feed_watchdog(s, every) : 0;
+        uint64_t ns =
+            look_ns > 0 && (feed_ns == 0 || look_ns < feed_ns) ? look_ns : feed_ns;
         const struct timespec wait = {(time_t)(ns / SECOND), (long)(ns % SECOND)};
-        int number = every > 0 ? sigtimedwait(set, info, &wait) : sigwaitinfo(set, info);
+        int number = ns > 0 ? sigtimedwait(set, info, &wait) : sigwaitinfo(set, info);
 
         if (number > 0)
             return number;
@@ -362,60 +456,15 @@ fatal(void *arg, const struct error *error)
     ending_now(EXIT_FAILED);
 }
 
-/* "127.0.0.1:3379,unix:/path" */
-static void
-append_addresses(struct buffer *out, const struct address *addresses, size_t n)
-{
-    char text[ADDRESS_TEXT_BYTES];
-
-    for (size_t i = 0; i < n; i++) {
-        address_format(&addresses[i], text, sizeof text);
-        if (i > 0)
-            buffer_append_u8(out, ',');
-        buffer_append(out, text, strlen(text));
-    }
-    buffer_append_u8(out, '\0');
-}
-
-/*
- * Logs where to connect. The line says "ready" once writes are accepted, which is at the
- * end of startup or when this server later becomes leader.
- */
-static void
-log_serving(struct server *s)
-{
-    const struct run_options *o = &s->options;
-    struct buffer endpoints = {0}, metrics = {0};
-    bool leads = atomic_load(&s->leads) || s->standby != NULL;
-    struct node_status status;
-    char revision[24];
-
-    if (leads ? atomic_exchange(&s->said_ready, true) : o->set.peers.listen != NULL)
-        return;
-    append_addresses(&endpoints, o->listen, o->n_listen);
-    append_addresses(&metrics, o->metrics, o->n_metrics);
-    node_status(s->node, &status);
-    snprintf(revision, sizeof revision, "%" PRId64, status.revision);
-    LOG_INFO(leads ? "ready" : "serving reads only", "endpoints",
-             (const char *)endpoints.data, "revision", revision, "data_dir",
-             o->set.place.data_dir, "engine", status.engine_name, "metrics",
-             o->n_metrics > 0 ? (const char *)metrics.data : "off",
-             s->standby != NULL ? "role" : NULL, "standby", NULL);
-    buffer_free(&endpoints);
-    buffer_free(&metrics);
-}
-
 /* Runs on the store thread, possibly during startup. */
 static void
 leading(void *arg)
 {
     struct server *s = arg;
 
-    atomic_store(&s->leads, true);
     if (atomic_load(&s->has_service))
         server_scripts_reload(s->service, &s->options.set.script);
-    if (atomic_load(&s->serves))
-        log_serving(s);
+    has_been_ready(s);
 }
 
 static void
@@ -451,6 +500,10 @@ set_state(struct server *s, enum http_state state, const char *reason)
 {
     char status[300];
 
+    if (state != HTTP_READY) {
+        atomic_store(&s->serves, false);
+        s->awaits = AWAITS_NOTHING;
+    }
     if (s->http != NULL)
         http_set_state(s->http, state, reason);
     if (state != HTTP_STARTING)
@@ -851,7 +904,6 @@ open_node(struct server *s, struct error *error)
     }
     set_state(s, HTTP_STARTING,
               "recovering the log and joining it with the object store");
-    atomic_store(&s->leads, options.store == NULL); /* otherwise leading() sets it */
     crash_guard(set->place.data_dir, options.data_dir);
     s->node_options = options;
     st = node_open(&options, &s->node, error);
@@ -1041,21 +1093,16 @@ open_mirror(struct server *s, struct error *error)
     return st;
 }
 
+/* It is normal for a member to wait a moment for its leader, so it says so only later. */
 static void
-say_ready(struct server *s)
+begin_serving(struct server *s)
 {
-    const struct run_options *o = &s->options;
-    struct buffer endpoints = {0};
-    char ready[600];
-
-    append_addresses(&endpoints, o->listen, o->n_listen);
     set_state(s, HTTP_READY, "");
     atomic_store(&s->serves, true);
-    log_serving(s);
-    snprintf(ready, sizeof ready, "READY=1\nSTATUS=Serving %s",
-             (const char *)endpoints.data);
-    systemd_notify(ready);
-    buffer_free(&endpoints);
+    s->serves_since_ns = env_now_ns(env_posix());
+    s->awaits = AWAITS_READY;
+    if (!has_been_ready(s) && s->options.set.peers.listen == NULL)
+        log_serving(s, "serving reads only");
 }
 
 /* --- stopping ----------------------------------------------------------------------- */
@@ -1260,7 +1307,7 @@ start_serving(struct server *s, struct error *error)
     addresses_start(s->addresses);
     st = listen_begin(s->listen, LISTEN_FOR_CLIENTS, error);
     if (st == T4_OK)
-        say_ready(s);
+        begin_serving(s);
     return st;
 }
 
@@ -1269,7 +1316,6 @@ reopen_databases(struct server *s, struct error *error)
 {
     s->was_refused = false;
     shortage_insist(true);
-    atomic_store(&s->serves, false);
     atomic_store(&s->said_ready, false);
     let_signals_end_start(&s->options);
     return start_serving(s, error);

@@ -320,6 +320,19 @@ acquire_note_counters(struct leadership *l, struct error *error)
 
 /* --- an empty prefix --------------------------------------------------------------------------- */
 
+/* After a slip in the prefix, this line is the first sign of a second database. */
+void
+acquire_log_creation(const struct leadership *l)
+{
+    char id[24];
+
+    if (l->local_end > 0) /* only the store is new */
+        return;
+    snprintf(id, sizeof id, "%" PRIx64, l->ids.cluster_id);
+    LOG_INFO("created a new database, because the store was empty", "store",
+             object_url(l->options.store), "cluster_id", id, NULL);
+}
+
 /*
  * Creates `leader-lock`, the manifest and `cluster`, or waits while another server does.
  */
@@ -341,6 +354,7 @@ acquire_bootstrap(struct leadership *l, struct error *error)
                                          l->options.rule, error);
             if (status == T4_OK) {
                 l->found = OBJECTLOG_COMPLETE;
+                acquire_log_creation(l);
                 status = acquire_note_counters(l, error);
             }
             if (status != T4_E_PRECONDITION)

@@ -74,6 +74,8 @@ acquire_built_in(struct leadership *l, struct leadership_acquired *out,
         status = check_loss(l, error);
     if (status != T4_OK)
         return status;
+    if (l->found == OBJECTLOG_EMPTY && l->memory.incarnation == 0)
+        acquire_log_creation(l); /* the store stays empty until the first upload */
     look_at_past(l, &j);
     l->built_in_term = next_term(l);
     status = join_logs(l, &j, l->built_in_term, out, error);

@@ -34,6 +34,8 @@ create_once(struct leadership *l, struct error *error)
     objectlog_want_format(l->chain, l->ids.data_format);
     status = objectlog_bootstrap(l->chain, l->ids.cluster_id, l->ids.lineage, RULE_OBJECT,
                                  error);
+    if (status == T4_OK)
+        acquire_log_creation(l);
     return status == T4_E_PRECONDITION ? T4_OK : status;
 }
 

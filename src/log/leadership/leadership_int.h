@@ -246,6 +246,7 @@ t4_status acquire(struct leadership *l, struct leadership_acquired *out,
 t4_status acquire_attempt(struct leadership *l, struct leadership_acquired *out,
                           struct error *error);
 t4_status acquire_bootstrap(struct leadership *l, struct error *error);
+void acquire_log_creation(const struct leadership *l);
 /* Will asking the store again help? */
 bool acquire_is_passing(t4_status status);
 t4_status acquire_open(struct leadership *l, struct error *error);
