@@ -204,6 +204,8 @@ def static_cluster(cluster):
     tap.ok(b.start(wait=False).waits_for("another member"), "a member of a static --initial-cluster waits for the others")
     a.start(wait=False)
     tap.equal([keys(c.start()), keys(b)], [["/a"]] * 2, "and joins them without an announcement")
+    tap.equal([line for server in cluster.servers for line in re.findall("WARN refused.*", server.log())], [],
+              "the probes of a first start cause no warning")
 
 
 def different_stores(cluster):

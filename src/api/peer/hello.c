@@ -33,6 +33,23 @@ send_hello(struct peer_connection *c)
     buffer_free(&b);
 }
 
+/*
+ * It names no sender, receiver or database, so a member has nothing to warn of.  Version 0.5.0
+ * takes the two equal ids for the search of a twin, and is silent too.
+ */
+void
+hello_send_anonymous(struct peer_connection *c)
+{
+    struct buffer b = {0};
+
+    buffer_append_u8(&b, PROTOCOL_VERSION);
+    buffer_append_u8(&b, CHANNEL_REPLICATION);
+    buffer_append_u64(&b, 0);
+    buffer_append_u64(&b, ANYBODY);
+    peer_connection_send(c, FRAME_HELLO, buffer_slice(&b));
+    buffer_free(&b);
+}
+
 /* For a process of version 0.3.0. */
 static void
 describe_listed(const struct listed_server *s, struct process_info *out)

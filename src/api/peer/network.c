@@ -877,7 +877,7 @@ network_free(struct network *n)
     mem_free(n);
 }
 
-/* A member hangs up on an empty hello.  A server with an empty disk answers it (welcome.c). */
+/* A member hangs up on this hello.  A server with an empty disk answers it (welcome.c). */
 static t4_status
 probe_listener(struct peer_connection *c)
 {
@@ -885,7 +885,7 @@ probe_listener(struct peer_connection *c)
 
     if (peer_connection_secure(c, &(struct error){0}) != T4_OK)
         return T4_E_DENIED;
-    peer_connection_send(c, FRAME_HELLO, slice_str(""));
+    hello_send_anonymous(c);
     return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
                                                                   : T4_OK;
 }

@@ -213,6 +213,8 @@ t4_status welcome_send(struct peer_connection *c, struct error *error);
  * cluster. NOTFOUND: it is a probe, and this is not its twin.
  */
 t4_status hello_exchange(struct peer_connection *c, struct error *error);
+/* Any server hangs up on it, unless its disk is empty. */
+void hello_send_anonymous(struct peer_connection *c);
 
 /* --- standby.c ---------------------------------------------------------------------- */
 
