@@ -289,6 +289,13 @@ def polls(seconds):
         time.sleep(min(0.01 + waited / 20, 0.15))
 
 
+def isolated(script, *kinds):
+    """The start of a command that runs a script with mounts of its own, or None if this machine forbids that."""
+    command = ["unshare", "--map-root-user", "--mount", *kinds, "sh", "-ec"]
+    may = shutil.which("unshare") and subprocess.run([*command, "mount -t tmpfs none /mnt"], capture_output=True, check=False).returncode == 0
+    return [*command, script, "sh"] if may else None
+
+
 def request_body(handler):
     """For a mock of an object store. Like the real ones, it drops a request whose client died before the last byte."""
     length = int(handler.headers.get("Content-Length") or 0)

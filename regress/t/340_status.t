@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 
@@ -159,12 +160,40 @@ def failures():
         TAP.ok(got == 1 and "no leader-lock" in err, "a missing lock is named", got, err)
 
 
+BESIDE_TLS = """
+ip link set lo up
+mount -t tmpfs none /var/lib
+cd /var/lib
+ready() { until grep -qs 'INFO ready' $1; do kill -0 $!; sleep 0.05; done; }
+"$1" run 2>first.log & ready first.log
+kill $!; wait
+"$1" status 2>&1 | head -n 1
+"$1" cert >/dev/null
+"$1" run --data-dir=t4/new --client-tls-cert=t4-certs/server.pem --client-tls-key=t4-certs/server.key 2>new.log & ready new.log
+"$1" status 2>&1 || echo "exit $?"
+"""
+
+
+def abandoned_directory():
+    """With the default address and directory, as on a machine that guide/production.md has set up."""
+    if not shutil.which("ip") or not (start := t4test.isolated(BESIDE_TLS, "--net", "--pid", "--kill-child")):
+        TAP.skip("needs ip, and namespaces")
+        return
+    environment = {k: v for k, v in os.environ.items() if not k.startswith(("T4_", "ETCDCTL_"))}
+    alone, _, beside = subprocess.run([*start, t4test.T4.binary], stdout=subprocess.PIPE, text=True, env=environment,
+                                      timeout=120, check=False).stdout.partition("\n")
+    TAP.ok("no server answers" in alone and "/var/lib/t4" in alone, "without a server, it reads the default directory", alone)
+    TAP.ok("expects TLS" in beside and beside.endswith("exit 1\n") and "/var/lib/t4" not in beside,
+           "but not beside a server that wants TLS", beside)
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     live_and_store()
     finding_the_server()
     failures()
+    abandoned_directory()
     TAP.done()
 
 

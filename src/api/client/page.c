@@ -146,8 +146,10 @@ explain(const struct client *c, const struct response *r, struct error *error)
                                  ? T4_E_PRECONDITION
                                  : T4_E_INVALID,
                              error);
-    if (r->status == HTTP_BAD_REQUEST && !c->uses_tls)
-        return needs_tls(c, error);
+    if (r->status == HTTP_BAD_REQUEST && !c->uses_tls) {
+        needs_tls(c, error);
+        return error->status = T4_E_DENIED; /* callers must know that a server is there */
+    }
     if (r->status == HTTP_UNAUTHORIZED || r->status == HTTP_FORBIDDEN) {
         failure_split(slice_of(r->body, strcspn(r->body, "\r\n\033")), T4_E_DENIED,
                       error);
