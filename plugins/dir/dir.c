@@ -53,7 +53,9 @@ dir_fail(const struct t4_store *s, struct t4_call *call, int number, t4_status o
     const char *hint = NULL;
 
     switch (st) {
-    case T4_E_NOSPACE: hint = "free space on that file system, or raise its quota"; break;
+    case T4_E_NOSPACE:
+        hint = "free space on that file system (see df -h and df -i), or raise its quota";
+        break;
     case T4_E_DENIED:
         hint =
             "the directory and everything in it must belong to the server's user, on a "

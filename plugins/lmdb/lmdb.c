@@ -45,6 +45,7 @@ store_status(int rc)
     case MDB_INVALID: return T4_E_CORRUPT;
     case MDB_VERSION_MISMATCH: return T4_E_UNSUPPORTED;
     case MDB_BAD_VALSIZE: return T4_E_INVALID;
+    case NO_ROOM_FOR_READERS:
     case MDB_READERS_FULL: return T4_E_BUSY;
     case NOT_IN_MEMORY: return T4_E_UNAVAILABLE;
     case EMFILE:
@@ -90,11 +91,23 @@ store_cause(const struct environment *environment, int rc)
     return EIO;
 }
 
+/* A defragmentation and a larger map both open a second table of readers. */
+static const char *
+folder_to_blame(const struct t4_engine *e, const struct environment *environment, int rc)
+{
+    MDB_envinfo info;
+    bool could_not_grow = rc == MDB_MAP_FULL && environment != NULL &&
+                          mdb_env_info(environment->env, &info) == 0 &&
+                          info.me_mapsize < e->store->map_size;
+
+    return rc == NO_ROOM_FOR_READERS || could_not_grow ? readers_full_folder() : NULL;
+}
+
 t4_status
 store_fail(const struct t4_engine *e, const struct environment *environment,
            struct t4_call *call, int rc, const char *what)
 {
-    const char *hint = NULL;
+    const char *hint = NULL, *folder = folder_to_blame(e, environment, rc);
     char message[1024], full[256];
 
     rc = store_cause(environment, rc);
@@ -102,7 +115,8 @@ store_fail(const struct t4_engine *e, const struct environment *environment,
     case T4_E_NOSPACE:
         hint = rc == MDB_MAP_FULL ? "raise the setting lmdb.map_size and restart the "
                                     "server; reads still work"
-                                  : "free space on that file system; reads still work";
+                                  : "free space on that file system (see df -h and df "
+                                    "-i); reads still work";
         break;
     case T4_E_CORRUPT:
     case T4_E_UNSUPPORTED:
@@ -133,6 +147,12 @@ store_fail(const struct t4_engine *e, const struct environment *environment,
     if (rc == MDB_MAP_FULL)
         snprintf(full, sizeof full, "the map of %llu bytes (lmdb.map_size) is full",
                  (unsigned long long)e->store->map_size);
+    if (folder != NULL || rc == NO_ROOM_FOR_READERS) {
+        snprintf(full, sizeof full,
+                 "%s is full, and LMDB needs room there for its readers",
+                 folder != NULL ? folder : "a folder in memory");
+        hint = "delete other files in that folder, or enlarge it";
+    }
     snprintf(message, sizeof message, "%s: %s", e->dir, what);
     errno = rc > 0 ? rc : 0;
     return e->store->host->fail(call, store_status(rc), message,

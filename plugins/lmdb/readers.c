@@ -44,6 +44,8 @@
 
 /* --- a table in memory -------------------------------------------------------------- */
 
+static const char *const place[] = {"/dev/shm", "/run", "/tmp"};
+
 static bool
 is_memory(const char *path)
 {
@@ -89,7 +91,6 @@ remove_folder(const char *folder)
 static bool
 make_folder_in_memory(const struct store *store, const char *data, char folder[64])
 {
-    static const char *const place[] = {"/dev/shm", "/run", "/tmp"};
     char link[PATH_BYTES];
     uint64_t random;
 
@@ -106,6 +107,19 @@ make_folder_in_memory(const struct store *store, const char *data, char folder[6
         remove_folder(folder);
     }
     return false;
+}
+
+const char *
+readers_full_folder(void)
+{
+    struct statfs fs;
+
+    for (size_t i = 0; i < sizeof place / sizeof place[0]; i++)
+        if (is_memory(place[i]) && statfs(place[i], &fs) == 0 &&
+            ((fs.f_blocks > 0 && fs.f_bavail * (uint64_t)fs.f_bsize < TABLE_BYTES) ||
+             (fs.f_files > 0 && fs.f_ffree < 3)))
+            return place[i];
+    return NULL;
 }
 
 /* --- the lock file ------------------------------------------------------------------ */
@@ -209,7 +223,7 @@ environment_open_file(struct t4_engine *e, const char *name, MDB_env *env)
             return rc;
         }
         if (e->current != NULL)
-            return ENOMEM;
+            return readers_full_folder() != NULL ? NO_ROOM_FOR_READERS : ENOMEM;
         readers_end(e); /* LMDB will use lock.mdb for its table */
     }
     return mdb_env_open(env, is_copy ? path : e->dir,

@@ -420,6 +420,9 @@ int environment_stats(struct environment *environment, uint64_t *file, uint64_t 
 /* The part of opening that belongs to LMDB: readers.c. */
 int environment_open_file(struct t4_engine *e, const char *name, MDB_env *env);
 int environment_open_reading(struct t4_engine *e, MDB_env *env);
+/* The first folder in memory that is too full for a table of readers, or NULL. */
+const char *readers_full_folder(void);
+#define NO_ROOM_FOR_READERS (NOT_IN_MEMORY - 1)
 /* Takes lock.mdb, unless LMDB needs it.  Call readers_end() also after a failure. */
 int readers_begin(struct t4_engine *e);
 void readers_end(struct t4_engine *e);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/env/inodes.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/disk_int.h"
@@ -179,6 +180,16 @@ disk_log_full(const struct core *c, uint64_t store_needs)
     uint64_t volume = volume_bytes(c), free_bytes = disk_free_bytes(c);
     char space[96] = "unknown", used[160] = "unknown";
 
+    if (inodes_are_used_up(c->data_dir)) {
+        LOG_ERROR("no free inodes on the device: alarm NOSPACE raised, puts and lease "
+                  "grants are refused",
+                  "data_dir", c->data_dir, "hint",
+                  "df -i shows them. Delete other files on that file system, or enlarge "
+                  "it; the alarm then clears by itself. Do not delete files in the data "
+                  "directory",
+                  NULL);
+        return;
+    }
     if (volume > 0 && free_bytes <= volume) {
         uint64_t engine = disk_folder_bytes(c, "engine"),
                  wal = disk_folder_bytes(c, "wal"), store = disk_folder_bytes(c, "store"),

@@ -3,13 +3,14 @@
  *
  * error_file() chooses the status of a failure.
  *
- * Entry point: env_posix().  Any thread.
+ * Entry points: env_posix(), inodes_are_used_up().  Any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <linux/fs.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,6 +24,7 @@
 
 #include "base/env/coarse.h"
 #include "base/env/env.h"
+#include "base/env/inodes.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -44,6 +46,33 @@ write_in_place(int fd)
         flags |= FS_NOCOW_FL;
         ioctl(fd, FS_IOC_SETFLAGS, &flags);
     }
+}
+
+/*
+ * A failed step may have given a few back.  XFS and ZFS make inodes from free bytes, so they
+ * report none when they are simply full.  btrfs counts none at all.
+ */
+bool
+inodes_are_used_up(const char *folder)
+{
+    struct statvfs fs;
+
+    return statvfs(folder, &fs) == 0 && fs.f_files > 0 && fs.f_favail < 8 &&
+           (uint64_t)fs.f_bavail * fs.f_frsize > (1u << 20);
+}
+
+static t4_status
+cannot_create(struct error *error, int number, const char *verb, const char *path)
+{
+    t4_status status = error_file(error, FILE_OP_CREATE, number, verb, path);
+    const char *slash = strrchr(path, '/');
+    char folder[PATH_MAX];
+
+    snprintf(folder, sizeof folder, "%.*s.", slash != NULL ? (int)(slash + 1 - path) : 0,
+             path);
+    if (number == ENOSPC && inodes_are_used_up(folder))
+        error_wrap(error, "no free inodes (see df -i)");
+    return status;
 }
 
 /* Callers may take a failed open for a missing or damaged file, so a shortage never fails one. */
@@ -75,9 +104,8 @@ posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
         mode |= O_EXCL;
     fd = open_patiently(path, mode);
     if (fd < 0)
-        return flags & ENV_CREATE
-                   ? error_file(error, FILE_OP_CREATE, errno, "create", path)
-                   : error_file(error, FILE_OP_OPEN, errno, "open", path);
+        return flags & ENV_CREATE ? cannot_create(error, errno, "create", path)
+                                  : error_file(error, FILE_OP_OPEN, errno, "open", path);
     if (flags & ENV_IN_PLACE)
         write_in_place(fd);
     f = mem_alloc(sizeof *f + n);
@@ -268,7 +296,7 @@ posix_mkdir(void *state, const char *path, struct error *error)
         error_at(error, FILE_OP_CREATE, path);
         return T4_E_IO;
     }
-    return error_file(error, FILE_OP_CREATE, number, "create directory", path);
+    return cannot_create(error, number, "create directory", path);
 }
 
 static t4_status
