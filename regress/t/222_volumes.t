@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """222_volumes.t - a data directory's volume: a changed device number, copies, and file systems
-that the storage engine does not support.
+that the storage engine does not support, or that lack inodes.
 
 regress/preload/volume.c imitates other file systems. T4_VOLUMES=xfs,btrfs,ext4 (`make
 check-volumes`) uses real ones in image files, and also fills them to the last block. That needs
@@ -9,7 +9,10 @@ root and each mkfs.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import os
+import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -140,6 +143,74 @@ def without_memory(place):
 
 # ---- real file systems -------------------------------------------------------------------------
 
+class Cramped(t4test.T4):
+    """Only this server sees its file systems in memory.  The data directory is on /mnt."""
+
+    MOUNTS = """mount -t tmpfs -o size=64m,nr_inodes=200 none /mnt
+                for place in /dev/shm /run /tmp; do
+                    [ "$(stat -f -c %T $place)" != tmpfs ] || mount -t tmpfs -o size=8m none $place
+                done
+                exec "$@" """
+
+    def __init__(self):
+        super().__init__(["--storage-engine=lmdb"])
+        self.data_dir = "/mnt/data"
+
+    def argv(self):
+        return [*t4test.isolated(self.MOUNTS), *super().argv()]
+
+    def path(self, inside):
+        return pathlib.Path("/proc/%d/root%s" % (self.process.pid, inside))
+
+    def t4(self, *words):
+        return subprocess.run([self.binary, *words, "--endpoints=" + self.address, "--command-timeout=60s"],
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
+
+
+def full_memory(server):
+    fillers = [server.path(place + "/filler") for place in ("/dev/shm", "/run", "/tmp")
+               if run("stat", "-f", "-c", "%T", place) == "tmpfs"]
+    for filler in fillers:
+        with contextlib.suppress(OSError):
+            filler.write_bytes(bytes(8 << 20))
+    said = server.t4("defrag")
+    TAP.ok("server's log" in said and "/dev/shm is full" in server.log(), "a defragmentation names a full /dev/shm", said, server.log_tail())
+    fillers[0].unlink()
+    TAP.ok("Finished" in server.t4("defrag"), "and works once there is room")
+
+
+def no_inodes(server):
+    import etcdclient
+    with contextlib.suppress(OSError):
+        for n in range(200):
+            server.path("/mnt/filler-%d" % n).touch()
+    with contextlib.closing(etcdclient.Client(server.address)) as client:
+        def fills():
+            with contextlib.suppress(grpc.RpcError):
+                client.call("KV/Put", etcdclient.api.PutRequest(key=b"k", value=bytes(200000)), timeout=1)
+            return "NOSPACE raised" in server.log()
+
+        until(fills)
+    TAP.ok(re.search("no free inodes.*NOSPACE raised.*df -i", server.log()), "the log names the lack of inodes", server.log_tail())
+    said = server.t4("doctor")
+    TAP.ok("inodes" in said and "df -i /mnt/data" in said, "and so does t4 doctor", said)
+    for filler in server.path("/mnt").glob("filler-*"):
+        filler.unlink()
+    TAP.ok(until(lambda: "NOSPACE cleared" in server.log()), "the alarm clears once files are deleted", server.log_tail())
+
+
+def shortages():
+    if not t4test.isolated("") or run("stat", "-f", "-c", "%T", t4test.BUILD_DIR) == "tmpfs":
+        TAP.skip("needs namespaces, and a build on a disk")
+        return
+    with Cramped().start() as server:
+        full_memory(server)
+        no_inodes(server)
+    start = t4test.isolated('mount -t tmpfs -o nr_inodes=1 none /mnt; exec "$@"')
+    said = subprocess.run([*start, *server.argv()[len(start):]], capture_output=True, text=True, timeout=60, check=False).stderr
+    TAP.ok("no free inodes (see df -i)" in said, "a start names them too", said)
+
+
 def run(*command):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
@@ -237,6 +308,7 @@ def main():
             snapshots_are_copies(scratch.directory)
             network_disks(scratch.directory)
             without_memory(scratch.directory)
+            shortages()
     TAP.done()
 
 

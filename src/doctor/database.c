@@ -5,6 +5,7 @@
  */
 #include <inttypes.h>
 
+#include "base/env/inodes.h"
 #include "base/units.h"
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
@@ -67,7 +68,12 @@ examine_space(struct exam *e)
     struct t4_slice dir = slice_str(node_options_of(service_node(e->service))->data_dir);
     json_t *f;
 
-    if (s->disk_full) {
+    if (s->disk_full && inodes_are_used_up((const char *)dir.data)) {
+        f = finding_add(e, FOUND_DISK_FULL, "",
+                        "The disk has too many files: no inodes are free. Only reads and "
+                        "deletes work.");
+        finding_host_command(f, "df -i ", dir);
+    } else if (s->disk_full) {
         f = finding_add(e, FOUND_DISK_FULL, "",
                         "The disk is full. Only reads and deletes work.");
         finding_host_command(f, "df -h ", dir);
