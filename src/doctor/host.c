@@ -139,7 +139,7 @@ examine_replication(struct exam *e, const struct settings *set)
     struct node *node = service_node(e->service);
     struct node_cluster_view v;
     struct cluster_health c;
-    uint32_t running = 0;
+    uint32_t running = 0, keeping_up;
     json_t *f;
 
     node_cluster_look(node, &v);
@@ -148,8 +148,10 @@ examine_replication(struct exam *e, const struct settings *set)
     service_cluster_health(e->service, &c);
     for (const struct member_health *m = c.member; m < c.member + c.n; m++)
         running += !m->is_replica && m->state != MEMBER_UNREACHABLE;
+    /* An empty set does not list the leader. */
+    keeping_up = (v.n_members > 0 ? v.n_members : 1) + v.n_joining;
     if (v.leader == e->status.member_id && set->peers.wait_mode != NODE_WAIT_NONE &&
-        running > 1 && v.n_members < running && v.n_members < SYNC_SET_ENOUGH) {
+        keeping_up < running && keeping_up < SYNC_SET_ENOUGH) {
         f = finding_add(e, FOUND_SYNC_SET_SMALL, "",
                         "A running follower does not keep up.");
         finding_command(f, "t4 member list");

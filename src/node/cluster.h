@@ -98,6 +98,7 @@ struct node_cluster_view {
     /* On the leader: the servers that must sync a write. None: the store commits it. */
     uint64_t member[NODE_SERVERS_MAX];
     uint32_t n_members;
+    uint32_t n_joining; /* followers that keep up, and will be members in a moment */
     /* On any server: a majority of these elects and commits. They are the leader's members. */
     bool by_majority;
     uint64_t voter[NODE_SERVERS_MAX];

@@ -132,6 +132,17 @@ explain(const struct member *m, const struct disk_view *disk, char *out, size_t 
     }
 }
 
+/* It proves itself for a second, and then the lock must change.  One that was dropped waits longer. */
+static bool
+is_joining(const struct cluster *c, uint32_t i)
+{
+    const struct cluster_peer *p = &c->peer[i];
+
+    return c->role == CLUSTER_LEADER && i != SELF && c->set.inc[i] == 0 &&
+           p->kept_since != 0 && c->now >= p->again && !cluster_is_slow(c, i) &&
+           (c->now - p->kept_since < c->o.settle || c->wanted.inc[i] != 0);
+}
+
 static void
 look(struct member *m, struct node_cluster_view *out)
 {
@@ -150,6 +161,8 @@ look(struct member *m, struct node_cluster_view *out)
     for (uint32_t i = 0; i < c->o.nodes && out->n_members < NODE_SERVERS_MAX; i++)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
             out->member[out->n_members++] = m->peer[i].id;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        out->n_joining += is_joining(c, i);
     out->by_majority = cluster_has_votes(c) && c->voters.is_open;
     for (uint32_t i = 0; i < c->o.nodes && out->n_voters < NODE_SERVERS_MAX; i++)
         if (out->by_majority && c->voters.set.inc[i] != 0)
