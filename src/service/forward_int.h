@@ -42,7 +42,8 @@ struct router {
     uint64_t reported_ns; /* [timer] when we last broadcast our health */
     _Atomic bool leaderless;
     _Atomic bool is_stalled;    /* node_is_stalled() at the last tick */
-    _Atomic bool leader_stalls; /* by its last report, it cannot take all writes */
+    _Atomic bool leader_stalls; /* by two reports, it cannot take all writes */
+    bool leader_stalled;        /* by the last one; only the timer uses it */
     _Atomic uint64_t next_id;
 
     struct mutex lock;        /* protects the rest; held around peers.send() */

@@ -294,7 +294,9 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
         unreachable += m->state == MEMBER_UNREACHABLE;
         leaderless += m->is_leaderless;
     }
-    t->leader_stalls = leader_stalls;
+    /* A new leader reports before its first commit, so one report proves nothing. */
+    t->leader_stalls = leader_stalls && t->leader_stalled && !leader_changed;
+    t->leader_stalled = leader_stalls && !leader_changed;
     node_cluster_count(t->service->node, voters, unreachable, leaderless);
     service_roster_changed(t->service);
 }
