@@ -243,7 +243,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
         if (status != T4_E_PRECONDITION)
             return status;
     }
-    for (;;) {
+    for (bool is_first = true;; is_first = false) {
         t4_status status;
 
         if (may_start_without_store(l, data_format) &&
@@ -262,7 +262,9 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
         }
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
-        leadership_seek(l, status, error);
+        /* An election between our reads of the lock and the manifest deserves no warning. */
+        if (!is_first || status != T4_E_PRECONDITION)
+            leadership_seek(l, status, error);
         if (leadership_pause(l, SECOND, error) != T4_OK)
             return T4_E_CANCELLED;
     }
