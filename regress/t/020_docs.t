@@ -20,6 +20,8 @@ other ports on 127.0.0.1 for free ones. A page can direct the test with comments
     <!-- $ COMMAND -->                 a command that readers do not need; it must print nothing
     <!-- $ stop the server -->
 
+QUIET lists the points at which a guide has built a set-up. Neither t4 doctor nor a log may complain there.
+
 SPDX-License-Identifier: Apache-2.0
 """
 
@@ -46,6 +48,7 @@ import api  # noqa: E402
 import commands  # noqa: E402
 import generate  # noqa: E402
 import kubevalues  # noqa: E402
+import quiettest  # noqa: E402
 import t4test  # noqa: E402
 from etcdclient import Client  # noqa: E402
 
@@ -331,8 +334,32 @@ class Shell:
         self.process.wait(SECONDS)
 
 
+EAST, WEST = "--endpoints=127.0.0.1:13379", "--endpoints=127.0.0.1:23379"
+# Page: {a part of the command that completes a set-up: doctor's flags for each site}
+QUIET = {
+    "start.md": {"t4 branch diff main trial": [""]},
+    "cluster.md": {"t4 put greeting hello": [""]},
+    "standby.md": {"grep ^role": [EAST, WEST], "grep sent": [EAST, WEST]},
+    "fleet.md": {"t4 get greeting --database=green": [""], "t4 backup verify": [""]},
+    "branches.md": {"t4 branch diff main@rehearsal": ["", "--branch=upgrade"]},
+    "move-from-etcd.md": {"t4 get greeting --rev=2": [""], "t4 mirror status | head": [""], '"only in t4"': [""]},
+}
+# What a page's own commands ask for, and the page explains.
+ANNOUNCED = {"fleet.md": quiettest.OPEN_FLEET,
+             "move-from-etcd.md": ("clients that have seen revisions after the snapshot's", "promoted: this server has taken over")}
+
+
+def expect_quiet(name, shell, folder, sites=("",), announced=()):
+    found = [problem for flags in sites for problem in quiettest.findings("\n".join(shell.run("t4 doctor --json " + flags)), *announced)]
+    TAP.equal(found, [], "%s: t4 doctor is content" % name)
+    logs = glob.glob(folder + "/*log")
+    assert logs, name
+    TAP.equal([line for log in logs for line in quiettest.warnings(read(log), *announced)], [], "and no server has warned")
+
+
 def run_examples(name):
     text = read(name)
+    set_ups = dict(QUIET.get(name.removeprefix("sql-like-docs/guide/"), {}))
     directions = re.findall(r"^<!-- test: (.*) -->$", text, re.M)
     options = [flag for line in directions if line.startswith("--") for flag in line.split()]
     if "```lua" in text or "t4 script" in text:  # a loaded machine must not end a script
@@ -381,6 +408,10 @@ def run_examples(name):
                 lines = shell.run(command)
             TAP.ok(matches(lines, expected), "%s: %s" % (name, command), "printed:", *lines,
                    "expected:", *expected)
+            for last in [last for last in set_ups if last in command]:
+                sites = [re.sub(r"127\.0\.0\.1:\d+", lambda found: addresses[found[0]], flags) for flags in set_ups.pop(last)]
+                expect_quiet("%s, after %s" % (name, last), shell, server.directory, sites, ANNOUNCED.get(os.path.basename(name), ()))
+    assert not set_ups, "%s lacks %s" % (name, list(set_ups))
 
 
 def service():
@@ -413,13 +444,16 @@ def production():
             Shell(dict(os.environ, PATH=t4test.BUILD_DIR + ":" + os.environ["PATH"]), root)) as shell:
         shell.run(certificates + "echo '%s' >t4-certs/users.json" % users)
         settings = settings.replace("/etc/t4", "t4-certs").replace("s3://bucket", "file://" + root)
+        settings = re.sub(r"T4_S3_.*", "", settings)
         for name in ("db1", "db2", "db3"):
             own = re.sub(r"=:\d+", lambda _: "=127.0.0.1:%d" % t4test.free_port(), settings).replace("/var/lib/t4/cluster", name)
             check = check.replace(name + ":3379", re.search(r"T4_LISTEN=(.*)", own)[1])
             shell.run("%s t4 run --name=%s --election-timeout=60000 >%s.log 2>&1 &" % (" ".join(own.split()), name, name))
         shell.run(check)
+        shell.run("until t4 endpoint health; do sleep 0.2; done")
+        expect_quiet("production.md", shell, root)
         for command, expected in (
-                ("until t4 endpoint health && t4 doctor --ignore=same_disk; do sleep 0.5; done >/dev/null 2>&1", []),
+                ("t4 doctor | grep -o '[0-9] of [0-9] servers'", ["3 of 3 servers"]),
                 ("for key in /shop/a /b; do t4 get $key --count-only --consistency=s --command-timeout=50s "
                  "--cert=t4-certs/shop.pem --key=t4-certs/shop.key 2>&1 | head -1; done", ["0", "...permission denied"]),
                 (backup.strip() + " 2>&1 | grep saved", ["Snapshot saved at ..."])):

@@ -13,6 +13,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import pki
+import quiettest
 import t4test
 from authtest import outcome
 from clustertest import Cluster, retry, wait_for
@@ -208,6 +209,22 @@ def static_cluster(cluster):
               "the probes of a first start cause no warning")
 
 
+def quiet_cluster(cluster):
+    def is_quiet(name):
+        endpoints = ",".join(server.url for server in cluster.running())
+        said = pki.run(t4test.T4.binary, "doctor", "--json", "--kubeadm-dir=" + a.pki, "--endpoints=" + endpoints, "--command-timeout=60s")
+        tap.equal(quiettest.findings(said.stdout), [], name + ": t4 doctor is content")
+        tap.equal([line for server in cluster.servers for line in quiettest.warnings(server.log())], [], "and no server has warned")
+
+    a, b, c = (cluster.add("--election-timeout=50000", kind=Machine) for _ in range(3))
+    upload(a.start(), b"/a")
+    is_quiet("one machine")
+    a.admit(b)
+    a.admit(c)
+    wait_for_votes(cluster)
+    is_quiet("three machines")
+
+
 def different_stores(cluster):
     a, b, c = (cluster.add(kind=Machine) for _ in range(3))
     for server in cluster.servers:
@@ -323,8 +340,8 @@ def promoted_mirror(cluster):
     refuses(a.reset(), "remove --mirror", "with that flag and an empty directory, it leaves the cluster's store alone")
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, different_stores, without_bucket, young_database, reset_while_running,
-             promoted_mirror):
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, quiet_cluster, different_stores, without_bucket, young_database,
+             reset_while_running, promoted_mirror):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

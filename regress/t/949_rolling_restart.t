@@ -1,0 +1,67 @@
+#!/usr/bin/python3
+"""949_rolling_restart.t - a cluster's first start and a rolling restart raise no false alarm.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import quiettest
+import t4test
+from clustertest import Cluster, retry, wait_for
+from fleettest import PATIENT, FleetCluster
+from resttest import Rest
+from sitetest import t4
+
+tap = t4test.Tap()
+CASES = {"elections by the lock": (Cluster, "lock"), "by a majority": (Cluster, "majority"), "a fleet": (FleetCluster, "lock")}
+ABSENT = "cannot connect to a peer"
+
+
+def doctor(cluster):
+    """The guides say to wait for /readyz. On a busy machine, the handshake between two followers may end just after that."""
+    wait_for("/readyz", lambda: all(server.is_ready() for server in cluster.servers))
+    wait_for("the connections", lambda: all(
+        member["state"] != "unreachable" for server in cluster.servers for member in Rest(server).get("/members")["items"]))
+    endpoints = ",".join(server.address for server in cluster.servers)
+    return quiettest.findings(t4("doctor", "--json", "--endpoints=" + endpoints, *PATIENT).stdout, *quiettest.OPEN_FLEET)
+
+
+def write(cluster):
+    for server in cluster.running():
+        if isinstance(cluster, FleetCluster):
+            wait_for("a tenant's write", lambda server=server: server.rest("blue").put("/keys/k", b"v").status < 300)
+        else:
+            retry(server.client.put, b"k", b"v")
+
+
+def roll(name):
+    """Returns the findings and the warnings. On a busy machine, only the long timeout keeps a leader in place."""
+    kind, elections = CASES[name]
+    with kind("--elections=" + elections, "--election-timeout=60000") as cluster:
+        for _ in range(3):
+            cluster.add().start(wait=False)
+        if elections == "majority":  # writes pause for a moment when the voters take over from the lock
+            wait_for("the voters", lambda: all("voters elects" in server.log() for server in cluster.servers))
+        found = doctor(cluster)
+        order = sorted(cluster.servers, key=lambda server: not server.leads())
+        if kind is FleetCluster:
+            order[0].create("blue", no_auth=True)
+        for server in order:
+            write(cluster)
+            server.stop()
+            write(cluster)
+            server.start(wait=False)
+            found += doctor(cluster)
+        return found, [line for server in order for line in quiettest.warnings(server.log(), ABSENT, *quiettest.OPEN_FLEET)]
+
+
+with ThreadPoolExecutor() as pool:
+    for case, (problems, lines) in zip(CASES, pool.map(roll, CASES), strict=True):
+        tap.ok(not problems, case + ": doctor is content after the first start, and after each restart", *problems)
+        tap.ok(not lines, "and the logs warn of nothing but the absent member", *lines)
+tap.done()
