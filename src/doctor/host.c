@@ -119,7 +119,7 @@ examine_replication(struct exam *e, const struct settings *set)
     struct node_cluster_view v;
     struct cluster_health c;
     bool is_etcd = service_limits(e->service)->peer_url != NULL, is_alone;
-    uint32_t running = 0, candidates = 0;
+    uint32_t running = 0, candidates = 0, keeping_up;
     json_t *f;
 
     node_cluster_look(node, &v);
@@ -136,8 +136,10 @@ examine_replication(struct exam *e, const struct settings *set)
     if (is_alone)
         report_size(e, FOUND_ONE_MEMBER, is_etcd,
                     "Only one member can lead, so no other could take over.");
+    /* An empty set does not list the leader. */
+    keeping_up = (v.n_members > 0 ? v.n_members : 1) + v.n_joining;
     if (v.leader == e->status.member_id && set->peers.wait_mode != NODE_WAIT_NONE &&
-        running > 1 && v.n_members < running && v.n_members < SYNC_SET_ENOUGH) {
+        keeping_up < running && keeping_up < SYNC_SET_ENOUGH) {
         f = finding_add(e, FOUND_SYNC_SET_SMALL, "",
                         "A running follower does not keep up.");
         finding_command(f, "t4 member list");
