@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import functools
 import json
 import os
 import re
@@ -74,6 +75,18 @@ def like_etcdctl(a, b):
               "a bad ID and missing URLs are usage errors, and an unknown member is a failure")
 
 
+def leader_changes(cluster):
+    def counts():
+        return [metrictest.total(server, "etcd_server_leader_changes_seen_total") for server in cluster.servers]
+
+    first, second, _ = cluster.settle()
+    for old, new in (first, second), (second, first):
+        wanted = [count + 1 for count in counts()]
+        retry(old.client.call, "Maintenance/MoveLeader", api.MoveLeaderRequest(targetID=new.id()))
+        tap.ok(until(lambda wanted=wanted: counts() == wanted, 60), "every member counts a new leader once, as etcd's alert expects", counts())
+        cluster.settle()
+
+
 def failures(a, b, c):
     for server in a, b:
         sees(server, {a.name: HEALTHY, b.name: HEALTHY, c.name: HEALTHY}, "all members are healthy")
@@ -96,6 +109,9 @@ def failures(a, b, c):
                   ({"MEMBERS": summary + "."}, {"total": 3, "reachable": 2}), "the status has an alarm")
         tap.ok(until(lambda server=server: metrictest.total(server, "t4_cluster_members_unreachable") == 1),
                "the metric of the alert T4MemberUnreachable rises")
+        unsent = functools.partial(metrictest.total, server, "etcd_network_peer_sent_failures_total")
+        before = unsent()
+        tap.ok(until(lambda unsent=unsent, before=before: unsent() > before), "and that of etcdMembersDown keeps rising")
         tap.equal([server.page(path)[0] for path in ("/readyz", "/livez", "/health")], [200] * 3, "the probes stay good")
     listed, status = t4(b, "member", "list"), t4(b, "status").stdout
     tap.ok(summary in listed.stderr and summary in status and "unreachable, not in the sync set, lag " in listed.stdout,
@@ -141,7 +157,8 @@ def promotion_and_branch(cluster):
 with Cluster() as servers:
     leader, *followers = servers.start(3)
     like_etcdctl(leader, followers[0])
-    failures(leader, *followers)
+    leader_changes(servers)
+    failures(*servers.settle())
     failing_leader(servers)
     promotion_and_branch(servers)
 tap.done()

@@ -87,7 +87,8 @@ void
 core_set_leading(struct core *c, bool leading)
 {
     atomic_store(&c->leading, leading);
-    metric_add(&c->metrics, METRIC_LEADER_CHANGES, 1);
+    if (leading && c->member == NULL) /* a member also counts other leaders */
+        metric_add(&c->metrics, METRIC_LEADER_CHANGES, 1);
     core_stir(c);
     core_tell_lead_change(c);
     core_tell_unfinished(c);

@@ -149,6 +149,7 @@ struct member {
     struct peer_news own, heard; /* ours; the leader's */
     uint64_t leader_covered;     /* the newest `covered`, even if `heard` is older */
     uint64_t last_leader;
+    uint64_t counted_term;         /* the last one in METRIC_LEADER_CHANGES */
     uint64_t heard_term, heard_at; /* of its last message */
     struct log_task *tasks, *last_task;
     struct member_fitness fitness;

@@ -501,6 +501,10 @@ member_update_view(struct member *m)
     }
     is_ready = m->has_caught_up && ((follows && !m->is_stalled) || leads);
     m->may_serve |= is_ready;
+    if (leader != 0 && m->counted_term != c->term) {
+        m->counted_term = c->term;
+        metric_add(&m->core->metrics, METRIC_LEADER_CHANGES, 1);
+    }
     if (leader == atomic_load(&m->leader) && is_ready == m->is_ready)
         return;
     atomic_store(&m->leader, leader);

@@ -95,7 +95,7 @@ render_traffic(struct buffer *out, const struct network *n)
                 "Bytes received from the peer");
     render_count(out, name, n, "From", COUNT_RECEIVED);
     name = head(out, "etcd_network_peer_sent_failures_total", "counter",
-                "Messages that were not sent, for lack of a connection or of room");
+                "Messages that could not be sent, and one a second without a connection");
     render_count(out, name, n, "To", COUNT_UNSENT);
     name = head(out, "etcd_network_peer_received_failures_total", "counter",
                 "Malformed messages from the peer");

@@ -408,6 +408,9 @@ connect_peer(struct network *n, struct known_peer *p, const struct listed_server
         if (network_find(n, p->id, channel, CONNECTION_OPEN) != NULL)
             continue;
         p->missed_ms = since;
+        /* Stands for the heartbeats that etcd would fail to send: its alerts expect them. */
+        if (channel == CHANNEL_REPLICATION && since != now)
+            p->count[COUNT_UNSENT]++;
         dial(n, to, channel, ROUTE_ADVERTISED);
         if (now - since >= NUMERIC_AFTER_MS)
             dial(n, to, channel, ROUTE_NUMERIC);
