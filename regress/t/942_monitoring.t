@@ -28,7 +28,8 @@ tap = t4test.Tap()
 PROMTOOL = pathlib.Path(t4test.BUILD_DIR, "prometheus/usr/bin/promtool")
 RULES = pathlib.Path(t4test.SRC_DIR, "contrib/monitoring/rules.yml").resolve()
 GUIDE = pathlib.Path(t4test.SRC_DIR, "sql-like-docs/guide/monitoring.md").read_text()
-ALERTS = {rule["alert"]: rule["expr"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
+ALERTS = {rule["alert"]: rule["expr"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]
+          if "alert" in rule}
 TARGETS = [target for path in RULES.parent.glob("*.json") for panel in json.loads(path.read_text())["panels"]
            for target in panel.get("targets", [])]
 VARIABLES = {"job": "t4", "namespace": ".*", "instance": ".*", "__rate_interval": "5m", "put_price": "1", "get_price": "1"}
@@ -42,10 +43,12 @@ LEADER = ("etcd_server_is_leader", ON, ON)
 CASES = [
     ("NoLeader", ("up", ON, ON), ("etcd_server_is_leader", OFF, OFF), ("etcd_server_is_leader instance=b", OFF, ON)),
     ("NoLeader", ("up", OFF, ON), ("etcd_server_is_leader", "_", "1x29 0")),
+    ("SeveralLeaders", LEADER, ("up instance=b", ON, ON), ("etcd_server_is_leader instance=b", ON, "0x28 1 1")),
     ("ServerDown", ("up", OFF, "1x28 0 0")),
     ("MemberUnreachable", ("t4_cluster_members_unreachable", ON, "0x27 1x2")),
     ("NotReady", ("t4_ready", OFF, "1x27 0x2")),
     ("NeedsAttention", ("t4_doctor_findings check=unsafe_store", ON, RECENTLY), ("t4_doctor_findings check=no_auth", OFF, ON)),
+    ("NeedsAttention", ("t4_doctor_findings check=of_a_later_release", ON, OFF), ("t4_doctor_findings check=disk_full", OFF, ON)),
     ("Restarting", ("process_start_time_seconds", RISING, RECENTLY)),
     ("LeaderFlapping", ("etcd_server_leader_changes_seen_total", "0+1x30", "0x27 1 2 3")),
     ("CallsFailing", ("grpc_server_handled_total grpc_type=unary grpc_code=NotFound", RISING, RISING),
@@ -57,6 +60,8 @@ CASES = [
     ("SyncSetSmall", LEADER, ("t4_cluster_sync_members", OFF, OFF), ("etcd_server_is_learner", OFF, OFF),
      ("etcd_server_is_learner instance=b", OFF, ON)),
     ("NoMajorityElections", ("t4_cluster_wants_majority", "1x30", "1x30"), ("t4_cluster_voters", "0x30", "3x20 0x9")),
+    ("NoMajorityElections", ("t4_cluster_wants_majority", ON, ON), ("t4_cluster_voters", OFF, OFF),
+     ("t4_doctor_findings check=few_voters", ON, OFF)),
     ("StoreDegraded", ("t4_store_degraded", ON, BLIP)),
     ("OutageFillsDisk", ("t4_outage_disk_left_seconds", "900000x30", "0x25 900000x4")),
     ("OutageDiskNearlyFull", ("t4_outage_disk_left_seconds", "0x25 3600x4", "900000x30")),
@@ -108,6 +113,7 @@ CASES = [
     ("DatabaseQuotaNearlyFull", ("t4_tenant_quota_used_ratio database=a", "0.81x30", "0.79x30")),
     ("DatabaseQuotaNearlyFull", ("t4_database_size_bytes database=a", "81x30", "79x30"),
      ("t4_database_quota_bytes database=a", "100x30", "100x30")),
+    ("DatabasesUnprotected", ("t4_fleet_unprotected_tenants", ON, RECENTLY)),
 ]
 
 
@@ -124,6 +130,10 @@ def series(name, labels, values):
     return {"series": "%s{%s}" % (name, ",".join('%s="%s"' % pair for pair in labels.items())), "values": values}
 
 
+def in_job(job, inputs):
+    return [one | {"series": one["series"].replace('job="t4"', 'job="%s"' % job)} for one in inputs]
+
+
 def evaluate(name, inputs, found=(), empty=()):
     """Runs the rules on the input, and checks which queries have a result."""
     queries = [{"expr": "group(%s)" % query, "eval_time": "30m", "exp_samples": [{"labels": "{}", "value": 1}]} for query in found]
@@ -137,15 +147,25 @@ def alerts():
     bad, good, firing = [], [], []
     for number, (alert, *inputs) in enumerate(CASES):
         firing.append('ALERTS{alertname="T4%s", alertstate="firing", namespace="%d"}' % (alert, number))
-        for words, bad_values, good_values in inputs:
+        cases = {}
+        for words, *values in inputs:
             name, *pairs = words.split()
-            labels = dict(pair.split("=") for pair in pairs) | {"namespace": number}
-            bad.append(series(name, labels, bad_values))
-            good.append(series(name, labels, good_values))
+            labels = {"instance": "a"} | dict(pair.split("=") for pair in pairs) | {"namespace": number}
+            target = (("instance", labels["instance"]), ("namespace", number))
+            cases = {("up", target): (ON, ON), ("t4_build_info", target): (ON, ON)} | cases | {(name, tuple(labels.items())): values}
+        for (name, labels), (bad_values, good_values) in cases.items():
+            bad.append(series(name, dict(labels), bad_values))
+            good.append(series(name, dict(labels), good_values))
     evaluate("each alert fires", bad, found=firing)
     evaluate("each alert stays quiet in a harmless case", good, empty=firing)
-    evaluate("other jobs raise nothing but T4NoTargets", json.loads(json.dumps(bad).replace(r'\"t4\"', r'\"etcd\"')),
-             found=['ALERTS{alertname="T4NoTargets", alertstate="firing"}'], empty=['ALERTS{alertname!="T4NoTargets"}'])
+    kubeadm = in_job("kube-etcd", bad)
+    evaluate("each alert fires under kubeadm's job name", kubeadm, found=firing)
+    evaluate("there too, a server that stays down is still t4",
+             in_job("kube-etcd", [series("up", {}, "1 0x29"), series("t4_build_info", {}, "1 stale")]),
+             found=['ALERTS{alertname="T4ServerDown", alertstate="firing"}'])
+    for name, inputs in ("a real etcd", [s for s in kubeadm if not s["series"].startswith("t4_")]), ("another job", in_job("other", bad)):
+        evaluate(name + " raises nothing but T4NoTargets", inputs,
+                 found=['ALERTS{alertname="T4NoTargets", alertstate="firing"}'], empty=['ALERTS{alertname!="T4NoTargets"}'])
     tap.equal({"T4" + case[0] for case in CASES} | {"T4NoTargets"}, set(ALERTS), "every alert has a case")
     tap.equal(re.findall(r"^\| `(T4\w+)`", GUIDE, re.M), list(ALERTS), "the guide explains every alert")
     promtool("the guide's configuration is valid", "check config",
@@ -154,15 +174,20 @@ def alerts():
 
 def checks():
     table = pathlib.Path(t4test.SRC_DIR, "src/doctor/checks.tbl").read_text()
-    rows = re.findall(r'^CHECK_ROW\(\w+, "(\w+)", (\w+), \w+, \S+, "(.*)", (.*),$', table, re.M)
-    pairs = [(name, alert, limit) for name, _, names, limit in rows for alert in names.split()]
+    rows = re.findall(r'^CHECK_ROW\(\w+, "(\w+)", (\w+), (\w+), \S+, "(.*)", (.*),$', table, re.M)
+    pairs = [(name, alert, limit) for name, _, _, names, limit in rows for alert in names.split()]
     tap.equal([(name, alert) for name, alert, limit in pairs
                if limit != "0" and set(re.findall(r"[<>] ([\d.]+(?: \* \d+)?)", ALERTS[alert])) - {"0"} != {limit}], [],
               "t4 doctor and the alerts have the same thresholds")
-    tap.equal([name for name, alert, _ in pairs if alert == "T4NeedsAttention"],
-              re.search(r'check=~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|"), "one alert covers the checks that name it")
+    tap.equal(set(re.search(r'check!~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|")) ^
+              {name for name, severity, audience, names, _ in rows
+               if audience != "FLEET" and (severity == "NOTE" or names and "T4NeedsAttention" not in names)}, set(),
+              "T4NeedsAttention leaves out only the notes, and the checks with an alert of their own")
+    tap.equal([name for name, severity, audience, names, _ in rows
+               if audience == "FLEET" and severity != "NOTE" and names in ("", "T4NeedsAttention")], [],
+              "the checks that t4_doctor_findings lacks have an alert of their own")
     rest = set(ALERTS) ^ {alert for _, alert, _ in pairs}
-    tap.equal({alert for alert in rest if not re.search(r"\[\d+[mh]\]|\bup\{", ALERTS[alert])},
+    tap.equal({alert for alert in rest if not re.search(r"\[\d+[mh]\]|t4:up", ALERTS[alert])},
               {"T4DataWasWrong", "T4OutageFillsDisk", "T4WatchersBehind"},
               "an alert has a check, unless it is about scrapes or a period of time")
     page = pathlib.Path(t4test.SRC_DIR, "sql-like-docs/ref/t4-doctor.md").read_text()
@@ -209,8 +234,9 @@ def running_server():
               "a running server has every metric, label and value of the rules and the dashboard")
     used = set(re.findall(r"\w+", str(queries)))
     samples = [sample for sample in samples if sample[0] in used and sample[1].get("grpc_method", "Range") == "Range"]
-    evaluate("that server raises no alert", [series(name, labels, "%dx30" % value) for name, labels, value in samples],
-             empty=["ALERTS"])
+    evaluate("that server raises only what doctor finds: it has no bucket",
+             [series(name, labels, "%dx30" % value) for name, labels, value in samples],
+             found=['ALERTS{check="same_disk"}'], empty=['ALERTS{check!="same_disk"}'])
     evaluate("every panel has data",
              [series(name, labels, RISING if name.endswith("_total") else "%dx30" % value) for name, labels, value in samples],
              found=[re.sub(r"\$(\w+)", lambda m: VARIABLES[m[1]], target["expr"]) for target in TARGETS])

@@ -291,7 +291,7 @@ static const char *const problems[TENANT_PROBLEMS] = {"no_space", "corrupt",
 
 struct tenant_series {
     uint32_t most; /* of each kind */
-    uint32_t n_with[TENANT_PROBLEMS], n_shares;
+    uint32_t n_with[TENANT_PROBLEMS], n_shares, n_unprotected;
     struct buffer problems, shares;
 };
 
@@ -308,6 +308,7 @@ add_tenant(void *series, const char *name, const struct tenant_health *h)
     if (h->quota_share > SHOWN_SHARE && s->n_shares++ < s->most)
         buffer_printf(&s->shares, "t4_tenant_quota_used_ratio{database=\"%s\"} %.3f\n",
                       name, h->quota_share);
+    s->n_unprotected += h->is_unprotected;
 }
 
 static void
@@ -327,6 +328,8 @@ render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
     for (int k = 0; k < TENANT_PROBLEMS; k++)
         buffer_printf(out, "t4_fleet_troubled_tenants{problem=\"%s\"} %" PRIu32 "\n",
                       problems[k], s.n_with[k]);
+    render_one(out, "t4_fleet_unprotected_tenants", "gauge",
+               "Tenants that require neither a login nor a certificate", s.n_unprotected);
     buffer_free(&s.problems);
     buffer_free(&s.shares);
 }
