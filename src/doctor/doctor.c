@@ -90,7 +90,6 @@ examine_own(struct exam *e, struct service *s, const struct doctor_options *o,
     begin_exam(e, s, o);
     examine_database(e);
     examine_host(e, o, metrics);
-    examine_background(e, o->fleet);
 }
 
 /* Anybody may read /readyz, and it is about this server, as it works now. */
@@ -107,13 +106,15 @@ degrades(const json_t *f)
 
 void
 doctor_summarize(const struct doctor *d, struct service *s, struct t4_slice metrics,
-                 struct doctor_summary *out)
+                 bool is_probe, struct doctor_summary *out)
 {
     struct exam e;
     json_t *all;
 
     *out = (struct doctor_summary){0};
     examine_own(&e, s, &d->options, metrics);
+    if (!is_probe) /* these look at every open database, and degrade nothing */
+        examine_background(&e, d->options.fleet);
     all = findings_merge(e.findings);
     for (size_t i = 0; i < json_array_size(all); i++) {
         const json_t *f = json_array_get(all, i);
@@ -139,6 +140,7 @@ doctor_render_metrics(const struct doctor *d, struct buffer *page)
     struct exam e;
 
     examine_own(&e, fleet_own_service(d->options.fleet), &d->options, buffer_slice(page));
+    examine_background(&e, d->options.fleet);
     for (size_t i = 0; i < json_array_size(e.findings); i++) {
         const json_t *f = json_array_get(e.findings, i);
         enum check_id id = finding_check(f);

@@ -46,9 +46,9 @@ struct doctor_summary {
     char degraded[80]; /* what does not work on this server; or empty */
 };
 
-/* `metrics` is what render_metrics() appends.  It does not block. */
+/* `metrics` is what render_metrics() appends.  For a probe, `check` is incomplete.  It does not block. */
 void doctor_summarize(const struct doctor *d, struct service *s, struct t4_slice metrics,
-                      struct doctor_summary *out);
+                      bool is_probe, struct doctor_summary *out);
 /* Appends t4_doctor_findings.  `page` must already have those metrics. */
 void doctor_render_metrics(const struct doctor *d, struct buffer *page);
 /* The alarms of the REST route /status, as a new array.  It does not block. */

@@ -162,7 +162,7 @@ ask_doctor(struct http_server *s, struct http_request *r, bool is_probe,
         process_render(&metrics);
     if (!r->is_guest)
         render_parts(s, &metrics);
-    doctor_summarize(s->doctor, service_of(s, r), buffer_slice(&metrics), out);
+    doctor_summarize(s->doctor, service_of(s, r), buffer_slice(&metrics), is_probe, out);
     buffer_free(&metrics);
 }
 
