@@ -31,8 +31,7 @@ def finding(server, *words):
     """A slow machine may make doctor give up on a test that then passes."""
     def ask():
         found = json.loads(t4("doctor", "--json", "--endpoints=" + server.address, *PATIENT, *words).stdout)["findings"]
-        mine = next((f for f in found if f["check"] == CHECK), {})
-        return "in time" not in mine.get("reason", "") and [mine]
+        return all(f["check"] != "not_checked" for f in found) and [next((f for f in found if f["check"] == CHECK), {})]
     return wait_for("a verdict", ask)[0]
 
 
@@ -56,6 +55,9 @@ def on_request():
                   ["list", "put", "remove"], "a test makes the expensive requests that costs.md says")
         Rest(leader).post("/branches", {"name": "preview"})
         Rest(follower, database="preview").get("/keys/key")
+        follower.store.control("fail put probe/member 9999 denied")
+        TAP.equal(finding(follower, "--branch=preview").get("reason"), "this server fails its self-test",
+                  "a branch has its server tested, and learns no details")
         for fault, reason in [("readonly", "cannot write or delete probe/member-"), ("fail list * 9999 denied", "cannot list"),
                               ("fail get sst/ 9999 denied", "cannot read sst/"), ("fail get run/ 9999 denied", "cannot read run/"),
                               ("denied", "cannot read leader-lock")]:
@@ -64,11 +66,11 @@ def on_request():
             TAP.ok(found.get("servers") == [follower.name] and "could not take over" in found["text"] and reason in found["reason"],
                    "doctor at once finds a follower that could not take over: " + fault, found)
         TAP.equal(pages(follower), (200, True, True, True, 1), "all pages agree, and the server stays ready")
-        TAP.equal(finding(follower, "--branch=preview").get("reason"), "this server fails its self-test", "a branch learns only that")
         follower.store.control()
         TAP.ok(storetest.until(lambda: pages(follower) == (200, False, False, False, 0)), "the finding ends by itself")
         follower.store.control("hold get leader-lock")
-        TAP.ok(storetest.until(lambda: "not finish in time" in t4("doctor", "--endpoints=" + follower.address).stdout),
+        TAP.ok(storetest.until(lambda: "not finish in time" in t4("doctor", "--endpoints=" + follower.address,
+                                                                  "--command-timeout=3s").stdout),
                "a test that hangs is a finding")
         follower.store.control()
         finding(leader)
@@ -92,6 +94,13 @@ def other_checks():
         TAP.ok(storetest.until(lambda: server.page("/readyz") == (200, "degraded: t4 doctor reports checkpoints_failing\n")),
                "/readyz shows what only doctor checks")
         TAP.equal(server.status()["findings"], ["checkpoints_failing", "same_disk"], "t4 status lists doctor's findings")
+
+
+def branch_without_bucket():
+    with t4test.T4() as server:
+        Rest(server.start()).post("/branches", {"name": "preview"})
+        said = t4("doctor", "--endpoints=" + server.address, "--branch=preview", *PATIENT).stdout
+        TAP.ok("Losing a disk can cost the service and all data" in said, "a branch is promised no more than its server", said)
 
 
 def standby():
@@ -149,7 +158,7 @@ def peers():
 
 
 with futures.ThreadPoolExecutor(5) as pool:
-    for case in [pool.submit(case) for case in (peers, on_request, unasked, other_checks, standby)
+    for case in [pool.submit(case) for case in (peers, on_request, unasked, other_checks, branch_without_bucket, standby)
                  if case.__name__ in sys.argv or len(sys.argv) == 1]:
         case.result()
 TAP.done()

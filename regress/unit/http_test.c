@@ -25,6 +25,7 @@
 #include "node/standby.h"
 #include "service/conceal.h"
 #include "service/member_health.h"
+#include "service/stakes.h"
 
 /* --- a node whose alarm can be raised ----------------------------------------------- */
 
@@ -238,6 +239,31 @@ service_conceal_status(const struct service *s, struct node_status *status)
 
 bool
 fleet_has_catalog(const struct fleet *f)
+{
+    abort();
+}
+
+struct backup_times
+fleet_backup_times(struct fleet *f)
+{
+    abort();
+}
+
+void
+doctor_summarize(const struct doctor *d, struct service *s, struct t4_slice metrics,
+                 bool is_probe, struct doctor_summary *out)
+{
+    abort();
+}
+
+void
+doctor_render_metrics(const struct doctor *d, struct buffer *page)
+{
+    abort();
+}
+
+void
+service_stakes(const struct service *service, struct stakes *out)
 {
     abort();
 }

@@ -116,7 +116,7 @@ static void
 print_promise(const T4__V1__Promise *p, bool has_ignored)
 {
     if (p == NULL)
-        puts("These servers are too old to say what a failure would cost.");
+        puts("A server is too old to say what a failure would cost.");
     else if (has_ignored && strcmp(p->all_disks_lose, "everything") != 0)
         printf("%s What you have ignored may raise that cost.\n", p->text);
     else

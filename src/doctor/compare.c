@@ -120,6 +120,8 @@ promise_of(const json_t *servers)
                                  : 1 + json_equal(json_object_get(s, "leader_id"),
                                                   json_object_get(s, "member_id"));
 
+        if (json_object_get(s, "promise") == NULL && member_text(s, "error")[0] == '\0')
+            return NULL; /* t4 0.5.0 has no self-test, so it may be unable to take over */
         if (json_object_get(s, "promise") != NULL && rank > best_rank) {
             best = json_object_get(s, "promise");
             best_rank = rank;

@@ -19,8 +19,10 @@
 #include "service/survey.h"
 
 #define LIMIT_DEFAULT 5
-#define SELF_TEST_NS (4 * SECOND) /* the longest wait for it */
-#define QUEUED_MAX 64u            /* guests get half */
+#define SELF_TEST_NS                                                                     \
+    (4 * SECOND) /* the wait for it, if the caller's deadline is unknown */
+#define SELF_TEST_MAX_NS (10 * SECOND)
+#define QUEUED_MAX 64u /* guests get half */
 
 struct doctor {
     struct doctor_options options; /* [const] */
@@ -35,7 +37,7 @@ struct consultation {
     struct job job;
     struct doctor *doctor;
     struct service_request *request;
-    uint64_t self_test; /* the run to wait for, or 0 */
+    uint64_t self_test, until_ns; /* the run to wait for, or 0 */
 };
 
 /* Without `o`, commands about a fleet's store would name only the catalog's. */
@@ -242,7 +244,20 @@ merge_diagnoses(struct service_request *r, const struct server_answer *answers, 
 }
 
 static void
-diagnose(const struct doctor_options *o, struct service_request *r)
+report_slow_self_test(struct exam *e)
+{
+    json_t *f =
+        finding_add(e, FOUND_NOT_CHECKED, "",
+                    "This server's test of the object store did not finish in time.");
+
+    if (!service_limits(e->service)->is_guest)
+        member_set_text(f, "advice",
+                        "The store is slow or does not answer. Try again in a minute.");
+    finding_command(finding_about(f, "self-test", 0), "t4 doctor --command-timeout=30s");
+}
+
+static void
+diagnose(const struct doctor_options *o, struct service_request *r, bool is_tested)
 {
     const struct service_options *own = service_limits(r->service);
     struct buffer metrics = {0};
@@ -251,6 +266,8 @@ diagnose(const struct doctor_options *o, struct service_request *r)
 
     begin_exam(&e, r->service, o);
     examine_database(&e);
+    if (!is_tested)
+        report_slow_self_test(&e);
     if (!own->is_guest) {
         o->render_metrics(o->arg, &metrics);
         examine_fleet(&e, o->fleet,
@@ -270,16 +287,15 @@ diagnose(const struct doctor_options *o, struct service_request *r)
 }
 
 /* The server that was asked leaves time for the others. */
-static void
-await_self_test(const struct service_request *r, uint64_t run)
+static uint64_t
+self_test_deadline(const struct service_request *r)
 {
-    struct node *node = service_node(r->service);
-    uint64_t now = env_now_ns(node_env(node)), ns = SELF_TEST_NS;
+    uint64_t now = env_now_ns(node_env(service_node(r->service))), ns = SELF_TEST_NS;
 
     if (r->deadline_ns != 0)
         ns = r->deadline_ns > now ? (r->deadline_ns - now) / 3 * (r->is_forwarded ? 2 : 1)
                                   : 0;
-    node_self_test_await(node, run, ns < SELF_TEST_NS ? ns : SELF_TEST_NS);
+    return now + (ns < SELF_TEST_MAX_NS ? ns : SELF_TEST_MAX_NS);
 }
 
 static void
@@ -287,9 +303,9 @@ run_consultation(struct job *job)
 {
     struct consultation *c = container_of(job, struct consultation, job);
 
-    if (c->self_test != 0)
-        await_self_test(c->request, c->self_test);
-    diagnose(&c->doctor->options, c->request);
+    diagnose(&c->doctor->options, c->request,
+             c->self_test == 0 || node_self_test_await(service_node(c->request->service),
+                                                       c->self_test, c->until_ns));
     c->doctor->n_queued--;
     mem_free(c);
 }
@@ -300,10 +316,15 @@ submit_diagnosis(void *doctor, struct service_request *r)
 {
     struct doctor *d = doctor;
     bool is_guest = service_limits(r->service)->is_guest;
+    /* Now, so that queued requests share a run. */
+    uint64_t self_test =
+        r->usage.is_fresh ? node_self_test_ask(service_node(r->service)) : 0;
     enum etcd_error error = ETCD_OK;
 
-    if (is_guest && !r->usage.with_details) {
-        diagnose(&d->options, r);
+    if (is_guest && !r->usage.with_details &&
+        (self_test == 0 ||
+         node_self_test_await(service_node(r->service), self_test, 0))) {
+        diagnose(&d->options, r, true);
         return;
     }
     mutex_lock(&d->lock);
@@ -314,9 +335,8 @@ submit_diagnosis(void *doctor, struct service_request *r)
     } else {
         struct consultation *c = mem_alloc(sizeof *c);
 
-        *c = (struct consultation){{.run = run_consultation}, d, r, 0};
-        if (r->usage.is_fresh) /* now, so that queued requests share a run */
-            c->self_test = node_self_test_ask(service_node(r->service));
+        *c = (struct consultation){
+            {.run = run_consultation}, d, r, self_test, self_test_deadline(r)};
         d->n_queued++;
         workers_submit(d->worker, &c->job);
     }
@@ -336,6 +356,7 @@ doctor_start(const struct doctor_options *o)
     d->hook = (struct service_catalog){submit_diagnosis, d};
     d->worker = workers_new("t4-doctor", 1);
     mutex_init(&d->lock);
+    node_self_test_begin(service_node(fleet_own_service(o->fleet)));
     service_attach_doctor(fleet_own_service(o->fleet), &d->hook);
     return d;
 }

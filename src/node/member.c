@@ -157,6 +157,7 @@ look(struct member *m, struct node_cluster_view *out)
                                       .may_serve = m->may_serve,
                                       .has_left = m->has_left,
                                       .is_slow = cluster_is_slow(c, SELF),
+                                      .never_syncs = c->o.mode == CLUSTER_WAIT_NONE,
                                       .is_replica = c->o.replica};
     for (uint32_t i = 0; i < c->o.nodes && out->n_members < NODE_SERVERS_MAX; i++)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)

@@ -121,6 +121,7 @@ assemble(const struct node_options *o)
     mutex_init(&n->replacement.lock);
     mutex_init(&n->restoring.lock);
     condition_init(&n->restoring.ended);
+    self_test_init(&n->self_test);
     return n;
 }
 
@@ -370,7 +371,6 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
         return status;
     }
     serve(n);
-    self_test_start(&n->self_test);
     *out = n;
     return T4_OK;
 }

@@ -15,6 +15,7 @@
 #include "node/standby.h"
 
 #define EVERY_NS (6 * MINUTE) /* the costs of an idle cluster depend on it */
+#define FOR_GUESTS_NS MINUTE  /* between the runs that tenants and branches ask for */
 #define RETRY_NS (5 * SECOND)
 #define OVERDUE_NS (3 * EVERY_NS)
 /* One failure proves nothing: a leader may have deleted a file since we read the manifest. */
@@ -225,11 +226,9 @@ take_turn(void *self_test)
     after = t->n_failures = error.status == T4_OK ? 0 : before + 1;
     t->failure = error;
     if (after == 0)
-        t->passed_ns = core_now(t->core);
+        t->overdue_ns = core_now(t->core) + OVERDUE_NS;
     if (after == 0 || after >= FAILURES_IN_A_ROW) {
-        t->is_late = false;
         t->judged_run = run;
-        t->core->options.watch->fails_self_test = after > 0;
         condition_broadcast(&t->ended);
     }
     mutex_unlock(&t->lock);
@@ -250,7 +249,7 @@ on_first_turn(struct timer *timer)
 }
 
 void
-self_test_start(struct self_test *t)
+self_test_init(struct self_test *t)
 {
     const struct node_options *o = &t->core->options;
 
@@ -258,12 +257,24 @@ self_test_start(struct self_test *t)
         return;
     mutex_init(&t->lock);
     condition_init(&t->ended);
-    t->passed_ns = core_now(t->core);
+    o->watch->self_test = t;
     t->store = object_view(o->store, object_folder(o->store));
     object_cancel_alone(t->store);
     lazy_init(&t->thread);
     lazy_start(&t->thread, "t4-self-test", take_turn, t);
     timer_init(&t->delay, on_first_turn);
+}
+
+void
+node_self_test_begin(struct node *n)
+{
+    struct self_test *t = &n->self_test;
+
+    if (t->store == NULL)
+        return;
+    mutex_lock(&t->lock);
+    t->overdue_ns = core_now(t->core) + OVERDUE_NS;
+    mutex_unlock(&t->lock);
     timer_set(&t->delay, interval_of(t));
 }
 
@@ -293,30 +304,39 @@ self_test_free(struct self_test *t)
 uint64_t
 node_self_test_ask(struct node *n)
 {
-    struct self_test *t = &n->self_test;
-    uint64_t run = t->n_runs + 1;
+    struct self_test *t = n->core.options.watch->self_test;
+    uint64_t now = core_now(&n->core), run;
+    bool is_guest = t != &n->self_test, is_new;
 
-    if (t->store != NULL)
+    if (t == NULL)
+        return 0;
+    mutex_lock(&t->lock);
+    is_new = !is_guest || now >= t->guests_wait_until_ns;
+    run = is_new ? t->n_runs + 1 : t->guests_run;
+    if (is_guest && is_new) {
+        t->guests_wait_until_ns = now + FOR_GUESTS_NS;
+        t->guests_run = run;
+    }
+    mutex_unlock(&t->lock);
+    if (is_new)
         lazy_wake(&t->thread);
     return run;
 }
 
-void
-node_self_test_await(struct node *n, uint64_t run, uint64_t ns)
+bool
+node_self_test_await(struct node *n, uint64_t run, uint64_t until_ns)
 {
-    struct self_test *t = &n->self_test;
-    uint64_t until = core_now(&n->core) + ns, now;
+    struct self_test *t = n->core.options.watch->self_test;
+    uint64_t now;
+    bool has_verdict;
 
-    if (t->store == NULL)
-        return;
+    ASSERT(run > 0 && t != NULL);
     mutex_lock(&t->lock);
-    while (t->judged_run < run && !t->is_late && !n->core.stopping) {
-        if ((now = core_now(&n->core)) < until)
-            condition_wait_for(&t->ended, &t->lock, until - now);
-        else
-            t->is_late = true;
-    }
+    while (t->judged_run < run && (now = core_now(t->core)) < until_ns)
+        condition_wait_for(&t->ended, &t->lock, until_ns - now);
+    has_verdict = t->judged_run >= run || t->n_failures >= FAILURES_IN_A_ROW;
     mutex_unlock(&t->lock);
+    return has_verdict;
 }
 
 void
@@ -333,22 +353,19 @@ node_self_test_note_peer(struct node *n, const char *name)
 bool
 node_self_test_fails(struct node *n, struct self_test_view *out)
 {
-    struct self_test *t = &n->self_test;
+    struct self_test *t = n->core.options.watch->self_test;
     char why[sizeof out->why - 64];
 
     *out = (struct self_test_view){0};
-    if (t->store == NULL) {
-        if (n->core.options.guest != NULL && n->core.options.watch->fails_self_test)
-            snprintf(out->why, sizeof out->why, "this server fails its self-test");
-        return out->why[0] != '\0';
-    }
+    if (t == NULL)
+        return false;
     mutex_lock(&t->lock);
-    if (t->n_failures >= FAILURES_IN_A_ROW || (t->is_late && t->n_failures > 0)) {
+    if (t->n_failures >= FAILURES_IN_A_ROW) {
         if (blames_objects(&t->failure))
             out->blames = BLAMES_OBJECTS;
         snprintf(out->why, sizeof out->why, "%.500s", t->failure.message);
-    } else if (t->is_late || core_now(&n->core) > t->passed_ns + OVERDUE_NS) {
-        snprintf(out->why, sizeof out->why, "the self-test does not finish in time");
+    } else if (t->overdue_ns != 0 && core_now(t->core) > t->overdue_ns) {
+        snprintf(out->why, sizeof out->why, "the self-test does not finish");
     } else if (t->peer[0] != '\0') {
         out->blames = BLAMES_PEER;
         snprintf(out->why, sizeof out->why,
@@ -356,9 +373,11 @@ node_self_test_fails(struct node *n, struct self_test_view *out)
     }
     mutex_unlock(&t->lock);
     /* A follower reads that list far more often than it runs the test. */
-    if (out->why[0] == '\0' && n->core.member != NULL && !n->core.leading &&
-        leadership_follower_fails(n->core.leadership, why, sizeof why))
+    if (out->why[0] == '\0' && t->core->member != NULL && !t->core->leading &&
+        leadership_follower_fails(t->core->leadership, why, sizeof why))
         snprintf(out->why, sizeof out->why,
                  "this server cannot refresh the list of servers: %s", why);
+    if (out->why[0] != '\0' && t != &n->self_test)
+        snprintf(out->why, sizeof out->why, "this server fails its self-test");
     return out->why[0] != '\0';
 }

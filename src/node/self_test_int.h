@@ -25,17 +25,18 @@ struct self_test {
 
     struct mutex lock;
     struct condition ended;
-    uint64_t judged_run;  /* [lock] the last that has passed, or has failed again */
-    uint64_t passed_ns;   /* [lock] the start counts as a pass */
-    unsigned n_failures;  /* [lock] in a row */
-    bool is_late;         /* [lock] somebody has waited for this run in vain */
-    struct error failure; /* [lock] the last */
-    char peer[256];       /* [lock] see node_self_test_note_peer() */
+    uint64_t judged_run; /* [lock] the last that has passed, or has failed again */
+    uint64_t
+        overdue_ns; /* [lock] when the next pass is late; 0: nobody has begun the test */
+    uint64_t guests_run,
+        guests_wait_until_ns; /* [lock] the last that a guest has asked for */
+    unsigned n_failures;      /* [lock] in a row */
+    struct error failure;     /* [lock] the last */
+    char peer[256];           /* [lock] see node_self_test_note_peer() */
 };
 
 /* Set the first three members before. */
-void self_test_start(struct self_test *t);
-/* These two accept one that has not started. */
+void self_test_init(struct self_test *t);
 void self_test_stop(struct self_test *t);
 void self_test_free(struct self_test *t);
 

@@ -26,7 +26,7 @@ struct store_watch {
     _Atomic uint64_t spent_until_ns; /* see struct scrub_options */
     _Atomic uint32_t n_guests;       /* that are open */
     _Atomic uint32_t n_damaged;      /* guests with a loss, also sleeping ones */
-    _Atomic bool fails_self_test;
+    struct self_test *self_test;     /* [const] the host's; or NULL */
     struct sync_times syncs;
 };
 

@@ -64,7 +64,7 @@ cluster_stakes(const struct service *service, const struct node_status *s,
 {
     struct node_cluster_view v;
     struct cluster_health c;
-    bool waits;
+    bool waits, always_waits;
     char who[48];
 
     node_cluster_look(service_node(service), &v);
@@ -78,7 +78,9 @@ cluster_stakes(const struct service *service, const struct node_status *s,
     out->setup = v.by_majority ? "majority" : "lock";
     out->survives_one_server = out->n_servers > (v.by_majority ? v.n_voters / 2 + 1 : 1);
     out->one_server_loses = NOTHING;
-    out->all_disks_lose = waits ? NOTHING : NOT_UPLOADED;
+    /* A promise must outlast the moment in which a follower joins. */
+    always_waits = v.never_syncs || (waits && c.n == 1);
+    out->all_disks_lose = always_waits ? NOTHING : NOT_UPLOADED;
     SAY(out->now, "a disk lost now would lose nothing that was acknowledged; %s%s",
         waits ? "nor would all disks" : "all disks would lose ",
         waits ? ""
@@ -91,7 +93,7 @@ cluster_stakes(const struct service *service, const struct node_status *s,
         "%s, and stops the service until you recover from the bucket.",
         out->n_servers > 1 ? who : "the leader",
         out->survives_one_server ? "and the service goes on" : "but stops the service",
-        waits ? "none either" : b->usually);
+        always_waits ? "none either" : b->usually);
 }
 
 static void

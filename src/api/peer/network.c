@@ -444,9 +444,10 @@ test_peer(struct network *n, struct known_peer *p, const struct listed_server *t
           uint64_t now)
 {
     const struct peer_connection *c =
-        network_find(n, p->id, CHANNEL_REQUESTS, CONNECTION_OPEN);
+        network_find(n, p->id, CHANNEL_REPLICATION, CONNECTION_OPEN);
 
-    if (c == NULL || c->process.id == 0) { /* version 0.3.0 would open it */
+    /* Version 0.3.0 would open it.  A silent peer is reported as unreachable. */
+    if (c == NULL || c->process.id == 0 || now > c->heard_ms + n->options.timeout_ms) {
         p->n_tests = 0;
     } else if (now >= p->test_ms) {
         p->test_ms = now + n->options.test_ms / TESTS_MAX;

@@ -130,6 +130,8 @@ open_built_in(struct backends *b, const struct backends_options *o,
     st = built_in_store_url(o->place.data_dir, &url, error);
     if (st == T4_OK)
         st = object_open((const char *)url.data, options, &b->store, error);
+    if (st == T4_OK) /* its branches must know that too */
+        object_find_place(b->store, o->place.data_dir);
     buffer_free(&url);
     return st;
 }
