@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -73,6 +74,11 @@ def installed():
                and any(name.endswith("share/doc/t4/ref/t4-inspect.md") for name in found),
                "and the pages beside it")
         TAP.ok(any(name.endswith("share/t4/lua/queue.lua") for name in found), "and the Lua library")
+        TAP.equal(sorted(os.path.basename(name) for name in found if "share/t4/monitoring/" in name),
+                  ["dashboard.json", "fleet-dashboard.json", "rules.yml"], "and the alerts and dashboards")
+        TAP.equal([(page.name, link) for page in pathlib.Path(root).rglob("*.md")
+                   for link in re.findall(r"\]\((?![a-z]+:)([^)#\s]+)", page.read_text()) if not (page.parent / link).exists()],
+                  [], "no link of an installed page leads nowhere")
         for shell, path in (("bash", "bash-completion/completions/t4"),
                             ("zsh", "zsh/site-functions/_t4"),
                             ("fish", "fish/vendor_completions.d/t4.fish")):
