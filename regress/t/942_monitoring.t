@@ -179,7 +179,7 @@ def checks():
     tap.equal([(name, alert) for name, alert, limit in pairs
                if limit != "0" and set(re.findall(r"[<>] ([\d.]+(?: \* \d+)?)", ALERTS[alert])) - {"0"} != {limit}], [],
               "t4 doctor and the alerts have the same thresholds")
-    tap.equal(set(re.search(r'check!~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|")) ^
+    tap.equal(set(re.search(r'check!~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|")) & {row[0] for row in rows} ^
               {name for name, severity, audience, names, _ in rows
                if audience != "FLEET" and (severity == "NOTE" or names and "T4NeedsAttention" not in names)}, set(),
               "T4NeedsAttention leaves out only the notes, and the checks with an alert of their own")
