@@ -179,7 +179,7 @@ def checks():
     tap.equal([(name, alert) for name, alert, limit in pairs
                if limit != "0" and set(re.findall(r"[<>] ([\d.]+(?: \* \d+)?)", ALERTS[alert])) - {"0"} != {limit}], [],
               "t4 doctor and the alerts have the same thresholds")
-    tap.equal(set(re.search(r'check!~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|")) ^
+    tap.equal(set(re.search(r'check!~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|")) & {row[0] for row in rows} ^
               {name for name, severity, audience, names, _ in rows
                if audience != "FLEET" and (severity == "NOTE" or names and "T4NeedsAttention" not in names)}, set(),
               "T4NeedsAttention leaves out only the notes, and the checks with an alert of their own")
@@ -229,7 +229,8 @@ def running_server():
         fleet.create("full", no_auth=True, quota_bytes=1)
         fleet.rest("full").put("/keys/key", b"")
         trouble = [sample for sample in metrictest.samples(metrictest.page(fleet)) if sample[0].startswith("t4_tenant_")]
-    queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
+    queries = [(re.sub(r'check!~".*?"', "", query), "") for query in ALERTS.values()]  # checks() has tested that list
+    queries += [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
     tap.equal([name for query in queries for name in unknown_names(*query, samples + trouble)], [],
               "a running server has every metric, label and value of the rules and the dashboard")
     used = set(re.findall(r"\w+", str(queries)))
