@@ -229,7 +229,8 @@ def running_server():
         fleet.create("full", no_auth=True, quota_bytes=1)
         fleet.rest("full").put("/keys/key", b"")
         trouble = [sample for sample in metrictest.samples(metrictest.page(fleet)) if sample[0].startswith("t4_tenant_")]
-    queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
+    queries = [(re.sub(r'check!~".*?"', "", query), "") for query in ALERTS.values()]  # checks() has tested that list
+    queries += [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
     tap.equal([name for query in queries for name in unknown_names(*query, samples + trouble)], [],
               "a running server has every metric, label and value of the rules and the dashboard")
     used = set(re.findall(r"\w+", str(queries)))
