@@ -57,6 +57,9 @@ def roll(name):
             write(cluster)
             server.start(wait=False)
             found += doctor(cluster)
+        if elections == "majority":
+            order[0].stop()
+            wait_for("a warning of a member that stays away", lambda: any(ABSENT in server.log() for server in order))
         return found, [line for server in order for line in quiettest.warnings(server.log(), ABSENT, *quiettest.OPEN_FLEET)]
 
 

@@ -64,6 +64,18 @@ send_roster(struct peer_connection *c, bool with_text)
 
 /* --- a connection's thread ---------------------------------------------------------- */
 
+/* For about a second after a change.  A server is listed a moment before it listens. */
+static bool
+has_just_begun_dialing(struct network *n)
+{
+    bool is_early;
+
+    mutex_lock(&n->lock);
+    is_early = n->dial_pause_ms < DIAL_PAUSE_MAX_MS;
+    mutex_unlock(&n->lock);
+    return is_early;
+}
+
 static void
 warn(struct peer_connection *c, const struct error *error)
 {
@@ -73,6 +85,8 @@ warn(struct peer_connection *c, const struct error *error)
 
     if (c->is_probe || c->route == ROUTE_NUMERIC || error->status == T4_E_NOTFOUND)
         return; /* these addresses are guesses */
+    if (c->dialed && error->status == T4_E_UNAVAILABLE && has_just_begun_dialing(n))
+        return;
     if (error->status == T4_E_DENIED)
         metric_add(n->options.metrics, METRIC_PEERS_REFUSED, 1);
     if (c->cancelled || (last != 0 && now < last + WARN_EVERY_MS) ||
