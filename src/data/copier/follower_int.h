@@ -34,6 +34,7 @@ struct followed {
     struct registry ready_registry;
 
     uint64_t visited_ns, checked_ns, fresh_ns, retry_files_ns;
+    uint64_t confirmed_slot, confirmed_ns; /* the target had all slots below it then */
     uint64_t listed_counter; /* of the registry whose children the follower has */
     uint64_t continued_slot; /* the source's log that begins here contains the target's */
     bool is_settled, is_listed;
