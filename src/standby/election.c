@@ -128,6 +128,15 @@ observe(struct standby *s, bool *is_free, struct error *error)
                              OBJECT_ONCE(REQUEST_NS), &s->version, error);
     if (status != T4_OK && status != T4_E_NOTFOUND)
         return status;
+    /* Only this shows a loss in the databases that are at rest.  The old report has the true lag. */
+    if (s->is_elected && r.counter > 0 && r.counter < s->counter) {
+        LOG_WARN("the standby's store was set back; copying again what it lacks", NULL);
+        mutex_lock(&s->lock);
+        s->is_set_back = true;
+        s->report = r;
+        s->report_ns = now;
+        mutex_unlock(&s->lock);
+    }
     s->counter = r.counter;
     if (is_news)
         s->changed_ns = now;

@@ -77,7 +77,7 @@ note_progress(struct standby *s, const struct follower_progress *p)
     mutex_lock(&s->lock);
     if (p->revision > 0)
         r->revision = p->revision;
-    if (p->fresh_ns != 0 && s->is_elected) {
+    if (p->fresh_ns != 0 && s->is_elected && !s->is_set_back) {
         r->is_complete = true;
         r->lag_ms = 0;
         s->report_ns = p->fresh_ns;
@@ -205,11 +205,15 @@ standby_copier_turn(void *standby)
              every_ns = s->options.set->standby.interval_ns, took_ns;
     struct site_object site = {.role = SITE_STANDBY};
     struct error error = {0};
-    bool is_elected;
+    bool is_elected, is_set_back;
 
     mutex_lock(&s->lock);
     is_elected = s->is_elected;
+    is_set_back = s->is_set_back;
+    s->is_set_back = false;
     mutex_unlock(&s->lock);
+    if (is_set_back)
+        standby_drop_follower(s);
     error.status = is_elected ? site_read(s->site, &site, &error) : T4_E_CANCELLED;
     if (error.status == T4_OK)
         error.status = site_follows(&site) ? run_round(s, &site, &error) : T4_E_CANCELLED;

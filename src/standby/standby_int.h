@@ -39,7 +39,8 @@ struct standby {
     struct mutex lock; /* only those of follower_cancel() follow it */
     struct condition changed;
     bool is_elected, is_stopping; /* [lock] */
-    struct follower *follower;    /* [lock] only the copier's thread changes it */
+    bool is_set_back;          /* [lock] the store lacks what the follower has copied */
+    struct follower *follower; /* [lock] only the copier's thread changes it */
     struct standby_report report; /* [lock] */
     uint64_t report_ns;           /* [lock] the time that its lag refers to */
 };

@@ -523,6 +523,25 @@ list_slots(struct round *r, uint64_t *end)
     return status;
 }
 
+t4_status
+round_skip_listed_slots(struct round *r, uint64_t *slot)
+{
+    char prefix[IMAGE_KEY_BYTES], room[IMAGE_KEY_BYTES], key[SLOT_KEY_BYTES];
+    struct object_cursor l = {.store = r->copier->options.source,
+                              .prefix = image_key(prefix, r->image->folder, "wal/")};
+    t4_status status = T4_OK;
+    uint64_t listed;
+
+    slot_key(key, *slot - 1);
+    if (*slot > 0)
+        buffer_append_slice(&l.key, image_key(room, r->image->folder, key));
+    while (*slot < r->image->end.next_slot &&
+           (status = copier_list_next(r->copier, &l, r->error)) == T4_OK && !l.has_ended)
+        *slot += slot_key_parse(own_part(r, &l.key), &listed) && listed == *slot;
+    object_cursor_free(&l);
+    return status;
+}
+
 /* A free slot is the end, unless the lock, a later segment or a new manifest says otherwise. */
 static t4_status
 check_free_slot(struct round *r, uint64_t listed)

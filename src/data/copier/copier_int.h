@@ -110,6 +110,8 @@ t4_status round_check_end(struct round *r);
 t4_status round_unpack_archives(struct round *r, struct chain_floor *floor,
                                 uint64_t until, bool is_history);
 t4_status round_read_to_end(struct round *r);
+/* Raises *slot to the first one below image->end that the source does not list, or to that end. */
+t4_status round_skip_listed_slots(struct round *r, uint64_t *slot);
 
 /* round.c */
 t4_status round_decoded(const struct round *r, const char *key, t4_status status);

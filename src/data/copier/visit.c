@@ -6,10 +6,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/log.h"
 #include "data/copier/follower_int.h"
 #include "log/objectlog/compare.h"
 
 #define ATTEMPTS 4
+#define CONFIRM_NS (5 * SECOND) /* between listings of the target, while its log grows */
 
 struct visit {
     struct follower *follower;
@@ -83,7 +85,70 @@ survey(struct visit *v)
     copier_rest(r.copier);
     buffer_free(&r.body);
     b->is_surveyed = status == T4_OK;
+    b->confirmed_slot = d->end.next_slot;
+    b->confirmed_ns = env_now_ns(v->follower->options.env);
     return status;
+}
+
+/* The primary may be gone before the loss is mended.  The lock then tells a promotion of it. */
+static t4_status
+record_end(struct visit *v)
+{
+    const struct followed *b = v->b;
+    const struct lock_object reached = {.cluster_id = b->stored.cluster_id,
+                                        .lineage = b->stored.lineage,
+                                        .term = b->stored.term,
+                                        .released_index = b->image.end.last_index,
+                                        .released_revision =
+                                            b->image.revision > b->stored.newest.revision
+                                                ? b->image.revision
+                                                : b->stored.newest.revision};
+    struct objectlog *log = follower_open_log(v->follower, b->image.folder);
+    t4_status status =
+        site_mirror_lock(v->follower->options.site, log, &reached, true, v->r.error);
+
+    follower_close_log(log);
+    return status;
+}
+
+/*
+ * A slot is written once, so nothing else shows that the target has lost one.  Readers would stop
+ * there.  Other objects may be gone too, so CANCELLED asks for a follower that remembers nothing.
+ */
+static t4_status
+confirm_target(struct visit *v)
+{
+    struct followed *b = v->b;
+    struct round r = {
+        .copier = v->follower->reader, .image = &b->image, .error = v->r.error};
+    uint64_t now = env_now_ns(v->follower->options.env), end = b->image.end.next_slot,
+             slot = b->stored.floor.next_slot;
+    char key[SLOT_KEY_BYTES], room[IMAGE_KEY_BYTES];
+    t4_status status;
+
+    if (b->stored.counter == 0 || b->image.lock.move == MOVE_REMOVED ||
+        now - b->confirmed_ns < (end > b->confirmed_slot ? CONFIRM_NS : CHECK_NS))
+        return T4_OK;
+    if (b->confirmed_slot > slot)
+        slot = b->confirmed_slot - 1;
+    if ((status = round_skip_listed_slots(&r, &slot)) != T4_OK)
+        return status == T4_E_CORRUPT ? T4_OK : status; /* the scrub reports damage */
+    if (slot >= end) {
+        b->confirmed_slot = end;
+        b->confirmed_ns = now;
+        return T4_OK;
+    }
+    b->fresh_ns = 0;
+    if ((status = record_end(v)) != T4_OK)
+        return status;
+    b->is_surveyed = false;
+    known_forget(v->r.copier);
+    slot_key(key, slot);
+    image_key(room, b->image.folder, key);
+    LOG_WARN("the standby's store has lost a part of its log; copying it again", "store",
+             object_url(v->follower->options.target), "key", room, NULL);
+    return error_set(v->r.error, T4_E_CANCELLED, "%s has lost %s",
+                     object_url(v->follower->options.target), room);
 }
 
 static t4_status
@@ -426,7 +491,7 @@ attempt(struct visit *v)
 {
     struct followed *b = v->b;
     const struct database_image *d = &b->image;
-    t4_status status = b->is_surveyed ? T4_OK : survey(v);
+    t4_status status = b->is_surveyed ? confirm_target(v) : survey(v);
     bool is_thorough, has_files;
 
     v->began_ns = env_now_ns(v->follower->options.env);
