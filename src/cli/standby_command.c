@@ -23,7 +23,7 @@
 #include "standby/standby.h"
 
 struct standby_flags {
-    bool json, abort, force, no_fence;
+    bool json, abort, force, no_fence, accept_loss;
     int64_t timeout_ns;
     const char *save_to, *to;
     struct text_list data_dir;
@@ -314,6 +314,34 @@ print_promotion_loss(const struct site_job *j)
 }
 
 static void
+print_gap(void *job, const char *url, int64_t revision)
+{
+    struct site_job *j = job;
+
+    j->n_problems++;
+    command_warn(j->v,
+                 "the log in %s has a gap; a promotion loses all its writes after "
+                 "revision %" PRId64,
+                 url, revision);
+}
+
+/* The lag says nothing about writes that were copied and then lost. */
+static t4_status
+refuse_gaps(struct site_job *j)
+{
+    struct error why = {0};
+
+    if (promotion_find_gaps(&j->sites, print_gap, j, &why) != T4_OK)
+        command_warn(j->v, "cannot check every log for gaps: %s", why.message);
+    if (j->n_problems == 0 || j->flags->accept_loss)
+        return T4_OK;
+    error_set(&j->error, T4_E_INVALID,
+              "the standby's store lacks more than its lag says; nothing was changed");
+    return error_hint(&j->error, "other copies may have those writes, so " RECOVER_HINT
+                                 "; to give them up, use --force --accept-loss");
+}
+
+static void
 print_jump(const struct site_job *j)
 {
     struct objectlog *root = sites_handle(&j->sites, j->sites.own);
@@ -354,8 +382,11 @@ promote_site(struct site_job *j)
 
     if (status != T4_OK)
         return status;
-    if (site_follows(&j->site))
+    if (site_follows(&j->site)) {
         print_promotion_loss(j);
+        if ((status = refuse_gaps(j)) != T4_OK)
+            return status;
+    }
     if (!j->flags->force) {
         error_set(&j->error, T4_E_INVALID, "nothing was changed");
         return error_hint(&j->error,
@@ -581,6 +612,9 @@ static const struct flag promotion_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the standby's store"),
     OTHER_SITE,
     SWITCH(standby_flags, force, "force", "give up the writes that the standby lacks"),
+    SWITCH(standby_flags, accept_loss, "accept-loss",
+           "also give up the writes after a gap in the standby's log",
+           .only_with = "force"),
     SWITCH(standby_flags, no_fence, "no-fence",
            "stop trying to fence the old primary, because it will never return",
            .only_with = "force"),
@@ -590,7 +624,8 @@ static const struct flag promotion_flags[] = {
 static const struct command promotion_command = {
     .name = "promote",
     .what = "make a standby the primary after a disaster",
-    .usage = "--object-store=URL [--force [--no-fence]] [--FLAG=VALUE]...",
+    .usage =
+        "--object-store=URL [--force [--accept-loss] [--no-fence]] [--FLAG=VALUE]...",
     .text = "Without --force, it only prints what would be lost.\n",
     .flags = promotion_flags,
     .run = run_promotion,

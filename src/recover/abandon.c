@@ -34,6 +34,19 @@ stop_abandoned(struct recovery_plan *p)
                 step_stop(p, c);
 }
 
+static struct plan_step *
+set_aside_whole(struct recovery_plan *p, const struct found_copy *c)
+{
+    struct plan_step *s =
+        step_add(p, ACTION_SET_ASIDE, c,
+                 "Move the data directory%s %s away, and leave it out from now on. "
+                 "t4 inspect and t4 wal export can still read it.",
+                 c->path != NULL ? "" : " of", c->name);
+
+    s->place = c->path;
+    return s;
+}
+
 static void
 set_aside(struct recovery_plan *p, const struct found_database *d)
 {
@@ -45,16 +58,13 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
         if ((*earlier)->action == ACTION_SET_ASIDE && (*earlier)->place == d->place)
             return;
     s = is_whole
-            ? step_add(p, ACTION_SET_ASIDE, c,
-                       "Move the data directory%s %s away, and leave it out from now on. "
-                       "t4 inspect and t4 wal export can still read it.",
-                       c->path != NULL ? "" : " of", c->name)
+            ? set_aside_whole(p, c)
             : step_add(
                   p, ACTION_SET_ASIDE, c,
                   "Move the folder %s of %s away. It holds that server's copy of %s.",
                   d->place, c->name, d->name);
-
-    s->place = is_whole ? c->path : d->place;
+    if (!is_whole)
+        s->place = d->place;
     name_lost_writes(p, s, c, is_whole ? NULL : d);
 }
 
@@ -66,6 +76,39 @@ set_aside_rivals(struct recovery_plan *p)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
                 best_directory(p, d->name) != NULL)
                 set_aside(p, d);
+}
+
+/* Such a server has read the log before the loss, and would drop those writes after a promotion. */
+void
+set_aside_fuller_standbys(struct recovery_plan *p)
+{
+    bool has_seen_one = false;
+
+    EACH_COPY (c, p->inventory) {
+        struct plan_step *s = NULL;
+
+        if (c->kind != KIND_DIRECTORY || strcmp(c->address, p->standby->address) != 0)
+            continue;
+        has_seen_one = true;
+        EACH_DATABASE (d, c) {
+            const struct found_database *stored = copy_find(p->standby, d->name);
+
+            if (!database_counts(d) || !database_counts(stored) ||
+                database_contains(stored, d))
+                continue;
+            step_stop(p, c);
+            if (s == NULL)
+                s = set_aside_whole(p, c);
+            s->text = inventory_text(
+                p->inventory,
+                "%s The store has lost writes to %s that %s has, up to revision %" PRId64
+                ".",
+                s->text, database_label(d), d->place, d->revision);
+        }
+    }
+    if (!has_seen_one)
+        plan_note_unseen(p, "the standby's data directories, which may have the writes "
+                            "that its store has lost");
 }
 
 /* Unless a mark makes it refuse every server, or the plan leaves such a mark. */

@@ -79,6 +79,7 @@ struct found_database {
         is_mixed;         /* mixed: its lock or manifest is older than the rest */
     const char *key_file; /* of a tenant that has a seal key of its own */
     bool has_lost_fence;  /* that only hides the end of the log */
+    bool has_free_slot;   /* before a segment; that need not be a loss */
     bool has_cluster, has_reseed_mark;
     /* A server went on writing after the store was set back. */
     bool has_later_slots; /* their term is above the lock's */

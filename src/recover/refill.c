@@ -341,13 +341,21 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 static void
 promote(struct recovery_plan *p)
 {
-    struct plan_step *s = step_command(
+    struct plan_step *s;
+    bool has_gap = false;
+
+    EACH_DATABASE (d, p->standby)
+        has_gap |= d->has_lost_end || d->has_free_slot;
+    if (has_gap)
+        set_aside_fuller_standbys(p);
+    s = step_command(
         p, ACTION_TYPE, p->standby, "standby promote",
         "Make the standby the primary. Keep clients away from the old site.");
-
     p->replacing = s;
     step_word(p, s, "--object-store=%s", p->standby->url);
     step_word(p, s, "--force");
+    if (has_gap)
+        step_word(p, s, "--accept-loss");
     EACH_DATABASE (d, p->standby)
         if (d->has_state)
             step_loses_after(p, s, d, "");

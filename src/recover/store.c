@@ -282,6 +282,7 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
         d->stored_index = d->lock.released_index;
     d->has_damaged_end = chain_end_is_lost(end);
     d->has_lost_end = d->has_damaged_end || is_broken || d->stored_index > index;
+    d->has_free_slot = end->known_index > index;
     d->has_lost_fence = d->has_lost_end && end->has_empty_gap;
     if (d->has_lost_end && d->problem == NULL)
         d->problem = "the end of its log is lost or damaged";

@@ -48,6 +48,11 @@ t4_status switchover_run(const struct sites *s, uint64_t patience_ns,
 /* Undoes that.  NOTFOUND: there is nothing to undo.  EXISTS: it is already decided. */
 t4_status switchover_abort(const struct sites *s, struct error *error);
 
+/* Gets a database's store, and the last revision that a promotion would keep.  Any thread. */
+typedef void gap_fn(void *arg, const char *url, int64_t revision);
+/* Names each log of the standby `own` that has lost entries.  Call it before promotion_run(). */
+t4_status promotion_find_gaps(const struct sites *s, gap_fn *found, void *arg,
+                              struct error *error);
 /* Makes the standby `own` the primary without the other site.  EXISTS: it already was. */
 t4_status promotion_run(const struct sites *s, struct error *error);
 /* Fences the site that a promotion has replaced, unless that is done. */

@@ -68,6 +68,17 @@ t4_status seize(struct visit *v, struct objectlog *c, struct lock_object *next,
 
 /* --- yield.c: the steps of a switchover --- */
 
+struct slot_range {
+    uint64_t first; /* the slot after the newest checkpoint */
+    uint64_t free;  /* the first free one */
+    uint64_t after; /* the one after the last that is filled */
+};
+
+/* Reads the manifest, and lists the slots. */
+t4_status find_chain_end(struct objectlog *c, struct slot_range *e, struct error *error);
+t4_status fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out,
+                     struct error *error);
+
 visit_fn await_recent_copy, close_database, await_exact_copy;
 
 /* --- opening.c --- */

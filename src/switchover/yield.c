@@ -16,16 +16,10 @@
 
 /* --- the end of a chain ------------------------------------------------------------- */
 
-struct chain_end {
-    uint64_t first; /* the slot after the newest checkpoint */
-    uint64_t free;  /* the first free one */
-    uint64_t after; /* the one after the last that is filled */
-};
-
 static t4_status
 note_slot(void *end, struct t4_slice key, const struct t4_object_info *info)
 {
-    struct chain_end *e = end;
+    struct slot_range *e = end;
     uint64_t slot;
 
     (void)info;
@@ -36,8 +30,8 @@ note_slot(void *end, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
-static t4_status
-find_chain_end(struct objectlog *c, struct chain_end *e, struct error *error)
+t4_status
+find_chain_end(struct objectlog *c, struct slot_range *e, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c);
     t4_status status = objectlog_refresh_manifest(c, error);
@@ -51,7 +45,7 @@ find_chain_end(struct objectlog *c, struct chain_end *e, struct error *error)
     return status == T4_OK ? objectlog_walk(c, "wal/", key, note_slot, e, error) : status;
 }
 
-static t4_status
+t4_status
 fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out, struct error *error)
 {
     char key[SLOT_KEY_BYTES];
@@ -62,7 +56,7 @@ fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out, struct error 
 
 /* A chain that has lost a segment must not pass for a shorter one. */
 static t4_status
-check_reach(struct objectlog *c, const struct chain_end *e, uint64_t index,
+check_reach(struct objectlog *c, const struct slot_range *e, uint64_t index,
             struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c);
@@ -85,7 +79,7 @@ check_reach(struct objectlog *c, const struct chain_end *e, uint64_t index,
 
 /* Leftovers beyond the end would later be in the way of the new primary's segments. */
 static t4_status
-fill_holes(struct visit *v, const struct chain_end *e, struct error *error)
+fill_holes(struct visit *v, const struct slot_range *e, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(v->other);
     const struct manifest_object *m = objectlog_manifest(v->other);
@@ -207,7 +201,7 @@ not_copied(const struct visit *v, struct error *error)
 }
 
 static t4_status
-find_copied_end(struct visit *v, struct chain_end *e, struct error *error)
+find_copied_end(struct visit *v, struct slot_range *e, struct error *error)
 {
     t4_status status = find_chain_end(v->own, e, error);
 
@@ -240,7 +234,7 @@ t4_status
 await_recent_copy(struct visit *v, struct error *error)
 {
     t4_status status = need_lock(v->other, error);
-    struct chain_end e;
+    struct slot_range e;
 
     if (status != T4_OK || lock_is_retired(objectlog_lock(v->other)))
         return status;
@@ -265,7 +259,7 @@ static t4_status
 compare_chains(struct visit *v, struct error *error)
 {
     struct buffer a = {0}, b = {0};
-    struct chain_end end, copy = {0};
+    struct slot_range end, copy = {0};
     t4_status status = find_chain_end(v->other, &end, error);
     bool is_same;
 
