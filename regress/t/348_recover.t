@@ -331,6 +331,22 @@ def repaired_for_new_disks(d):
 
 
 @case("single")
+def repaired_without_disk(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--wal-sync-upload=false")  # no segment tells a repair of that
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    machine.swap_disk()
+    for key in ("leader-lock", "manifest+/latest"):
+        Path(path_of(east.store), key).unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    step, = look(d, east.store)["steps"]
+    yield step["action"] == "start" and [loss["after_revision"] for loss in step["gives_up"]] == [max(d.ledger.books[""].meaning) - 1], \
+        "after a repair, the start names the write that was never uploaded", step
+
+
+@case("single")
 def restored_copy(d):
     d.world.primary.kill()
     empty(path_of(d.world.primary.store))
@@ -424,6 +440,97 @@ def repaired_too_early(d):
     yield commands(plan) == [("run", "store", "reseed")], "after its fence, a disk fills a new store", plan
     plan = look(d, *words)
     yield commands(plan) == [("type", "standby", "promote")], "and without one, the standby is the best that is left", plan
+
+
+def copied_slot(d, database):
+    """Writes, and returns the standby's slot with that write, and the revision before it."""
+    east, west = d.world.sites
+    before = max(d.ledger.books[database].meaning)
+    state = d.ledger.write(east.machines[0], database, durable=True, seconds=60)
+    d.must("the copy", lambda: (d.ledger.read(west.machines[0], database) or set()) >= state)
+    folder = {"": "", "preview": "/branches+/*", "blue": "/db/blue.*"}[database]
+    return Path(max(glob.glob(f"{path_of(west.store)}{folder}/wal+/*"))), before
+
+
+@case("single", standby=True, hosted="fleet")
+def standby_loses_slot(d):
+    east, west = d.world.sites
+    slot, _ = copied_slot(d, "blue")
+    slot.unlink()
+    d.ledger.write(east.machines[0], "blue")
+    done = d.world.t4("standby", "switchover", "--object-store=" + west.store)
+    yield slot.exists(), "a slot that a running standby loses is copied again"
+    yield done.returncode == 0 and serves(d, west.machines[0], "blue"), "a switchover waits for that", done
+
+
+@case("single", standby=True, hosted="fleet")
+def standby_set_back(d):
+    east, west = d.world.sites
+    with d.frozen():
+        copy_tree(path_of(west.store), old := d.world.new_name("old"))
+    d.create_hosted("red")
+    d.must("its rest", lambda: d.admin("database", "sleep", "red"))
+    manifest, = glob.glob(path_of(east.store) + "/db/red.*/manifest+/latest")
+    copy, report = Path(manifest.replace(path_of(east.store), path_of(west.store))), Path(path_of(west.store), "catalog/probe+/copier")
+    d.must("its copy", copy.exists)
+    last = report.read_bytes()
+    d.must("a newer report", lambda: report.read_bytes() != last)
+    with d.frozen():
+        empty(path_of(west.store))
+        subprocess.run(["cp", "-aT", old, path_of(west.store)], check=True)
+    yield any(copy.exists() for _ in t4test.polls(60)), "a standby that is set back copies a sleeping tenant again"
+
+
+def promote_over_gap(d, database):
+    east, west = d.world.sites
+    slot, kept = copied_slot(d, database)
+    copied_slot(d, database)
+    east.cut_off()
+    west.kill()
+    slot.unlink()
+    disk, before = west.machines[0].disk.path, listing(path_of(west.store))
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    yield done.returncode == 1 and f"after revision {kept}\n" in done.stderr and listing(path_of(west.store)) == before, \
+        "a promotion does not take a gap for the end of the log", done
+    if done.returncode == 0:
+        return
+    plan = look(d, west.store, disk)
+    aside, promotion = plan["steps"][0], plan["steps"][-1]
+    yield aside["action"] == "set aside" and "--accept-loss" in promotion["words"] and \
+        (database, kept) in [(loss.get("database"), loss.get("after_revision")) for loss in promotion["gives_up"]], \
+        "the plan saves the standby's disk, and names the loss", plan
+    done = d.world.t4("wal", "export", "--data-dir=" + re.search(r"that (\S+) has, up to", aside["text"])[1])
+    yield f'"revision":{max(d.ledger.books[database].meaning)},' in done.stdout, "that disk has the last write", done
+    for step in plan["steps"]:
+        d.operator.do(step)
+    west.start()
+    yield serves(d, west.machines[0], database), "the plan leads to a primary"
+
+
+@case("single", standby=True, hosted="fleet")
+def gap_in_tenant(d):
+    yield from promote_over_gap(d, "blue")
+
+
+@case("single", standby=True, hosted="branch")
+def gap_in_branch(d):
+    yield from promote_over_gap(d, "preview")
+
+
+@case("single", standby=True)
+def standby_loses_end(d):
+    east, west = d.world.sites
+    slot, kept = copied_slot(d, "")
+    east.kill()
+    empty(path_of(east.store))
+    slot.unlink()
+    noticed = any("has lost a part of its log" in west.machines[0].last_log() for _ in t4test.polls(60))
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    yield noticed and done.returncode == 1 and f"after revision {kept}\n" in done.stderr, "a promotion knows how far the copy had come", done
+    for step in look(d, west.store, west.machines[0].disk.path, "--endpoints=" + west.machines[0].address)["steps"]:
+        d.operator.do(step)
+    west.start()
+    yield serves(d, west.machines[0]), "the plan leads to a primary"
 
 
 @case("single", hosted="fleet")
