@@ -138,6 +138,8 @@ def keep_older_tenant(d, loses_store):
     east = d.world.primary
     machine, old, book = east.machines[0], east.machines[0].disk, d.ledger.books["blue"]
     kept = d.ledger.read(machine, "blue")
+    # The catalog must not fork too, and has not uploaded its record of the backup yet.
+    d.must("its upload", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
     machine.swap_disk()
     d.ledger.excuse("the take-over")
     machine.start("--take-over-now")
