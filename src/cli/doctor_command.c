@@ -282,7 +282,7 @@ explain_no_diagnosis(const struct visits *all)
     struct error advice = {0};
 
     for (struct visit *one = all->visit; one < all->visit + all->n; one++) {
-        if (all->n > 1 && strstr(one->error.message, one->v.client.endpoints) == NULL)
+        if (all->n > 1)
             error_wrap(&one->error, "%s", one->v.client.endpoints);
         complain(all->v, &one->error, EXIT_FAILED);
         may_be_starting |=
