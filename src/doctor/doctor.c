@@ -99,7 +99,7 @@ degrades(const json_t *f)
     enum check_id id = finding_check(f);
 
     return id != FOUND_OPEN_ACCESS && id != FOUND_MEMBER_UNREACHABLE &&
-           id != FOUND_MEMBER_UNHEALTHY &&
+           id != FOUND_MEMBER_UNHEALTHY && id != FOUND_CREDENTIAL_EXPIRED &&
            (health_checks[id].alarm != NULL ||
             strcmp(member_text(f, "severity"), "critical") == 0);
 }
