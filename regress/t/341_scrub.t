@@ -135,9 +135,22 @@ def unreadable_sleeper(_):
         fleet.wait_state("blue", "asleep")
         fleet.store.control("fail get sst/ 1000000 denied")
         wait_for("the problem", lambda: "is unreadable" in fleet.show("blue").get("problem", ""), 60)
+        for check in ("database_damaged", "hosted_damaged"):
+            found = str(findings(fleet, check))
+            assert "restore the archived objects" in found and "t4 recover" not in found, found
         fleet.store.control()
         wait_for("its end", lambda: "problem" not in fleet.show("blue"), 60)
         assert metric(fleet, "t4_fleet_wake_seconds_count") == 1
+
+
+def unreadable_hints(cluster):
+    """the scrub's own notes may be archived, or sealed with a key that is gone"""
+    server = single(cluster, *FAST)
+    server.store.control("fail get probe/scrub 1000000 denied", "fail get probe/duty 1000000 denied")
+    server.start()
+    passes(server, 2)
+    wait_for("its note", path(cluster, "probe/duty").exists, 60)
+    assert metric(server, "t4_store_losses_total") == 0
 
 
 def stuck(cluster):
@@ -148,7 +161,9 @@ def stuck(cluster):
     t4("branch", "fork", "a", "--endpoints=" + server.address)
     server.store.control("fail get sst/ 1000000 busy", "fail get branches/0 1000000 denied")
     wait_for("the findings", lambda: overdue(server) == 2, 120)
-    assert findings(server, "scrub_overdue").keys() == {"", "hosted"} and "has lost" not in server.log()
+    found = findings(server, "scrub_overdue")
+    assert found.keys() == {"", "hosted"} and "has lost" not in server.log()
+    assert "such as a." in found["hosted"]["text"] and "archived" in found["hosted"]["advice"], found
     server.store.control()
     wait_for("their end", lambda: overdue(server) == 0, 120)
 
@@ -414,6 +429,6 @@ def built_in(_):
         wait_for("the report", lambda: 'reason="sst/' in server.log(), 60)
 
 
-run_cases([(stuck,), (short_terms,), (unreadable,), (unreadable_sleeper,),
+run_cases([(stuck,), (short_terms,), (unreadable,), (unreadable_sleeper,), (unreadable_hints,),
            (sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
            (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/units.h"
 #include "doctor/doctor_int.h"
@@ -15,10 +16,13 @@
 #define HOUR_MS (HOUR / MILLISECOND)
 
 static void
-count_stuck(void *count, const struct fleet_view *v)
+count_stuck(void *delays, const struct fleet_view *v)
 {
-    *(size_t *)count +=
-        v->service != NULL && node_scrub_is_stuck(service_node(v->service));
+    struct scrub_delays *d = delays;
+
+    if (v->service != NULL && node_scrub_is_stuck(service_node(v->service)) &&
+        d->n_failing++ == 0)
+        snprintf(d->name, sizeof d->name, "%s", v->name);
 }
 
 static void
@@ -50,12 +54,12 @@ examine_scrub(struct exam *e, struct fleet *fleet)
                         "The scrub keeps failing, or is too slow.");
     report_scrub(e, f, "");
 
-    fleet_list(fleet, count_stuck, &d.n_failing);
+    fleet_list(fleet, count_stuck, &d);
     if (d.n_failing > 0)
         f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
                         "The scrub keeps failing, or is too slow, for %zu of the hosted "
-                        "databases and branches.",
-                        d.n_failing);
+                        "databases and branches, such as %s.",
+                        d.n_failing, d.name);
     else if (d.round_ms > 0 && f == NULL)
         f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
                         "The scrub has not visited all sleeping databases and branches "
@@ -63,6 +67,8 @@ examine_scrub(struct exam *e, struct fleet *fleet)
                         d.round_ms / HOUR_MS);
     else
         return;
+    if (fleet_scrub_delays(fleet).n_failing > 0)
+        member_set_text(f, "advice", "Check its objects, and restore archived ones.");
     report_scrub(e, f, "hosted");
 }
 

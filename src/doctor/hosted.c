@@ -12,7 +12,9 @@
 #include "base/parse.h"
 #include "doctor/doctor_int.h"
 #include "fleet/metrics.h"
+#include "fleet/sleepers.h"
 #include "fleet/tenant.h"
+#include "format/unreadable.h"
 
 #define MEBIBYTE (INT64_C(1) << 20)
 #define QUOTA_MAX (INT64_C(1) << 50)
@@ -170,6 +172,34 @@ report_suspect(struct exam *e, struct fleet *fleet, const struct suspect *s)
     suggest_for_tenant(f, s);
 }
 
+static void
+count_loss(void *counts, const char *name, const struct store_loss *loss)
+{
+    (void)name;
+    ((size_t *)counts)[store_loss_is_unreadable(loss)]++;
+}
+
+/* t4 recover stays the advice for as long as it has anything to repair. */
+static void
+advise_on_hosted_losses(struct exam *e, struct fleet *fleet)
+{
+    size_t n[2] = {0};
+
+    fleet_list_losses(fleet, count_loss, n);
+    for (size_t i = 0; n[0] == 0 && n[1] > 0 && i < json_array_size(e->findings); i++) {
+        json_t *f = json_array_get(e->findings, i);
+        enum check_id id = finding_check(f);
+
+        if (id == FOUND_HOSTED_DAMAGED || id == FOUND_DATABASE_DAMAGED) {
+            member_set_text(f, "advice",
+                            "As the store still has the data, " UNREADABLE_HINT ".");
+            member_set_text(f, "command",
+                            fleet_has_catalog(fleet) ? "t4 database list"
+                                                     : "t4 branch list");
+        }
+    }
+}
+
 void
 examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
 {
@@ -188,6 +218,7 @@ examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
     for (size_t i = 0; i < n; i++)
         if (count[list[i].check]++ < limit)
             report_suspect(e, fleet, &list[i]);
+    advise_on_hosted_losses(e, fleet);
     for (enum check_id id = 0; id < N_HEALTH_CHECKS; id++)
         if (count[id] > limit) {
             json_t *f =

@@ -25,7 +25,7 @@
 
 #define ROUND_NS (24 * HOUR)
 #define BRIEF_TIMEOUT_NS (3 * SECOND)
-#define FAILURES_MAX 3u /* in a row; it is visited again after RETRY_NS */
+#define FAILURES_MAX 3u /* in a row; it is visited again after RETRY_NS or more */
 #define RETRY_NS (10 * MINUTE)
 #define DUTY_NS (30 * SECOND)
 #define SUSPECTS_MAX 1000u
@@ -489,6 +489,9 @@ visit_again(struct sleepers *s, const struct visit *v)
 
     if (v != &s->of_round)
         return;
+    mutex_lock(&s->lock);
+    snprintf(s->delays.name, sizeof name, "%s", v->name[0] != '\0' ? v->name : "main");
+    mutex_unlock(&s->lock);
     if (s->fleet->catalog != NULL)
         memcpy(name, v->name, strcspn(v->name, "/"));
     else
@@ -612,9 +615,10 @@ end_round(struct sleepers *s, uint64_t now)
     size_t n = s->failed.len / FLEET_NAME_BYTES;
 
     s->is_in_round = false;
-    s->retry_ns = n > 0 ? now + period(s, RETRY_NS) : UINT64_MAX;
     if (n == 0 || s->failing_ns == 0)
         s->failing_ns = n == 0 ? 0 : now;
+    s->retry_ns =
+        n > 0 ? now + period(s, RETRY_NS + (now - s->failing_ns) / 8) : UINT64_MAX;
     if (n == 0)
         s->duty.now.round_ms = env->wall_ns(env->state) / MILLISECOND;
     else if (now - s->failing_ns < grace_ns)

@@ -35,6 +35,7 @@ struct scrub_delays {
     uint64_t pass_ms;  /* without a finished pass over the server's own database */
     uint64_t round_ms; /* without a round that has reached all sleepers */
     size_t n_failing;  /* databases in which the visit to a sleeper keeps failing */
+    char name[FLEET_NAME_BYTES]; /* of one such sleeper */
 };
 struct scrub_delays fleet_scrub_delays(struct fleet *f);
 

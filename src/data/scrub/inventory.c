@@ -96,6 +96,22 @@ is_refusal(t4_status status)
     return status == T4_E_DENIED || status == T4_E_INVALID;
 }
 
+t4_status
+scrub_get_hint(const struct scrub_options *o, struct branch_folder folder,
+               const char *key, struct buffer *out, struct error *error)
+{
+    struct objectlog *log = scrub_open_folder(o, folder);
+    t4_status status = objectlog_fetch(log, key, OBJECT_TEXT_MAX, out, error);
+
+    if (status != T4_OK) {
+        if (is_refusal(status)) /* archived, or sealed with a key that is gone? */
+            status = objectlog_fetch(log, MANIFEST_KEY, OBJECT_TEXT_MAX, out, error);
+        buffer_clear(out);
+    }
+    scrub_close_folder(log);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
 /* A store may miss an object for minutes, so a listing must agree (I8). */
 static bool
 fetch(struct inventory *v, struct objectlog *log, const struct store_damage *d,

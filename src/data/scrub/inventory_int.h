@@ -57,6 +57,9 @@ void inventory_free(struct inventory *v); /* accepts NULL */
 struct objectlog *scrub_open_folder(const struct scrub_options *options,
                                     struct branch_folder folder);
 void scrub_close_folder(struct objectlog *log);
+/* A hint that is missing, damaged, or refused although the manifest is not, is empty. */
+t4_status scrub_get_hint(const struct scrub_options *options, struct branch_folder folder,
+                         const char *key, struct buffer *out, struct error *error);
 /* One try.  NOTFOUND: there is no manifest, so nothing was written. */
 t4_status scrub_put(struct object_store *store, const char *key, struct t4_slice body,
                     uint64_t timeout_ns);

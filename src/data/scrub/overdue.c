@@ -25,30 +25,20 @@ distance(uint64_t a, uint64_t b)
     return a > b ? a - b : b - a;
 }
 
-/* False if the store has not answered.  A missing object is empty. */
-static bool
-read_hint(const struct scrub_options *o, const char *key, struct buffer *out)
-{
-    t4_status status;
-
-    buffer_clear(out);
-    status = object_get(o->store, slice_str(key), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                        OBJECT_ONCE(o->timeout_ns), out, NULL, NULL);
-    return status == T4_OK || status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
-}
-
 static void
 load_duty(struct scrub_duty *d, const struct scrub_options *o)
 {
     struct buffer text = {0};
+    struct branch_folder own = object_folder(o->store);
+    struct error error = {0};
     struct scrub_record r;
     struct text_reader in;
     unsigned format;
 
-    if (read_hint(o, SCRUB_KEY, &text)) {
+    if (scrub_get_hint(o, own, SCRUB_KEY, &text, &error) == T4_OK) {
         scrub_record_decode(buffer_slice(&text), &r);
         d->finished_ms = r.finished_ms;
-        d->is_loaded = read_hint(o, SCRUB_DUTY_KEY, &text);
+        d->is_loaded = scrub_get_hint(o, own, SCRUB_DUTY_KEY, &text, &error) == T4_OK;
     }
     if (d->is_loaded) {
         text_open(&in, buffer_slice(&text), KIND, &format);

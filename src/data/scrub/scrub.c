@@ -106,16 +106,14 @@ static t4_status
 load_from(struct scrub *s, struct branch_folder folder, struct scrub_record *r,
           struct error *error)
 {
-    struct objectlog *log = scrub_open_folder(&s->options, folder);
     struct buffer text = {0};
-    t4_status status = objectlog_fetch(log, SCRUB_KEY, OBJECT_TEXT_MAX, &text, error);
+    t4_status status = scrub_get_hint(&s->options, folder, SCRUB_KEY, &text, error);
 
-    scrub_record_decode(status == T4_OK ? buffer_slice(&text) : slice_str(""), r);
+    scrub_record_decode(buffer_slice(&text), r);
     for (uint32_t i = 0; i < r->n; i++)
         suspect(s, r->suspect[i]);
     buffer_free(&text);
-    scrub_close_folder(log);
-    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+    return status;
 }
 
 /* A hosted branch learns from its ancestors' records which of their files are damaged. */
