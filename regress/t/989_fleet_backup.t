@@ -165,6 +165,8 @@ def schedule():
         for day in (32, 34, 36, 38, 39):
             save_on(day)
         TAP.equal([is_overdue_on(day) for day in (43, 44)], [False, True], "later, a backup is overdue after twice the longest gap")
+        save_on(100)
+        TAP.equal([is_overdue_on(day) for day in (107, 109)], [False, True], "a very late one only doubles that")
         last = Rest(fleet).get("/fleet")["last_backup"]
         with missing(blue):
             t4("backup", "save", url, *at(), status=1)
@@ -172,7 +174,7 @@ def schedule():
         TAP.ok(int(last) // 1000 == recorded() and "last backup" in t4("status", *at()), "the metric, GET /fleet and t4 status show the last one")
         advice, = (f["advice"] for f in json.loads(t4("doctor", "--json", *at(), status=1))["findings"] if f["check"] == "backup_overdue")
         t4(*advice.split("run t4 ")[1].rstrip(".").split(), *at())
-        TAP.ok(wait_for("its end", lambda: not is_overdue_on(44)), "doctor tells how to give backups up")
+        TAP.ok(wait_for("its end", lambda: not is_overdue_on(109)), "doctor tells how to give backups up")
 
 
 def damage():

@@ -6,6 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "catalog/catalog_int.h"
 #include "fleet/backups.h"
@@ -65,7 +66,7 @@ times_of(const struct backup_record *r)
 static t4_status
 record_backup(struct catalog *c, struct error *error)
 {
-    uint64_t now = catalog_now_ms(c);
+    uint64_t now = catalog_now_ms(c), gap_ms;
     struct work own = {.catalog = c};
     struct backup_record r;
     struct buffer text = {0};
@@ -76,8 +77,9 @@ record_backup(struct catalog *c, struct error *error)
         return status;
     if (r.last_ms == 0 || r.last_ms > now) /* the first one, or a clock was wrong */
         r = (struct backup_record){.last_ms = now, .period_ms = now};
-    if (now - r.last_ms > r.gap_ms)
-        r.gap_ms = now - r.last_ms;
+    /* A late one tells of an outage, so it must not teach us a long gap at once. */
+    gap_ms = MIN(now, times_of(&r).overdue_ms) - r.last_ms;
+    r.gap_ms = MAX(r.gap_ms, gap_ms);
     if (now >= r.period_ms + PERIOD_MS)
         r = (struct backup_record){.period_ms = now, .earlier_gap_ms = r.gap_ms};
     buffer_printf(&text,
