@@ -62,11 +62,11 @@ http_renewal_ended(struct http_renewal *r, const struct t4_host *host, t4_status
 }
 
 void
-http_renewal_announce(struct http_renewal *r, const struct t4_host *host, int64_t end_ms)
+http_renewal_announce(const struct http_renewal *r, const struct t4_host *host,
+                      int64_t end_ms)
 {
-    if (!T4_HAS(host, announce_end) || (end_ms != 0 ? r->failures < 2 : !r->is_announced))
+    if (!T4_HAS(host, announce_end) || (end_ms != 0 && r->failures < 2))
         return;
-    r->is_announced = end_ms != 0;
     host->announce_end(host, "The store's credential, whose renewal keeps failing,",
                        end_ms);
 }

@@ -21,8 +21,7 @@ struct http_renewal {
     unsigned failures; /* in a row */
     uint64_t asked_ns; /* the Retry-After of the current fetch */
     uint64_t pause_end_ns;
-    t4_status status;  /* of the last fetch */
-    bool is_announced; /* t4 doctor knows that the renewal fails */
+    t4_status status; /* of the last fetch */
     char why[800], hint[400];
 };
 
@@ -33,7 +32,7 @@ void http_renewal_answered(struct http_renewal *r, const struct http_response *a
 /* After a fetch. */
 void http_renewal_ended(struct http_renewal *r, const struct t4_host *host, t4_status st);
 /* If the renewal keeps failing, tells the host when the old credentials end.  0 withdraws that. */
-void http_renewal_announce(struct http_renewal *r, const struct t4_host *host,
+void http_renewal_announce(const struct http_renewal *r, const struct t4_host *host,
                            int64_t end_ms);
 
 bool http_renewal_is_paused(const struct http_renewal *r, const struct t4_host *host);

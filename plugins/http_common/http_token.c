@@ -192,7 +192,6 @@ http_token_close(struct http_token *t)
 {
     if (t == NULL)
         return;
-    http_renewal_announce(&t->renewal, t->host, 0);
     http_bytes_wipe(&t->token);
     pthread_cond_destroy(&t->changed);
     pthread_mutex_destroy(&t->lock);

@@ -62,7 +62,6 @@ credentials_forget(struct credentials_keeper *k)
 {
     const struct t4_host *host = k->host;
 
-    http_renewal_announce(&k->renewal, host, 0);
     pthread_cond_destroy(&k->changed);
     pthread_mutex_destroy(&k->lock);
     explicit_bzero(k, sizeof *k);

@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
 
 import t4test
 
@@ -67,13 +68,28 @@ def issue(name, options="", ca="ca", subject=None, key="ec -pkeyopt group:P-256"
             % (key, name, name, subject or "/CN=" + name, signer, options))
 
 
+def aged(name, left, life=365, user=None, ca="ca"):
+    """Makes a client's certificate that has so many days left of its life.  ca=None: a CA."""
+    def date(days):
+        return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + days * 86400))
+
+    signer = f"-cert {ca}.pem -keyfile {ca}.key -extensions client" if ca else f"-selfsign -keyfile {name}.key -extensions root"
+    os.makedirs(path("aged"), exist_ok=True)
+    write("index", b"")
+    write("aged.cnf", b"[ca]\ndefault_ca=t4\n[t4]\ndatabase=index\ndefault_md=sha256\nnew_certs_dir=aged\nrand_serial=yes\npolicy=any\n"
+                      b"[any]\ncommonName=supplied\n[root]\nbasicConstraints=critical,CA:TRUE\n[client]\nextendedKeyUsage=clientAuth\n")
+    openssl(f"req -new -nodes -newkey ec -pkeyopt group:P-256 -keyout {name}.key -out request -subj /CN={user or name}")
+    openssl(f"ca -batch -notext -config aged.cnf {signer} -in request -out {name}.pem -startdate {date(left - life)} -enddate {date(left)}")
+    return name
+
+
 def revoke(*names, ca="ca"):
     """Writes crl.pem with exactly these certificates."""
     write("index", b"")
     write("ca.cnf", b"[ca]\ndefault_ca=t4\n[t4]\ndatabase=index\ndefault_md=sha256\n")
     command = "ca -config ca.cnf -cert %s.pem -keyfile %s.key " % (ca, ca)
     for name in names:
-        openssl(command + "-revoke %s.pem" % name)
+        openssl(command + "-revoke " + (name if ".pem" in name else name + ".pem"))
     openssl(command + "-gencrl -crldays 9 -out crl.pem")
 
 

@@ -36,6 +36,7 @@ use_host(const struct t4_host *host, struct t4_call *call)
 
     for (int32_t level = T4_LOG_ERROR; level <= T4_LOG_DEBUG; level++)
         host->log(host, level, "hello from the plugin");
+    host->announce_end(host, "The token", 5000);
     host->random(one, sizeof one);
     host->random(two, sizeof two);
     if (memcmp(one, two, sizeof one) == 0)

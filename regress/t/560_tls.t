@@ -22,7 +22,7 @@ import etcdclient  # noqa: E402
 import grpc  # noqa: E402
 import pki  # noqa: E402
 import t4test  # noqa: E402
-from pki import cert, issue, openssl, path, read, revoke, run, t4, write  # noqa: E402
+from pki import aged, cert, issue, openssl, path, read, revoke, run, t4, write  # noqa: E402
 from storetest import until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -271,18 +271,27 @@ def exposure():
 
 def renewal():
     write("p12-password", b"secret\n")
-    for words in (["--client=shop"], ["--client=locked-out"], ["--client=browser", "--p12-password-file=p12-password"]):
-        cert("--days=3", *words)
-    cert("--client=lasting", "--days=999")
+    cert("--client=browser", "--p12-password-file=p12-password")
+    ages = {"shop": (20, 365), "weekly": (1, 7), "just-over": (-1, 365), "new-weekly": (6, 7), "long-over": (-60, 7),
+            "second": (300, 365), "locked-out": (3, 365), "browser": (3, 365)}
+    for name, age in ages.items():
+        aged(name, *age)
+    aged("by-hand", 3, user="somebody")
     revoke("locked-out")
-    issue("by-hand", "-days 3", subject="/O=group/CN=by-hand")
     issue("stranger", "-days 3", ca=None)
-    TAP.ok("shop.pem expires soon" in cert("--client=second"), "issuing one client names the others that expire")
-    before = {name: read(name + ".pem") for name in ("shop", "second", "locked-out", "browser", "lasting", "by-hand", "stranger")}
+    TAP.ok("weekly.pem expires soon" in cert("--client=third"), "issuing one client names the others that expire")
+    before = {name: read(name + ".pem") for name in (*ages, "by-hand", "stranger")}
     said = cert()
-    TAP.equal([name for name, old in before.items() if read(name + ".pem") != old], ["shop", "second"],
-              "t4 cert renews all its clients, but revives, shortens and unprotects none")
-    TAP.equal(re.findall(r"([\w-]+).pem was not renewed", said), ["browser", "by-hand"], "it names those that it cannot renew")
+    TAP.equal([name for name, old in before.items() if read(name + ".pem") != old], ["shop", "weekly", "just-over"],
+              "t4 cert renews the clients that are near their end, but revives and unprotects none")
+    TAP.equal(re.findall(r"([\w-]+).pem (?:was not renewed|expires soon|has expired)", said), ["browser", "by-hand", "long-over", "new-weekly"],
+              "it names the others that expire")
+    TAP.equal([run("openssl", "x509", "-in", "weekly.pem", "-checkend", str(days * 86400)).returncode for days in (6, 8)], [0, 1],
+              "a renewal keeps the lifetime")
+    write("in-use.crt", before["shop"])
+    revoke(*(name for name in os.listdir(path("")) if name.startswith("shop.pem")))
+    said = run("openssl", "verify", "-CAfile", "ca.pem", "-CRLfile", "crl.pem", "-crl_check", "in-use.crt", "shop.pem").stdout
+    TAP.equal(said.count("certificate revoked"), 2, "revoking NAME.pem* also covers the certificate that the client still has")
 
 
 def cert_command():

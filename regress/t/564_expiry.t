@@ -23,26 +23,11 @@ import t4test
 from clocktest import DAY
 from clustertest import Cluster, wait_for
 from fleettest import PATIENT, Fleet
+from pki import aged
 
 TAP = t4test.Tap()
 IS_CA = "-addext basicConstraints=critical,CA:TRUE"
 PAIR = ["--client-tls-cert=" + pki.path("server.pem"), "--client-tls-key=" + pki.path("server.key")]
-
-
-def date(days, form="%Y-%m-%dT%H:%M:%SZ"):
-    return time.strftime(form, time.gmtime(time.time() + days * DAY))
-
-
-def aged(name, left, life=365, user=None, ca="ca"):
-    """Makes a certificate that has so many days left of its life.  ca=None: a CA."""
-    signer = f"-cert {ca}.pem -keyfile {ca}.key" if ca else f"-selfsign -keyfile {name}.key -extensions root"
-    pki.write("index", b"")
-    pki.write("aged.cnf", b"[ca]\ndefault_ca=t4\n[t4]\ndatabase=index\ndefault_md=sha256\nnew_certs_dir=.\nrand_serial=yes\n"
-                          b"policy=any\n[any]\ncommonName=supplied\n[root]\nbasicConstraints=critical,CA:TRUE\n")
-    pki.openssl(f"req -new -nodes -newkey ec -pkeyopt group:P-256 -keyout {name}.key -out request -subj /CN={user or name}")
-    pki.openssl(f"ca -batch -notext -config aged.cnf {signer} -in request -out {name}.pem "
-                f"-startdate {date(left - life, '%Y%m%d%H%M%SZ')} -enddate {date(left, '%Y%m%d%H%M%SZ')}")
-    return name
 
 
 def connect(port, name, host="localhost", source="127.0.0.1"):
@@ -110,14 +95,28 @@ def clients():
         expect("a short-lived certificate counts when its renewal is late", server, ["1 day", '"late"'])
         assert connect(port, aged("over", -1, user="late")) is None
         expect("a client that is refused for its age is critical", server, ["critical", "has expired", '"late"'])
+        TAP.equal(metrictest.DIRECT.open("http://%s/readyz" % server.metrics_address, timeout=60).read().decode().strip(), "ok", "but the server is not degraded")
         visit(aged("again", 7, life=7, user="late"))
         pki.issue("other-ca", IS_CA, ca=None, subject="/CN=other")
         assert connect(port, aged("stranger", -1, ca="other-ca")) is None
-        expect("a stranger's certificate raises nothing", server)
+        assert connect(port, aged("replayed", -8)) is None
+        expect("a stranger's certificate raises nothing, and neither does one that expired over a week ago", server)
 
         own = ["--endpoints=https://127.0.0.1:%d" % port, "--cacert=ca.pem"]
         expect("a login for an hour is quiet", server, words=own + pki.identity("hourly"))
         expect("t4 doctor warns of its own certificate", server, ["this command's --cert", "10 days"], words=own + pki.identity("monthly"))
+
+        lasting = [connect(port, name) for name in ("weekly", "hourly")]
+        visit(aged("login", 0.003, life=0.04))
+        clock.set(DAY // 2)
+        expect("a login that came in its last minutes is forgotten at its end, and one for an hour may stay connected", server)
+        clock.set(3 * DAY // 2)
+        expect("a lasting connection counts from the last tenth of its certificate's life", server, ["1 day", '"weekly"'])
+        for c in lasting:
+            c.close()
+        clock.set(0)
+        for user in ("weekly", "login"):
+            visit(aged("next", 7, life=7, user=user))
 
         for days in (7, 6, 5, 4, 3):
             visit(aged("many", days))
@@ -164,6 +163,9 @@ def tenants():
         expect("another tenant learns nothing", server, words=["--database=green"])
         found = ends(server)
         TAP.ok(has(found, ["database blue", "3 days"]) and "secret" not in found[0], "the administrator learns only the database", *found)
+        assert connect(port, aged("secret-name", -1, ca="blue-ca"), "blue.db.test") is None
+        expect("to the administrator, even a tenant's expired client is only a note", server, ["note", "database blue", "has expired"])
+        TAP.equal(counted(server, "credential_expired"), 0, "which raises no alert")
 
 
 def peers_and_sizes():

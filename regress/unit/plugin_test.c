@@ -21,6 +21,7 @@
 
 #include <cmocka.h>
 
+#include "base/env/ends.h"
 #include "base/slice.h"
 #include "engine_bed.h"
 #include "plugin/plugin.h"
@@ -431,6 +432,34 @@ test_host_services(void **state)
     assert_null(strstr(text, "left"));
 }
 
+static size_t
+count_ends(void)
+{
+    struct buffer all = {0};
+    size_t n;
+
+    ends_list(END_NEVER, &all);
+    n = all.len / sizeof(struct known_end);
+    buffer_free(&all);
+    return n;
+}
+
+/* A standby opens its primary's store beside its own, and closes it again. */
+static void
+test_each_has_its_own_ends(void **state)
+{
+    const struct plugin_setting settings[] = {{"needed", "x"}, {"talk", "yes"}};
+    struct plugin *one = loaded(test_plugins(), "test_good", settings, 2);
+    struct plugin *two = loaded(test_plugins(), "test_good", settings, 2);
+
+    (void)state;
+    assert_int_equal(count_ends(), 2);
+    plugin_unload(two);
+    assert_int_equal(count_ends(), 1);
+    plugin_unload(one);
+    assert_int_equal(count_ends(), 0);
+}
+
 static void
 test_leak_is_reported(void **state)
 {
@@ -465,6 +494,7 @@ main(void)
         cmocka_unit_test(test_refused_settings),
         cmocka_unit_test(test_values),
         cmocka_unit_test(test_host_services),
+        cmocka_unit_test(test_each_has_its_own_ends),
         cmocka_unit_test(test_leak_is_reported),
     };
 

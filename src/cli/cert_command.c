@@ -5,7 +5,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -20,6 +22,7 @@
 
 #define DAY_S INT64_C(86400)
 #define SOON_S (14 * DAY_S)
+#define RENEWAL_S (30 * DAY_S) /* around the end; at most a third of the lifetime */
 
 struct cert_flags {
     const char *dir, *hosts, *client, *password_file;
@@ -136,21 +139,22 @@ issue_server(const struct invocation *v, struct authority *a, bool new_ca,
     return status;
 }
 
-/* Renews another client of the folder, or says why not.  It never shortens a certificate. */
+/* Renews another client of the folder if it is near its end, or says why not. */
 static t4_status
 renew_client(const struct invocation *v, struct authority *a,
              const struct issued_client *c, struct error *error)
 {
     const struct cert_flags *f = v->flags;
-    const struct certificate_request r = {c->name, NULL, (int)f->days, NULL};
+    const struct certificate_request r = {c->name, NULL, c->days, NULL};
     int64_t left = c->end - (int64_t)time(NULL);
 
-    if (strcmp(c->name, f->client) == 0 || left > f->days * DAY_S)
+    if (strcmp(c->name, f->client) == 0)
         return T4_OK;
-    if (flag_given(v, "client")) {
+    if (flag_given(v, "client") || llabs(left) > MIN(RENEWAL_S, c->days * DAY_S / 3)) {
         if (left < SOON_S)
-            command_warn(v, "%s/%s.pem %s; to renew all clients, leave out --client",
-                         f->dir, c->name, left > 0 ? "expires soon" : "has expired");
+            command_warn(v, "%s/%s.pem %s; renew it with --client=%s --days=%d", f->dir,
+                         c->name, left > 0 ? "expires soon" : "has expired",
+                         shell_word(v, c->name), c->days);
     } else if (!c->is_own) {
         command_warn(v, "%s/%s.pem was not renewed, because another tool has made it",
                      f->dir, c->name);
@@ -275,8 +279,9 @@ const struct command cert_command = {
     .what = "make certificates for a server and its clients",
     .usage = "[--dir=DIR] [--host=NAME[,NAME...]] [--client=NAME] [--days=N]",
     .text =
-        "Run it again to renew all of them, or with --client to add a client.  The CA\n"
-        "stays, and a running server picks up the new files at the next connection.\n",
+        "Run it again to renew the server and the clients that are near their end, or\n"
+        "with --client to add a client.  The CA stays, and a running server picks up\n"
+        "the new files at the next connection.\n",
     .flags = cert_flags,
     .flags_bytes = sizeof(struct cert_flags),
     .takes = GIVES_ADVICE,

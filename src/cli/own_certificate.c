@@ -45,13 +45,8 @@ with_own_certificate(const struct invocation *v, const T4__V1__DiagnoseResponse 
     *all = *r;
     if (own == NULL)
         return all;
-    /* The worst come first, and those of one check stay together. */
-    while (at < r->n_findings && strcmp(r->findings[at]->check, own->check) != 0)
+    while (at < r->n_findings && strcmp(r->findings[at]->severity, "critical") == 0)
         at++;
-    if (at == r->n_findings)
-        for (at = 0;
-             at < r->n_findings && strcmp(r->findings[at]->severity, "critical") == 0;)
-            at++;
     all->findings = pool_alloc(v->pool, ++all->n_findings * sizeof *all->findings);
     for (size_t i = 0; i < r->n_findings; i++)
         all->findings[i + (i >= at)] = r->findings[i];

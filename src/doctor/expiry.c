@@ -111,6 +111,7 @@ report_end(struct exam *e, const struct known_end *end, bool is_foreign, int64_t
                         end->tenant, ends);
         finding_command(f, "t4 doctor --database=%s", end->tenant);
         member_set_text(f, "database", end->tenant);
+        member_set_text(f, "severity", "note"); /* a tenant must not alarm the host */
     } else {
         snprintf(reason, sizeof reason, "\"%s\" has presented it from %s%s%s%s",
                  end->name, end->host, end->is_of_ca ? "; the CA is \"" : "",
@@ -154,7 +155,7 @@ examine_ends(struct exam *e, struct fleet *fleet, int64_t now)
             continue;
         CHECK(json_object_set_new_nocheck(subjects, subject, json_null()) == 0);
         if (end->is_clients && n_listed[is_foreign]++ >= CLIENTS_LISTED)
-            n_more++;
+            n_more += !is_foreign;
         else
             finding_about(report_end(e, end, is_foreign, end->at - now), subject,
                           -end->at);

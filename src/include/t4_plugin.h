@@ -143,8 +143,8 @@ struct t4_host {
     const uint8_t *(*known_sha256)(const struct t4_call *, struct t4_slice body);
     /*
      * Since 1.6: tells t4 doctor when a credential ends that the plugin cannot renew, in
-     * milliseconds since 1970; 0 withdraws that.  `what` identifies it and begins the sentence,
-     * for example "The Azure SAS".  It is copied, up to 99 bytes, and must have no secret.
+     * milliseconds since 1970; 0 withdraws that, and so does unloading.  `what` identifies it and
+     * begins the sentence, as in "The Azure SAS".  It is copied, up to 99 bytes, and has no secret.
      */
     void (*announce_end)(const struct t4_host *, const char *what, int64_t end_ms);
 };

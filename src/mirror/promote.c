@@ -300,7 +300,7 @@ upkeep_main(void *arg)
         over = mirror_is_over(m);
         tls = m->has_begun && !over ? m->access.options.tls : NULL;
         mutex_unlock(&m->lock);
-        ends_announce("The certificate in --mirror-cert or --mirror-cacert",
+        ends_announce(m, "The certificate in --mirror-cert or --mirror-cacert",
                       tls != NULL ? tls_client_end(tls) : END_NEVER);
         if (r != NULL)
             serve_promotion(m, r);

@@ -216,8 +216,7 @@ host_known_sha256(const struct t4_call *call, struct t4_slice body)
 static void
 host_announce_end(const struct t4_host *host, const char *what, int64_t end_ms)
 {
-    (void)host;
-    ends_announce(what, end_ms > 0 ? end_ms / 1000 : END_NEVER);
+    ends_announce(host, what, end_ms > 0 ? end_ms / 1000 : END_NEVER);
 }
 
 static const struct t4_host host_services = {
@@ -550,6 +549,7 @@ plugin_delete(struct plugin *p)
 {
     size_t left = drop_blocks(p);
 
+    ends_announce(&p->host, NULL, END_NEVER);
     options_free(&p->values);
     mem_free(p->options);
     mutex_destroy(&p->lock);

@@ -18,6 +18,7 @@
 #define EXPIRY_LOG_MS (3600u * 1000)
 #define DAY_S (24 * 3600)
 #define EXPIRY_WARNING_S (14 * DAY_S)
+#define REFUSED_S (7 * DAY_S) /* after its end; it bounds replays */
 #define CHAIN_MAX 10
 /* ACME, cert-manager and t4's operator issue for 90 days, and renew by themselves. */
 #define ROUTINE_LIFE_S (100 * DAY_S)
@@ -37,17 +38,24 @@ certificate_end(const X509 *c)
     return seconds_of(X509_get0_notAfter(c));
 }
 
-static int64_t
+int64_t
 certificate_life(const X509 *c)
 {
     return certificate_end(c) - seconds_of(X509_get0_notBefore(c));
 }
 
-/* A short-lived certificate is near its end all the time.  Its renewal is late only by now. */
-static bool
-is_in_last_tenth(const X509 *c)
+/*
+ * A short-lived certificate is near its end all the time, and its renewal is late only in its
+ * last tenth.  END_NEVER: a login that is not late yet, which a connection may well outlast.
+ */
+static int64_t
+announce_from(const X509 *c)
 {
-    return certificate_end(c) - time(NULL) <= certificate_life(c) / 10;
+    int64_t life = certificate_life(c);
+    int64_t from =
+        certificate_end(c) - (life > ROUTINE_LIFE_S ? EXPIRY_WARNING_S : life / 10);
+
+    return life < LOGIN_LIFE_S && time(NULL) < from ? END_NEVER : from;
 }
 
 /* --- our own ------------------------------------------------------------------------ */
@@ -93,7 +101,7 @@ expiry_of_client(const struct context *c)
     const X509 *own = sk_X509_value(c->source[SOURCE_PAIR].material.certificates, 0);
 
     return own != NULL && certificate_end(own) == c->end &&
-                   certificate_life(own) < LOGIN_LIFE_S && !is_in_last_tenth(own)
+                   announce_from(own) == END_NEVER
                ? END_NEVER
                : c->end;
 }
@@ -118,15 +126,6 @@ expiry_watch(struct expiry *e, int64_t at, const char *path, const char *soon,
 
 /* --- the clients' ------------------------------------------------------------------- */
 
-/* A client that renews routinely will have done so by its next handshake. */
-static int64_t
-end_to_announce(const X509 *c)
-{
-    return certificate_life(c) > ROUTINE_LIFE_S || is_in_last_tenth(c)
-               ? certificate_end(c)
-               : END_NEVER;
-}
-
 /* The name goes to a terminal. */
 static void
 copy_printable_name(const X509 *c, char out[END_NAME_BYTES])
@@ -143,17 +142,23 @@ copy_printable_name(const X509 *c, char out[END_NAME_BYTES])
 void
 expiry_note_client(struct tls_session *s, STACK_OF(X509) * chain, bool was_refused)
 {
-    struct known_end end = {.at = END_NEVER, .is_clients = true, .ca_hash = s->ca_hash};
+    struct known_end end = {
+        .at = END_NEVER, .from = END_NEVER, .is_clients = true, .ca_hash = s->ca_hash};
     struct peer *peer = was_refused ? peer_new(s->fd, "") : peer_ref(s->peer);
+    int64_t now = time(NULL);
     int first = 0;
 
     ASSERT(sk_X509_num(chain) > 0 && s->end_ticket == 0);
     /* On a tie, it is the CA that needs the renewal. */
     for (int i = 0; i < sk_X509_num(chain); i++) {
-        int64_t at = end_to_announce(sk_X509_value(chain, i));
+        const X509 *c = sk_X509_value(chain, i);
+        int64_t from = announce_from(c);
 
-        if (at <= end.at) {
-            end.at = at;
+        if (MAX(from, end.from) <= now ? certificate_end(c) <= end.at
+                                       : from <= end.from) {
+            end.at = certificate_end(c);
+            end.from = from;
+            end.is_routine = !was_refused && certificate_life(c) <= ROUTINE_LIFE_S;
             first = i;
         }
     }
@@ -166,7 +171,7 @@ expiry_note_client(struct tls_session *s, STACK_OF(X509) * chain, bool was_refus
     s->end_ticket = ends_present(&end, was_refused);
 }
 
-/* OpenSSL checks from the root down, and a signature before the dates.  So the name is true. */
+/* OpenSSL checks signatures before dates, so the name is true.  But it may be a replay. */
 void
 expiry_note_refusal(X509_STORE_CTX *store)
 {
@@ -175,6 +180,7 @@ expiry_note_refusal(X509_STORE_CTX *store)
     struct tls_session *s = SSL_get_app_data(ssl);
 
     if (s != NULL && X509_STORE_CTX_get_error(store) == X509_V_ERR_CERT_HAS_EXPIRED &&
-        X509_STORE_CTX_get_error_depth(store) == 0)
+        X509_STORE_CTX_get_error_depth(store) == 0 &&
+        time(NULL) - certificate_end(X509_STORE_CTX_get0_cert(store)) < REFUSED_S)
         expiry_note_client(s, X509_STORE_CTX_get0_chain(store), true);
 }

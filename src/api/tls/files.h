@@ -43,6 +43,7 @@ void material_free(struct material *m);
 
 /* In seconds since 1970. */
 int64_t certificate_end(const X509 *c);
+int64_t certificate_life(const X509 *c); /* in seconds */
 /* NULL if it has no usable one.  Free it with OPENSSL_free(). */
 unsigned char *certificate_common_name(const X509 *certificate);
 

@@ -13,7 +13,7 @@
 #include "base/units.h"
 
 /* The process, the server's clients and the tenants' clients cannot crowd each other out. */
-#define OWN_SLOTS 16
+#define OWN_SLOTS 64
 #define CLIENT_SLOTS 512
 #define SLOTS (OWN_SLOTS + 2 * CLIENT_SLOTS)
 #define SLOTS_PER_TENANT 16
@@ -24,10 +24,11 @@
 
 struct end_slot {
     struct known_end end;
-    uint64_t ticket;  /* modulo SLOTS, the slot's index; 0: it is free */
-    uint32_t n_open;  /* connections */
-    int64_t used_at;  /* when one of them last began or ended */
-    int64_t linger_s; /* it stays in use for so long after that */
+    uint64_t ticket;   /* modulo SLOTS, the slot's index; 0: it is free */
+    uint32_t n_open;   /* connections */
+    int64_t used_at;   /* when one of them last began or ended */
+    int64_t linger_s;  /* it stays in use for so long after that */
+    const void *owner; /* of one of the process's own */
 };
 
 static pthread_mutex_t ends_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -43,7 +44,10 @@ wall_seconds(void)
 static bool
 is_in_use(const struct end_slot *s, int64_t now)
 {
-    return s->ticket != 0 && (s->n_open > 0 || now - s->used_at < s->linger_s);
+    bool is_renewed = s->end.is_routine && (s->used_at < s->end.from || now >= s->end.at);
+
+    return s->ticket != 0 &&
+           (s->n_open > 0 || (now - s->used_at < s->linger_s && !is_renewed));
 }
 
 /* [ends_lock] */
@@ -51,26 +55,29 @@ static void
 occupy_slot(struct end_slot *s, const struct known_end *end)
 {
     ASSERT(end->at != END_NEVER);
-    *s =
-        (struct end_slot){*end, ++n_tickets * SLOTS + (uint64_t)(s - end_slots), 0, 0, 0};
+    *s = (struct end_slot){*end,
+                           .ticket = ++n_tickets * SLOTS + (uint64_t)(s - end_slots)};
 }
 
 void
-ends_announce(const char *name, int64_t at)
+ends_announce(const void *owner, const char *name, int64_t at)
 {
     struct known_end end = {.at = at};
     struct end_slot *vacant = NULL;
 
-    snprintf(end.name, sizeof end.name, "%s", name);
+    ASSERT(name != NULL || at == END_NEVER);
+    snprintf(end.name, sizeof end.name, "%s", name != NULL ? name : "");
     pthread_mutex_lock(&ends_lock);
     for (struct end_slot *s = end_slots; s < end_slots + OWN_SLOTS; s++)
-        if (s->ticket == 0 || strcmp(s->end.name, end.name) == 0) {
+        if (s->ticket == 0 ||
+            (s->owner == owner && (name == NULL || strcmp(s->end.name, end.name) == 0))) {
             s->ticket = 0;
             vacant = s;
         }
     if (vacant != NULL && at != END_NEVER) {
         occupy_slot(vacant, &end);
         vacant->n_open = 1;
+        vacant->owner = owner;
     }
     pthread_mutex_unlock(&ends_lock);
 }
@@ -95,7 +102,7 @@ struct slot_group {
 static void
 join_group(struct slot_group *g, struct end_slot *s)
 {
-    if (g->n++ == 0 || s->end.at > g->latest->end.at)
+    if (g->n++ == 0 || s->end.from > g->latest->end.from)
         g->latest = s;
 }
 
@@ -114,7 +121,7 @@ slot_for_client(const struct known_end *end, int64_t now)
 
         if (has_tenant && s->end.ca_hash != end->ca_hash)
             s->ticket = 0;
-        else if (has_name && s->end.at < end->at)
+        else if (has_name && s->end.from < end->from)
             outdate_slot(s, end);
         if (!is_in_use(s, now)) {
             vacant = vacant != NULL ? vacant : s;
@@ -128,13 +135,13 @@ slot_for_client(const struct known_end *end, int64_t now)
         if (has_name && s->end.at == end->at)
             same = s;
     }
-    if (same != NULL || end->at == END_NEVER)
+    if (same != NULL || end->from == END_NEVER)
         return same;
     victim = name.n >= SLOTS_PER_NAME       ? name.latest
              : tenant.n >= SLOTS_PER_TENANT ? tenant.latest
              : vacant == NULL               ? all.latest
                                             : vacant;
-    if (victim != vacant && victim->end.at <= end->at)
+    if (victim != vacant && victim->end.from <= end->from)
         return NULL;
     occupy_slot(victim, end);
     return victim;
@@ -191,7 +198,7 @@ ends_list(int64_t before, struct buffer *out)
 
         pthread_mutex_lock(&ends_lock);
         end = s->end;
-        is_wanted = is_in_use(s, now) && end.at < before;
+        is_wanted = is_in_use(s, now) && end.from <= now && end.at < before;
         pthread_mutex_unlock(&ends_lock);
         if (is_wanted)
             buffer_append(out, &end, sizeof end);

@@ -20,20 +20,22 @@ struct known_end {
     char name[END_NAME_BYTES]; /* what it is, or a client's common name */
     /* The rest is only for clients. */
     bool is_clients;
-    bool is_of_ca; /* a CA of its chain ends first */
+    int64_t from;    /* it is not listed before */
+    bool is_routine; /* its client renews it by itself */
+    bool is_of_ca;   /* a CA of its chain ends first */
     char ca_name[END_NAME_BYTES];
     char host[PEER_HOST_BYTES];  /* where it last came from */
     char tenant[END_NAME_BYTES]; /* whose CA has verified it; "": the server's */
     uint64_t ca_hash;            /* which version of the tenant's CA */
 };
 
-/* One of the process's own.  It replaces the end of that name; END_NEVER withdraws it. */
-void ends_announce(const char *name, int64_t at);
+/* One of our own.  It replaces the owner's of that name (NULL: all); END_NEVER withdraws it. */
+void ends_announce(const void *owner, const char *name, int64_t at);
 
 /*
  * A client has presented a chain, which outdates that name's earlier ends.  It counts as in use
- * until ends_release() gets the result, and for a day after that.  A refused one counts for a
- * few minutes, and needs no release.
+ * until ends_release() gets the result, and for a day after that, but a routine one not beyond
+ * its end.  A refused one counts for a few minutes, and needs no release.
  */
 uint64_t ends_present(const struct known_end *end, bool was_refused);
 void ends_release(uint64_t ticket); /* 0 does nothing */

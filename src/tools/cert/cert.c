@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -18,6 +19,7 @@
 #include "api/tls/files.h"
 #include "base/assert.h"
 #include "base/encode.h"
+#include "base/hash.h"
 #include "base/memory.h"
 
 #define AUTHORITY "ca"
@@ -380,23 +382,55 @@ append_host(struct buffer *out, const GENERAL_NAME *name)
     buffer_append_slice(out, host);
 }
 
-void
-authority_hosts(const struct authority *a, const char *name, struct buffer *out)
+/* Returns the first certificate of NAME.pem, which *m owns, or NULL. */
+static X509 *
+read_issued(const struct authority *a, const char *name, struct material *m)
 {
-    GENERAL_NAMES *names = NULL;
-    struct material m = {0};
-    struct error ignored;
     char path[PATH_BYTES];
 
     format_path(a, name, ".pem", path);
-    if (material_read(&m, MATERIAL_CERTIFICATE, (struct tls_file){"dir", path},
-                      (struct tls_file){0}, &ignored) == T4_OK)
-        names = X509_get_ext_d2i(sk_X509_value(m.certificates, 0), NID_subject_alt_name,
-                                 NULL, NULL);
+    return material_read(m, MATERIAL_CERTIFICATE, (struct tls_file){"dir", path},
+                         (struct tls_file){0}, &(struct error){0}) == T4_OK
+               ? sk_X509_value(m->certificates, 0)
+               : NULL;
+}
+
+void
+authority_hosts(const struct authority *a, const char *name, struct buffer *out)
+{
+    struct material m = {0};
+    X509 *c = read_issued(a, name, &m);
+    GENERAL_NAMES *names =
+        c != NULL ? X509_get_ext_d2i(c, NID_subject_alt_name, NULL, NULL) : NULL;
+
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++)
         append_host(out, sk_GENERAL_NAME_value(names, i));
     GENERAL_NAMES_free(names);
     material_free(&m);
+}
+
+/* The client may go on using the old certificate, so it must remain possible to revoke that. */
+static t4_status
+keep_replaced(const struct authority *a, const char *name, struct error *error)
+{
+    char end[32];
+    struct file file = {end, .content = BIO_new(BIO_s_mem())};
+    struct material m = {0};
+    X509 *old = read_issued(a, name, &m);
+    t4_status status = T4_OK;
+
+    if (old != NULL) {
+        const ASN1_INTEGER *n = X509_get0_serialNumber(old);
+
+        snprintf(end, sizeof end, ".pem.%08x",
+                 (uint32_t)hash_bytes(0, ASN1_STRING_get0_data(n),
+                                      (size_t)ASN1_STRING_length(n)));
+        PEM_write_bio_X509(file.content, old);
+        status = write_files(a, name, &file, 1, error);
+    }
+    material_free(&m);
+    BIO_free(file.content);
+    return status;
 }
 
 t4_status
@@ -411,6 +445,8 @@ authority_issue(struct authority *a, const struct certificate_request *r,
 
     if (status == T4_OK && r->hosts != NULL)
         status = format_hosts(r->hosts, hosts, error);
+    else if (status == T4_OK)
+        status = keep_replaced(a, r->name, error);
     if (status != T4_OK)
         return status;
     key = EVP_EC_gen("P-256");
@@ -492,18 +528,16 @@ read_client(void *arg, const char *file)
     const char *end = strrchr(file, '.');
     struct issued_client client;
     struct material m = {0};
-    char path[PATH_BYTES];
+    X509 *c;
 
     if (end == NULL || strcmp(end, ".pem") != 0)
         return;
     snprintf(client.name, sizeof client.name, "%.*s", (int)(end - file), file);
-    format_path(all->authority, file, "", path);
-    if (material_read(&m, MATERIAL_CERTIFICATE, (struct tls_file){"dir", path},
-                      (struct tls_file){0}, &(struct error){0}) == T4_OK &&
-        is_valid_client(all, sk_X509_value(m.certificates, 0))) {
-        client.end = certificate_end(sk_X509_value(m.certificates, 0));
-        client.is_own = m.key == NULL &&
-                        looks_like_ours(sk_X509_value(m.certificates, 0), client.name);
+    c = read_issued(all->authority, client.name, &m);
+    if (c != NULL && is_valid_client(all, c)) {
+        client.end = certificate_end(c);
+        client.days = (int)MAX(1, (certificate_life(c) + DAY_S / 2) / DAY_S);
+        client.is_own = m.key == NULL && looks_like_ours(c, client.name);
         buffer_append(all->clients, &client, sizeof client);
     }
     material_free(&m);

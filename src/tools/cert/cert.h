@@ -48,8 +48,8 @@ void authority_hosts(const struct authority *a, const char *name, struct buffer 
 struct issued_client {
     char name[256]; /* of its file, without .pem */
     int64_t end;    /* in seconds since 1970 */
-    bool
-        is_own; /* it looks like one of authority_issue(), so a renewal would lose nothing */
+    int days;       /* what it was issued for */
+    bool is_own;    /* it looks like ours, so a renewal would lose nothing */
 };
 
 /* Appends a struct issued_client for each, sorted by name. */
