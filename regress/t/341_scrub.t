@@ -141,6 +141,8 @@ def unreadable_sleeper(_):
         fleet.store.control()
         wait_for("its end", lambda: "problem" not in fleet.show("blue"), 60)
         assert metric(fleet, "t4_fleet_wake_seconds_count") == 1
+        fleet.store.control("fail get fleet 1000000 denied")  # the first object that a visit reads
+        wait_for("its name", lambda: "such as blue." in str(findings(fleet, "scrub_overdue")), 120)
 
 
 def unreadable_hints(cluster):
