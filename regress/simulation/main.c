@@ -27,7 +27,7 @@ static const char usage[] =
     "       simulation [--first=N] [--count=N] [--seconds=N] [--hours=N] [--jobs=N]\n"
     "                  [--keep-going] [--list] [--messages=FILE] [WISHES]\n"
     "WISHES: [--servers=N] [--rate=N] [--guests=1] [--fleet=1] [--losses=PERCENT]\n"
-    "        [--majority=1] [--standby=1] [--only=NAME,NAME...]\n";
+    "        [--majority=1] [--standby=1] [--promise=1] [--only=NAME,NAME...]\n";
 
 static struct {
     uint64_t first, count, seconds, hours, jobs;
@@ -59,9 +59,11 @@ operate(void *arg)
         server_start(world.servers[i]);
     clients_begin();
     faults_run();
-    faults_cripple_minority();
-    sick_server_check();
-    faults_outlast_bucket();
+    if (!wishes.promise) {
+        faults_cripple_minority();
+        sick_server_check();
+        faults_outlast_bucket();
+    }
     sim_note("the faults and operations are over");
     world.is_calm = true;
     clients_end();
@@ -242,7 +244,7 @@ parse(int argc, char **argv)
         {"guests", 1, NULL, 'G'},   {"fleet", 1, NULL, 'F'},
         {"losses", 1, NULL, 'L'},   {"messages", 1, NULL, 'm'},
         {"majority", 1, NULL, 'M'}, {"standby", 1, NULL, 'S'},
-        {NULL, 0, NULL, 0}};
+        {"promise", 1, NULL, 'P'},  {NULL, 0, NULL, 0}};
 
     opterr = 0;
     for (int c, i; (c = getopt_long(argc, argv, "", known, &i)) != -1;) {
@@ -272,6 +274,7 @@ parse(int argc, char **argv)
         case 'F': wishes.fleet = number(1, 1); break;
         case 'M': wishes.majority = number(1, 1); break;
         case 'S': wishes.standby = number(1, 1); break;
+        case 'P': wishes.promise = number(1, 1); break;
         case 'L': wishes.losses = (unsigned)number(0, 100); break;
         case 'O': wishes.only = names(); break;
         default: refuse(argv[optind - 1]);

@@ -289,6 +289,8 @@ clients_end(void)
     sim_wake_all(&stopping);
     while (n_running > 0)
         sim_wait(&stopped, SIM_NEVER);
+    if (world.tests_promise)
+        promise_check();
     leases_check_end();
     times_check_end();
     if (world.is_fleet)

@@ -6,6 +6,8 @@
 #ifndef SIMULATION_CLIENTS_H
 #define SIMULATION_CLIENTS_H
 
+#include <jansson.h>
+
 #include "clients/history.h"
 
 #define PADDING_MOST 40000
@@ -124,6 +126,10 @@ struct service_mark service_mark(void);
 uint64_t service_since(struct service_mark mark);
 /* The longest time that a round trip to a server, its disk and the store takes without faults. */
 uint64_t usual_latency(void);
+/* The slowest failover in the manual, which is that from a leader whose disk hangs. */
+uint64_t failover_ns(void);
+/* As clients_are_served_by().  Otherwise `why` has the reason. */
+bool server_serves(struct server *s, struct buffer *why);
 /* A task that checks one server while it takes no writes. */
 void service_monitor(void *server);
 
@@ -140,6 +146,10 @@ bool members_end_wait_for_directory(void);
 
 bool server_is_sick(const struct server *s);
 void sick_see_log(const char *line);
+
+/* --- promise.c ----------------------------------------------------------------------- */
+
+_Noreturn void promise_check(void);
 
 /* --- voters.c ------------------------------------------------------------------------ */
 
@@ -186,6 +196,10 @@ unsigned stored_format(void);
 
 /* --- rest.c -------------------------------------------------------------------------- */
 
+/* The caller frees the result.  NULL: the request has failed. */
+json_t *rest_get(struct server *s, const char *path);
+/* "" if it has no such text. */
+const char *text_in(const json_t *object, const char *name);
 /* Returns the new revision or 0, once the server no longer works on it. */
 int64_t restore_in_background(struct call *c, int64_t target);
 
@@ -209,6 +223,8 @@ bool switch_elections(void);
 bool recover_alone(void);
 bool work_in_background(void);
 
+/* Calls `run` for each database in the bucket: every branch and tenant has a lock of its own. */
+void for_each_lock(void (*run)(const char *store_flag));
 /* After a failure, `file` is empty. */
 bool snapshot_fetch(struct call *c, struct buffer *file);
 /* Compares the response of Branch/Read with the model. */

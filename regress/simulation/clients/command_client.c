@@ -32,6 +32,8 @@ SYS(t4_status, client_make, struct client_queue *q, const char *endpoint,
     for (unsigned i = 0; i < world.n_servers; i++)
         if (strcmp(world.servers[i]->name, endpoint) == 0)
             (*out)->server = world.servers[i];
+    if (world.stray != NULL && strcmp(world.stray->name, endpoint) == 0)
+        (*out)->server = world.stray;
     CHECK((*out)->server != NULL);
     return T4_OK;
 }
@@ -52,9 +54,12 @@ SYS(t4_status, client_connect, struct client *c, uint64_t timeout_ns, struct err
     struct call login = {c->server, .patience_ns = MINUTE};
 
     (void)timeout_ns;
+    if (!server_runs(c->server))
+        return error_set(error, T4_E_UNAVAILABLE, "%s is down", c->server->name);
     /* t4 store reseed repeats a request, and so its login, while the leader is missing. */
     for (unsigned tries = 0; tries < 3; tries++)
-        if (!clients.has_auth || log_in_by(login, "root", PASSWORD, c->token))
+        if (!clients.has_auth || c->server == world.stray ||
+            log_in_by(login, "root", PASSWORD, c->token))
             return T4_OK;
     return error_set(error, T4_E_UNAVAILABLE, "cannot log in to %s", c->server->name);
 }

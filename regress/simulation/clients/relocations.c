@@ -105,8 +105,7 @@ recover(const char *store_flag)
                                             sim_percent(85) ? "--take-over-now" : NULL));
 }
 
-/* Each branch and each tenant has a lock of its own. */
-static void
+void
 for_each_lock(void (*run)(const char *store_flag))
 {
     struct buffer flags = {0};

@@ -58,7 +58,19 @@ request(struct call *c, const char *method, const char *path, const char *header
     buffer_free(&text);
 }
 
-static const char *
+json_t *
+rest_get(struct server *s, const char *path)
+{
+    struct response r = {0};
+
+    request(&(struct call){s, .patience_ns = PATIENCE}, "GET", path, "", "", &r);
+    if (r.status == 200)
+        return r.json;
+    json_decref(r.json);
+    return NULL;
+}
+
+const char *
 text_in(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));

@@ -112,8 +112,7 @@ struct stall {
     unsigned n_not_ready;
 };
 
-/* The slowest one in the manual is that from a leader whose disk hangs. */
-static uint64_t
+uint64_t
 failover_ns(void)
 {
     return 6 * world.election_ns + 15 * usual_latency();
@@ -313,9 +312,8 @@ service_monitor(void *server)
 
 /* --- healing ------------------------------------------------------------------------- */
 
-/* Otherwise `why` has the reason. */
-static bool
-serves(struct server *s, struct buffer *why)
+bool
+server_serves(struct server *s, struct buffer *why)
 {
     struct call read = {.server = s}, write = {.server = s};
 
@@ -329,6 +327,8 @@ serves(struct server *s, struct buffer *why)
         buffer_printf(why, " (%s: %s)", write.name, write.message);
     else
         return true;
+    for (size_t i = 0; i < why->len; i++)
+        why->data[i] = why->data[i] == '\n' ? ' ' : why->data[i];
     return false;
 }
 
@@ -336,7 +336,7 @@ bool
 clients_are_served_by(struct server *s)
 {
     struct buffer why = {0};
-    bool does_serve = serves(s, &why);
+    bool does_serve = server_serves(s, &why);
 
     buffer_free(&why);
     return does_serve;
@@ -357,9 +357,7 @@ clients_expect_service(const char *after_what)
 
     for (unsigned i = 0; i < world.n_servers; i++)
         while (!world.servers[i]->is_crippled && !world.awaits_crippled &&
-               !serves(world.servers[i], &why)) {
-            for (size_t j = 0; j < why.len; j++)
-                why.data[j] = why.data[j] == '\n' ? ' ' : why.data[j];
+               !server_serves(world.servers[i], &why)) {
             if (sim_now() > began + most)
                 sim_fail("no-healing", "%s does not serve %" PRIu64 " s after %s: %.*s",
                          world.servers[i]->name, most / SECOND, after_what, (int)why.len,

@@ -430,6 +430,7 @@ fault_of(const struct request *r)
             continue;
         sum.latency_ns += f->latency_ns;
         sum.hangs |= f->hangs;
+        sum.denied |= f->denied;
         sum.throttled += f->throttled;
         sum.failed += f->failed;
         sum.lost += f->lost;
@@ -507,7 +508,9 @@ begin(struct request *r, const struct t4_store *s, struct t4_call *call, uint32_
         status = travel(r);
     if (status != T4_OK)
         return status;
-    if (f.throttled > 0 && sim_percent(f.throttled))
+    if (f.denied >> kind & 1)
+        status = T4_E_DENIED;
+    else if (f.throttled > 0 && sim_percent(f.throttled))
         status = T4_E_BUSY;
     else if (f.failed > 0 && sim_percent(f.failed))
         status =
@@ -688,6 +691,16 @@ is_hidden(const struct request *r, const char *key)
     return false;
 }
 
+static bool
+is_archived(const struct request *r, const struct object *o)
+{
+    for (const struct store_fault *f = faults; f != NULL; f = f->next)
+        if (o->written_at < f->archived_before && o->body.len >= f->archived_bytes &&
+            affects(f, r->machine) && strstr(o->key, f->part) != NULL)
+            return true;
+    return false;
+}
+
 static t4_status
 store_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_t offset,
           uint64_t length, t4_sink_fn *sink, void *arg, struct t4_object_info *info)
@@ -701,6 +714,8 @@ store_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_
     if (status != T4_OK)
         return status;
     o = is_missed(&r) ? NULL : object_at(r.key);
+    if (o != NULL && sink != NULL && is_archived(&r, o))
+        return answer(&r, T4_E_DENIED);
     if (o != NULL) {
         *info = info_of(o);
         if (offset < o->body.len)

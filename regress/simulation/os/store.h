@@ -26,7 +26,11 @@ struct store_fault {
     const struct machine *machine; /* NULL: all */
     const char *part;              /* only keys that contain this; NULL: all */
     uint64_t latency_ns;
-    bool hangs; /* requests wait until the fault ends, and then run */
+    bool hangs;      /* requests wait until the fault ends, and then run */
+    unsigned denied; /* has the bit 1 << T4_REQUEST_* for each such kind of request */
+    /* Objects from before then, of at least that size, are listed but cannot be read. */
+    uint64_t archived_before;
+    size_t archived_bytes;
     /* Percentages of the requests. */
     unsigned throttled;
     unsigned failed;    /* without an effect */

@@ -110,11 +110,12 @@ faults_know(const char *name)
     for (const char *const *s = sicknesses; *s != NULL; s++)
         if (strcmp(name, *s) == 0)
             return true;
-    return strcmp(name, "sick") == 0 || lists_have(fault_lists, name) ||
-           lists_have(operation_lists, name) || lists_have(loss_lists, name) ||
-           strcmp(name, "lasting") == 0 || strcmp(name, "lasting-outage") == 0 ||
-           strcmp(name, "first-clock") == 0 || strcmp(name, "missed-drop") == 0 ||
-           strcmp(name, "none") == 0;
+    return strcmp(name, "sick") == 0 || strcmp(name, "promise") == 0 ||
+           lists_have((const struct action *const[]){lasting_faults, NULL}, name) ||
+           lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
+           lists_have(loss_lists, name) || strcmp(name, "lasting") == 0 ||
+           strcmp(name, "lasting-outage") == 0 || strcmp(name, "first-clock") == 0 ||
+           strcmp(name, "missed-drop") == 0 || strcmp(name, "none") == 0;
 }
 
 bool

@@ -234,6 +234,11 @@ settings_choose(void)
         world.chaos_ns = 2 * MINUTE;
     if (world.has_standby && world.chaos_ns > MINUTE) /* so is a verification per write */
         world.chaos_ns = MINUTE;
+    world.tests_promise =
+        wishes.promise ||
+        (wishes.only != NULL ? strstr(wishes.only, ",promise") != NULL : sim_percent(10));
+    if (wishes.promise) /* many short seeds meet more lasting faults */
+        world.chaos_ns = SIM_PICK(uint64_t, 5, 15, 30) * SECOND;
     world.request_rate = wishes.rate != 0 ? wishes.rate : n;
     world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
     is_sealed = world.has_bucket && sim_percent(25);
@@ -296,7 +301,11 @@ settings_command(const struct server *s)
     add(w, "--data-dir=%s", world.is_fleet ? FLEET_DIR : DATA_DIR);
     add(w, "--data-format=%u", world.data_format);
     add_all(w, clustered.at);
-    if (world.has_bucket)
+    if (s->odd_flag != NULL)
+        add(w, "%s", s->odd_flag);
+    if (s->place != NULL)
+        add(w, "--object-store=%s%s", s->place, world.is_fleet ? "" : OWN_PATH);
+    else if (world.has_bucket)
         add(w, "--object-store=%s", world.is_fleet ? world.fleet_url : world.store_url);
     if (world.has_bucket && !world.is_cluster && !world.commits_by_upload)
         add(w, "--wal-sync-upload=false");

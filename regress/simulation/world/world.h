@@ -35,6 +35,8 @@ struct server {
     bool may_exit; /* until its next start: it is not restarted, and that is no failure */
     struct server *twin;          /* its clone or its original */
     const char *const *own_flags; /* instead of the cluster's; for a branch or a copy */
+    const char *odd_flag;         /* that only this server has; may be NULL */
+    const char *place;            /* instead of world.fleet_url; may be NULL */
     unsigned disk_failures;       /* up to its last start */
     struct waiters restarted;
 };
@@ -45,6 +47,7 @@ struct world {
     struct server *servers[SERVERS_MOST];
     unsigned n_servers;
     struct server *clone; /* while one runs beside its original; clients use it too */
+    struct server *stray; /* the operator takes it for a member, but it is none */
 
     /* While the bucket lacks something, no fault damages the copy on this server. */
     struct server *keeper;
@@ -66,6 +69,7 @@ struct world {
     bool has_losses;        /* the bucket loses objects */
     bool has_both_modes;    /* of --elections */
     bool has_standby;       /* a second site, with its own bucket */
+    bool tests_promise;     /* of t4 doctor, instead of the usual checks at the end */
     bool has_guests;        /* live branches, or a fleet's databases */
     bool is_fleet;          /* the usual clients then use its catalog */
     uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns,
@@ -166,7 +170,7 @@ struct action {
 
 /* Each list ends with a NULL name.  A seed uses a subset of each. */
 extern const struct action process_faults[], network_faults[], clock_faults[],
-    disk_faults[], store_faults[], operations[], losses[];
+    disk_faults[], store_faults[], operations[], losses[], lasting_faults[];
 
 void nap(uint64_t low_ms, uint64_t high_ms);
 /* While they are paused, no fault or operation begins.  Pausing waits for running faults. */

@@ -11,7 +11,7 @@
 /* What the command line fixes.  The seed chooses whatever is 0 or NULL. */
 struct wishes {
     unsigned servers, rate;
-    bool guests, fleet, majority, standby;
+    bool guests, fleet, majority, standby, promise;
     unsigned losses;  /* the percentage of the seeds whose bucket loses objects */
     const char *only; /* names of faults and operations, between commas */
 };
@@ -51,6 +51,11 @@ void faults_cripple_minority(void);
 void faults_outlast_bucket(void);
 /* Is that a fault or an operation? */
 bool faults_know(const char *name);
+
+/* --- lasting_faults.c ---------------------------------------------------------------- */
+
+/* Returns what the fault does, in words.  NULL: none fits this seed. */
+const char *lasting_fault_begin(void);
 
 /* --- process_faults.c ---------------------------------------------------------------- */
 
