@@ -22,6 +22,7 @@
 #define QUIET_NS (2 * MINUTE)   /* after a fault, for its findings to clear */
 
 static const char *faults; /* the lasting ones, in words; NULL: there are none */
+static json_t *answer; /* doctor's newest */
 
 /* --- asking -------------------------------------------------------------------------- */
 
@@ -44,7 +45,6 @@ is_about_set_up(const json_t *finding)
 static const json_t *
 ask_doctor(void)
 {
-    static json_t *answer;
     const char *endpoints = "--endpoints=n1", *start;
     const struct sim_process *p;
     json_t *list;
@@ -109,7 +109,8 @@ contradiction_on(struct server *s, const json_t *findings)
 
     page = text_of("%.*s", (int)body.len, body.len > 0 ? (const char *)body.data : "");
     for (size_t i = 0; i < json_array_size(alarms); i++)
-        if (strcmp(text_in(json_array_get(alarms, i), "name"), "CLOCK") != 0)
+        if (strstr(text_in(json_array_get(alarms, i), "reason"), "clock") == NULL &&
+            strcmp(text_in(json_array_get(alarms, i), "name"), "CLOCK") != 0)
             alarm = text_of("%s %s", alarm, text_in(json_array_get(alarms, i), "name"));
     if (json_array_size(findings) > 0)
         said = words_of(json_array_get(findings, 0));
@@ -302,11 +303,21 @@ accept_loss(const char *store_flag)
 static void
 inflict_failure(void)
 {
+    const json_t *promise = json_object_get(answer, "promise");
+    bool survives = servers_that_may_vote() > 1;
+    /* The test holds doctor to its own last line, wherever that says more than the guide. */
+    bool loses_nothing =
+        strcmp(text_in(promise, "all_disks_lose"), "nothing") == 0 || world.commits_by_upload ||
+        (world.is_cluster && !world.may_have_votes && strcmp(world.wait_mode, "none") == 0);
     struct server *one = NULL;
+
+    if (survives != json_is_true(json_object_get(promise, "survives_one_server")))
+        sim_fail("broken-promise", "with %u full members, doctor says: %s",
+                 servers_that_may_vote(), text_in(promise, "text"));
 
     failure.text = "even without a failure";
     failure.early = write_somewhere(EARLY_KEY);
-    if (servers_that_may_vote() > 1 && sim_percent(60))
+    if (survives && sim_percent(60))
         one = server_victim();
     else
         sim_sleep(UPLOAD_NS + 2 * SECOND + 10 * usual_latency());
@@ -320,8 +331,7 @@ inflict_failure(void)
         lose_with_disk(one);
         expect_service_without(one, 15 * SECOND + failover_ns());
     } else {
-        if (!world.commits_by_upload && (world.may_have_votes || !world.is_cluster ||
-                                         strcmp(world.wait_mode, "none") != 0))
+        if (!loses_nothing)
             failure.late = 0;
         trouble_begin(TROUBLE_JUMP);
         trouble_begin(TROUBLE_LOSS);
