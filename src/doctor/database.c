@@ -5,8 +5,10 @@
  */
 #include <inttypes.h>
 
+#include "base/env/inodes.h"
 #include "base/units.h"
 #include "doctor/doctor_int.h"
+#include "format/unreadable.h"
 #include "node/cluster.h"
 #include "node/fitness.h"
 #include "node/self_test.h"
@@ -68,7 +70,12 @@ examine_space(struct exam *e)
     struct t4_slice dir = slice_str(node_options_of(service_node(e->service))->data_dir);
     json_t *f;
 
-    if (s->disk_full) {
+    if (s->disk_full && inodes_are_used_up((const char *)dir.data)) {
+        f = finding_add(e, FOUND_DISK_FULL, "",
+                        "The disk has too many files: no inodes are free. Only reads and "
+                        "deletes work.");
+        finding_host_command(f, "df -i ", dir);
+    } else if (s->disk_full) {
         f = finding_add(e, FOUND_DISK_FULL, "",
                         "The disk is full. Only reads and deletes work.");
         finding_host_command(f, "df -h ", dir);
@@ -86,6 +93,17 @@ examine_space(struct exam *e)
         finding_host_command(finding_about(f, "", -(int64_t)s->disk_lasts_s), "df -h ",
                              dir);
     }
+}
+
+/* Such an object may be intact, and t4 recover could not read it either. */
+static void
+advise_on_unreadable(struct exam *e, json_t *f)
+{
+    if (f == NULL || service_limits(e->service)->is_guest ||
+        !store_loss_is_unreadable(&e->status.loss))
+        return;
+    member_set_text(f, "advice", "As the store still has the data, " UNREADABLE_HINT ".");
+    finding_store_command(e, f, "verify --deep");
 }
 
 static void
@@ -127,6 +145,7 @@ examine_store(struct exam *e, bool uses_store)
         f = finding_add(
             e, FOUND_HISTORY_LOST, s->loss.what,
             "The object store has lost data that the past or a branch needs.");
+        advise_on_unreadable(e, f);
         finding_store_command(e, f, "verify");
     }
     if (s->n_damaged_guests > 0) {
@@ -137,6 +156,7 @@ examine_store(struct exam *e, bool uses_store)
     if (s->loss.level == LOSS_OF_RECOVERY) {
         f = finding_add(e, FOUND_STORE_LOST, s->loss.what,
                         "No server could start from the object store.");
+        advise_on_unreadable(e, f);
         finding_command(f, "t4 recover");
     } else if (uses_store && s->leadership.degraded) {
         f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,

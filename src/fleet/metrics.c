@@ -12,6 +12,7 @@
 
 #include "base/memory.h"
 #include "base/metrics.h"
+#include "fleet/backups.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "node/cluster.h"
@@ -27,6 +28,7 @@ struct meter {
 
 struct meters {
     _Atomic uint64_t events[FLEET_EVENTS];
+    _Atomic uint64_t backup_ms, backup_overdue_ms; /* see struct backup_times */
     struct mutex lock;
     struct buffer open;     /* [lock] struct meter, oldest first */
     struct metrics *closed; /* [lock] NULL until one has */
@@ -168,7 +170,8 @@ measure(struct node *node, double v[N_FIGURES])
     v[NO_LEADER] = health.leader == 0 && !health.is_ready; /* a standby needs none */
     v[NO_SPACE] = status.nospace;
     v[STORE_FAILS] = health.leads && status.leadership.degraded;
-    v[BUCKET_COMMITS] = health.leads && node_is_clustered(node) && cluster.n_members == 0;
+    v[BUCKET_COMMITS] = health.leads && node_is_clustered(node) &&
+                        cluster.n_members + cluster.n_joining == 0;
 }
 
 struct open_troubles
@@ -291,7 +294,7 @@ static const char *const problems[TENANT_PROBLEMS] = {"no_space", "corrupt",
 
 struct tenant_series {
     uint32_t most; /* of each kind */
-    uint32_t n_with[TENANT_PROBLEMS], n_shares;
+    uint32_t n_with[TENANT_PROBLEMS], n_shares, n_unprotected;
     struct buffer problems, shares;
 };
 
@@ -308,6 +311,7 @@ add_tenant(void *series, const char *name, const struct tenant_health *h)
     if (h->quota_share > SHOWN_SHARE && s->n_shares++ < s->most)
         buffer_printf(&s->shares, "t4_tenant_quota_used_ratio{database=\"%s\"} %.3f\n",
                       name, h->quota_share);
+    s->n_unprotected += h->is_unprotected;
 }
 
 static void
@@ -327,8 +331,27 @@ render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
     for (int k = 0; k < TENANT_PROBLEMS; k++)
         buffer_printf(out, "t4_fleet_troubled_tenants{problem=\"%s\"} %" PRIu32 "\n",
                       problems[k], s.n_with[k]);
+    render_one(out, "t4_fleet_unprotected_tenants", "gauge",
+               "Tenants that require neither a login nor a certificate", s.n_unprotected);
     buffer_free(&s.problems);
     buffer_free(&s.shares);
+}
+
+/* A reader must not see a new backup with the deadline of none. */
+void
+fleet_set_backup_times(struct fleet *f, struct backup_times times)
+{
+    f->meters->backup_overdue_ms = times.overdue_ms;
+    f->meters->backup_ms = times.last_ms;
+}
+
+struct backup_times
+fleet_backup_times(struct fleet *f)
+{
+    struct backup_times times = {.last_ms = f->meters->backup_ms};
+
+    times.overdue_ms = f->meters->backup_overdue_ms;
+    return times;
 }
 
 void
@@ -338,6 +361,9 @@ fleet_render_metrics(struct fleet *f, bool with_names, struct buffer *out)
 
     render_states(f, with_names, out);
     render_tenants(f, with_names, out);
+    render_one(out, "t4_fleet_backup_timestamp_seconds", "gauge",
+               "When the last t4 backup succeeded; 0 if none is recorded",
+               (double)(f->meters->backup_ms / 1000));
     mutex_lock(&all->lock);
     render_open(all, with_names, out);
     render_sums(all, node_metrics(service_node(f->options.own)), out);

@@ -25,6 +25,7 @@
 #include "base/json_writer.h"
 #include "base/memory.h"
 #include "doctor/doctor.h"
+#include "fleet/backups.h"
 #include "fleet/metrics.h"
 #include "node/cluster.h"
 #include "node/node.h"
@@ -312,7 +313,10 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
         struct doctor_summary found;
 
         ask_doctor(s, r, false, &found);
-        status_render(service_of(s, r), database, &found, text, out);
+        status_render(
+            service_of(s, r), database, &found,
+            r->is_guest || s->fleet == NULL ? 0 : fleet_backup_times(s->fleet).last_ms,
+            text, out);
     } else if (text) {
         buffer_append_text(out, "starting or stopping\n");
     } else {

@@ -11,8 +11,12 @@
 
 struct service;
 
-/* Appends the status as JSON or as text.  `database` is "" outside a fleet.  Any thread. */
+/*
+ * Appends the status as JSON or as text.  `database` is "" outside a fleet.  `backup_ms` is the
+ * time of the fleet's last backup, or 0.  Any thread.
+ */
 void status_render(struct service *service, const char *database,
-                   const struct doctor_summary *found, bool text, struct buffer *out);
+                   const struct doctor_summary *found, uint64_t backup_ms, bool text,
+                   struct buffer *out);
 
 #endif

@@ -426,6 +426,9 @@ connect_peer(struct network *n, struct known_peer *p, const struct listed_server
         if (network_find(n, p->id, channel, CONNECTION_OPEN) != NULL)
             continue;
         p->missed_ms = since;
+        /* Stands for the heartbeats that etcd would fail to send: its alerts expect them. */
+        if (channel == CHANNEL_REPLICATION && since != now)
+            p->count[COUNT_UNSENT]++;
         dial(n, to, channel, ROUTE_ADVERTISED);
         if (now - since >= NUMERIC_AFTER_MS)
             dial(n, to, channel, ROUTE_NUMERIC);
@@ -924,7 +927,7 @@ network_free(struct network *n)
     mem_free(n);
 }
 
-/* A member hangs up on an empty hello.  A server with an empty disk answers it (welcome.c). */
+/* A member hangs up on this hello.  A server with an empty disk answers it (welcome.c). */
 static t4_status
 probe_listener(struct peer_connection *c)
 {
@@ -932,7 +935,7 @@ probe_listener(struct peer_connection *c)
 
     if (peer_connection_secure(c, &(struct error){0}) != T4_OK)
         return T4_E_DENIED;
-    peer_connection_send(c, FRAME_HELLO, slice_str(""));
+    hello_send_anonymous(c);
     return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
                                                                   : T4_OK;
 }

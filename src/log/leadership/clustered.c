@@ -34,6 +34,8 @@ create_once(struct leadership *l, struct error *error)
     objectlog_want_format(l->chain, l->ids.data_format);
     status = objectlog_bootstrap(l->chain, l->ids.cluster_id, l->ids.lineage, RULE_OBJECT,
                                  error);
+    if (status == T4_OK)
+        acquire_log_creation(l);
     return status == T4_E_PRECONDITION ? T4_OK : status;
 }
 
@@ -241,7 +243,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
         if (status != T4_E_PRECONDITION)
             return status;
     }
-    for (;;) {
+    for (bool is_first = true;; is_first = false) {
         t4_status status;
 
         if (may_start_without_store(l, data_format) &&
@@ -260,7 +262,9 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
         }
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
-        leadership_seek(l, status, error);
+        /* An election between our reads of the lock and the manifest deserves no warning. */
+        if (!is_first || status != T4_E_PRECONDITION)
+            leadership_seek(l, status, error);
         if (leadership_pause(l, SECOND, error) != T4_OK)
             return T4_E_CANCELLED;
     }
