@@ -84,11 +84,24 @@ examine_backups(struct exam *e, struct fleet *fleet)
                     "t4 backup save URL");
 }
 
+/* The catalog has a reserve, so it may not feel a full disk for a long time. */
+static void
+examine_room(struct exam *e, const struct fleet *fleet)
+{
+    const char *dir = node_options_of(service_node(e->service))->data_dir;
+
+    if (fleet_lacks_room(fleet) && !e->status.disk_full)
+        finding_host_command(finding_add(e, FOUND_DISK_FULL, "",
+                                         "The disk is too full to wake a database."),
+                             "df -h ", slice_str(dir));
+}
+
 void
 examine_background(struct exam *e, struct fleet *fleet)
 {
     if (service_limits(e->service)->is_guest)
         return;
+    examine_room(e, fleet);
     examine_scrub(e, fleet);
     examine_backups(e, fleet);
 }

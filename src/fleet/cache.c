@@ -29,6 +29,7 @@
 /* As parts of the volume, but at most that many bytes. */
 #define LOW_PART 10u
 #define LOW_BYTES (UINT64_C(8) << 30)
+#define LOG_PART 8u /* disk_fit() makes a log's reserve no larger */
 #define FULL_PART 50u
 #define FULL_BYTES (UINT64_C(128) << 20)
 
@@ -216,6 +217,14 @@ void
 fleet_make_room(struct fleet *f)
 {
     make_room_except_for(f, 0);
+    f->lacks_room =
+        cache_is_full(f) || has_less_room_than(f, LOG_PART, share_log_bytes(f));
+}
+
+bool
+fleet_lacks_room(const struct fleet *f)
+{
+    return f->lacks_room;
 }
 
 static enum tenant_fate

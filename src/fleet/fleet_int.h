@@ -109,6 +109,7 @@ struct fleet {
     _Atomic bool has_bound_names;           /* a certificate name has ever been bound */
     _Atomic uint64_t skips_claims_until_ns; /* see tenant_check_claim() */
     struct sleepers *sleepers;              /* [const] */
+    _Atomic bool lacks_room;                /* see fleet_lacks_room() */
     _Atomic size_t evicts_from;             /* see make_room_except_for() */
     struct bound_names *bound_names;        /* [const] */
     struct families *families;              /* [const] */
@@ -212,6 +213,8 @@ bool damage_set_aside(struct fleet_database *d, struct error *error);
 
 /* Fits the instance's options to its share. */
 void share_open(struct fleet_database *d);
+/* The free space that the new log of a hosted database needs. */
+uint64_t share_log_bytes(const struct fleet *f);
 /* Refuses it if the server is close to a limit of the system. */
 t4_status share_admit(struct fleet_database *d, struct error *error);
 /* Applies a tenant's record to it or its branch, before the node opens. */

@@ -44,6 +44,15 @@ share_disk(struct wal_settings *wal)
         wal->keep_bytes = KEEP_BYTES;
 }
 
+uint64_t
+share_log_bytes(const struct fleet *f)
+{
+    struct wal_settings wal = f->options.node.wal;
+
+    share_disk(&wal);
+    return (uint64_t)(wal.reserve_bytes + 2 * wal.segment_bytes);
+}
+
 void
 share_open(struct fleet_database *d)
 {

@@ -30,6 +30,9 @@ void sleepers_take(struct sleepers *s, const char *name, uint64_t id,
  */
 t4_status sleepers_check(struct sleepers *s, const char *name, uint64_t id);
 
+/* True if the disk was too full to wake a tenant, after the last fleet_make_room(). */
+bool fleet_lacks_room(const struct fleet *f);
+
 /* All zeros while nothing is late, and on the servers that do not scrub. */
 struct scrub_delays {
     uint64_t pass_ms;  /* without a finished pass over the server's own database */
