@@ -22,7 +22,7 @@
 #define QUIET_NS (2 * MINUTE)   /* after a fault, for its findings to clear */
 
 static const char *faults; /* the lasting ones, in words; NULL: there are none */
-static json_t *answer; /* doctor's newest */
+static json_t *answer;     /* doctor's newest */
 
 /* --- asking -------------------------------------------------------------------------- */
 
@@ -306,9 +306,10 @@ inflict_failure(void)
     const json_t *promise = json_object_get(answer, "promise");
     bool survives = servers_that_may_vote() > 1;
     /* The test holds doctor to its own last line, wherever that says more than the guide. */
-    bool loses_nothing =
-        strcmp(text_in(promise, "all_disks_lose"), "nothing") == 0 || world.commits_by_upload ||
-        (world.is_cluster && !world.may_have_votes && strcmp(world.wait_mode, "none") == 0);
+    bool loses_nothing = strcmp(text_in(promise, "all_disks_lose"), "nothing") == 0 ||
+                         world.commits_by_upload ||
+                         (world.is_cluster && !world.may_have_votes &&
+                          strcmp(world.wait_mode, "none") == 0);
     struct server *one = NULL;
 
     if (survives != json_is_true(json_object_get(promise, "survives_one_server")))

@@ -27,6 +27,8 @@ some_objects(void)
 static void
 add_store_fault(struct store_fault f)
 {
+    if (f.archived_before != 0 || f.denied & KIND(GET))
+        trouble_begin(TROUBLE_BUCKET); /* unreadable objects count as lost */
     store_add_fault(memcpy(mem_alloc(sizeof f), &f, sizeof f));
 }
 
@@ -67,14 +69,16 @@ refuse_requests(void)
 static bool
 archive_objects(void)
 {
-    struct store_fault f = {.part = some_objects()};
+    struct store_fault f = {.part = some_objects(), .archived_before = sim_now()};
 
-    if (!world.has_bucket)
+    /* The self-test reads a sample of the server's own database.  The rest is the scrub's. */
+    if (!world.has_bucket || (world.has_guests && !world.scrubs_often))
         return false;
-    f.archived_before = sim_percent(50) ? sim_now() : sim_between(1, sim_now());
-    f.archived_bytes = SIM_PICK(size_t, 0, 1024, 8192);
+    if (world.scrubs_often) {
+        f.archived_before = sim_percent(50) ? sim_now() : sim_between(1, sim_now());
+        f.archived_bytes = SIM_PICK(size_t, 0, 1024, 8192);
+    }
     add_store_fault(f);
-    trouble_begin(TROUBLE_BUCKET);
     told = text_of("old objects with \"%s\" and at least %zu bytes are archived", f.part,
                    f.archived_bytes);
     return true;

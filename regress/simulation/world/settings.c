@@ -70,6 +70,8 @@ add_all(struct words *w, const char *const *more)
 static void
 choose_storage(void)
 {
+    const char *scrub;
+
     scale_shift = SIM_PICK(unsigned, 0, 0, 6, 8, 9);
     lmdb_small_file_bytes = scaled(lmdb_small_file_bytes);
     add(&common, "--segment-size=1MiB");
@@ -92,8 +94,9 @@ choose_storage(void)
     add(&common, "--leadership-lease=%s", PICK_TEXT("1s", "2s", "6s"));
     add(&common, "--object-store-timeout=4s");
 
-    add(&common, "--scrub-interval=%s",
-        world.has_losses ? PICK_TEXT("10s", "30s") : PICK_TEXT("30s", "168h", "168h"));
+    scrub = world.has_losses ? PICK_TEXT("10s", "30s") : PICK_TEXT("30s", "168h", "168h");
+    world.scrubs_often = strcmp(scrub, "168h") != 0;
+    add(&common, "--scrub-interval=%s", scrub);
     if (is_sealed)
         add(&common, "--plugin-option=seal.refresh=1s");
 }

@@ -67,6 +67,7 @@ struct world {
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     bool has_losses;        /* the bucket loses objects */
+    bool scrubs_often;      /* a run sees several passes */
     bool has_both_modes;    /* of --elections */
     bool has_standby;       /* a second site, with its own bucket */
     bool tests_promise;     /* of t4 doctor, instead of the usual checks at the end */
