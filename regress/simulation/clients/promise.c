@@ -19,7 +19,8 @@
 #define LATE_KEY LEASED "promised" /* outside the keys that must survive every failure */
 #define VALUE_BYTES 3000
 #define UPLOAD_NS (10 * SECOND) /* the longest --upload-max-age */
-#define QUIET_NS (2 * MINUTE)   /* after a fault, for its findings to clear */
+#define QUIET_NS                                                                         \
+    (7 * MINUTE) /* for findings to clear: disk_slow looks back five minutes */
 
 static const char *faults; /* the lasting ones, in words; NULL: there are none */
 static json_t *answer;     /* doctor's newest */
@@ -154,10 +155,16 @@ expect_content(const char *after_what)
     uint64_t deadline = sim_now() + QUIET_NS;
 
     for (const json_t *f; (f = json_array_get(ask_everybody(), 0)) != NULL;
-         nap(2000, 10000))
+         nap(2000, 20000)) {
         if (sim_now() > deadline)
             sim_fail("false-alarm", "long after %s, doctor says %s", after_what,
                      words_of(f));
+        /* That one stays until the database is woken, as its advice says. */
+        for (unsigned i = 0; i < world.n_servers; i++)
+            if (is_reported(json_object_get(answer, "findings"), world.servers[i],
+                            "database_failed"))
+                guests_are_served_by(world.servers[i]);
+    }
 }
 
 /* A warning that a server is missing is right.  An election may be critical for a moment. */
