@@ -64,7 +64,7 @@ cluster_stakes(const struct service *service, const struct node_status *s,
 {
     struct node_cluster_view v;
     struct cluster_health c;
-    bool waits, keeps_waiting;
+    bool waits;
     char who[48];
 
     node_cluster_look(service_node(service), &v);
@@ -75,11 +75,10 @@ cluster_stakes(const struct service *service, const struct node_status *s,
                           (m->is_syncing || !v.by_majority);
     /* Without a sync set, the bucket commits each write.  A follower learns that too late. */
     waits = v.leader == s->member_id && v.n_members == 0;
-    keeps_waiting = waits && v.n_joining == 0;
     out->setup = v.by_majority ? "majority" : "lock";
     out->survives_one_server = out->n_servers > (v.by_majority ? v.n_voters / 2 + 1 : 1);
     out->one_server_loses = NOTHING;
-    out->all_disks_lose = keeps_waiting ? NOTHING : NOT_UPLOADED;
+    out->all_disks_lose = waits ? NOTHING : NOT_UPLOADED;
     SAY(out->now, "a disk lost now would lose nothing that was acknowledged; %s%s",
         waits ? "nor would all disks" : "all disks would lose ",
         waits ? ""
@@ -92,7 +91,7 @@ cluster_stakes(const struct service *service, const struct node_status *s,
         "%s, and stops the service until you recover from the bucket.",
         out->n_servers > 1 ? who : "the leader",
         out->survives_one_server ? "and the service goes on" : "but stops the service",
-        keeps_waiting ? "none either" : b->usually);
+        waits ? "none either" : b->usually);
 }
 
 static void
