@@ -116,9 +116,10 @@ examine_self_test(struct exam *e, bool uses_store)
         return;
     f = finding_add(e, FOUND_SELF_TEST_FAILING, test.why,
                     "This server fails its self-test, so it could not %s.",
-                    test.blames == BLAMES_PEER ? "rejoin after a restart"
-                    : uses_store               ? "be replaced"
-                                               : "take over");
+                    test.blames == BLAMES_PEER   ? "rejoin after a restart"
+                    : test.blames == BLAMES_DISK ? "store a write"
+                    : uses_store                 ? "be replaced"
+                                                 : "take over");
     if (f == NULL || service_limits(e->service)->is_guest)
         return;
     if (test.blames == BLAMES_PEER) {
@@ -126,6 +127,10 @@ examine_self_test(struct exam *e, bool uses_store)
             f, "advice",
             "Check the peer addresses, the firewall and the peer certificates.");
         finding_command(finding_about(f, "peers", 0), "t4 member list");
+    } else if (test.blames == BLAMES_DISK) {
+        member_set_text(f, "advice",
+                        "Check this server's disk, and replace it if this lasts.");
+        finding_host_command(finding_about(f, "disk", 0), "dmesg", slice_str(""));
     } else if (test.blames == BLAMES_OBJECTS) {
         member_set_text(f, "advice",
                         "Keep the disks, and find out what the store has lost.");

@@ -118,7 +118,7 @@ look_at_self_test(struct node *n, struct node_health *h)
     struct self_test_view test;
 
     if (node_self_test_fails(n, &test) && test.blames != BLAMES_OBJECTS)
-        explain(h, test.blames == BLAMES_PEER ? "" : "object store: ", test.why);
+        explain(h, test.blames == BLAMES_STORE ? "object store: " : "", test.why);
 }
 
 /* Only requests that ask for the store's durability wait, so this holds no writes either. */

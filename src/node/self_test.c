@@ -6,9 +6,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "data/sort/sort.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/newest.h"
 #include "node/node_int.h"
@@ -173,6 +175,27 @@ self_test_write(const struct core *c, struct object_store *store,
     return status;
 }
 
+/* An idle follower writes nothing, so it would first meet a hung disk in a failover. */
+static t4_status
+write_to_disk(struct self_test *t, struct error *error)
+{
+    struct env *env = t->core->options.env;
+    char *dir = env_path(t->core->data_dir, "tmp");
+    struct env_file *file = NULL;
+    t4_status status;
+
+    env->mkdir(env->state, dir, NULL);
+    status = temporary_open(env, dir, &file, error);
+    if (status == T4_OK)
+        status = env->pwrite(env->state, file, "test", 4, 0, error);
+    if (status == T4_OK)
+        status = env->datasync(env->state, file, error);
+    if (file != NULL)
+        env->close(env->state, file);
+    mem_free(dir);
+    return status == T4_E_NOSPACE ? T4_OK : status; /* that has an alarm of its own */
+}
+
 static t4_status
 run_test(struct self_test *t, struct error *error)
 {
@@ -191,6 +214,9 @@ run_test(struct self_test *t, struct error *error)
         status = self_test_write(t->core, t->store, POLICY(t), error);
     if (is_in_use && status == T4_OK && o->standby != NULL)
         status = o->standby->test_primary(o->standby, error);
+    t->is_at_disk = status == T4_OK;
+    if (status == T4_OK && (status = write_to_disk(t, error)) == T4_OK)
+        t->is_at_disk = false;
     return status;
 }
 
@@ -232,7 +258,7 @@ take_turn(void *self_test)
         condition_broadcast(&t->ended);
     }
     mutex_unlock(&t->lock);
-    if (after == FAILURES_IN_A_ROW && blames_objects(&error))
+    if (after == FAILURES_IN_A_ROW && blames_objects(&error) && !t->is_at_disk)
         t->suspect_loss(t->arg);
     if (after == FAILURES_IN_A_ROW)
         LOG_WARN("this server fails its self-test, so it may not survive a failure",
@@ -361,10 +387,12 @@ node_self_test_fails(struct node *n, struct self_test_view *out)
         return false;
     mutex_lock(&t->lock);
     if (t->n_failures >= FAILURES_IN_A_ROW) {
-        if (blames_objects(&t->failure))
-            out->blames = BLAMES_OBJECTS;
+        out->blames = t->is_at_disk                 ? BLAMES_DISK
+                      : blames_objects(&t->failure) ? BLAMES_OBJECTS
+                                                    : BLAMES_STORE;
         snprintf(out->why, sizeof out->why, "%.500s", t->failure.message);
     } else if (t->overdue_ns != 0 && core_now(t->core) > t->overdue_ns) {
+        out->blames = t->is_at_disk ? BLAMES_DISK : BLAMES_STORE;
         snprintf(out->why, sizeof out->why, "the self-test does not finish");
     } else if (t->peer[0] != '\0') {
         out->blames = BLAMES_PEER;

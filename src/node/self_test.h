@@ -15,7 +15,7 @@
 
 struct self_test_view {
     /* OBJECTS: the store answers, but an object is missing or wrong. */
-    enum { BLAMES_STORE, BLAMES_OBJECTS, BLAMES_PEER } blames;
+    enum { BLAMES_STORE, BLAMES_OBJECTS, BLAMES_PEER, BLAMES_DISK } blames;
     char why[512];
 };
 

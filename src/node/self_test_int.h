@@ -18,6 +18,7 @@ struct self_test {
     struct lazy_thread thread;
     struct timer delay;
     _Atomic uint64_t n_runs; /* that have begun */
+    _Atomic bool is_at_disk; /* the store has passed, and the disk has not */
 
     /* [thread] The oldest and the largest file of this run, which lifecycle rules hit first. */
     uint8_t run[HASH_BYTES];
