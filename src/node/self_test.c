@@ -121,7 +121,7 @@ note_segment(void *found, struct t4_slice key, const struct t4_object_info *info
     return OBJECT_ENOUGH;
 }
 
-/* Reads the first segment from `slot` on, if there is one. */
+/* Reads the first segment from `slot` on, or else the one before. */
 static t4_status
 sample_log(struct self_test *t, uint64_t slot, struct buffer *text, struct error *error)
 {
@@ -133,8 +133,11 @@ sample_log(struct self_test *t, uint64_t slot, struct buffer *text, struct error
     status = object_list(t->store, slice_str("wal/"), slice_str(after), 1, POLICY(t),
                          note_segment, key, error);
     if (status != T4_OK)
-        error_wrap(error, "cannot list wal/");
-    return status == T4_OK && key[0] != '\0' ? get(t, key, 1, 1, text, error) : status;
+        return error_wrap(error, "cannot list wal/"), status;
+    if (key[0] != '\0' || slot == 0)
+        return key[0] != '\0' ? get(t, key, 1, 1, text, error) : T4_OK;
+    status = get(t, after, 1, 1, text, error);
+    return status == T4_E_NOTFOUND ? T4_OK : status; /* an archive has replaced it */
 }
 
 static t4_status
@@ -166,9 +169,7 @@ self_test_write(const struct core *c, struct object_store *store,
     snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64, c->identity.member_id);
     put.key = slice_str(key);
     status = object_put(store, &put, policy, NULL, error);
-    if (status == T4_OK) /* if this fails, the next test finds the object */
-        object_remove(store, &put.key, 1, policy, NULL);
-    else if (status == T4_E_PRECONDITION)
+    if (status == T4_OK || status == T4_E_PRECONDITION) /* a failed test has left it */
         status = object_remove(store, &put.key, 1, policy, error);
     if (status != T4_OK)
         error_wrap(error, "cannot write or delete %s", key);
