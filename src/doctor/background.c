@@ -84,16 +84,17 @@ examine_backups(struct exam *e, struct fleet *fleet)
                     "t4 backup save URL");
 }
 
-/* The catalog has a reserve, so it may not feel a full disk for a long time. */
-static void
-examine_room(struct exam *e, const struct fleet *fleet)
+/* The server's own database has a reserve, so it may not feel a full disk for a long time. */
+void
+examine_room(struct exam *e, bool lacks_room)
 {
     const char *dir = node_options_of(service_node(e->service))->data_dir;
 
-    if (fleet_lacks_room(fleet) && !e->status.disk_full)
-        finding_host_command(finding_add(e, FOUND_DISK_FULL, "",
-                                         "The disk is too full to wake a database."),
-                             "df -h ", slice_str(dir));
+    if (lacks_room && !e->status.disk_full)
+        finding_host_command(
+            finding_add(e, FOUND_DISK_FULL, "",
+                        "The disk is too full to wake a database or a branch."),
+            "df -h ", slice_str(dir));
 }
 
 void
@@ -101,7 +102,7 @@ examine_background(struct exam *e, struct fleet *fleet)
 {
     if (service_limits(e->service)->is_guest)
         return;
-    examine_room(e, fleet);
+    examine_room(e, fleet_lacks_room(fleet));
     examine_scrub(e, fleet);
     examine_backups(e, fleet);
 }

@@ -12,6 +12,7 @@
 #include "base/parse.h"
 #include "doctor/doctor_int.h"
 #include "fleet/metrics.h"
+#include "fleet/sleepers.h"
 #include "fleet/tenant.h"
 
 #define MEBIBYTE (INT64_C(1) << 20)
@@ -178,6 +179,7 @@ examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
     struct suspect *list;
 
     CHECK(!service_limits(e->service)->is_guest);
+    examine_room(e, fleet_lacks_room_for_branches(fleet));
     fleet_list_health(fleet, examine_tenant, &all);
     fleet_list(fleet, examine_open, &all);
     fleet_list_failed_branches(fleet, add_failed_branch, &all);

@@ -15,6 +15,7 @@
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "data/sort/sort.h"
+#include "fleet/branches_int.h"
 #include "fleet/fleet_int.h"
 
 #define NOTE CLOSED_SUFFIX
@@ -213,12 +214,23 @@ make_room_except_for(struct fleet *f, uint64_t kept)
     mem_free(all);
 }
 
+static bool
+cannot_wake(const struct fleet *f)
+{
+    return cache_is_full(f) || has_less_room_than(f, LOG_PART, share_log_bytes(f));
+}
+
 void
 fleet_make_room(struct fleet *f)
 {
     make_room_except_for(f, 0);
-    f->lacks_room =
-        cache_is_full(f) || has_less_room_than(f, LOG_PART, share_log_bytes(f));
+    f->lacks_room = cannot_wake(f);
+}
+
+bool
+fleet_lacks_room_for_branches(struct fleet *f)
+{
+    return f->catalog == NULL && branches_count(f, "") > 0 && cannot_wake(f);
 }
 
 bool

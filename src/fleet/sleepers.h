@@ -32,6 +32,8 @@ t4_status sleepers_check(struct sleepers *s, const char *name, uint64_t id);
 
 /* True if the disk was too full to wake a tenant, after the last fleet_make_room(). */
 bool fleet_lacks_room(const struct fleet *f);
+/* The same now, for the live branches of a server without a catalog.  It blocks. */
+bool fleet_lacks_room_for_branches(struct fleet *f);
 
 /* All zeros while nothing is late, and on the servers that do not scrub. */
 struct scrub_delays {
