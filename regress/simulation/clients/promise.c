@@ -362,7 +362,8 @@ inflict_failure(void)
 static unsigned
 let_checks_settle(void)
 {
-    unsigned seconds = sim_percent(90) ? (unsigned)sim_between(20, 90) : 330;
+    unsigned seconds =
+        !world.awaits_scrub && sim_percent(93) ? (unsigned)sim_between(20, 90) : 330;
     uint64_t end = sim_now() + seconds * SECOND;
     bool has_writes = sim_percent(40);
 

@@ -52,7 +52,8 @@ refuse_requests(void)
 
     if (!world.has_bucket || (whom == FOLLOWERS && world.n_servers == 1))
         return false;
-    f.part = some_objects();
+    /* Only a real write could show that just those keys are read-only. */
+    f.part = f.denied == (KIND(PUT) | KIND(DELETE)) ? "" : some_objects();
     for (unsigned i = 0; i < world.n_servers; i++) {
         f.machine = world.servers[i]->machine;
         if (whom == ALL || (world.servers[i] == one) == (whom == ONE))
@@ -69,15 +70,14 @@ refuse_requests(void)
 static bool
 archive_objects(void)
 {
-    struct store_fault f = {.part = some_objects(), .archived_before = sim_now()};
+    struct store_fault f = {.part = some_objects()};
 
     /* The self-test reads a sample of the server's own database.  The rest is the scrub's. */
-    if (!world.has_bucket || (world.has_guests && !world.scrubs_often))
+    if (!world.has_bucket || !world.scrubs_often)
         return false;
-    if (world.scrubs_often) {
-        f.archived_before = sim_percent(50) ? sim_now() : sim_between(1, sim_now());
-        f.archived_bytes = SIM_PICK(size_t, 0, 1024, 8192);
-    }
+    world.awaits_scrub = true;
+    f.archived_before = sim_percent(50) ? sim_now() : sim_between(1, sim_now());
+    f.archived_bytes = SIM_PICK(size_t, 0, 1024, 8192);
     add_store_fault(f);
     told = text_of("old objects with \"%s\" and at least %zu bytes are archived", f.part,
                    f.archived_bytes);
@@ -175,7 +175,7 @@ spoil_disk(void)
 }
 
 const struct action lasting_faults[] = {{"promise-bucket", 6, refuse_requests},
-                                        {"promise-archive", 3, archive_objects},
+                                        {"promise-archive", 5, archive_objects},
                                         {"promise-link", 3, cut_link},
                                         {"promise-down", 1, stop_server},
                                         {"promise-unstarted", 1, forget_server},

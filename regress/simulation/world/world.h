@@ -87,6 +87,7 @@ struct world {
     uint64_t suspended_until; /* a command may keep the votes off until then */
     bool has_two_members;     /* in the sync set, as a leader has last logged */
     bool is_bucket_down;      /* until the voters have shown that they do without it */
+    bool awaits_scrub;        /* perhaps nothing else can find a lasting fault */
     bool is_calm;             /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
     uint32_t drift_ppm;
