@@ -15,6 +15,7 @@
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "data/sort/sort.h"
+#include "fleet/branches_int.h"
 #include "fleet/fleet_int.h"
 
 #define NOTE CLOSED_SUFFIX
@@ -29,6 +30,7 @@
 /* As parts of the volume, but at most that many bytes. */
 #define LOW_PART 10u
 #define LOW_BYTES (UINT64_C(8) << 30)
+#define LOG_PART 8u /* disk_fit() makes a log's reserve no larger */
 #define FULL_PART 50u
 #define FULL_BYTES (UINT64_C(128) << 20)
 
@@ -212,10 +214,29 @@ make_room_except_for(struct fleet *f, uint64_t kept)
     mem_free(all);
 }
 
+static bool
+cannot_wake(const struct fleet *f)
+{
+    return cache_is_full(f) || has_less_room_than(f, LOG_PART, share_log_bytes(f));
+}
+
 void
 fleet_make_room(struct fleet *f)
 {
     make_room_except_for(f, 0);
+    f->lacks_room = cannot_wake(f);
+}
+
+bool
+fleet_lacks_room_for_branches(struct fleet *f)
+{
+    return f->catalog == NULL && branches_count(f, "") > 0 && cannot_wake(f);
+}
+
+bool
+fleet_lacks_room(const struct fleet *f)
+{
+    return f->lacks_room;
 }
 
 static enum tenant_fate

@@ -70,6 +70,8 @@ add_all(struct words *w, const char *const *more)
 static void
 choose_storage(void)
 {
+    const char *scrub;
+
     scale_shift = SIM_PICK(unsigned, 0, 0, 6, 8, 9);
     lmdb_small_file_bytes = scaled(lmdb_small_file_bytes);
     add(&common, "--segment-size=1MiB");
@@ -92,8 +94,9 @@ choose_storage(void)
     add(&common, "--leadership-lease=%s", PICK_TEXT("1s", "2s", "6s"));
     add(&common, "--object-store-timeout=4s");
 
-    add(&common, "--scrub-interval=%s",
-        world.has_losses ? PICK_TEXT("10s", "30s") : PICK_TEXT("30s", "168h", "168h"));
+    scrub = world.has_losses ? PICK_TEXT("10s", "30s") : PICK_TEXT("30s", "168h", "168h");
+    world.scrubs_often = strcmp(scrub, "168h") != 0;
+    add(&common, "--scrub-interval=%s", scrub);
     if (is_sealed)
         add(&common, "--plugin-option=seal.refresh=1s");
 }
@@ -234,6 +237,11 @@ settings_choose(void)
         world.chaos_ns = 2 * MINUTE;
     if (world.has_standby && world.chaos_ns > MINUTE) /* so is a verification per write */
         world.chaos_ns = MINUTE;
+    world.tests_promise =
+        wishes.promise ||
+        (wishes.only != NULL ? strstr(wishes.only, ",promise") != NULL : sim_percent(10));
+    if (wishes.promise) /* many short seeds meet more lasting faults */
+        world.chaos_ns = SIM_PICK(uint64_t, 5, 15, 30) * SECOND;
     world.request_rate = wishes.rate != 0 ? wishes.rate : n;
     world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
     is_sealed = world.has_bucket && sim_percent(25);
@@ -296,7 +304,11 @@ settings_command(const struct server *s)
     add(w, "--data-dir=%s", world.is_fleet ? FLEET_DIR : DATA_DIR);
     add(w, "--data-format=%u", world.data_format);
     add_all(w, clustered.at);
-    if (world.has_bucket)
+    if (s->odd_flag != NULL)
+        add(w, "%s", s->odd_flag);
+    if (s->place != NULL)
+        add(w, "--object-store=%s%s", s->place, world.is_fleet ? "" : OWN_PATH);
+    else if (world.has_bucket)
         add(w, "--object-store=%s", world.is_fleet ? world.fleet_url : world.store_url);
     if (world.has_bucket && !world.is_cluster && !world.commits_by_upload)
         add(w, "--wal-sync-upload=false");
