@@ -201,8 +201,9 @@ judge(const char *what, const struct window *usual, bool has_stayed)
 
         /* The operator has asked to wait for it. */
         if (strcmp(mode(), "all") == 0 && sickness != BUCKET)
-            most += sickness == MTU ? world.election_ns /* small messages let it rejoin */
-                    : 4 * (sickness == LOSSY || sickness == CPU ? SECOND : delay_ns);
+            most += sickness == MTU
+                        ? world.election_ns /* small messages let it rejoin */
+                        : 4 * (sickness == LOSSY || sickness == CPU ? SECOND : delay_ns);
         /* A link may lose nothing for a while, and its server is then tried again. */
         if (sickness == LOSSY && window.n_slow <= window.n_probes / 20)
             most += world.election_ns;
