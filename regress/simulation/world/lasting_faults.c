@@ -17,11 +17,20 @@
 
 static const char *told; /* what the newest fault does */
 
+/* The self-test can only try a kind of which the server's own database has an object. */
 static const char *
 some_objects(void)
 {
-    return SIM_PICK(const char *, "", "", "", "wal/", "sst/", "checkpoint/", "manifest",
-                    "leader-lock");
+    const char *key, *part = SIM_PICK(const char *, "", "", "", "wal/", "sst/",
+                                      "checkpoint/", "manifest", "leader-lock");
+    uint64_t at;
+
+    for (size_t i = 0;
+         world.has_bucket && (key = store_key_below(world.store_url, i, &at)) != NULL;
+         i++)
+        if (strncmp(key, part, strlen(part)) == 0)
+            return part;
+    return "";
 }
 
 static void
