@@ -165,6 +165,7 @@ MUTANTS = {
 LEADER = "src/log/replication/leader.c"
 VOUCHES = "|| names_us(c, &c->set))"
 NO_SWEEP = ("src/node/engine_sweep.c", "engine_check_ns == 0", "engine_check_ns != 1")
+SELF_TEST = "src/node/self_test.c"
 
 # Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
 SERVER_MUTANTS = {
@@ -285,11 +286,29 @@ SERVER_MUTANTS = {
     "CLOSED": [MUTANTS["a-closed-log-leads-at-once"]],
     "BELIEVE": [MUTANTS["believe-a-restarted-voter"]],
     "EARLY": [MUTANTS["count-a-voter-early"]],
+    **{name: [("src/doctor/compare.c", "if (a->response == NULL) report_endpoint(&e, a);",
+               "if (a->response == NULL || json_array_size(databases) > 0) continue;")]
+       for name in ("doctor-misses-second-database", "doctor-misses-unstarted-server")},
+    "doctor-trusts-followers": [(SELF_TEST, "error.status = run_test(t, &error);",
+                                 "error.status = t->core->leading ? run_test(t, &error) : T4_OK;")],
+    "doctor-misses-archived-objects": [
+        (SELF_TEST, "status = sample_recovery(t, &text, error);", "status = T4_OK;"),
+        ("src/data/scrub/inventory.c", "status == T4_E_DENIED || status == T4_E_INVALID", "false"),
+        ("src/doctor/background.c", "examine_scrub(e, fleet);", "")],
+    "doctor-misses-hung-disk": [(SELF_TEST, "(status = write_to_disk(t, error)) == T4_OK", "true")],
+    "doctor-misses-full-disk": [("src/doctor/background.c", "lacks_room && !e->status.disk_full", "false")],
 }
 
 # These need a rare mix of faults, so their seeds are told which to use.
 VOTERS = "--majority=1 --servers=3 --rate=5 --only="
+PROMISE = "--promise=1 --servers=3 --rate=2 --only=promise-"
 WISHES = {
+    "doctor-misses-second-database": PROMISE + "prefix",
+    "doctor-misses-unstarted-server": PROMISE + "unstarted",
+    "doctor-trusts-followers": PROMISE + "bucket",
+    "doctor-misses-archived-objects": PROMISE + "archive",
+    "doctor-misses-hung-disk": PROMISE + "disk",
+    "doctor-misses-full-disk": PROMISE + "disk --fleet=1",
     **dict.fromkeys(["LONE", "UPLOAD"], VOTERS + "partition"),
     **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED", "READS"], VOTERS + "switch,restore,torn-switch"),
     "NOPRE": "--majority=1 --servers=5 --rate=2 --only=switch,lagging-switch",
