@@ -194,7 +194,11 @@ write_to_disk(struct self_test *t, struct error *error)
     if (file != NULL)
         env->close(env->state, file);
     mem_free(dir);
-    return status == T4_E_NOSPACE ? T4_OK : status; /* that has an alarm of its own */
+    /* Once a client's write has met the full disk, the alarm NOSPACE says more. */
+    if (status == T4_E_NOSPACE &&
+        container_of(t, struct node, self_test)->limits.disk_full)
+        return T4_OK;
+    return status;
 }
 
 static t4_status
