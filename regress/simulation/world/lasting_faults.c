@@ -176,6 +176,7 @@ spoil_disk(void)
         return false;
     trouble_begin(TROUBLE_FULL_DISK);
     h->foreign_bytes += how == FULL ? disk_space_left(s->machine->disk) : 0;
+    s->may_exit = true;
     h->failing_writes = how == READ_ONLY ? 100 : 0;
     h->syncs_hang = how == HUNG;
     told = text_of("the disk of %s is %s", s->name,
