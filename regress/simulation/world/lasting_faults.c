@@ -17,11 +17,20 @@
 
 static const char *told; /* what the newest fault does */
 
+/* The self-test can only try a kind of which the server's own database has an object. */
 static const char *
 some_objects(void)
 {
-    return SIM_PICK(const char *, "", "", "", "wal/", "sst/", "checkpoint/", "manifest",
-                    "leader-lock");
+    const char *key, *part = SIM_PICK(const char *, "", "", "", "wal/", "sst/",
+                                      "checkpoint/", "manifest", "leader-lock");
+    uint64_t at;
+
+    for (size_t i = 0;
+         world.has_bucket && (key = store_key_below(world.store_url, i, &at)) != NULL;
+         i++)
+        if (strncmp(key, part, strlen(part)) == 0)
+            return part;
+    return "";
 }
 
 static void
@@ -167,6 +176,7 @@ spoil_disk(void)
         return false;
     trouble_begin(TROUBLE_FULL_DISK);
     h->foreign_bytes += how == FULL ? disk_space_left(s->machine->disk) : 0;
+    s->may_exit = true;
     h->failing_writes = how == READ_ONLY ? 100 : 0;
     h->syncs_hang = how == HUNG;
     told = text_of("the disk of %s is %s", s->name,
