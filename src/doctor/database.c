@@ -170,8 +170,7 @@ examine_store(struct exam *e, bool uses_store)
     } else {
         examine_self_test(e, uses_store);
     }
-    /* A former leader does not try again, so its last failure would stay forever. */
-    if (s->checkpoint.failing && node_leads(service_node(e->service))) {
+    if (s->checkpoint.failing) {
         f = finding_add(e, FOUND_CHECKPOINTS_FAILING, s->checkpoint.why,
                         "Checkpoints are failing.");
         finding_store_command(e, f, "verify");

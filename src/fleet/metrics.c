@@ -170,7 +170,7 @@ measure(struct node *node, double v[N_FIGURES])
     v[NO_LEADER] = health.leader == 0 && !health.is_ready; /* a standby needs none */
     v[NO_SPACE] = status.nospace;
     v[STORE_FAILS] = health.leads && status.leadership.degraded;
-    v[BUCKET_COMMITS] = health.leads && node_is_clustered(node) &&
+    v[BUCKET_COMMITS] = health.leads && node_is_clustered(node) && !cluster.never_syncs &&
                         cluster.n_members + cluster.n_joining == 0;
 }
 

@@ -184,6 +184,8 @@ node_status(struct node *n, struct node_status *out)
         mvcc_unpin(n->core.mvcc);
     }
     look_at_checkpoints(&n->lead, &out->checkpoint);
+    /* A former leader does not try again, so its last failure would stay forever. */
+    out->checkpoint.failing &= n->core.leading;
     out->checkpoint.repairs |= n->core.leading && n->lead.scrubbing.is_confirming;
 }
 

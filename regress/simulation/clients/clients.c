@@ -81,7 +81,8 @@ is_false_alarm(const struct server *s, const char *line)
         strstr(line, "a checkpoint without it") != NULL)
         return !trouble_since(TROUBLE_BUCKET, 0) && !trouble_since(TROUBLE_LISTING, 0);
     return strstr(line, "damage") != NULL && strstr(line, "or incomplete") == NULL &&
-           (strstr(line, "engine") != NULL || strstr(line, "directory is") != NULL) &&
+           (strstr(line, "engine") != NULL ||
+            (strstr(line, "directory is") != NULL && !s->had_disk_errors)) &&
            !some_server_is_damaged() && disk_health(s->machine->disk)->failures == 0 &&
            trouble_during(TROUBLE_BAD_DISK, 0, sim_now()) == 0;
 }

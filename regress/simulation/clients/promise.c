@@ -22,6 +22,7 @@
 #define QUIET_NS                                                                         \
     (7 * MINUTE) /* for findings to clear: disk_slow looks back five minutes */
 
+static const char no_guest[] = "does not serve a tenant or a branch";
 static const char *faults; /* the lasting ones, in words; NULL: there are none */
 static json_t *answer;     /* doctor's newest */
 
@@ -265,7 +266,7 @@ shortcoming_of(struct server *s)
         break_promise(s->name, "has lost the last write");
     if (put(&write, "/large", VALUE_BYTES, 0) == 0)
         return text_of("refuses a write: %s", write.message);
-    return guests_are_served_by(s) ? NULL : "does not serve a tenant or a branch";
+    return guests_are_served_by(s) ? NULL : no_guest;
 }
 
 static void
@@ -277,7 +278,8 @@ expect_service_without(const struct server *lost, uint64_t within_ns)
         for (const char *what; world.servers[i] != lost &&
                                (what = shortcoming_of(world.servers[i])) != NULL;
              nap(200, 1000)) {
-            if (sim_now() > deadline)
+            if (sim_now() >
+                deadline + (what == no_guest && command_was_killed() ? 30 * SECOND : 0))
                 break_promise(world.servers[i]->name, what);
             for (unsigned j = 0; j < world.n_servers; j++)
                 if (world.servers[j] != lost)

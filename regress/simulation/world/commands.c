@@ -70,6 +70,14 @@ workstation(void)
     return s->machine;
 }
 
+static bool was_killed;
+
+bool
+command_was_killed(void)
+{
+    return was_killed;
+}
+
 const struct sim_process *
 command_run_roughly(struct machine *m, const char *const *words)
 {
@@ -82,6 +90,7 @@ command_run_roughly(struct machine *m, const char *const *words)
     p = command_run_on(
         m, sim_percent(25) ? sim_below(100 * world.store_latency_ns) : COMMAND_NS, words);
     store_remove_fault(&f);
+    was_killed |= p->exit_status == 128 + SIGKILL;
     if (p->exit_status == 128 + SIGKILL)
         sim_count("killed commands");
     return p;

@@ -163,7 +163,7 @@ fail(struct server *s, struct disk_health *h)
     bool of_syncs = sim_percent(70);
 
     *(of_syncs ? &h->failing_syncs : &h->failing_writes) = percent;
-    s->may_exit = true;
+    s->may_exit = s->had_disk_errors = true;
     sim_note("%s: %u%% of the %s fail", s->machine->name, percent,
              of_syncs ? "syncs" : "writes");
     sim_wait_for_end(s->process, sim_now() + 3 * SECOND);

@@ -38,6 +38,8 @@ struct server {
     const char *odd_flag;         /* that only this server has; may be NULL */
     const char *place;            /* instead of world.fleet_url; may be NULL */
     unsigned disk_failures;       /* up to its last start */
+    bool
+        had_disk_errors; /* its directories remember that, even if the disk is well again */
     struct waiters restarted;
 };
 
@@ -151,6 +153,8 @@ const struct sim_process *command_run_on(struct machine *m, uint64_t limit_ns,
                                          const char *const *words);
 /* A machine for commands that, unlike world.operator, suffers the faults of the store. */
 struct machine *workstation(void);
+/* If so, its lock may delay a database's next wake by a lease. */
+bool command_was_killed(void);
 /* The command may be killed at any time, its answers get lost, and its writes land late. */
 const struct sim_process *command_run_roughly(struct machine *m,
                                               const char *const *words);
