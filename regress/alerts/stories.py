@@ -230,7 +230,13 @@ def finding(s):
 @story
 def crash_loop(s):
     server, = s.scrape(s.single().start())
-    s.fires("T4Restarting", lambda: (server.restart(), time.sleep(2)))
+
+    def restart():
+        server.restart()
+        began = storetest.metric(server, "process_start_time_seconds")
+        wait_for("its scrape", lambda: PROMETHEUS.query('process_start_time_seconds{job="%s"} == %r' % (s.job, began)))
+
+    s.fires("T4Restarting", restart)
     s.clears()
 
 

@@ -100,7 +100,7 @@ def branch_without_bucket():
     with t4test.T4() as server:
         Rest(server.start()).post("/branches", {"name": "preview"})
         said = t4("doctor", "--endpoints=" + server.address, "--branch=preview", *PATIENT).stdout
-        TAP.ok("Losing a disk can cost the service and all data" in said, "a branch is promised no more than its server", said)
+        TAP.ok("A disk failure can destroy all data" in said, "a branch is promised no more than its server", said)
 
 
 def standby():

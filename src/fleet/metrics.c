@@ -337,7 +337,7 @@ render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
     buffer_free(&s.shares);
 }
 
-/* A reader must not see a new backup with the deadline of none. */
+/* The deadline is stored first, so that no reader pairs a new backup with an old deadline. */
 void
 fleet_set_backup_times(struct fleet *f, struct backup_times times)
 {

@@ -144,8 +144,9 @@ doubt_store(const struct node *node, const struct node_status *s, struct stakes 
     out->one_server_loses = out->all_disks_lose = EVERYTHING;
     out->survives_one_server = false;
     SAY(out->now, "a disk lost now %s: %s", cost, why);
-    SAY(out->promise, "Losing a disk can cost the service and all data, because %s.",
-        why);
+    SAY(out->promise,
+        "A disk failure can destroy all data and stop the service, because %s.",
+        !s->has_store || s->store_is_built_in ? "this server has no bucket" : why);
 }
 
 void

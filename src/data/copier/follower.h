@@ -44,8 +44,8 @@ void follower_free(struct follower *f); /* accepts NULL */
 /*
  * Copies what is new.  An exact round visits every branch, and keeps none that was removed.
  * It fills *out even if it fails.  PRECONDITION: the source has another history.  CORRUPT: it is
- * damaged or empty.  CANCELLED: the target is no longer a standby, or has lost a slot, so
- * free this follower.
+ * damaged or empty.  CANCELLED: the target is no longer a standby, or a slot is missing
+ * from it.  The caller must then free this follower.
  */
 t4_status follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
                          struct error *error);

@@ -101,7 +101,7 @@ t4_status follower_copy_endpoints(struct follower *f, struct error *error);
 uint64_t follower_pruning_turn(void *follower);
 void follower_finish_pruning(struct follower *f);
 
-/* glance.c.  Each branch then counts as visited, or is no longer settled. */
+/* glance.c.  Marks unchanged branches as visited, and the others as needing a visit. */
 void follower_glance(const struct follower *f, struct followed *const *at, size_t n);
 
 /* job.c */
