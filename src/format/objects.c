@@ -30,6 +30,7 @@
 #define FORMAT 1
 #define MANIFEST_FORMAT 3u
 #define MANIFEST_WITH_ERAS 4u
+#define MANIFEST_WITH_FORGETTING 5u
 #define RESTORING_WITH_KEY 2u
 #define LOCK_MOVED 2u /* see above */
 
@@ -318,6 +319,15 @@ restoring_decode(struct t4_slice text, struct restoring_object *o)
 static const struct text_line place_lines[] = PLACE_LINES("place");
 static const struct text_line floor_lines[] = PLACE_LINES("floor");
 static const struct text_line archive_lines[] = PLACE_LINES("archive");
+static const struct text_line forgetting_lines[] = {
+    LINE(NUMBER, "forget-number", forgetting, number),
+    LINE(NUMBER, "forget-index", forgetting, index),
+    LINE(NUMBER, "forget-revision", forgetting, revision),
+    LINE(NUMBER, "forget-time-ms", forgetting, time_ms),
+    LINE(NUMBER, "forget-compacted-by", forgetting, compacted_by),
+    LINE(NUMBER, "forget-unapplied", forgetting, with_unapplied),
+    LINE(NUMBER, "forget-unlisted", forgetting, is_unlisted),
+};
 
 static const struct text_line checkpoint_lines[] = {
     LINE(ID, "cluster", checkpoint_object, cluster_id),
@@ -480,7 +490,11 @@ name_read(struct text_reader *r, struct checkpoint_name *name)
 void
 manifest_encode(struct buffer *out, const struct manifest_object *m)
 {
-    text_begin(out, "t4-manifest", m->eras.n > 0 ? MANIFEST_WITH_ERAS : MANIFEST_FORMAT);
+    unsigned format = m->forgetting.number > 0 ? MANIFEST_WITH_FORGETTING
+                      : m->eras.n > 0          ? MANIFEST_WITH_ERAS
+                                               : MANIFEST_FORMAT;
+
+    text_begin(out, "t4-manifest", format);
     TEXT_LINES(out, manifest_lines, m);
     TEXT_LINES(out, floor_lines, &m->floor);
     TEXT_LINES(out, archive_lines, &m->archive);
@@ -490,8 +504,10 @@ manifest_encode(struct buffer *out, const struct manifest_object *m)
         state_text(out, &m->newest);
     for (uint32_t i = 0; i < m->n_checkpoints; i++)
         name_text(out, &m->checkpoint[i]);
-    if (m->eras.n > 0)
+    if (format >= MANIFEST_WITH_ERAS)
         eras_write_lines(out, &m->eras);
+    if (format >= MANIFEST_WITH_FORGETTING)
+        TEXT_LINES(out, forgetting_lines, &m->forgetting);
     text_end(out);
 }
 
@@ -533,5 +549,9 @@ manifest_decode(struct t4_slice text, struct manifest_object *m)
         read_checkpoints(&r, m);
     if (format >= MANIFEST_WITH_ERAS)
         eras_read_lines(&r, &m->eras);
-    return text_verdict(&r, format, MANIFEST_WITH_ERAS);
+    if (format >= MANIFEST_WITH_FORGETTING) {
+        TEXT_READ_LINES(&r, forgetting_lines, &m->forgetting);
+        r.bad |= m->forgetting.number == 0;
+    }
+    return text_verdict(&r, format, MANIFEST_WITH_FORGETTING);
 }

@@ -214,6 +214,18 @@ checkpoint_is_restored(const struct checkpoint_name *name)
     return name->restore.revision != 0;
 }
 
+/* The newest request of `t4 forget`.  Needs DATA_FORMAT_FORGETTING. */
+struct forgetting {
+    uint64_t number; /* it grows with each request; 0: there has been none */
+    /* No state before the one after this entry may be read. */
+    uint64_t index, time_ms;
+    int64_t revision;
+    /* Before the request was stored, the log up to this entry had compacted that revision. */
+    uint64_t compacted_by;
+    bool with_unapplied; /* files with writes that were never applied go too */
+    bool is_unlisted; /* the manifest no longer reaches anything that holds that past */
+};
+
 /*
  * `manifest/latest`.  Everything that it lists exists.  Anything else is either about to
  * be removed, or never became part of the store: garbage collection relies on that.  The
@@ -237,6 +249,7 @@ struct manifest_object {
      * have more, and that of a standby may not have reached them yet.
      */
     struct era_list eras;
+    struct forgetting forgetting;
 };
 
 bool manifest_lists(const struct manifest_object *m, uint64_t term, uint64_t index);

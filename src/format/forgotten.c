@@ -1,0 +1,48 @@
+/*
+ * forgotten.c - see forgotten.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "format/forgotten.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "format/text.h"
+
+#define FORMAT 1
+#define LINE(form, name, member)                                                         \
+    TEXT_LINE(name, TEXT_##form, struct forgotten_report, member)
+
+static const struct text_line lines[] = {
+    LINE(ID, "lineage", lineage),       LINE(ID, "member", member_id),
+    LINE(NUMBER, "number", number),     LINE(SENTENCE, "name", name),
+    LINE(SENTENCE, "problem", problem), LINE(NUMBER, "unapplied", n_unapplied),
+    LINE(SENTENCE, "files", unapplied),
+};
+
+void
+forgotten_key(char key[FORGOTTEN_KEY_BYTES], uint64_t member_id)
+{
+    snprintf(key, FORGOTTEN_KEY_BYTES, FORGOTTEN_PREFIX "%016" PRIx64, member_id);
+}
+
+void
+forgotten_encode(struct buffer *out, const struct forgotten_report *r)
+{
+    text_begin(out, "t4-forgotten", FORMAT);
+    TEXT_LINES(out, lines, r);
+    text_end(out);
+}
+
+t4_status
+forgotten_decode(struct t4_slice text, struct forgotten_report *r)
+{
+    struct text_reader reader;
+    unsigned format;
+
+    memset(r, 0, sizeof *r);
+    text_open(&reader, text, "t4-forgotten", &format);
+    TEXT_READ_LINES(&reader, lines, r);
+    return text_verdict(&reader, format, FORMAT);
+}
