@@ -56,7 +56,7 @@ ARGUMENTS = {
     "script trigger": "m/t on", "script explain": "put k v", "script test": "{files}/m_test.lua",
     "script lint": "{files}/m.lua",
     "activity": "--since='2020-01-01 00:00' --until='2020-01-02 00:00'", "mark": "here",
-    "restore": "--in-place --to-revision=2", "undo": "--since=1",
+    "restore": "--in-place --to-revision=2", "undo": "--since=1", "forget": "--before=2",
     "branch fork": "c", "branch diff": "b main", "branch merge": "b --into=main", "branch reset": "b",
     "branch promote": "b", "branch unfork": "b", "mirror back": t4test.CLOSED_PORT,
     "inspect meta": STOPPED, "inspect list": STOPPED + " k", "inspect get": STOPPED + " k",
@@ -85,6 +85,7 @@ ELSEWHERE = {
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",
     "branch diff --decode": "642_decoded_commands.t", "branch merge --decode": "642_decoded_commands.t",
     "undo --show-secrets": "647_undo_fields.t",
+    **{"forget --" + word: "423_forget.t" for word in ("yes", "wait", "with-unapplied")},
     "restore --decode": "644_restore_objects.t",
     **{"database %s --json" % word: "980_fleet.t"  # this server is not a fleet
        for word in ("create", "list", "show", "set", "drop", "undrop", "sleep", "wake", "attach", "detach")},

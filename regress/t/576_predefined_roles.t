@@ -28,7 +28,7 @@ METHODS = {"Maintenance/Snapshot": "backup", "Maintenance/Hash": "backup", "Main
            "Branch/Checkpoint": "backup", "Branch/Verify": "backup", "Branch/List": "monitor", "Mirror/Status": "monitor",
            "Script/List": "deploy", "Script/Running": "monitor deploy", "Script/Kill": "", "KV/Compact": "",
            "Maintenance/Defragment": "", "Mirror/Promote": "", "Branch/Collect": "", "Branch/Restore": "",
-           "Auth/UserList": "", "Auth/AuthDisable": ""}
+           "Branch/Forget": "", "Branch/Forgotten": "", "Auth/UserList": "", "Auth/AuthDisable": ""}
 
 
 def user_with(name, *permissions):

@@ -146,6 +146,8 @@ follow_original(struct tenant_copy *t, uint64_t now, struct error *error)
     t->has_changed |= p.registries != t->registries || p.is_in_use;
     t->registries = p.registries;
     t->is_at_rest = p.is_settled && !p.is_in_use;
+    if (!t->is_exact && follower_forget(t->follower))
+        t->is_at_rest = false;
     prune_copy(t, now);
     if (p.registries == 0 || (now < t->sizes_ns && (t->stays_open || !t->is_at_rest)))
         return T4_OK;

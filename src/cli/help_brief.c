@@ -39,7 +39,7 @@ static const struct {
     {"Serve", "run etcd cert"},
     {"Connect", "context"},
     {"Keys", "put get del txn watch lease script"},
-    {"History", "log activity mark undo restore branch compact"},
+    {"History", "log activity mark undo restore branch compact forget"},
     {"Health", "doctor status endpoint alarm usage defrag"},
     {"Clusters", "member move-leader recover standby"},
     {"Tenants and users", "database user role quota auth"},

@@ -311,7 +311,9 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
     }
     if (code == GRPC_STATUS_UNIMPLEMENTED)
         error_hint(error, "this needs a t4 server newer than %s",
-                   q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK ? "0.3.0" : "0.1.0");
+                   q->op >= TRAVEL_FORGET                           ? "0.5.0"
+                   : q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK ? "0.3.0"
+                                                                    : "0.1.0");
     if (code == GRPC_STATUS_OUT_OF_RANGE)
         error->status = T4_E_COMPACTED;
     if (code != 0 && l->decoding.has_options && error->cause == CAUSE_OUTSIDE_RANGE)
@@ -410,6 +412,29 @@ wants_store(const struct travel_link *l)
             !flag_given(l->v, "endpoints"));
 }
 
+static int
+connect_to_server(struct travel_link *l)
+{
+    struct error error = {0};
+    int status = client_credentials_load(l->v);
+
+    if (status != EXIT_OK)
+        return status;
+    l->queue = client_queue_new();
+    if (endpoints_connect(l->v, l->queue, &l->client, &error) != T4_OK)
+        return complain(l->v, &error,
+                        error.status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
+    return EXIT_OK;
+}
+
+int
+travel_connect_server(struct travel_link *l)
+{
+    int status = client_flags_check(l->v);
+
+    return status == EXIT_OK ? connect_to_server(l) : status;
+}
+
 int
 travel_connect(struct travel_link *l)
 {
@@ -444,14 +469,7 @@ travel_connect(struct travel_link *l)
                        "--object-store or --data-dir",
                        "--%s does not apply to a request to a server",
                        store_setting(l, "branch"));
-    status = client_credentials_load(v);
-    if (status != EXIT_OK)
-        return status;
-    l->queue = client_queue_new();
-    if (endpoints_connect(v, l->queue, &l->client, &error) != T4_OK)
-        return complain(v, &error,
-                        error.status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
-    return EXIT_OK;
+    return connect_to_server(l);
 }
 
 void

@@ -45,6 +45,8 @@ struct travel_link {
 int travel_decode(struct travel_link *l, const struct decode_flags *f,
                   struct travel_request *q);
 int travel_connect(struct travel_link *l); /* prints errors; returns the exit status */
+/* The same for a command that never works on a store. */
+int travel_connect_server(struct travel_link *l);
 /* Instead of connecting: uses l->options and the open l->backends.store. */
 void travel_use_store(struct travel_link *l, const char *data_dir, bool is_built_in);
 t4_status travel_send(struct travel_link *l, const struct travel_request *q,

@@ -27,6 +27,19 @@ forgotten_key(char key[FORGOTTEN_KEY_BYTES], uint64_t member_id)
     snprintf(key, FORGOTTEN_KEY_BYTES, FORGOTTEN_PREFIX "%016" PRIx64, member_id);
 }
 
+bool
+forgotten_key_parse(struct t4_slice key, uint64_t *member_id)
+{
+    char again[FORGOTTEN_KEY_BYTES];
+
+    *member_id = 0;
+    for (size_t i = sizeof FORGOTTEN_PREFIX - 1; i < key.len; i++)
+        *member_id =
+            *member_id << 4 | ((key.data[i] & 15u) + (key.data[i] > '9' ? 9u : 0u));
+    forgotten_key(again, *member_id);
+    return slice_equal(key, slice_str(again));
+}
+
 void
 forgotten_encode(struct buffer *out, const struct forgotten_report *r)
 {

@@ -25,6 +25,7 @@ struct forgotten_report {
 };
 
 void forgotten_key(char key[FORGOTTEN_KEY_BYTES], uint64_t member_id);
+bool forgotten_key_parse(struct t4_slice key, uint64_t *member_id);
 void forgotten_encode(struct buffer *out, const struct forgotten_report *r);
 /* Returns OK, CORRUPT, or UNSUPPORTED: a newer version wrote it. */
 t4_status forgotten_decode(struct t4_slice text, struct forgotten_report *r);

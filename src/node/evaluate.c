@@ -208,6 +208,7 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
     case NODE_INTERNAL_COUNT: quotas_settle(e, r); break;
     case NODE_MARK: marks_evaluate(e, r); break;
     case NODE_UNMARK: marks_remove(e, r); break;
+    case NODE_FORGET: forget_evaluate(e, r); break;
     case NODE_SCRIPT: scripts_evaluate(e, r); break;
     case NODE_MIRROR: mirroring_evaluate(e, r); break;
     default: leases_evaluate(e, r); break;

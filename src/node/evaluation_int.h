@@ -192,6 +192,9 @@ void leases_charge(struct evaluation *e, struct lease *l, const struct node_requ
 void marks_evaluate(struct evaluation *e, struct node_request *r);
 void marks_remove(struct evaluation *e, struct node_request *r);
 
+/* forget.c */
+void forget_evaluate(struct evaluation *e, struct node_request *r);
+
 /* users.c */
 void users_evaluate(struct evaluation *e, struct node_request *r);
 enum etcd_error users_log(struct evaluation *e, const struct auth_records *records);

@@ -188,6 +188,7 @@ enum node_op {
     NODE_ACCOUNTS, /* reads or changes users and roles */
     NODE_MARK,     /* labels the present moment; the response is empty */
     NODE_UNMARK,   /* removes marks; the response is empty */
+    NODE_FORGET,   /* one step of struct node_forget; the response is empty */
     NODE_SCRIPT,   /* calls a function, or manages modules */
     NODE_MIRROR,   /* copies a change from the mirrored etcd (mirror.h) */
     /*
@@ -207,6 +208,14 @@ enum node_alarm_action {
 
 struct node_request;
 
+/* Submit it until is_done.  With dry_run it logs nothing, but finds the same. */
+struct node_forget {
+    int64_t revision;    /* to compact, and up to which stored responses go */
+    uint64_t index;      /* is raised to the last entry that has done any of that */
+    struct buffer after; /* where the next step goes on; the caller frees it */
+    bool is_done;
+};
+
 /* How a script asks about its caller.  `e` is NULL outside the commit role. */
 struct node_guard {
     void (*describe)(struct node_request *r, struct evaluation *e, struct t4_caller *out);
@@ -225,6 +234,7 @@ struct node_request {
         struct accounts_request accounts;
         struct script_request script;
         struct mirror_change *mirror;
+        struct node_forget *forget;
         struct mark *mark; /* the node sets its revision and time */
         struct {
             const struct t4_slice *keys; /* of their records */

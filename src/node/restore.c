@@ -912,3 +912,13 @@ node_checkpoint(struct node *n, uint64_t bytes, uint64_t timeout_ns)
         checkpointer_hurry(c, bytes, timeout_ns);
     lead_release_checkpoints(&n->lead);
 }
+
+void
+node_forget(struct node *n, const struct forgetting *request)
+{
+    struct checkpointer *c = lead_hold_checkpoints(&n->lead);
+
+    if (c != NULL)
+        checkpointer_forget(c, request);
+    lead_release_checkpoints(&n->lead);
+}

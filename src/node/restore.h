@@ -69,5 +69,7 @@ void node_restore_look(struct node *n, struct node_restore_view *out);
  * to timeout_ns, and does not report a failure.
  */
 void node_checkpoint(struct node *n, uint64_t bytes, uint64_t timeout_ns);
+/* As checkpointer_forget(), if this server has a checkpointer. */
+void node_forget(struct node *n, const struct forgetting *request);
 
 #endif

@@ -265,6 +265,19 @@ add_script(struct buffer *out, const struct script_request *r, size_t max)
         add_text(out, "mode", modes[r->mode]);
 }
 
+/* Without any of the first three, it is the present. */
+static void
+add_forgetting(struct buffer *out, const struct travel_request *q)
+{
+    if (q->at.revision > 0)
+        jw_number(out, "revision", q->at.revision);
+    if (q->at.time_ms > 0)
+        jw_number(out, "time_ms", q->at.time_ms);
+    add_text(out, "mark", q->at_mark);
+    if (q->force)
+        jw_bool(out, "with_unapplied", true);
+}
+
 static void
 add_subject(struct buffer *out, const struct service_request *r, size_t max)
 {
@@ -298,6 +311,8 @@ add_subject(struct buffer *out, const struct service_request *r, size_t max)
         add_range(out, r->travel.request->key, r->travel.request->range_end, max);
         add_bytes(out, "object", r->travel.request->object, max);
         add_bytes(out, "namespace", r->travel.request->name_space, max);
+        if (r->travel.request->op == TRAVEL_FORGET)
+            add_forgetting(out, r->travel.request);
         break;
     case SERVICE_LEASE_REVOKE:
     case SERVICE_LEASE_KEEPALIVE:

@@ -13,6 +13,7 @@
 #include "node/unfinished.h"
 #include "service/conceal.h"
 #include "service/host.h"
+#include "service/member_health.h"
 #include "service/service_int.h"
 #include "travel/run.h"
 
@@ -91,6 +92,22 @@ save_caller(void *arg, struct evaluation *e, struct buffer *out)
         buffer_append_counted(out, foreign->user.roles[i]);
 }
 
+static uint32_t
+list_servers(void *arg, struct travel_server *out)
+{
+    struct cluster_health health;
+
+    service_cluster_health(((struct service_request *)arg)->service, &health);
+    for (uint32_t i = 0; i < health.n; i++) {
+        const struct member_health *m = &health.member[i];
+
+        out[i] =
+            (struct travel_server){m->id, .is_reachable = m->state != MEMBER_UNREACHABLE};
+        memcpy(out[i].name, m->name, sizeof out[i].name);
+    }
+    return health.n;
+}
+
 static struct travel_context
 context_of(struct service *s)
 {
@@ -128,6 +145,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     c.is_abandoned = is_abandoned;
     c.has_begun = &r->travel.has_begun;
     c.describe = r->caller != NULL ? describe : NULL;
+    c.list_servers = list_servers;
     c.arg = r;
     c.is_limited = &r->travel.is_limited;
     c.refusal = &refusal;

@@ -136,7 +136,8 @@ prune_if_due(struct standby *s)
     uint64_t now = env_now_ns(s->options.env),
              every_ns = s->options.set->standby.keep_ns / 4;
 
-    if (now >= s->prune_ns && follower_prune(s->follower))
+    if (!follower_forget(s->follower) && now >= s->prune_ns &&
+        follower_prune(s->follower))
         s->prune_ns = now + (every_ns > 0 && every_ns < PRUNE_NS ? every_ns : PRUNE_NS);
 }
 

@@ -158,9 +158,10 @@ travel_find_marks(const struct travel_context *c, struct travel_request *q,
     t4_status status = T4_OK;
 
     if (travel_has_name(q->at_mark))
-        status = find_label(c, q->op == TRAVEL_FORK ? q->other : q->branch, q->at_mark,
-                            exactly, q->op == TRAVEL_RESTORE || q->op == TRAVEL_MERGE,
-                            &q->at, error);
+        status = find_label(
+            c, q->op == TRAVEL_FORK ? q->other : q->branch, q->at_mark, exactly,
+            q->op == TRAVEL_RESTORE || q->op == TRAVEL_MERGE || q->op == TRAVEL_FORGET,
+            &q->at, error);
     if (status == T4_OK && travel_has_name(q->before_mark))
         status = find_label(c, q->op == TRAVEL_DIFF ? q->other : q->branch,
                             q->before_mark, false, false, &q->before, error);

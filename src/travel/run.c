@@ -30,6 +30,8 @@ static travel_fn *const operations[] = {
     [TRAVEL_CHECKPOINT] = travel_checkpoint,
     [TRAVEL_VERIFY] = travel_verify,
     [TRAVEL_COLLECT] = travel_collect,
+    [TRAVEL_FORGET] = travel_forget,
+    [TRAVEL_FORGOTTEN] = travel_forgotten,
 };
 
 static int
@@ -150,6 +152,8 @@ must_wait_for_store(const struct travel_context *c, const struct travel_request 
     if (c->node == NULL || c->node_options->standby != NULL)
         return false;
     node_restore_look(c->node, &restore);
+    if (q->op == TRAVEL_FORGOTTEN) /* it reads no log */
+        return false;
     return q->op != TRAVEL_WINDOW || q->moment_only || !restore.is_running;
 }
 

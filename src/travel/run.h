@@ -16,6 +16,12 @@
 struct travel_host;
 struct travel_progress;
 
+struct travel_server {
+    uint64_t id;
+    char name[ADDRESS_BYTES];
+    bool is_reachable;
+};
+
 struct travel_context {
     struct env *env;
     struct object_store *store;    /* of the database that receives the request */
@@ -56,6 +62,8 @@ struct travel_context {
         has_begun; /* set when a change must be finished without its caller; may be NULL */
     /* Tells triggers who the caller is.  May be NULL. */
     void (*describe)(void *arg, struct evaluation *e, struct t4_caller *out);
+    /* Fills in the cluster's servers, at most SERVERS_MAX, and returns their number. */
+    uint32_t (*list_servers)(void *arg, struct travel_server *out);
     void *arg;
     const bool
         *is_limited; /* the caller is not root; admit() updates it.  May be NULL. */

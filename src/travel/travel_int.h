@@ -56,6 +56,9 @@ travel_fn travel_contents;
 /* upkeep.c */
 travel_fn travel_checkpoint, travel_verify, travel_collect;
 
+/* forget.c */
+travel_fn travel_forget, travel_forgotten;
+
 /* reads.c, merge.c */
 travel_fn travel_read, travel_history, travel_diff, travel_merge, travel_restore;
 

@@ -114,6 +114,8 @@ const struct method methods[] = {
     BRANCH("/t4.v1.Branch/Collect", COLLECT, collect),
     BRANCH("/t4.v1.Branch/Undo", UNDO, undo),
     BRANCH("/t4.v1.Branch/Unmark", UNMARK, unmark),
+    BRANCH("/t4.v1.Branch/Forget", FORGET, forget),
+    BRANCH("/t4.v1.Branch/Forgotten", FORGOTTEN, forgotten),
     UNARY("/t4.v1.Mirror/Status", 2, false,
           t4__v1__mirror_status_request, flat, mirror_status_call),
     UNARY("/t4.v1.Mirror/Promote", 2, false,

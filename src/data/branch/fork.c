@@ -94,6 +94,13 @@ read_moment(struct fork *f, struct error *error)
         if (listed.checkpoint[i].index == f->moment.base.index)
             f->line.checkpoint = listed.checkpoint[i];
     CHECK(status != T4_OK || f->line.checkpoint.index == f->moment.base.index);
+    if (status == T4_OK && listed.forgetting.number > 0 &&
+        !listed.forgetting.is_unlisted) {
+        error_set(error, T4_E_BUSY,
+                  "t4 forget is at work, and a new branch would keep what it removes");
+        status =
+            error_hint(error, "try again when t4 forget --status shows that it is done");
+    }
     if (status == T4_OK && is_past)
         status = moment_open(&present, &source, &(struct history_moment){0}, error);
     if (status == T4_OK)

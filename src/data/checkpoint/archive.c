@@ -70,24 +70,21 @@ archive_place_after(void *arg, uint64_t slot)
 }
 
 t4_status
-archive_step(struct checkpointer *c, struct error *error)
+archive_up_to(struct checkpointer *c, const struct chain_floor *newest,
+              struct error *error)
 {
     struct manifest_object next;
-    struct chain_floor newest;
     struct archive a;
     uint64_t bytes;
     t4_status status;
 
-    mutex_lock(&c->lock);
-    newest = c->mark.place;
-    mutex_unlock(&c->lock);
     objectlog_know_own_segments(c->log, archive_place_after, c);
-    status = objectlog_archive(c->log, &newest, MOST_SLOTS, &a, &bytes, error);
+    status = objectlog_archive(c->log, newest, MOST_SLOTS, &a, &bytes, error);
     /* Only fences and leftovers: archive them with later slots. */
     if (status == T4_E_NOTFOUND) {
         mutex_lock(&c->lock);
         c->raw_bytes = 0;
-        c->floor_slot = newest.next_slot;
+        c->floor_slot = newest->next_slot;
         mutex_unlock(&c->lock);
         return T4_OK;
     }
@@ -106,4 +103,12 @@ archive_step(struct checkpointer *c, struct error *error)
     }
     archive_free(&a);
     return status;
+}
+
+t4_status
+archive_step(struct checkpointer *c, struct error *error)
+{
+    struct checkpoint_mark mark = checkpointer_newest_mark(c);
+
+    return archive_up_to(c, &mark.place, error);
 }

@@ -289,6 +289,9 @@ due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns
     earlier(&next, c->repair.due_ns);
     if (c->repair.due_ns <= now)
         work |= WORK_REPAIR;
+    earlier(&next, c->forget.due_ns);
+    if (c->forget.due_ns <= now)
+        work |= WORK_FORGET;
     if (archive_is_due_locked(c) && !(c->repair.blocked & WORK_ARCHIVE))
         work |= WORK_ARCHIVE;
     at = checkpoint_at(c, now);
@@ -332,7 +335,7 @@ find_work(struct checkpointer *c, uint64_t *sleep_ns)
     condition_broadcast(&c->idle);
     if (work == 0 && c->log != NULL)
         c->last_work = 0;
-    if (work == 0 && !folding_is_under_way(c))
+    if (work == 0 && !folding_is_under_way(c) && c->forget.due_ns == UINT64_MAX)
         c->is_settling = false;
     if (must_poll(c, is_held))
         *sleep_ns = smaller(*sleep_ns, LOW_DISK_NS);
@@ -375,7 +378,7 @@ take_turn(struct checkpointer *c, unsigned work)
         return WORK_ARCHIVE;
     c->archives_in_a_row = 0;
     do
-        c->last_work = c->last_work == 0 || c->last_work == WORK_REPAIR
+        c->last_work = c->last_work == 0 || c->last_work == WORK_FORGET
                            ? WORK_ARCHIVE
                            : c->last_work * 2;
     while (!(work & c->last_work));
@@ -409,6 +412,16 @@ show(struct checkpointer *c)
     metric_set(metrics, METRIC_CHECKPOINT_RUNS, newest->n_runs);
     metric_set(metrics, METRIC_CHECKPOINT_BYTES, (int64_t)bytes);
     metric_set(metrics, METRIC_CHECKPOINTS_KEPT, m->n_checkpoints);
+}
+
+void
+checkpointer_tell_covered(struct checkpointer *c)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+
+    show(c);
+    if (m->newest.index > 0 && c->options.covered != NULL)
+        c->options.covered(c->options.arg, m->newest.index);
 }
 
 /*
@@ -502,9 +515,8 @@ open_log(struct checkpointer *c, struct error *error)
         return status;
     publish_eras(c, &(struct error){0}); /* if this fails, the next manifest has them */
     folding_follow_manifest(c);
-    show(c);
-    if (objectlog_manifest(log)->newest.index > 0 && c->options.covered != NULL)
-        c->options.covered(c->options.arg, objectlog_manifest(log)->newest.index);
+    forgetting_open(c);
+    checkpointer_tell_covered(c);
     return T4_OK;
 }
 
@@ -580,9 +592,7 @@ checkpoint(struct checkpointer *c, bool is_forced, const struct checkpoint_objec
     c->lag.built = 0;
     c->first_ns = c->mark.index > mark.index ? c->published_ns : 0;
     mutex_unlock(&c->lock);
-    show(c);
-    if (c->options.covered != NULL)
-        c->options.covered(c->options.arg, mark.index);
+    checkpointer_tell_covered(c);
     return T4_OK;
 }
 
@@ -690,6 +700,8 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
         return checkpoint(c, false, NULL, error);
     if (work & WORK_FOLD)
         return folding_step(c, error);
+    if (work & WORK_FORGET)
+        return forgetting_step(c, error);
     return collect_rounds(c, error);
 }
 
@@ -868,6 +880,7 @@ checkpointer_free(struct checkpointer *c)
     objectlog_close(c->log);
     collector_free(&c->collector);
     repair_state_free(&c->repair);
+    file_set_free(&c->forget.read);
     condition_destroy(&c->wake);
     condition_destroy(&c->shown);
     condition_destroy(&c->idle);

@@ -169,6 +169,8 @@ void checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *ma
 void checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark);
 /* Asks for a repair.  Any thread; it does not wait, and may be repeated. */
 void checkpointer_mend(struct checkpointer *c, const struct store_damage *damage);
+/* Has the manifest take this request, unless its number is old.  Any thread; it does not wait. */
+void checkpointer_forget(struct checkpointer *c, const struct forgetting *request);
 /* Makes it ask options.space() again. */
 void checkpointer_wake(struct checkpointer *c);
 /*

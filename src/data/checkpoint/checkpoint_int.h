@@ -9,6 +9,7 @@
 #include "base/env/lazy.h"
 #include "base/units.h"
 #include "data/checkpoint/checkpoint.h"
+#include "data/checkpoint/forget.h"
 #include "data/checkpoint/list.h"
 #include "data/history/history.h"
 #include "format/archive.h"
@@ -353,6 +354,17 @@ struct repair_state {
     uint64_t patient_until_ns;
 };
 
+struct forget_state {
+    struct forgetting wanted; /* [lock] the newest request, which the manifest may lack */
+    uint64_t due_ns;          /* [lock] UINT64_MAX: nothing is left to do */
+    struct forget_fold {
+        uint64_t number, index; /* of the request that it was begun for, and its own */
+    } fold;
+    struct forget_cut cut; /* n_kept 0: not found yet */
+    struct file_set read;  /* files of the newest checkpoints that were found intact */
+    char said[128];        /* the problem in the store's report */
+};
+
 #define KNOWN_SLOTS 512u /* an archive that is further behind hashes the segments again */
 
 struct checkpointer {
@@ -389,6 +401,7 @@ struct checkpointer {
     struct survey survey;  /* of the log after the newest checkpoint */
     struct collector collector;
     struct repair_state repair;
+    struct forget_state forget;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
     uint64_t
         retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
@@ -413,7 +426,8 @@ enum work {
     WORK_FOLD = 8,
     WORK_COLLECT = 16,
     WORK_REPAIR = 32,
-    WORK_STOP = 64
+    WORK_FORGET = 64,
+    WORK_STOP = 128
 };
 /* Does the most urgent of the given work.  Only on the thread. */
 t4_status checkpointer_do(struct checkpointer *c, unsigned work, struct error *error);
@@ -424,6 +438,7 @@ struct checkpoint_mark checkpointer_newest_mark(struct checkpointer *c);
 t4_status checkpointer_publish_now(struct checkpointer *c,
                                    const struct checkpoint_object *base,
                                    struct error *error);
+void checkpointer_tell_covered(struct checkpointer *c);
 /* Called between two files of a run.  CANCELLED: told to stop. */
 t4_status checkpointer_between(void *c, struct error *error);
 struct run_target checkpointer_target(const struct checkpointer *c, struct objectlog *log,
@@ -437,6 +452,8 @@ bool folding_holds_checkpoints(const struct checkpointer *c); /* [lock] */
 t4_status folding_step(struct checkpointer *c, struct error *error);
 /* Folds the newest runs.  If the checkpointer has no thread, this waits for the result. */
 t4_status folding_begin(struct checkpointer *c, uint32_t span, struct error *error);
+/* True if a fold of all runs has this index, and no checkpoint names it yet. */
+bool folding_has_base(struct checkpointer *c, uint64_t index, bool *has_result);
 /* [lock] Replaces the inputs of finished folds with their results. */
 void folding_apply(const struct checkpointer *c, struct run_list *list);
 /* For builder.await_room. */
@@ -448,6 +465,10 @@ void folding_interrupt(struct checkpointer *c); /* [lock] any thread; does not w
 void folding_cancel(struct checkpointer *c);
 /* The most that their results take in the store. */
 uint64_t folding_unnamed_bytes(struct checkpointer *c);
+
+/* forgetting.c */
+void forgetting_open(struct checkpointer *c);
+t4_status forgetting_step(struct checkpointer *c, struct error *error);
 
 /* lag.c: all need the lock. */
 bool lag_is_urgent(const struct checkpointer *c);
@@ -543,5 +564,8 @@ void archive_note_floor(struct checkpointer *c);
 struct chain_floor archive_place_after(void *c, uint64_t slot);
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */
 t4_status archive_step(struct checkpointer *c, struct error *error);
+/* The same with no slot from this place on. */
+t4_status archive_up_to(struct checkpointer *c, const struct chain_floor *newest,
+                        struct error *error);
 
 #endif

@@ -146,6 +146,19 @@ folding_is_under_way(const struct checkpointer *c)
 }
 
 bool
+folding_has_base(struct checkpointer *c, uint64_t index, bool *has_result)
+{
+    const struct fold *f;
+
+    mutex_lock(&c->lock);
+    for (f = c->folds; f != NULL && (f->index != index || f->span < f->before.n);)
+        f = f->next;
+    *has_result = f != NULL && f->has_ended && f->status == T4_OK;
+    mutex_unlock(&c->lock);
+    return f != NULL;
+}
+
+bool
 folding_holds_checkpoints(const struct checkpointer *c)
 {
     /* With little room, a checkpoint could also take the space that the fold needs. */

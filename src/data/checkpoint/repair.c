@@ -65,7 +65,7 @@ repair_suspect(struct checkpointer *c, unsigned work)
     mutex_lock(&c->lock);
     r->raw_slots |= work == WORK_ARCHIVE;
     r->checkpoints |= work != WORK_ARCHIVE;
-    r->newest_files |= work == WORK_FOLD || work == WORK_CHECKPOINT;
+    r->newest_files |= (work & (WORK_FOLD | WORK_CHECKPOINT | WORK_FORGET)) != 0;
     c->repair.due_ns = 0;
     mutex_unlock(&c->lock);
 }

@@ -51,5 +51,7 @@ t4_status follower_round(struct follower *f, bool is_exact, struct follower_prog
                          struct error *error);
 /* Deletes what has been kept long enough.  Call it after a successful round.  False: it is busy. */
 bool follower_prune(struct follower *f);
+/* Prunes now and then while t4 forget waits for that, and returns true until it is done. */
+bool follower_forget(struct follower *f);
 
 #endif

@@ -37,6 +37,8 @@ struct followed {
     uint64_t confirmed_slot, confirmed_ns; /* the target had all slots below it then */
     uint64_t listed_counter; /* of the registry whose children the follower has */
     uint64_t continued_slot; /* the source's log that begins here contains the target's */
+    uint64_t asked_number,
+        forgotten_number; /* requests of t4 forget: looked at, and done */
     bool is_settled, is_listed;
     struct error failure, files_failure;
 };
@@ -45,6 +47,8 @@ struct followed {
 struct live_folder {
     struct branch_folder folder;
     bool is_removed;
+    uint64_t forget_number; /* not 0: nothing is kept for later */
+    bool has_removed_child, has_forgotten;
 };
 
 enum job_state { JOB_NONE, JOB_RUNS, JOB_DONE };
@@ -75,8 +79,9 @@ struct follower {
     struct followed **at; /* each parent before its children */
     size_t n;
     struct buffer expired;
-    uint64_t names_ns; /* when the bound names and the endpoints are copied next */
-    bool is_root;      /* it is not a fleet's tenant */
+    uint64_t names_ns;  /* when the bound names and the endpoints are copied next */
+    uint64_t forget_ns; /* when t4 forget may cause the next pruning */
+    bool is_root;       /* it is not a fleet's tenant */
     bool is_exact;
 };
 

@@ -3,6 +3,7 @@
  *
  * Each pruning saves the target's manifest, and collects garbage by the newest saved one that is old
  * enough.  So whatever the source deletes or gives up stays here for that long, and can repair it.
+ * Only t4 forget cuts that time short.
  * A manifest never names an old object that an earlier one had dropped, so a late deletion is harmless.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -12,11 +13,13 @@
 
 #include "base/log.h"
 #include "data/checkpoint/checkpoint.h"
+#include "data/checkpoint/forget.h"
 #include "data/copier/follower_int.h"
 #include "log/objectlog/ages.h"
 
 #define SAVED_PREFIX PROBE_PREFIX "manifest-"
 #define SAVED_KEY_BYTES (sizeof SAVED_PREFIX + 20)
+#define FORGET_NS (2 * SECOND)
 #define AGES_OF_MANIFESTS AGES_PREFIX "manifests"
 #define AGES_OF_UNFORKS AGES_PREFIX "unforks"
 
@@ -127,23 +130,32 @@ read_saved(struct objectlog *log, uint64_t counter, bool is_removed,
 }
 
 static t4_status
-prune_database(struct follower *f, const struct live_folder *d, struct error *error)
+prune_database(struct follower *f, struct live_folder *d, struct error *error)
 {
     struct objectlog *log = follower_open_log(f, d->folder);
     struct manifest_object *old = mem_zalloc(sizeof *old);
     struct gc_options o = gc_options_for(f, log);
     struct age_list saved = {0};
     t4_status status = save_manifest(log, &saved, error);
+    const struct forgetting forgetting = objectlog_manifest(log)->forgetting;
+    bool forgets = forgetting.is_unlisted && forgetting.number == d->forget_number;
     size_t n_old = 0;
 
-    while (status == T4_OK && n_old < saved.n && is_old_enough(f, saved.at[n_old]))
+    while (status == T4_OK && n_old < saved.n &&
+           (forgets || is_old_enough(f, saved.at[n_old])))
         n_old++;
-    if (n_old > 0)
+    if (forgets) { /* a saved one of the same counter may be from before the files came */
+        *old = *objectlog_manifest(log);
+        old->term = old->newest.term;
+    } else if (n_old > 0) {
         read_saved(log, saved.at[n_old - 1].id, d->is_removed, old);
+    }
     if (status == T4_OK)
         status = checkpoint_gc_standby(&o, old, error);
+    if (status == T4_OK && forgets && !d->has_removed_child)
+        d->has_forgotten = forget_write_report(log, &forgetting, "", error) == T4_OK;
     /* CORRUPT: this store has been a primary since then, and has deleted what it names. */
-    for (size_t i = 0; i + (status != T4_E_CORRUPT) < n_old; i++) {
+    for (size_t i = 0; i + (status != T4_E_CORRUPT && !forgets) < n_old; i++) {
         char key[SAVED_KEY_BYTES];
         struct t4_slice name = slice_str(saved_key(key, saved.at[i].id));
 
@@ -157,7 +169,7 @@ prune_database(struct follower *f, const struct live_folder *d, struct error *er
 
 /* --- removed branches --------------------------------------------------------------- */
 
-static const struct live_folder *
+static struct live_folder *
 find_live(const struct pruning *j, uint64_t id)
 {
     for (size_t i = 0; i < j->n_live; i++)
@@ -234,8 +246,15 @@ prune_branches(struct follower *f, struct error *error)
     for (size_t i = 0; status == T4_OK && i < r.ages.n; i++) {
         struct branch_folder folder = {get_u64le(r.parents.data + 8 * i),
                                        r.ages.at[i].id};
+        struct live_folder *parent = find_live(&f->pruning, folder.parent);
+        bool is_forgotten;
 
-        if (!is_old_enough(f, r.ages.at[i]))
+        if (parent == NULL) /* it was removed too */
+            parent = &f->pruning.live[0];
+        is_forgotten =
+            parent->forget_number != 0 && find_live(&f->pruning, folder.id) == NULL;
+        parent->has_removed_child |= is_forgotten;
+        if (is_forgotten ? r.ages.at[i].ms == 0 : !is_old_enough(f, r.ages.at[i]))
             continue;
         buffer_append_u64(&f->pruning.expired, folder.id);
         status = erase_if_unlisted(f, &r, folder, error);
@@ -251,6 +270,8 @@ prune_all(struct follower *f, struct error *error)
 {
     t4_status status = prune_branches(f, error);
 
+    for (size_t i = 0; status != T4_OK && i < f->pruning.n_live; i++)
+        f->pruning.live[i].has_removed_child = true; /* nothing shows that it has none */
     for (size_t i = 0; status != T4_E_CANCELLED && i < f->pruning.n_live; i++) {
         struct error why = {0};
 
@@ -284,8 +305,35 @@ follower_finish_pruning(struct follower *f)
     buffer_free(&f->expired);
     f->expired = f->pruning.expired;
     f->must_list = true;
+    for (size_t i = 0; i < f->pruning.n_live; i++) {
+        const struct live_folder *d = &f->pruning.live[i];
+        struct followed *b = follower_find(f, d->folder.id);
+
+        if (b != NULL && d->has_forgotten)
+            b->forgotten_number = d->forget_number;
+    }
     mem_free(f->pruning.live);
     f->pruning = (struct pruning){0};
+}
+
+/* Returns the number of a request that the target has not carried out, or 0. */
+static uint64_t
+open_request(const struct follower *f, struct followed *b)
+{
+    const struct forgetting *r = &b->stored.forgetting;
+
+    if (!r->is_unlisted || b->image.lock.move == MOVE_REMOVED)
+        return 0;
+    if (b->asked_number != r->number) {
+        struct objectlog *log = follower_open_log(f, b->image.folder);
+
+        if (objectlog_refresh_manifest(log, &(struct error){0}) == T4_OK &&
+            forget_is_done(log))
+            b->forgotten_number = objectlog_manifest(log)->forgetting.number;
+        b->asked_number = r->number;
+        follower_close_log(log);
+    }
+    return b->forgotten_number != r->number ? r->number : 0;
 }
 
 bool
@@ -306,11 +354,26 @@ follower_prune(struct follower *f)
     j->live = mem_alloc(f->n * sizeof *j->live);
     for (size_t i = 0; i < f->n; i++)
         j->live[i] = (struct live_folder){f->at[i]->image.folder,
-                                          f->at[i]->image.lock.move == MOVE_REMOVED};
+                                          f->at[i]->image.lock.move == MOVE_REMOVED,
+                                          .forget_number = open_request(f, f->at[i])};
     j->state = JOB_RUNS;
     if (f->options.wake != NULL)
         lazy_wake(&f->pruner);
     else
         follower_pruning_turn(f);
     return true;
+}
+
+bool
+follower_forget(struct follower *f)
+{
+    uint64_t now = env_now_ns(f->options.env);
+    bool is_open = false;
+
+    follower_finish_pruning(f);
+    for (size_t i = 0; i < f->n; i++)
+        is_open |= open_request(f, f->at[i]) != 0;
+    if (is_open && now >= f->forget_ns && follower_prune(f))
+        f->forget_ns = now + FORGET_NS;
+    return is_open;
 }

@@ -202,6 +202,10 @@ publish_ready(struct visit *v, struct chain_floor archive, struct chain_floor fl
     m.archive = archive;
     m.floor = floor;
     m.newest = ready->newest;
+    /* The request holds at once, but the old files go only when the new ones are here. */
+    m.forgetting.is_unlisted &= ready->forgetting.is_unlisted &&
+                                ready->forgetting.number == m.forgetting.number &&
+                                archive.next_slot >= ready->archive.next_slot;
     m.n_checkpoints = ready->n_checkpoints;
     memcpy(m.checkpoint, ready->checkpoint, sizeof m.checkpoint);
     return publish(v, &m);
@@ -395,6 +399,10 @@ follow_manifest(struct visit *v, bool *must_wait)
 
     m.term = source->term;
     m.barrier = source->barrier;
+    if (m.forgetting.number != source->forgetting.number) {
+        m.forgetting = source->forgetting;
+        m.forgetting.is_unlisted = false;
+    }
     status = publish(v, &m);
     while (status == T4_OK && !*must_wait &&
            (restore = manifest_restore_after(source, b->stored.newest.index)) != NULL)

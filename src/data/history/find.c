@@ -29,6 +29,17 @@ point_to_list(struct error *error)
         error, "t4 restore list shows what is kept; --history-retention keeps more");
 }
 
+static t4_status
+refuse_forgotten(const struct manifest_object *m, uint64_t index, struct error *error)
+{
+    if (index >= m->forgetting.index)
+        return T4_OK;
+    error_set(error, T4_E_INVALID,
+              "t4 forget has given up the history before revision %" PRId64,
+              m->forgetting.revision);
+    return error_hint(error, "t4 restore list shows what is kept");
+}
+
 /* The oldest checkpoint whose following log is kept.  The list must not be empty. */
 static const struct checkpoint_name *
 oldest_with_log(const struct manifest_object *m)
@@ -312,7 +323,7 @@ history_replay(const struct history_options *o, const struct history_moment *mom
                                     .checkpoint = base->index};
     if (base->index > 0 && (moment->kept != NULL || moment->index == base->index ||
                             (!has_log && moment->revision == base->revision)))
-        return T4_OK;
+        return moment->kept != NULL ? T4_OK : refuse_forgotten(m, base->index, error);
     if (!has_log) {
         error_set(error, T4_E_INVALID,
                   "the history that is kept begins at revision %" PRId64
@@ -331,8 +342,8 @@ history_replay(const struct history_options *o, const struct history_moment *mom
                   moment->revision, point->revision);
     else if (r.passed && point->index == 0 && moment->time_ms > 0)
         error_set(error, T4_E_INVALID, "the database did not exist yet at that time");
-    else
-        return T4_OK;
+    else /* the present is never refused, even if a loss has shortened the log */
+        return r.passed ? refuse_forgotten(m, point->index, error) : T4_OK;
     return error_hint(error, "t4 restore list shows what is kept");
 }
 
@@ -377,5 +388,7 @@ history_window(const struct history_options *o, struct history_window *out,
 
     moment.index =
         m->archive.last_index > 0 && m->n_checkpoints > 0 ? oldest_with_log(m)->index : 1;
+    if (moment.index < m->forgetting.index)
+        moment.index = m->forgetting.index;
     return status == T4_OK ? history_find(o, &moment, &out->oldest, error) : status;
 }

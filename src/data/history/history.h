@@ -125,6 +125,11 @@ t4_status run_check_checkpoint(struct objectlog *log,
                                const struct checkpoint_object *checkpoint,
                                uint64_t after_term, const struct record_copy *source,
                                struct error *error);
+/* The same for one file. */
+t4_status run_check_file(struct objectlog *log, const struct run_index *run, size_t which,
+                         const struct record_copy *source, struct buffer *object,
+                         struct error *error);
+void run_prefetch_file(struct objectlog *log, const struct run_sst *file);
 /* Fetches and checks a run's index. */
 t4_status run_fetch(struct objectlog *log, const struct checkpoint_run *name,
                     struct run_index *run, struct error *error);

@@ -130,9 +130,10 @@ run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
 }
 
 /* The store may refuse a rebuilt file, so only a second fetch shows that it is back. */
-static t4_status
-check_file(struct objectlog *log, const struct run_index *run, size_t which,
-           const struct record_copy *source, struct buffer *object, struct error *error)
+t4_status
+run_check_file(struct objectlog *log, const struct run_index *run, size_t which,
+               const struct record_copy *source, struct buffer *object,
+               struct error *error)
 {
     t4_status status = run_fetch_file(log, run, which, false, object, error);
 
@@ -143,8 +144,8 @@ check_file(struct objectlog *log, const struct run_index *run, size_t which,
     return status;
 }
 
-static void
-prefetch_file(struct objectlog *log, const struct run_sst *file)
+void
+run_prefetch_file(struct objectlog *log, const struct run_sst *file)
 {
     char key[SST_KEY_BYTES];
 
@@ -173,9 +174,9 @@ run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *chec
         for (size_t k = 0, ahead = 1; k < run.n && status == T4_OK; k++) {
             for (; ahead < run.n && ahead <= k + FILES_AHEAD; ahead++)
                 if (run.sst[ahead].term > after_term)
-                    prefetch_file(log, &run.sst[ahead]);
+                    run_prefetch_file(log, &run.sst[ahead]);
             if (run.sst[k].term > after_term)
-                status = check_file(log, &run, k, source, &object, error);
+                status = run_check_file(log, &run, k, source, &object, error);
             task_advance(task_current(), TASK_BYTES, run.sst[k].info.object_bytes);
         }
         run_index_free(&run);

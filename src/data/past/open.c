@@ -119,6 +119,7 @@ find(struct past_view *v, const struct history_moment *moment,
      struct checkpoint_object *base, struct error *error)
 {
     struct history_options h = past_history_options(v->past, &v->database);
+    const struct manifest_object *m = objectlog_manifest(h.log);
     struct history_point point;
     t4_status status = history_base(&h, moment, base, error);
 
@@ -133,9 +134,10 @@ find(struct past_view *v, const struct history_moment *moment,
                             moment->is_checkpoint ? (int64_t)point.index : 0};
     if (status != T4_E_INVALID)
         return status;
-    if (has_log_after(objectlog_manifest(h.log), base))
+    if (has_log_after(m, base) && point.index >= m->forgetting.index)
         return error->status = moment->revision > 0 ? T4_E_FUTURE : T4_E_COMPACTED;
-    if (!find_in_next_checkpoint(v, moment->revision, base))
+    if (has_log_after(m, base) || moment->revision < m->forgetting.revision ||
+        !find_in_next_checkpoint(v, moment->revision, base))
         return error->status = T4_E_COMPACTED;
     v->moment = (t4_moment){.revision = moment->revision};
     v->stamp = (uint64_t)moment->revision;
@@ -211,7 +213,12 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
                 &v->hi);
     status = find(v, &o->moment, &base, error);
     if (status == T4_OK) {
+        int64_t forgotten = objectlog_manifest(v->database.log)->forgetting.revision;
+
         v->compacted = base.compacted > 0 ? base.compacted : 0;
+        /* Until the runs are folded, they still have the versions that were forgotten. */
+        if (o->moment.kept == NULL && v->compacted < forgotten)
+            v->compacted = forgotten;
         v->checkpoint = o->moment.kept == NULL ? base.index : 0;
         status = open_runs(v, &base, o->system, error);
     }

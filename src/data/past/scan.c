@@ -19,6 +19,7 @@ struct scanner {
     bool stopped;
     bool looks_back;
     uint64_t context_ms; /* older entries are not context */
+    uint64_t forgotten;  /* up to this index */
 };
 
 bool
@@ -65,6 +66,8 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
 
     if (!n->looks_back) /* the limit on bytes covers the same log either way */
         n->past->bytes_read += bytes.len;
+    if (index <= n->forgotten)
+        return past_check_cancelled(n->past, error);
     if (is_sound && !n->looks_back && is_after_start(n->scan, e.revision, e.time_ms) &&
         last_wanted(n->scan, e.revision) == e.revision)
         n->stopped = !n->scan->entry(n->scan, &e, &r);
@@ -97,10 +100,16 @@ list_edges(const struct manifest_object *m, size_t *intervals)
 bool
 past_scan_is_kept(const struct past_database *d, const struct past_scan *s)
 {
-    struct checkpoint_name *oldest = list_edges(objectlog_manifest(d->log), &(size_t){0});
-    bool is_kept = oldest->revision <= 1 || s->after.revision >= oldest->revision ||
-                   (uint64_t)s->after.time_ms >= oldest->time_ms ||
-                   (s->n_revisions > 0 && s->revisions[0] > oldest->revision);
+    const struct manifest_object *m = objectlog_manifest(d->log);
+    struct checkpoint_name *oldest = list_edges(m, &(size_t){0});
+    bool is_kept;
+
+    if (oldest->index < m->forgetting.index)
+        *oldest = (struct checkpoint_name){.revision = m->forgetting.revision,
+                                           .time_ms = m->forgetting.time_ms};
+    is_kept = oldest->revision <= 1 || s->after.revision >= oldest->revision ||
+              (uint64_t)s->after.time_ms >= oldest->time_ms ||
+              (s->n_revisions > 0 && s->revisions[0] > oldest->revision);
 
     mem_free(oldest);
     return is_kept;
@@ -207,7 +216,8 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
           struct error *error)
 {
     struct history_options h = past_history_options(p, d);
-    struct scanner n = {.past = p, .scan = s};
+    struct scanner n = {
+        .past = p, .scan = s, .forgotten = objectlog_manifest(d->log)->forgetting.index};
     uint64_t began = p->env->boot_ns(p->env->state);
     size_t intervals;
     struct checkpoint_name *edges = list_edges(objectlog_manifest(d->log), &intervals);
@@ -220,7 +230,7 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
         struct history_moment end;
         bool has_entries = find_end(s, edge, &end);
 
-        if (!has_entries && !wants_restore(s, &edge[1]))
+        if (edge[1].index <= n.forgotten || (!has_entries && !wants_restore(s, &edge[1])))
             continue;
         if (is_spent) {
             edge += !s->oldest_first;

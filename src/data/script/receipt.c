@@ -9,6 +9,7 @@
 
 /* Internal keys, which start with the space. */
 #define ID_PREFIX "s" RECEIPT_PREFIX "id/"
+#define ID_END "s" RECEIPT_PREFIX "id0"
 #define TIME_PREFIX "s" RECEIPT_PREFIX "time/"
 #define TIME_END "s" RECEIPT_PREFIX "time0"
 #define TOTAL_KEY "s" RECEIPT_PREFIX "total"
@@ -19,6 +20,8 @@
 
 #define RECORD_FORMAT 1
 #define SWEEP_AT_ONCE 4u /* more than one, so that a backlog shrinks */
+
+static const uint8_t no_request[SHA256_BYTES]; /* marks a blank */
 
 /* An owner's record, as it will be. */
 struct share {
@@ -84,6 +87,7 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
 {
     uint8_t key[ID_KEY_BYTES];
     struct byte_reader stored;
+    struct t4_slice request;
     enum etcd_error error;
 
     *out = (struct receipt){0};
@@ -93,8 +97,17 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
         return error;
     if (reader_u8(&stored) != RECORD_FORMAT)
         return ETCD_READ_FAILED;
-    if (!slice_equal(reader_bytes(&stored, SHA256_BYTES),
-                     slice_of(out->request, SHA256_BYTES))) {
+    request = reader_bytes(&stored, SHA256_BYTES);
+    if (slice_equal(request, slice_of(no_request, SHA256_BYTES))) {
+        buffer_clear(&w->details);
+        WORK_FAIL(
+            w, CODE_INVALID_ARGUMENT,
+            "a request with this idempotency key was carried out, but t4 forget has "
+            "removed its result");
+        w->failure->cause = CAUSE_KEY_REUSED;
+        return ETCD_FAILURE;
+    }
+    if (!slice_equal(request, slice_of(out->request, SHA256_BYTES))) {
         buffer_clear(&w->details);
         WORK_FAIL(w, CODE_INVALID_ARGUMENT,
                   "this idempotency key was used for a different %s; use a new key",
@@ -282,4 +295,62 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     buffer_free(&value);
     buffer_free(&l.shares);
     return ETCD_OK;
+}
+
+static void
+add_blank(struct receipt_blanks *b, struct t4_slice ikey, uint64_t revision)
+{
+    uint8_t *bytes = b->bytes[b->n];
+    struct buffer record = {0};
+    size_t key_bytes = ikey.len - 1;
+
+    buffer_append(&record, ikey.data + 1, key_bytes);
+    buffer_append_u8(&record, RECORD_FORMAT);
+    buffer_append(&record, no_request, SHA256_BYTES);
+    buffer_append_varint(&record, revision);
+    buffer_append_varint(&record, 0);
+    buffer_append_counted(&record, slice_str(""));
+    CHECK(b->n < RECEIPT_BLANKS_MAX && record.len <= sizeof b->bytes[0]);
+    memcpy(bytes, record.data, record.len);
+    b->record[b->n++] =
+        (struct mutation){.space = SPACE_SYSTEM,
+                          .key = {bytes, key_bytes},
+                          .value = {bytes + key_bytes, record.len - key_bytes}};
+    buffer_free(&record);
+}
+
+enum etcd_error
+receipt_blank(struct mvcc_reader *reader, int64_t revision, struct buffer *after,
+              struct receipt_blanks *out)
+{
+    struct buffer from = {0};
+    t4_status status = T4_OK;
+    struct mvcc_walk walk;
+    struct t4_slice ikey;
+    struct version v;
+
+    buffer_append_slice(&from,
+                        after->len > 0 ? buffer_slice(after) : slice_str(ID_PREFIX));
+    buffer_append_u8(&from, 0);
+    mvcc_walk_begin(&walk, reader, buffer_slice(&from), slice_str(ID_END), STAMP_NEWEST);
+    for (uint32_t seen = 0; seen < RECEIPT_BLANKS_MAX &&
+                            (status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK;
+         seen++) {
+        struct byte_reader stored = reader_of(v.value);
+        bool is_known = reader_u8(&stored) == RECORD_FORMAT && ikey.len == ID_KEY_BYTES;
+        bool is_blank = slice_equal(reader_bytes(&stored, SHA256_BYTES),
+                                    slice_of(no_request, SHA256_BYTES));
+        uint64_t written = reader_varint(&stored);
+
+        buffer_clear(after);
+        buffer_append_slice(after, ikey);
+        if (is_blank && v.stamp > out->newest_blank)
+            out->newest_blank = v.stamp;
+        if (is_known && !is_blank && written <= (uint64_t)revision)
+            add_blank(out, ikey, written);
+    }
+    out->has_more = status == T4_OK;
+    mvcc_walk_end(&walk);
+    buffer_free(&from);
+    return etcd_read_error(status);
 }

@@ -8,6 +8,8 @@
  *   "call/owner/" owner      varint bytes of that owner's pairs
  *   "call/total"             varint bytes of all pairs, varint time_ms of the last deleted
  *
+ * t4 forget leaves a *blank*: its SHA-256 is zeros, and its version and result are empty.
+ *
  * The result of a transaction is its TxnResponse, and its module version is 0.
  *
  * The owner is a hash of the account, so that shares survive a failover.  It needs
@@ -53,5 +55,20 @@ enum etcd_error receipt_find(struct script_work *w, struct mvcc_reader *reader,
 enum etcd_error receipt_store(struct script_work *w, struct mvcc_reader *reader,
                               struct receipt *r, uint64_t time_ms, uint64_t leap_ms,
                               struct buffer *mutations);
+
+#define RECEIPT_BLANKS_MAX 256u
+struct receipt_blanks {
+    struct mutation record[RECEIPT_BLANKS_MAX];
+    uint8_t bytes[RECEIPT_BLANKS_MAX][96]; /* the key and the value of each */
+    uint32_t n;
+    uint64_t newest_blank; /* the highest index among those that were blank already */
+    bool has_more;
+};
+/*
+ * Looks at the next receipts after the key *after, which it moves, and makes blanks for those up to
+ * a revision.  A retry of such a call is refused, so it still does not run twice.  Start with zeros.
+ */
+enum etcd_error receipt_blank(struct mvcc_reader *reader, int64_t revision,
+                              struct buffer *after, struct receipt_blanks *out);
 
 #endif

@@ -18,6 +18,7 @@ const struct travel_operation travel_operations[] = {
     [TRAVEL_CONTENTS] = {"Contents", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS},
     [TRAVEL_WINDOW] = {"Window", LANE_READS, .right = OPEN_TO_USERS},
     [TRAVEL_LIST] = {"List", LANE_READS, .right = OPEN_TO_MONITORS},
+    [TRAVEL_FORGOTTEN] = {"Forgotten", LANE_READS, .right = OPEN_TO_ROOT},
 
     [TRAVEL_RESTORE] = {"Restore", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "restore",
         .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_IF_REVISION},
@@ -32,6 +33,7 @@ const struct travel_operation travel_operations[] = {
     /* A promotion that has begun has retired the parent. */
     [TRAVEL_PROMOTE] = {"Promote", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .must_finish = true},
     [TRAVEL_UNFORK] = {"Unfork", LANE_CHANGES, OPEN_TO_ROOT, .writes = true},
+    [TRAVEL_FORGET] = {"Forget", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .takes = WITH_DRY_RUN},
 
     [TRAVEL_CHECKPOINT] = {"Checkpoint", LANE_UPKEEP, OPEN_TO_BACKUPS, .writes = true},
     [TRAVEL_VERIFY] = {"Verify", LANE_UPKEEP, .right = OPEN_TO_BACKUPS},

@@ -36,7 +36,9 @@ enum travel_op {
     TRAVEL_COLLECT, /* garbage */
     TRAVEL_UNDO,    /* the change that the revision `at` made */
     TRAVEL_UNMARK,
-    TRAVEL_CONTENTS, /* what fills the database, and who writes it */
+    TRAVEL_CONTENTS,  /* what fills the database, and who writes it */
+    TRAVEL_FORGET,    /* the history before `at` */
+    TRAVEL_FORGOTTEN, /* what still holds that history */
 };
 
 /* A server has a queue for each, so that none of them holds up another. */

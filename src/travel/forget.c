@@ -1,0 +1,355 @@
+/*
+ * forget.c - gives up the history before a moment, and reports what still holds it.
+ *
+ * The request ends once the manifest has it.  The leader's checkpointer and each server do the
+ * rest by themselves, and leave their reports in the store.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/memory.h"
+#include "base/units.h"
+#include "data/checkpoint/forget.h"
+#include "format/site.h"
+#include "travel/travel_int.h"
+
+#define STORE_WAIT_NS (60 * SECOND)
+#define POLL_NS (SECOND / 10)
+#define BRANCHES_MAX 100u /* that are examined one by one */
+#define REPORTS_MAX 64u
+
+/* --- what holds the past ------------------------------------------------------------ */
+
+/* `count` is the number of holders that are still at work. */
+static void
+add_holder(t4_report *r, const char *kind, const char *name, bool is_at_work,
+           const char *text)
+{
+    t4_warning *w = travel_add_warning(r);
+
+    w->danger = kind;
+    w->key = slice_str(travel_text(r, name));
+    w->text = travel_text(r, text);
+    r->warned++;
+    r->count += is_at_work;
+}
+
+static t4_status
+add_branches(struct objectlog *log, const struct forgetting *f, t4_report *r,
+             struct error *error)
+{
+    const struct registry *registry;
+    t4_status status = objectlog_read_registry(log, &registry, error);
+    uint32_t examined = 0;
+
+    for (size_t i = 0; status == T4_OK && i < registry->n; i++) {
+        const struct branch_line *line = &registry->line[i];
+        struct checkpoint_object o;
+        bool is_clean = false;
+
+        if (line->checkpoint.index >= f->compacted_by && examined++ < BRANCHES_MAX &&
+            objectlog_fetch_checkpoint(log, &line->checkpoint, &o, error) == T4_OK &&
+            forget_is_clean(log, f, &o, &is_clean, error) == T4_OK && is_clean)
+            continue;
+        if (line->state == BRANCH_KEPT)
+            add_holder(r, "origin", "", false,
+                       "this database began as a branch, and keeps the state of its "
+                       "fork; copy it with t4 restore --into, and remove it");
+        else if (line->state != BRANCH_MAKING && r->warned < TRAVEL_LIST_MAX)
+            add_holder(r, "branch", line->name, false,
+                       "remove it with t4 branch unfork, then run t4 forget again");
+    }
+    return status;
+}
+
+static t4_status
+add_other_site(const struct travel_context *c, t4_report *r, struct error *error)
+{
+    struct buffer text = {0};
+    struct site_object site = {0};
+    struct past_database root = {.store =
+                                     object_view(c->store, (struct branch_folder){0})};
+    t4_status status;
+
+    root.log = objectlog_new(&(struct objectlog_options){
+        .env = c->env, .store = root.store, .timeout_ns = c->timeout_ns});
+    status = objectlog_fetch(root.log, SITE_KEY, OBJECT_TEXT_MAX, &text, error);
+    if (status == T4_OK && site_decode(buffer_slice(&text), &site) == T4_OK &&
+        site.replaced[0] != '\0')
+        add_holder(
+            r, "old site", site.replaced, false,
+            "a promotion has replaced it; delete that store and its servers' disks");
+    buffer_free(&text);
+    travel_close(&root);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static void
+add_reported(t4_report *r, const char *kind, const char *name,
+             const struct forgotten_report *f)
+{
+    struct buffer text = {0};
+
+    if (f->problem[0] != '\0')
+        add_holder(r, kind, name, true, f->problem);
+    if (f->n_unapplied == 0)
+        return;
+    buffer_printf(&text,
+                  "%" PRIu64 " with writes that were never applied (%s); save what you "
+                  "need with t4 wal export, then add --with-unapplied",
+                  f->n_unapplied, f->unapplied);
+    buffer_append_u8(&text, '\0');
+    add_holder(r, "files", name, false, (const char *)text.data);
+    buffer_free(&text);
+}
+
+/* Those that the cluster lists, and then those that have ever reported. */
+struct known_servers {
+    struct travel_server at[REPORTS_MAX];
+    uint32_t n;
+};
+
+static t4_status
+note_reporter(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct known_servers *s = arg;
+    uint64_t id = 0;
+    bool is_known = !forgotten_key_parse(key, &id) || id == FORGOTTEN_STORE;
+
+    (void)info;
+    for (uint32_t i = 0; i < s->n; i++)
+        is_known |= s->at[i].id == id;
+    if (!is_known && s->n < REPORTS_MAX)
+        s->at[s->n++] = (struct travel_server){.id = id};
+    return T4_OK;
+}
+
+static t4_status
+add_servers(const struct travel_context *c, struct objectlog *log, t4_report *r,
+            struct error *error)
+{
+    struct known_servers *s = mem_zalloc(sizeof *s);
+    uint32_t n_listed = s->n = c->list_servers(c->arg, s->at);
+    t4_status status =
+        objectlog_walk(log, FORGOTTEN_PREFIX, NULL, note_reporter, s, error);
+
+    for (uint32_t i = 0; status == T4_OK && i < s->n; i++) {
+        const struct travel_server *server = &s->at[i];
+        struct forgotten_report f;
+
+        status = forget_read_report(log, server->id, &f, error);
+        if (status == T4_OK && (f.problem[0] == '\0' || server->is_reachable))
+            add_reported(r, "server", i < n_listed ? server->name : f.name, &f);
+        else if (status == T4_OK)
+            add_holder(r, "server", f.name, false, f.problem);
+        else if (status == T4_E_NOTFOUND && server->is_reachable)
+            add_holder(r, "server", server->name, true, "it is cleaning its disk");
+        else if (status == T4_E_NOTFOUND && i < n_listed)
+            add_holder(r, "server", server->name, false,
+                       "it is absent, and cleans its disk when it returns; if it does "
+                       "not, erase that disk");
+        if (status == T4_E_NOTFOUND)
+            status = T4_OK;
+    }
+    mem_free(s);
+    return status;
+}
+
+static t4_status
+add_store(const struct travel_context *c, struct objectlog *log, t4_report *r,
+          struct error *error)
+{
+    struct forgotten_report f;
+    t4_status status = forget_read_report(log, FORGOTTEN_STORE, &f, error);
+    const char *url = object_url(c->store);
+
+    if (status == T4_OK)
+        add_reported(r, "store", url, &f);
+    else if (status == T4_E_NOTFOUND)
+        add_holder(r, "store", url, true,
+                   objectlog_manifest(log)->forgetting.is_unlisted
+                       ? "deleting the old objects"
+                   : c->node_options->standby != NULL
+                       ? "waiting for the primary's new checkpoint"
+                       : "writing and reading a new checkpoint");
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
+open_own(const struct travel_context *c, const struct travel_request *q,
+         struct past_database *d, struct error *error)
+{
+    *d = (struct past_database){0};
+    if (c->node != NULL && c->list_servers != NULL && !travel_has_name(q->branch))
+        return travel_open(c, NULL, d, error);
+    error_set(error, T4_E_INVALID,
+              "only a running server forgets, and only for the "
+              "database that receives the request");
+    return error_hint(error, "name the server with --endpoints");
+}
+
+t4_status
+travel_forgotten(const struct travel_context *c, const struct travel_request *q,
+                 t4_report *report, struct error *error)
+{
+    struct past_database d;
+    t4_status status = open_own(c, q, &d, error);
+    struct forgetting f =
+        status == T4_OK ? objectlog_manifest(d.log)->forgetting : (struct forgetting){0};
+
+    report->at = (t4_moment){f.revision, (int64_t)f.time_ms, 0};
+    if (f.number > 0)
+        status = add_store(c, d.log, report, error);
+    if (status == T4_OK && f.is_unlisted)
+        status = add_servers(c, d.log, report, error);
+    if (status == T4_OK && f.is_unlisted)
+        status = add_branches(d.log, &f, report, error);
+    if (status == T4_OK && f.is_unlisted)
+        status = add_other_site(c, report, error);
+    travel_close(&d);
+    return status;
+}
+
+/* --- the request -------------------------------------------------------------------- */
+
+/* A moment below the window still matters, because the checkpoints may have older versions. */
+static t4_status
+find_moment(const struct travel_context *c, const struct past_database *d, t4_moment at,
+            const struct history_window *w, struct forgetting *f, struct error *error)
+{
+    struct history_options o = travel_history_options(c, d);
+    struct history_moment moment = travel_moment(at);
+    struct history_point point = w->oldest;
+    t4_status status = T4_OK;
+
+    if (at.revision > 0 && at.revision < point.revision)
+        point.revision = at.revision;
+    else if (at.time_ms == 0 || (uint64_t)at.time_ms > point.time_ms)
+        status = history_find(&o, &moment, &point, error);
+    else if (objectlog_manifest(d->log)->archive.last_index == 0)
+        status = error_set(error, T4_E_INVALID, "there is no history before that time");
+    *f = (struct forgetting){
+        .index = point.index, .revision = point.revision, .time_ms = point.time_ms};
+    return status;
+}
+
+static t4_status
+log_compaction(const struct travel_context *c, bool dry_run, struct forgetting *f,
+               struct error *error)
+{
+    struct node_forget work = {.revision = f->revision, .index = f->index};
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && !work.is_done) {
+        struct travel_write w = {.request = {.op = NODE_FORGET,
+                                             .forget = &work,
+                                             .origin = c->origin,
+                                             .dry_run = dry_run,
+                                             .admit = travel_admit_write}};
+
+        status = travel_submit(c, c->node, &w, error);
+    }
+    buffer_free(&work.after);
+    f->compacted_by = work.index;
+    return status == T4_OK && !dry_run ? travel_wait_for_store(c, error) : status;
+}
+
+static t4_status
+describe_cost(const struct travel_context *c, const struct past_database *d,
+              const struct forgetting *f, const struct history_window *w, t4_report *r,
+              struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(d->log);
+    t4_period *kept = travel_add_period(r);
+    struct forget_cut cut;
+    t4_status status = forget_find_cut(d->log, f, &cut, error);
+
+    r->before = (t4_moment){w->oldest.revision, (int64_t)w->oldest.time_ms, 0};
+    r->at = (t4_moment){f->revision, (int64_t)f->time_ms, 0};
+    kept->kind = T4_PERIOD_WINDOW;
+    kept->first = kept->last =
+        (t4_moment){w->newest.revision, (int64_t)w->newest.time_ms, 0};
+    if (cut.n_kept > 0)
+        kept->first = (t4_moment){cut.first.revision, (int64_t)cut.first.time_ms, 0};
+    r->objects = m->n_checkpoints - cut.n_kept;
+    for (uint32_t i = 0; cut.n_clean == 0 && i < m->newest.n_runs; i++)
+        r->bytes += (int64_t)m->newest.run[i].bytes;
+    if (status == T4_OK)
+        status = travel_list_marks(c, d, r, error);
+    return status == T4_OK ? add_branches(d->log, f, r, error) : status;
+}
+
+static t4_status
+store_request(const struct travel_context *c, struct objectlog *log, struct forgetting *f,
+              struct error *error)
+{
+    uint64_t now_ms = c->env->wall_ns(c->env->state) / MILLISECOND,
+             until_ns = env_now_ns(c->env) + STORE_WAIT_NS;
+    const struct forgetting *stored = &objectlog_manifest(log)->forgetting;
+    struct node_status s;
+
+    /* A repair or a re-seed resets the number, and an old report must not pass for a new one. */
+    f->number = stored->number < now_ms ? now_ms : stored->number + 1;
+    do {
+        node_forget(c->node, f);
+        travel_pause(c, POLL_NS);
+        if (objectlog_refresh_manifest(log, error) == T4_OK &&
+            stored->number == f->number)
+            return T4_OK;
+    } while (env_now_ns(c->env) < until_ns && node_leads(c->node) && !*c->cancelled);
+    node_status(c->node, &s);
+    error_set(error, T4_E_UNKNOWN, "the store may not have the request yet%s%s",
+              s.checkpoint.failing ? ": " : "",
+              s.checkpoint.failing ? s.checkpoint.why : "");
+    return error_hint(error, "run the command again");
+}
+
+static t4_status
+check_server(const struct travel_context *c, struct error *error)
+{
+    struct node_status s;
+
+    node_status(c->node, &s);
+    if (s.data_format < DATA_FORMAT_FORGETTING) {
+        error_set(error, T4_E_PRECONDITION, "forgetting needs data format %u",
+                  DATA_FORMAT_FORGETTING);
+        return error_hint(error, "upgrade all servers, then start with --data-format=%u",
+                          DATA_FORMAT_FORGETTING);
+    }
+    if (c->node_options->checkpoint.interval_ns > 0)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION, "forgetting needs checkpoints");
+    return error_hint(error, "start without --checkpoint-interval=0");
+}
+
+t4_status
+travel_forget(const struct travel_context *c, const struct travel_request *q,
+              t4_report *report, struct error *error)
+{
+    struct history_options o;
+    struct history_window window;
+    struct past_database d;
+    struct forgetting f = {0};
+    t4_status status = open_own(c, q, &d, error);
+
+    o = travel_history_options(c, &d);
+    if (status == T4_OK)
+        status = check_server(c, error);
+    if (status == T4_OK)
+        status = history_window(&o, &window, error);
+    if (status == T4_OK)
+        status = find_moment(c, &d, q->at, &window, &f, error);
+    if (status == T4_OK)
+        status = log_compaction(c, true, &f, error);
+    if (status == T4_OK)
+        status = describe_cost(c, &d, &f, &window, report, error);
+    if (status == T4_OK && !q->dry_run)
+        status = log_compaction(c, false, &f, error);
+    f.with_unapplied = q->force;
+    if (status == T4_OK && !q->dry_run)
+        status = store_request(c, d.log, &f, error);
+    travel_close(&d);
+    return status;
+}
