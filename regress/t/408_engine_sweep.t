@@ -152,6 +152,18 @@ def tenant():
         TAP.ok(has_data(client) and fleet.running(), "a tenant is swept when it wakes, and rebuilt while the server runs")
 
 
+def reader_finds_it():
+    with Fleet(NEVER) as fleet:
+        folder = fleet.data_dir + "/db/" + fleet.create("blue", no_auth=True)["id"]
+        client = Selecting(fleet.address, headers=[("t4-database", "blue")])
+        fill(client)
+        fleet.act("blue", "sleep")
+        damage_value(folder)
+        error = error_of(lambda: client.range(b"/k/2000"))
+        TAP.ok(error and error.code().name == "UNAVAILABLE" and has_data(client),
+               "a read that meets the damage may be repeated, because the tenant is rebuilt", error)
+
+
 def branch():
     with t4test.T4(OFTEN).start() as one:
         fill(Client(one.address))
@@ -238,6 +250,6 @@ def no_room_for_two():
                "without room for two engines, the old one goes once the bucket has shown the whole checkpoint", one.log_tail())
 
 
-for part in (single_server, follower, tenant, branch, library, incomplete_bucket, no_room_for_two):
+for part in (single_server, follower, tenant, reader_finds_it, branch, library, incomplete_bucket, no_room_for_two):
     part()
 TAP.done()

@@ -244,3 +244,9 @@ node_health(struct node *n, struct node_health *out)
     if (out->blames_clock)
         snprintf(out->why, sizeof out->why, "%s; %s", out->clock.why, out->clock.remedy);
 }
+
+bool
+node_has_failed(const struct node *n)
+{
+    return atomic_load(&n->core.failed);
+}

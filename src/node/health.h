@@ -25,5 +25,7 @@ struct node_health {
 };
 
 void node_health(struct node *n, struct node_health *out);
+/* True from just before node_options.fatal is called. */
+bool node_has_failed(const struct node *n);
 
 #endif

@@ -171,6 +171,14 @@ name_primary(struct service_request *r)
                              service_standby_refusal(r->service, text));
 }
 
+enum etcd_error
+service_error_for_client(const struct service *s, enum etcd_error error)
+{
+    return error == ETCD_READ_FAILED && s->options.is_guest && node_has_failed(s->node)
+               ? ETCD_STOPPED
+               : error;
+}
+
 /* The charge lasts while the transport copies the response.  It may free the request. */
 void
 service_finish(struct service_request *r)
@@ -184,6 +192,7 @@ service_finish(struct service_request *r)
     if (r->node.error == ETCD_NO_LEADER && r->caller != NULL &&
         node_is_standby(r->service->node))
         r->node.error = name_primary(r);
+    r->node.error = service_error_for_client(r->service, r->node.error);
     b->charged = 0;
     slow_log_note(r);
     traffic_end(r);

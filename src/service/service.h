@@ -94,6 +94,8 @@ const char *service_standby_refusal(const struct service *s,
                                     char text[SERVICE_STANDBY_TEXT_BYTES]);
 /* Its is_ready. */
 bool service_is_ready(const struct service *s);
+/* A hosted database that has found its engine damaged is rebuilt, so its clients should retry. */
+enum etcd_error service_error_for_client(const struct service *s, enum etcd_error error);
 /* True if requests need `encode` and `deadline_ns`: in a cluster, and on a mirror. */
 bool service_forwards(const struct service *s);
 

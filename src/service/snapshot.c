@@ -41,7 +41,7 @@ build(struct job *job)
 
     if (error == ETCD_OK)
         d->hash = sha256_stream_new();
-    d->built(d, error);
+    d->built(d, service_error_for_client(d->service, error));
 }
 
 bool

@@ -371,7 +371,7 @@ hub_end(void *arg, int error)
     struct contest *c = arg;
 
     metric_add(c->service->metrics, METRIC_REQUESTS_FAILED, 1);
-    c->client->fail(c->arg, (enum etcd_error)error);
+    c->client->fail(c->arg, service_error_for_client(c->service, (enum etcd_error)error));
 }
 
 static void

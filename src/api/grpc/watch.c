@@ -117,7 +117,8 @@ hub_end(void *arg, int error)
 {
     struct watch_call *w = arg;
 
-    stream_fail(&w->stream, (enum etcd_error)error);
+    stream_fail(&w->stream,
+                service_error_for_client(w->watch.service, (enum etcd_error)error));
 }
 
 static void

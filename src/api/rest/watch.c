@@ -104,7 +104,7 @@ on_hub_ended(void *arg, int error)
 {
     struct event_stream *s = arg;
 
-    s->hub_error = error;
+    s->hub_error = service_error_for_client(s->watch.service, (enum etcd_error)error);
     raise_signal(s, HUB_ENDED);
 }
 
