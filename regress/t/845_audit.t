@@ -112,6 +112,18 @@ def decisions():
         TAP.equal(log.stat().st_mode & 0o777, 0o600, "only the owner can read the file")
 
 
+def targets():
+    with audited() as server:
+        client, folder = Client(server.start().address), "file://" + server.directory
+        urls = {folder + "/a@b": folder + "/a@b", "none://id:hush@bucket/p": "none://***@bucket/p",
+                "none://id:hu/sh@bucket/p": "none://***@bucket/p", "none://bucket/p?sig=hush": "none://bucket/p?***"}
+        for url in urls:
+            failure(client.call, "Store/Reseed", api.ReseedRequest(step="DESCRIBE", to=url))
+        server.stop()
+        TAP.equal([line.get("store") for line in lines(server.audit, request="Reseed")], list(urls.values()),
+                  "a re-seed's line names its target, without credentials")
+
+
 def padding():
     with audited() as server:
         anybody, log = Scripts(server.start().address), server.audit
@@ -180,6 +192,7 @@ def bad_disk(stops):
 
 def main():
     decisions()
+    targets()
     padding()
     rotation()
     bad_disk(False)

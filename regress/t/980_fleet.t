@@ -180,9 +180,12 @@ def access():
     TAP.equal([FLEET.t4("database", "list", *user)[0] for user in ((), ("--user=eve:e",), ("--user=root:r",))], [1, 1, 0],
               "only the catalog's root administers")
     FLEET.t4("database", "create", "audited", "--user=root:r", "--no-auth")
+    FLEET.t4("database", "attach", "far", FLEET.store.plain_url + "-far", "--user=root:r")
     FLEET.stop()
     with open(AUDIT) as audit:
-        TAP.ok(any('"Create","name":"audited","user":"root"' in line for line in audit), "the audit log names the database")
+        text = audit.read()
+    TAP.ok('"Create","name":"audited","user":"root"' in text, "the audit log names the database")
+    TAP.ok('"Attach","name":"far","store":"%s-far"' % FLEET.store.plain_url in text, "and the store that it comes from")
 
 
 def starts():

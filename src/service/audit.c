@@ -116,6 +116,33 @@ add_text(struct buffer *out, const char *name, const char *text)
         add_bytes(out, name, slice_str(text), SHORT_BYTES);
 }
 
+/*
+ * No store accepts a URL with credentials, but we see it first.  A password may contain a slash.
+ * Any other '@' belongs to the prefix, and must not hide the bucket.
+ */
+static void
+add_store(struct buffer *out, const char *url, size_t max)
+{
+    const char *host, *at;
+    struct buffer shown = {0};
+
+    if (url == NULL || url[0] == '\0')
+        return;
+    host = strstr(url, "://");
+    host = host != NULL ? host + strlen("://") : url;
+    at = strrchr(host, '@');
+    buffer_append(&shown, url, (size_t)(host - url));
+    if (at != NULL && strcspn(host, ":@") < strcspn(host, "/")) {
+        buffer_append_text(&shown, "***");
+        host = at;
+    }
+    buffer_append(&shown, host, strcspn(host, "?"));
+    if (strchr(host, '?') != NULL)
+        buffer_append_text(&shown, "?***");
+    add_bytes(out, "store", buffer_slice(&shown), max);
+    buffer_free(&shown);
+}
+
 static void
 add_range(struct buffer *out, struct t4_slice key, struct t4_slice end, size_t max)
 {
@@ -288,6 +315,7 @@ add_subject(struct buffer *out, const struct service_request *r, size_t max)
     case SERVICE_DATABASE:
         add_text(out, "action", r->database.action);
         add_text(out, "name", r->database.name);
+        add_store(out, r->database.store, max);
         break;
     case SERVICE_REST: add_text(out, "action", r->rest.action); break;
     case SERVICE_SCRIPT: add_script(out, &n->script, max); break;

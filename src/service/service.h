@@ -193,6 +193,7 @@ struct service_usage {
 struct service_database {
     const char *action; /* the method of t4.v1.Database, such as "Create" */
     const char *name;   /* for the audit log */
+    const char *store;  /* likewise: the URL that the request names, or NULL */
     bool writes;
     const void *message; /* as protobuf-c has unpacked it */
 };

@@ -41,6 +41,9 @@ database_call(struct call *c, const ProtobufCMessage *m)
     c->request.database = (struct service_database){
         .action = action,
         .name = name_in(m),
+        .store = m->descriptor == &t4__v1__database_attach_request__descriptor
+                     ? ((const T4__V1__DatabaseAttachRequest *)m)->url
+                     : NULL,
         .writes = strcmp(action, "List") != 0 && strcmp(action, "Show") != 0 &&
                   strcmp(action, "Summary") != 0,
         .message = m};

@@ -24,6 +24,7 @@ store_reseed_call(struct call *c, const ProtobufCMessage *m)
     c->request.database = (struct service_database){
         .action = step->name,
         .name = q->name,
+        .store = q->to,
         .writes = q->step != T4__V1__RESEED_REQUEST__STEP__DESCRIBE,
         .message = m};
     call_submit(c, SERVICE_RESEED);
