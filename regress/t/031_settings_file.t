@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -36,6 +37,8 @@ def values(*arguments, **variables):
 
 
 def sources():
+    pki.write("t4.yaml", b"")
+    os.chmod(pki.path("t4.yaml"), 0o600)  # or its plugin-option gets a warning
     plain = values(SAMPLE)
     TAP.equal([plain[name] for name in ("node-id", "listen", "plugin-option", "data-dir")],
               [("1.10", "file", 3), ("127.0.0.1:1,unix:/a", "file", 5), ("lmdb.map_size=***", "file", 6),
@@ -73,6 +76,15 @@ def secrets():
                               "plugin-option: [s3.session_token=hush]\nmirror-user: a:hush\ns3-endpoint: http://a:hush@b", "-w", form))
         TAP.ok("hush" not in text and "every user can read" in text and "meant for one start" in text,
                "--check warns, and prints no secret as " + form, text)
+    lines = ("plugin-option: [s3.a=hush]", "standby-plugin-option: [s3.a=hush]", "next-plugin-option: [s3.a=hush]", "mirror-user: a:hush",
+             "s3-endpoint: http://a:hush@b", "s3-region: a")
+    for mode, expected in ((0o644, lines[:-1]), (0o640, ())):
+        os.chmod(pki.path("t4.yaml"), mode)
+        text = pki.must(check("\n".join(["object-store: s3://b/p", *lines])))
+        TAP.equal(sorted(re.findall(r"every user can read (\S+)", text)), sorted(line.partition(":")[0] for line in expected),
+                  "with mode %o, it warns of %d masked settings" % (mode, len(expected)))
+    os.chmod(pki.path("t4.yaml"), 0o644)
+    TAP.ok("every user can read plugin-option" in check("plugin-option: [absent.a=hush]").stdout, "it also warns if it refuses the settings")
 
 
 def serving():

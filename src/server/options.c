@@ -309,6 +309,7 @@ run_options_make(const struct given_settings *given, char *const *environment,
                                 .backends.for_command = given->for_command,
                                 .etcd = given->etcd};
     settings_default(&out->set);
+    options_warn_public(&r);
     st = read_given(&r, given);
     if (st == T4_OK)
         st = read_variables(&r, given->own_store);

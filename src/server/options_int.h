@@ -35,6 +35,8 @@ t4_status options_refuse(struct options_reader *r, const char *name, const char 
 
 /* options_unused.c: warns of settings that have no effect beside the others. */
 void options_warn_unused(struct options_reader *r);
+/* Warns of secrets in a file that all can read.  That matters even if the settings are refused. */
+void options_warn_public(struct options_reader *r);
 /* options_make.c: fills in the rest of *r->out. */
 t4_status options_make(struct options_reader *r);
 

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/settings/shown.h"
 #include "server/options_int.h"
 
 static bool
@@ -119,6 +120,34 @@ check_empty_variables(struct options_reader *r)
                      place->data_dir);
 }
 
+/* Whatever --check does not print may be a secret. */
+static bool
+is_masked(const struct setting *s, const char *value)
+{
+    struct buffer shown = {0};
+    bool is;
+
+    if (s->type == SETTING_LIST)
+        return true;
+    setting_show_text(s, value, &shown);
+    is = value[0] != '\0' && !slice_equal(buffer_slice(&shown), slice_str(value));
+    buffer_free(&shown);
+    return is;
+}
+
+void
+options_warn_public(struct options_reader *r)
+{
+    if (r->file == NULL || !r->file->is_public || r->out->backends.for_command)
+        return;
+    for (size_t i = 0; i < settings_count; i++)
+        if (r->file->setting[i].value != NULL &&
+            is_masked(&settings_table[i], r->file->setting[i].value))
+            options_warn(r->out,
+                         "every user can read %s in %s; run chmod o-r on that file",
+                         settings_table[i].name, r->file->path);
+}
+
 static void
 check_settings_file(struct options_reader *r)
 {
@@ -135,10 +164,6 @@ check_settings_file(struct options_reader *r)
             options_warn(r->out, "%s in %s has no effect, because a %s overrides it",
                          s->name, r->file->path,
                          r->found[i].source == FROM_FLAG ? "flag" : "variable");
-        if (s->type == SETTING_SECRET && r->file->is_public)
-            options_warn(r->out,
-                         "every user can read %s in %s; run chmod o-r on that file",
-                         s->name, r->file->path);
         if (name_matches("accept-loss discard-divergent-tail take-over-now moved",
                          s->name) &&
             value_parse_bool(value, &is_on) && is_on)
