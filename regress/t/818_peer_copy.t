@@ -119,6 +119,7 @@ def empty():
             disk.says("copy")
             c.start(wait=False)
             wait_for("a copy", Path(disk.path + ".hung").exists)
+            yield c.status() == {"state": "starting or stopping"}, "until it knows its users, /status says only that it is starting"
             for server in a, b:
                 server.kill()
                 server.start(wait=False)

@@ -101,7 +101,7 @@ node_is_clustered(const struct node *n)
 void
 node_cluster_look(struct node *n, struct node_cluster_view *out)
 {
-    *out = (struct node_cluster_view){0};
+    *out = (struct node_cluster_view){.may_serve = true};
 }
 
 const struct node_options *
@@ -134,7 +134,9 @@ node_standby_look(const struct node *n, struct standby_report *out)
 const struct service_options *
 service_limits(const struct service *s)
 {
-    return NULL;
+    static const struct service_options defaults;
+
+    return &defaults;
 }
 
 bool

@@ -299,25 +299,10 @@ page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
 }
 
 static unsigned
-page_status(struct http_server *s, struct http_request *r, struct buffer *out)
+page_starting(struct http_server *s, struct http_request *r, struct buffer *out)
 {
-    bool text = has_parameter(r, "format", "text");
-    char database[FLEET_NAME_BYTES] = "";
-
-    if (s->has_catalog) {
-        struct t4_slice name = fleet_tenant_name(r->use.database);
-
-        snprintf(database, sizeof database, "%.*s", SLICE_ARGS(name));
-    }
-    if (service_of(s, r) != NULL) {
-        struct doctor_summary found;
-
-        ask_doctor(s, r, false, &found);
-        status_render(
-            service_of(s, r), database, &found,
-            r->is_guest || s->fleet == NULL ? 0 : fleet_backup_times(s->fleet).last_ms,
-            text, out);
-    } else if (text) {
+    (void)s;
+    if (has_parameter(r, "format", "text")) {
         buffer_append_text(out, "starting or stopping\n");
     } else {
         jw_object(out, NULL);
@@ -325,6 +310,25 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
         jw_object_end(out);
         buffer_append_u8(out, '\n');
     }
+    return MHD_HTTP_OK;
+}
+
+static unsigned
+page_status(struct http_server *s, struct http_request *r, struct buffer *out)
+{
+    char database[FLEET_NAME_BYTES] = "";
+    struct doctor_summary found;
+
+    if (s->has_catalog) {
+        struct t4_slice name = fleet_tenant_name(r->use.database);
+
+        snprintf(database, sizeof database, "%.*s", SLICE_ARGS(name));
+    }
+    ask_doctor(s, r, false, &found);
+    status_render(service_of(s, r), database, &found,
+                  r->is_guest || s->fleet == NULL ? 0
+                                                  : fleet_backup_times(s->fleet).last_ms,
+                  has_parameter(r, "format", "text"), out);
     return MHD_HTTP_OK;
 }
 
@@ -359,6 +363,10 @@ static const struct page {
     {"/status", JSON, page_status, false, NEEDS_USER, HTTP_WAKES},
     {"/auth/trial", HTTP_TEXT, page_trial, false, FOR_MONITORS, HTTP_LOOKS},
 };
+
+/* It replaces a page that needs a user. */
+static const struct page starting = {
+    .type = JSON, .render = page_starting, .access = PUBLIC};
 
 static const struct page *
 page_of(const char *path)
@@ -456,6 +464,21 @@ refuse_page(struct http_request *r, unsigned status, const char *message)
     http_respond(r, status, HTTP_TEXT, &text);
 }
 
+/* [lock] --metrics-addr is open earlier than the clients' port, which waits for the same. */
+static bool
+knows_users(const struct http_server *s, struct service *service)
+{
+    struct node_cluster_view view;
+
+    if (service == NULL || service != s->service)
+        return service != NULL;
+    node_cluster_look(service_node(service), &view);
+    if (!view.may_serve)
+        return view.is_diverged; /* it has a history, and its operator needs the page */
+    return s->state != HTTP_STARTING || node_auth_is_enabled(service_node(service)) ||
+           service_limits(service)->auth.initial_users == NULL;
+}
+
 static void
 serve_page(struct http_request *r)
 {
@@ -471,6 +494,8 @@ serve_page(struct http_request *r)
         return;
     mutex_lock(&s->lock);
     service = service_of(s, r);
+    if (page != NULL && page->access == NEEDS_USER && !knows_users(s, service))
+        page = &starting;
     needs_monitor =
         page != NULL && page->access == FOR_MONITORS && is_among_tenants(s, r);
     if (needs_monitor && service == NULL && !r->is_guest) {
