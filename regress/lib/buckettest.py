@@ -192,9 +192,9 @@ class Site:
     def await_members(self) -> None:
         wait_for("the sync set", lambda: self.ask("GET", "/keys") and b"\nmembers %d\n" % len(self.servers) in self.objects.get(LOCK))
 
-    def fork(self, name: str) -> None:
+    def fork(self, name: str, *flags: str) -> None:
         """Creates a branch with a write of its own."""
-        assert self.t4("branch", "fork", name, "--endpoints=" + self.servers[0].address,
+        assert self.t4("branch", "fork", name, *flags, "--endpoints=" + self.servers[0].address,
                        *[f"--database={self.database}"] * bool(self.database)) == 0
         parent, revision = self.database, self.revision
         self.database = f"{parent}/{name}" if parent else name

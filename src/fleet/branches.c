@@ -41,6 +41,7 @@ struct known {
     struct hosted_branch branch;
     bool is_new; /* the store's list should get it */
     bool is_doubted;
+    bool was_removed;          /* a standby has kept it, so it has no chosen endpoints */
     uint64_t due_ms, pause_ms; /* of the next attempt to let it expire */
 };
 
@@ -192,12 +193,9 @@ has_chosen(const struct hosted_branch *branch)
            (branch->certificate_names != NULL && branch->certificate_names[0] != '\0');
 }
 
-/* A request or a listing may show us a branch before we learn its chosen endpoints. */
-static bool
-learn_chosen(struct branches *b, struct known *k, const struct hosted_branch *branch)
+static void
+choose(struct branches *b, struct known *k, const struct hosted_branch *branch)
 {
-    if (has_chosen(&k->branch) || !has_chosen(branch))
-        return false;
     mem_free(k->branch.listen);
     mem_free(k->branch.certificate_names);
     k->branch.listen = mem_strdup(branch->listen);
@@ -205,6 +203,15 @@ learn_chosen(struct branches *b, struct known *k, const struct hosted_branch *br
     if (find_name(b, k->branch.name) == k)
         set_endpoints(b, &k->branch);
     b->is_unsaved = true;
+}
+
+/* A request or a listing may show us a branch before we learn its chosen endpoints. */
+static bool
+learn_chosen(struct branches *b, struct known *k, const struct hosted_branch *branch)
+{
+    if (has_chosen(&k->branch) || !has_chosen(branch) || k->was_removed)
+        return false;
+    choose(b, k, branch);
     return true;
 }
 
@@ -254,6 +261,21 @@ branches_add(struct fleet *f, const struct hosted_branch *branch)
         k->is_new = true;
         mark_dirty(b);
     }
+    mutex_unlock(&b->lock);
+}
+
+/* Without authentication, a bound certificate or a chosen address was what let its clients in. */
+static void
+note_removal(struct branches *b, uint64_t id, bool was_removed)
+{
+    char none[] = "";
+    struct known *k;
+
+    mutex_lock(&b->lock);
+    if ((k = find_id(b, id)) != NULL)
+        k->was_removed = was_removed;
+    if (k != NULL && was_removed && has_chosen(&k->branch))
+        choose(b, k, &(struct hosted_branch){.listen = none, .certificate_names = none});
     mutex_unlock(&b->lock);
 }
 
@@ -497,18 +519,24 @@ read_mark(struct fleet *f, const struct branch_options *o, const char *name,
     return status;
 }
 
-/* A standby's registry drops or renames a removed branch, and leaves its lock alone. */
+/* A standby's registry marks, renames or drops a removed branch, and leaves its lock alone. */
 static t4_status
-check_standbys_name(const struct branch_options *o, const char *name, uint64_t id,
-                    enum move_state *mark, struct error *error)
+check_standbys_line(struct branches *b, const struct branch_options *o,
+                    const struct hosted_branch *branch, enum move_state *mark,
+                    struct error *error)
 {
     struct object_store *store;
     struct branch_line line;
-    t4_status status = branch_open_ready(o, name, &store, &line, NULL, error);
+    t4_status status = branch_open_ready(o, name_branch(b->fleet, branch->name), &store,
+                                         &line, NULL, error);
 
     object_close(store);
-    if (status == T4_E_NOTFOUND || (status == T4_OK && line.id != id))
+    if (status == T4_E_NOTFOUND || (status == T4_OK && line.id != branch->folder.id)) {
         *mark = MOVE_REMOVED;
+    } else if (status == T4_OK) {
+        note_removal(b, line.id, branch_was_removed(&line));
+        table_note_removal(b->fleet, branch->name, branch_was_removed(&line));
+    }
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
@@ -529,8 +557,7 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
     status = read_mark(b->fleet, &o, name_branch(b->fleet, branch->name), branch->folder,
                        family.id, &mark, error);
     if (status == T4_OK && mark == MOVE_STANDBY)
-        status = check_standbys_name(&o, name_branch(b->fleet, branch->name),
-                                     branch->folder.id, &mark, error);
+        status = check_standbys_line(b, &o, branch, &mark, error);
     family_close(b, &family);
     if (status != T4_OK) /* without a registry we forget the branch, but delete nothing */
         return status == T4_E_NOTFOUND ? T4_OK : status;
@@ -769,8 +796,8 @@ branches_sync(struct fleet *f, struct error *error)
     }
     /* New entries may expire, so the keeper has to look at them in any case. */
     has_doubts = b->is_dirty || b->sync_pause_ms != 0;
-    /* Nobody announces what a copier brings. */
-    if (!has_doubts && f->options.node.standby != NULL) {
+    /* Nobody announces what a copier brings.  One branch's failure must not hide another's removal. */
+    if (f->options.node.standby != NULL && (!has_doubts || b->sync_pause_ms != 0)) {
         has_doubts = true;
         b->sync_ms = now_ms(b) + STANDBY_SYNC_ROUNDS *
                                      f->options.node.standby->interval_ns / MILLISECOND;
@@ -1032,6 +1059,8 @@ branches_open(struct fleet_database *d, struct object_store *database,
                         .name = d->name,
                         .folder = object_folder(*out),
                         .until_ms = line.state == BRANCH_READY ? line.until_ms : 0});
+    d->instance->was_removed = branch_was_removed(&line);
+    note_removal(b, line.id, d->instance->was_removed);
     return T4_OK;
 }
 

@@ -38,6 +38,7 @@ struct instance {
     struct fleet_link *link; /* in a cluster */
     struct family_host host;
     _Atomic bool is_handing_over;
+    _Atomic bool was_removed;     /* a branch that is kept only for recovery */
     _Atomic bool parent_has_auth; /* for a branch of a fleet's database */
     bool is_stored;    /* it has stopped, and the store has all of its writes */
     bool has_new_mark; /* this opening has set it */
@@ -309,6 +310,8 @@ bool table_sleep(struct fleet_database *d, uint64_t used_ns);
 
 /* As in fleet.h, but only on this server. */
 void table_close(struct fleet *f, const char *name);
+/* Closes a branch that has opened with another instance.was_removed. */
+void table_note_removal(struct fleet *f, const char *name, bool was_removed);
 void table_begin_hold(struct fleet *f, const char *name); /* does not wait */
 bool table_is_closed(struct fleet *f, const char *name);
 

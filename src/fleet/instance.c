@@ -314,6 +314,9 @@ instance_refusal(const struct fleet_database *d)
 {
     bool is_tenant = d->fleet->catalog != NULL;
 
+    if (node_auth_is_enabled(d->instance->node) && d->instance->was_removed)
+        return "it was removed, and is kept only for recovery" HINT_MARK
+               "its parent's root can read it with t4 branch diff";
     if (node_auth_is_enabled(d->instance->node))
         return NULL;
     if (is_tenant ? !d->instance->parent_has_auth

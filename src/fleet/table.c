@@ -960,6 +960,21 @@ table_close(struct fleet *f, const char *name)
     mutex_unlock(&f->lock);
 }
 
+void
+table_note_removal(struct fleet *f, const char *name, bool was_removed)
+{
+    struct fleet_database *d;
+
+    mutex_lock(&f->lock);
+    d = find(f, name);
+    if (d != NULL && d->is_open && d->instance != NULL &&
+        d->instance->was_removed != was_removed) {
+        request_close(d);
+        advance(d);
+    }
+    mutex_unlock(&f->lock);
+}
+
 static bool
 is_closed(const struct fleet_database *d)
 {

@@ -16,6 +16,22 @@
 #define ENDPOINT_CERTIFICATES_MAX 16u
 #define ENDPOINT_LIMITS_TEXT "at most 8 addresses and 16 certificate names"
 
+/* --- branches that a standby keeps although the primary has removed them ------------- */
+
+/*
+ * Values of until_ms in a READY line.  Older releases take them for the last day of the year 9999.
+ * The first is for a branch whose children live on, and the second covers all below it too.
+ */
+#define UNTIL_REMOVED UINT64_C(253402214400000)
+#define UNTIL_ALL_REMOVED (UNTIL_REMOVED + 1)
+
+static inline bool
+branch_was_removed(const struct branch_line *line)
+{
+    return line->state == BRANCH_READY &&
+           (line->until_ms == UNTIL_REMOVED || line->until_ms == UNTIL_ALL_REMOVED);
+}
+
 /* --- what a fleet's database and its branches use of its quota ----------------------- */
 
 #define SIZES_KEY "probe/sizes"

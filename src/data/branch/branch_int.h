@@ -15,7 +15,8 @@ struct database {
     struct object_store *store;
     struct objectlog *log;
     char *name;
-    struct buffer trail; /* if it was found by its name */
+    struct buffer trail;   /* if it was found by its name */
+    bool all_were_removed; /* its line or an ancestor's has UNTIL_ALL_REMOVED */
 };
 
 /* These do not read the database's own objects. */

@@ -8,6 +8,7 @@
 
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
+#include "format/branch_limits.h"
 
 #define WORD_CHARACTERS                                                                  \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
@@ -136,6 +137,9 @@ database_child(const struct database *parent, const struct branch_line *line,
     size_t size = strlen(parent->name) + 1 + sizeof line->name;
 
     database_at(parent->options, folder, d);
+    d->all_were_removed =
+        parent->all_were_removed ||
+        (branch_was_removed(line) && line->until_ms == UNTIL_ALL_REMOVED);
     d->name = mem_alloc(size);
     if (folder.parent == 0)
         snprintf(d->name, size, "%s", line->name);
@@ -323,6 +327,10 @@ branch_open_ready(const struct branch_options *o, const char *name,
 
     if (status == T4_OK && !branch_is_ready(line))
         status = branch_missing(name, error);
+    if (status == T4_OK && d.all_were_removed) {
+        line->state = BRANCH_READY;
+        line->until_ms = UNTIL_ALL_REMOVED;
+    }
     if (status == T4_OK && trail != NULL)
         buffer_append_slice(trail, buffer_slice(&d.trail));
     *out = status == T4_OK ? object_view(d.store, object_folder(d.store)) : NULL;
@@ -459,6 +467,10 @@ report(const struct database *d, const struct branch_line *line,
         has_child_after(own, info.expires_ms))
         info.warning = "was forked by an older release, so it does not expire while it "
                        "has branches; unfork them";
+    if (d->all_were_removed || (line != NULL && branch_was_removed(line))) {
+        info.expires_ms = 0;
+        info.warning = "was removed, and is kept only for recovery";
+    }
     fn(arg, &info);
     mem_free(parent);
 }

@@ -76,6 +76,30 @@ add_removed(struct registry *next, const struct branch_line *old)
     registry_add(next, &line);
 }
 
+/*
+ * Goes by the source's newest registry, so that a removal waits neither for files nor for the log.
+ * True if a line has changed.
+ */
+static bool
+mark_removed(const struct followed *b, struct registry *next)
+{
+    bool has_changed = false;
+
+    for (size_t i = 0; b->registry.counter >= next->counter && i < next->n; i++) {
+        struct branch_line *line = &next->line[i];
+        const struct branch_line *original = registry_find(&b->registry, line->id);
+        uint64_t until_ms = original != NULL ? UNTIL_REMOVED : UNTIL_ALL_REMOVED;
+
+        if (!branch_is_ready(line) ||
+            (original != NULL && original->state != BRANCH_REMOVING))
+            continue;
+        has_changed |= line->state != BRANCH_READY || line->until_ms != until_ms;
+        line->state = BRANCH_READY;
+        line->until_ms = until_ms;
+    }
+    return has_changed;
+}
+
 /* The source's lines, without branches that are not copied yet, and with those that we keep. */
 static void
 compose_registry(const struct follower *f, const struct followed *b,
@@ -101,27 +125,42 @@ compose_registry(const struct follower *f, const struct followed *b,
         if (branch_is_ready(&target->line[i]) && follower_keeps(f, target->line[i].id) &&
             registry_find(source, target->line[i].id) == NULL)
             add_removed(next, &target->line[i]);
+    mark_removed(b, next);
+}
+
+static t4_status
+store_registry(struct follower *f, struct followed *b, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status;
+
+    registry_encode(&text, &b->stored_registry);
+    status = follower_swap(f, b->image.folder, REGISTRY_KEY, &b->registry_object,
+                           buffer_slice(&text), error);
+    b->is_surveyed = status == T4_OK;
+    buffer_free(&text);
+    return status;
+}
+
+t4_status
+follower_publish_removals(struct follower *f, struct followed *b, struct error *error)
+{
+    ASSERT(b->is_surveyed);
+    return mark_removed(b, &b->stored_registry) ? store_registry(f, b, error) : T4_OK;
 }
 
 t4_status
 follower_publish_registry(struct follower *f, struct followed *b, struct error *error)
 {
-    struct buffer text = {0};
     struct registry next;
-    t4_status status;
 
     if (!b->is_surveyed || b->ready_registry.counter == 0 ||
         b->ready_registry.counter < b->stored_registry.counter)
         return T4_OK;
     compose_registry(f, b, &next);
-    registry_encode(&text, &next);
-    status = follower_swap(f, b->image.folder, REGISTRY_KEY, &b->registry_object,
-                           buffer_slice(&text), error);
     registry_free(&b->stored_registry);
     b->stored_registry = next;
-    b->is_surveyed = status == T4_OK;
-    buffer_free(&text);
-    return status;
+    return store_registry(f, b, error);
 }
 
 /* A certificate that was bound to a branch must not reach main at this site either. */

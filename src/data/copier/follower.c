@@ -260,7 +260,9 @@ follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
             top->failure.status = follower_copy_endpoints(f, &top->failure);
         f->names_ns = began_ns + RESTING_NS;
     }
-    while ((top->failure.status == T4_OK || top->failure.status == T4_E_CORRUPT) &&
+    /* A file that main lacks must not keep a deleted user alive in a branch. */
+    while ((top->failure.status == T4_OK || top->failure.status == T4_E_CORRUPT ||
+            (top->is_trusted && top->failure.status == top->files_failure.status)) &&
            (is_exact || f->options.wake == NULL ||
             env_now_ns(env) - began_ns < BRANCHES_NS) &&
            (b = next_due(f, began_ns)) != NULL)

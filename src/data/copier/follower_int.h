@@ -38,6 +38,7 @@ struct followed {
     uint64_t listed_counter; /* of the registry whose children the follower has */
     uint64_t continued_slot; /* the source's log that begins here contains the target's */
     bool is_settled, is_listed;
+    bool is_trusted; /* its last visit found that the source continues the target */
     struct error failure, files_failure;
 };
 
@@ -93,6 +94,9 @@ t4_status follower_swap(struct follower *f, struct branch_folder folder, const c
                         struct target_object *o, struct t4_slice text,
                         struct error *error);
 t4_status follower_publish_registry(struct follower *f, struct followed *b,
+                                    struct error *error);
+/* Only marks the target's lines that b->registry shows as removed. */
+t4_status follower_publish_removals(struct follower *f, struct followed *b,
                                     struct error *error);
 t4_status follower_copy_bound_names(struct follower *f, struct error *error);
 t4_status follower_copy_endpoints(struct follower *f, struct error *error);

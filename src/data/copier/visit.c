@@ -506,6 +506,9 @@ attempt(struct visit *v)
     if (is_thorough && b->stored.counter > 0 && d->lock.move != MOVE_REMOVED &&
         (status = check_history(v)) != T4_OK)
         return status;
+    b->is_trusted = true;
+    if ((status = follower_publish_removals(v->follower, b, v->r.error)) != T4_OK)
+        return status;
     has_files = follower_want_files(v->follower, b);
     status = d->lock.move == MOVE_REMOVED ? copy_removed(v, has_files)
                                           : copy_log(v, is_thorough);
@@ -528,7 +531,7 @@ follower_visit(struct follower *f, struct followed *b, struct error *error)
                             .error = error}};
     t4_status status = T4_E_NOTFOUND;
 
-    b->is_settled = false;
+    b->is_settled = b->is_trusted = false;
     for (int i = 1; status == T4_E_NOTFOUND && i <= ATTEMPTS; i++) {
         v.r.is_last_attempt = i == ATTEMPTS;
         status = attempt(&v);
