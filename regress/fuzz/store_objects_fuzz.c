@@ -22,6 +22,7 @@
 #include "format/branch_limits.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
+#include "format/forgotten.h"
 #include "format/merges.h"
 #include "format/objects.h"
 #include "format/scrub_record.h"
@@ -125,6 +126,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct hosted_list hosted = {0};
     struct age_list ages = {0};
     struct standby_report report;
+    struct forgotten_report forgotten;
     struct scrub_record scrub;
     struct store_loss loss;
     struct merge_record merges;
@@ -178,7 +180,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     buffer_clear(&again);
     if (manifest_decode(object, &manifest) == T4_OK &&
-        (manifest.eras.n > 0 ||
+        (manifest.eras.n > 0 || manifest.forgetting.number > 0 ||
          slice_has_prefix(object,
                           slice_str("t4-manifest 3\n")))) { /* older: written as 3 */
         manifest_encode(&again, &manifest);
@@ -221,6 +223,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         scrub_record_encode(&again, &scrub);
     if (standby_report_decode(object, &report) == T4_OK)
         standby_report_encode(&again, &report);
+    if (forgotten_decode(object, &forgotten) == T4_OK)
+        forgotten_encode(&again, &forgotten);
     if (store_loss_decode(object, &loss) == T4_OK)
         store_loss_encode(&again, &loss);
     if (age_list_decode(object, &ages) == T4_OK) {
@@ -447,6 +451,10 @@ make_object(struct buffer *out)
                                            .n_runs = (uint32_t)chance(4)};
 
     some_eras(&manifest.eras);
+    manifest.forgetting = (struct forgetting){.number = chance(3),
+                                              .index = chance(99),
+                                              .revision = (int64_t)chance(99),
+                                              .is_unlisted = chance(2) > 0};
     manifest.n_checkpoints = (uint32_t)chance(4);
     if (manifest.n_checkpoints > 0) {
         manifest.newest = checkpoint;
@@ -460,7 +468,14 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(20)) {
+    switch (chance(21)) {
+    case 20:
+        forgotten_encode(out, &(struct forgotten_report){.number = chance(9),
+                                                         .name = "a",
+                                                         .n_unapplied = 1,
+                                                         .unapplied = "damaged-1"});
+        damage_lines(out);
+        break;
     case 19:
         if (manifest.eras.n > 0)
             eras_encode(out, &manifest.eras);

@@ -1,5 +1,5 @@
 /*
- * wal_drop_test.c - dropping the oldest segments of the log.
+ * wal_drop_test.c - dropping the oldest segments of the log, and trimming the last of them.
  *
  * After a crash at any operation on a simulated disk, the log must open at the flushed
  * index and continue. Segments stay while a reader needs them or the engine has not
@@ -243,6 +243,167 @@ segments_in_use_stay(void **state)
     world_free(&w);
 }
 
+/* --- trimming --- */
+
+/* One segment with five entries, the last two not synced. */
+static void
+fill_one(struct world *w)
+{
+    world_init(w, simdisk_new(1));
+    assert_int_equal(world_boot(w, 0), T4_OK);
+    assert_int_equal(world_prepare(w), T4_OK);
+    assert_int_equal(world_write(w, SIZES(300, 5000, 300)), T4_OK);
+    assert_int_equal(world_sync(w), T4_OK);
+    assert_int_equal(world_write(w, SIZES(3000, 300)), T4_OK);
+}
+
+static t4_status
+trim(struct world *w, uint64_t index)
+{
+    simdisk_phase(w->disk, "trim");
+    return wal_trim(w->wal, index, &w->error);
+}
+
+static bool
+first_file_has(struct world *w, uint64_t index)
+{
+    const struct buffer *entry = &w->entries[index - 1];
+    size_t size;
+    const uint8_t *data = simdisk_file(w->disk, WORLD_DIR "/0000000000000001.wal", &size);
+
+    return data != NULL && memmem(data, size, entry->data, entry->len) != NULL;
+}
+
+static void
+expect_entries(struct world *w, struct wal_reader *r, uint64_t from)
+{
+    struct t4_slice entry;
+    uint64_t index;
+
+    for (; from <= w->count; from++) {
+        assert_int_equal(wal_reader_next(r, UINT64_MAX, &index, &entry, &w->error),
+                         T4_OK);
+        assert_int_equal(index, from);
+        assert_true(slice_equal(entry, buffer_slice(&w->entries[index - 1])));
+    }
+    wal_reader_close(r);
+}
+
+static void
+trims_the_current_segment(void **state)
+{
+    struct wal_reader *early, *late;
+    struct world w;
+
+    (void)state;
+    fill_one(&w);
+    assert_int_equal(wal_reader_open_at(w.wal, 1, &early, &w.error), T4_OK);
+    for (uint64_t index = 2; index < 5; index += 2) {
+        assert_true(first_file_has(&w, index));
+        assert_int_equal(trim(&w, index), T4_OK);
+        assert_true(!first_file_has(&w, index) && first_file_has(&w, index + 1));
+        assert_int_equal(wal_first_index(w.wal), index + 1);
+    }
+    assert_int_equal(wal_reader_open_at(w.wal, 4, &late, &w.error), T4_E_NOTFOUND);
+    assert_int_equal(wal_reader_open(w.wal, world_revision(4) + 1, &late, &w.error),
+                     T4_OK);
+    wal_reader_close(late);
+    assert_int_equal(wal_reader_open_at(w.wal, 5, &late, &w.error), T4_OK);
+    assert_int_equal(world_write(&w, SIZES(100, 100)), T4_OK);
+    assert_int_equal(world_sync(&w), T4_OK);
+    expect_entries(&w, early, 1);
+    expect_entries(&w, late, 5);
+    assert_int_equal(trim(&w, 5), T4_E_BUSY); /* that takes a drop */
+    assert_int_equal(world_boot(&w, 4), T4_OK);
+    world_free(&w);
+}
+
+/* The start frame of the cut must be the next. */
+static void
+a_cut_delays_the_trim(void **state)
+{
+    struct world w;
+
+    (void)state;
+    fill_one(&w);
+    assert_int_equal(world_sync(&w), T4_OK);
+    assert_int_equal(wal_cut(w.wal, 4, &w.error), T4_OK);
+    assert_int_equal(trim(&w, 2), T4_E_BUSY);
+    assert_int_equal(wal_start(w.wal, w.generation, w.term, &w.error), T4_OK);
+    assert_int_equal(trim(&w, 2), T4_OK);
+    assert_false(first_file_has(&w, 5));
+    w.durable = 4;
+    assert_int_equal(world_boot(&w, 2), T4_OK);
+    assert_int_equal(w.recovered.last_index, 4);
+    world_free(&w);
+}
+
+/* Stops a trim at every operation, by a crash or else by `failure`, and uses every image. */
+static bool
+trim_survives(const char *ignored, t4_status failure, char *why)
+{
+    bool done = false;
+
+    why[0] = '\0';
+    for (uint64_t n = 1; !done && why[0] == '\0'; n++) {
+        struct world w;
+        unsigned count;
+
+        fill_one(&w);
+        simdisk_ignore(w.disk, ignored);
+        n += simdisk_operations(w.disk);
+        if (failure == T4_OK)
+            simdisk_crash_at(w.disk, n);
+        else
+            simdisk_fail_at(w.disk, n, failure);
+        n -= simdisk_operations(w.disk);
+        done = n > 40;
+        if (trim(&w, 2) == T4_OK)
+            w.durable = w.count;
+        count = simdisk_images(w.disk);
+        for (unsigned i = 0; i <= count && why[0] == '\0'; i++) {
+            struct world r;
+
+            world_clone(&r, &w,
+                        i < count ? simdisk_image(w.disk, i) : simdisk_kill(w.disk));
+            simdisk_crash_at(r.disk, 0);
+            if (w.durable == w.count && first_file_has(&r, 2))
+                snprintf(r.why, sizeof r.why, "a trimmed entry is back");
+            else if (world_boot(&r, 2) != T4_OK || world_prepare(&r) != T4_OK ||
+                     trim(&r, 2) != T4_OK || world_write(&r, SIZES(500)) != T4_OK ||
+                     world_sync(&r) != T4_OK || world_open(&r, 2) != T4_OK)
+                snprintf(r.why, sizeof r.why, "%s", "the log cannot be used");
+            snprintf(why, 1200, "%s", r.why);
+            world_free(&r);
+        }
+        world_free(&w);
+    }
+    return why[0] == '\0';
+}
+
+static void
+a_trim_survives_every_fault(void **state)
+{
+    const t4_status faults[] = {T4_OK, T4_E_NOSPACE, T4_E_IO};
+    unsigned n_syncs = 0;
+    char why[1200];
+    struct world w;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof faults / sizeof *faults; i++)
+        if (!trim_survives(NULL, faults[i], why))
+            fail_msg("%s: %s", status_text(faults[i]), why);
+    fill_one(&w);
+    assert_int_equal(trim(&w, 2), T4_OK);
+    for (size_t i = 0; i < simdisk_sites(w.disk); i++)
+        if (strncmp(simdisk_site(w.disk, i), "trim:", 5) == 0) {
+            n_syncs++;
+            assert_false(trim_survives(simdisk_site(w.disk, i), T4_OK, why));
+        }
+    assert_true(n_syncs >= 2);
+    world_free(&w);
+}
+
 static void
 note_flag(void *count, const char *name)
 {
@@ -324,6 +485,9 @@ main(void)
         cmocka_unit_test(needs_its_syncs),
         cmocka_unit_test(a_failed_deletion_stops_it),
         cmocka_unit_test(segments_in_use_stay),
+        cmocka_unit_test(trims_the_current_segment),
+        cmocka_unit_test(a_cut_delays_the_trim),
+        cmocka_unit_test(a_trim_survives_every_fault),
         cmocka_unit_test(a_dropped_segment_leaves_no_trace),
     };
 

@@ -62,7 +62,8 @@ struct core {
     struct member *member;         /* NULL unless clustered */
     /* member_confirm(), for the parts below it */
     bool (*confirm)(struct member *m, struct leadership_wait *w);
-    struct watch_hub *hub; /* NULL: nothing is served yet */
+    struct erasure *erasure; /* [const] see erasure_int.h */
+    struct watch_hub *hub;   /* NULL: nothing is served yet */
 
     /* [const] It has no state to start from, so it only copies a peer's, and then reopens. */
     bool awaits_copy;

@@ -204,6 +204,10 @@ node_health(struct node *n, struct node_health *out)
         look_at_standby(n, out);
     else
         look_at_single_server(n, out);
+    if (out->is_ready && erasure_holds_clients(&n->erasure)) {
+        out->is_ready = false;
+        explain(out, "", ERASURE_REASON);
+    }
     if (disk.is_gone) /* the built-in store fails too, but this matters more */
         explain(out, "the log was removed from the data directory: ",
                 "writes are refused; run t4 snapshot save before you stop this server");

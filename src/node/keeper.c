@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "node/erasure_int.h"
 #include "node/member_int.h"
 #include "node/request_int.h"
 #include "node/upkeep_int.h"
@@ -81,6 +82,14 @@ follow_loss(struct keeper *k, uint64_t now)
 {
     store_loss_save(k->core);
     return publication_release_held(k->publication, now) ? LOOK_NS : REST_NS;
+}
+
+static uint64_t
+follow_manifest(struct keeper *k, uint64_t now)
+{
+    (void)now;
+    erasure_read_manifest(k->core->erasure);
+    return REST_NS;
 }
 
 /* So that an idle server has followed a step by the time of its next write. */
@@ -215,7 +224,7 @@ prepare_segment(struct keeper *k, uint64_t now)
 /*
  * Deletes old log segments that recovery no longer needs, keeping keep_bytes for watches.
  * The memory engine needs the whole log at every start.  What a voter lacks stays longer, until
- * a copy of the engine would be cheaper for it.
+ * a copy of the engine would be cheaper for it.  Neither keeps what the store has given up.
  */
 static uint64_t
 drop_segments(struct keeper *k, uint64_t now)
@@ -225,17 +234,18 @@ drop_segments(struct keeper *k, uint64_t now)
     const struct node_options *o = &k->core->options;
     uint64_t unneeded = covered < flushed ? covered : flushed, everywhere = UINT64_MAX;
     bool is_low = atomic_load(&k->limits->disk_low);
-    t4_status status = T4_OK;
+    t4_status status;
     struct error error;
 
     (void)now;
-    if (o->engine_ops == NULL || covered == 0 ||
-        k->core->loss.level == LOSS_OF_RECOVERY || divergence_holds_logs(k->core, is_low))
+    if (covered == 0 || erasure_log_hold(k->core, is_low) != NULL)
         return REST_NS;
     core_save_eras(k->core, flushed);
+    status = wal_drop_below(k->core->wal, erasure_allow(k->core->erasure, unneeded), 0,
+                            &error);
     if (k->core->member != NULL && !is_low)
         everywhere = k->core->member->on_all_voters;
-    if (everywhere <= unneeded) {
+    if (status == T4_OK && everywhere <= unneeded) {
         status = wal_drop_below(k->core->wal, unneeded,
                                 o->wal.keep_bytes + limits_used(k->limits), &error);
         unneeded = everywhere - (everywhere > 0); /* the leader needs that entry's term */
@@ -355,15 +365,15 @@ static const struct chore {
     uint64_t (*look)(struct keeper *k, uint64_t now);
     enum when when;
 } chores[] = {
-    {watch_disk, ALWAYS},           {end_waits, ALWAYS},
-    {notice_writers, ALWAYS},       {watch_clock, ALWAYS},
-    {pace_filling, ALWAYS},         {compact, ALWAYS},
-    {trim_memory, ALWAYS},          {prepare_segment, WITH_LOG},
-    {drop_segments, WITH_LOG},      {look_at_space, WITH_LOG},
-    {expire_leases, LEADING},       {log_remainders, LEADING},
-    {notice_outage, ALWAYS},        {count_prefixes, LEADING},
-    {flush_checkpointed, WITH_LOG}, {follow_loss, ALWAYS},
-    {forecast_disk, WITH_LOG},
+    {watch_disk, ALWAYS},        {end_waits, ALWAYS},
+    {notice_writers, ALWAYS},    {watch_clock, ALWAYS},
+    {pace_filling, ALWAYS},      {compact, ALWAYS},
+    {follow_manifest, ALWAYS},   {trim_memory, ALWAYS},
+    {prepare_segment, WITH_LOG}, {drop_segments, WITH_LOG},
+    {look_at_space, WITH_LOG},   {expire_leases, LEADING},
+    {log_remainders, LEADING},   {notice_outage, ALWAYS},
+    {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
+    {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

@@ -18,6 +18,7 @@
 #include "data/branch/branch.h"
 #include "data/hydrate/engine_copy.h"
 #include "node/disk_int.h"
+#include "node/erasure_int.h"
 #include "node/intake_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
@@ -595,6 +596,8 @@ on_followed(void *arg, const struct leadership_acquired *a, uint64_t covered,
     bool serves = l->core->hub != NULL;
 
     l->scrubbing.end_slot = a->place.next_slot;
+    erasure_read_manifest(l->core->erasure);
+    l->core->erasure->has_served = true;
     if (!atomic_exchange(&l->core->follows, true))
         scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     role_leave(l->role);
@@ -956,6 +959,7 @@ lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
     if (status != T4_OK && !c->awaits_copy)
         return status;
     atomic_store(&l->reports, status == T4_OK);
+    erasure_read_manifest(c->erasure);
     /* It may have started from a checkpoint, and reads wait until that is published. */
     e = role_take(l->role);
     publication_stage(l->publication, e->now.index, e->accounts);

@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "base/units.h"
+#include "node/erasure_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
 
@@ -171,6 +172,11 @@ look(struct member *m, struct node_cluster_view *out)
     explain(m, &disk, out->why, sizeof out->why);
     if (!m->is_ready)
         catchup_explain(&m->catchup, out->why, sizeof out->why);
+    if (erasure_holds_clients(m->core->erasure)) {
+        if (out->is_ready)
+            snprintf(out->why, sizeof out->why, ERASURE_REASON);
+        out->is_ready = out->may_serve = false;
+    }
     divergence_show(m->core, out);
     mutex_unlock(&m->lock);
 }
@@ -439,6 +445,10 @@ tick(struct member *m, bool cannot_fetch)
         !c->o.is_halted && m->leader_covered > atomic_load(&m->publication->covered))
         atomic_store(&m->publication->covered, m->leader_covered);
     m->own.covered = atomic_load(&m->publication->covered);
+    m->own.given_up = erasure_given_up(m->core->erasure);
+    m->own.gives_up = m->own.given_up.index > 0;
+    if (atomic_exchange(&m->core->erasure->has_let_in, false))
+        m->has_changed = true;
     if (m->core->loss.level != LOSS_NONE || m->loss.level != LOSS_NONE) {
         store_loss_look(m->core, &m->loss);
         m->own.lacks_history = m->loss.level == LOSS_OF_HISTORY;
@@ -616,6 +626,8 @@ hear_leader(struct member *m, struct peer_message *p)
     if (is_newest &&
         (p->news.lost.len > 0 || (p->news.accepts && m->core->loss.level != LOSS_NONE)))
         hear_of_loss(m->core, &p->news);
+    if (is_newest && p->news.gives_up)
+        erasure_hear(m->core->erasure, &p->news.given_up);
     if (has_joined && p->news.generation != m->own.generation) {
         msg->install = true;
         msg->prev = msg->last = UINT64_MAX;

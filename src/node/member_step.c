@@ -11,6 +11,7 @@
 #include "format/entry.h"
 #include "format/epoch.h"
 #include "format/segment.h"
+#include "node/erasure_int.h"
 #include "node/member_int.h"
 
 #define FLIGHT_BYTES (4u << 20) /* unacknowledged per peer, plus one entry of any size */
@@ -501,6 +502,8 @@ member_update_view(struct member *m)
     }
     is_ready = m->has_caught_up && ((follows && !m->is_stalled) || leads);
     m->may_serve |= is_ready;
+    if (is_ready && !m->is_ready)
+        m->core->erasure->has_served = true;
     if (leader != 0 && m->counted_term != c->term) {
         m->counted_term = c->term;
         metric_add(&m->core->metrics, METRIC_LEADER_CHANGES, 1);

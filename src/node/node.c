@@ -76,6 +76,11 @@ connect(struct node *n)
                                 .checkpoint_users = &n->lead.checkpoint_users,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns,
                                 .must_count = &n->evaluation.prefixes.is_unsettled};
+    n->erasure = (struct erasure){.core = core,
+                                  .filling = &n->filling,
+                                  .limits = &n->limits,
+                                  .publication = &n->publication,
+                                  .intake = &n->intake};
     n->replacement = (struct replacement){
         .sync = &n->sync, .engine_thread = &n->engine_thread, .keeper = &n->keeper};
     n->lead = (struct lead){.core = core,
@@ -117,6 +122,7 @@ assemble(const struct node_options *o)
     intake_init(&n->intake);
     sync_init(&n->sync);
     keeper_init(&n->keeper);
+    erasure_init(&n->erasure);
     mutex_init(&n->keys.lock);
     mutex_init(&n->replacement.lock);
     mutex_init(&n->restoring.lock);
@@ -138,6 +144,7 @@ release(struct node *n)
     lead_close(&n->lead);
     member_free(n->core.member);
     checking_free(&n->checking);
+    erasure_free(&n->erasure);
     filling_free(&n->filling); /* it writes to mvcc */
     whole_state_close(&n->whole_state);
     core_free(&n->core);
@@ -258,6 +265,7 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     if (status != T4_OK)
         return status;
     whole_state_open(&n->whole_state);
+    erasure_load(&n->erasure);
     /*
      * Log segments carry the ids, so settle them first. A new directory adopts the
      * store's.
@@ -328,6 +336,7 @@ serve(struct node *n)
     start_hub(n);
     sync_start(&n->sync);
     engine_thread_start(&n->engine_thread);
+    erasure_start(&n->erasure);
     keeper_start(&n->keeper);
     /* Last, because it wakes the hub and the engine thread. */
     filling_start(&n->filling);
@@ -386,6 +395,7 @@ node_stop(struct node *n)
     restore_stop(n);
     scrubbing_stop(&n->lead.scrubbing);
     self_test_stop(&n->self_test);
+    erasure_stop(&n->erasure);
     if (n->core.member != NULL)
         member_stop(n->core.member);
     if (n->core.options.standby !=

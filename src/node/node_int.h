@@ -12,6 +12,7 @@
 #define NODE_NODE_INT_H
 
 #include "node/checking_int.h"
+#include "node/erasure_int.h"
 #include "node/lead_int.h"
 #include "node/replace_int.h"
 #include "node/restore.h"
@@ -56,6 +57,7 @@ struct node {
     /* upkeep */
     struct engine_thread engine_thread;
     struct keeper keeper;
+    struct erasure erasure;
     struct lead lead;
     struct replacement replacement;
     struct restoring restoring;

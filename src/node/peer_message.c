@@ -23,7 +23,8 @@
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
  * of the flags `lacks_...`, a counted text follows, with `yields` a revision, and with `paces` a
  * rate.  t4 0.4.0 ignores all three.  From DATA_FORMAT_ERAS on, the tag of the eras and their
- * counted list come next, and after a list the applied index.  An allowance is last, unless it is 0.
+ * counted list come next, and after a list the applied index.  An allowance follows, unless it is 0
+ * and last.  With `gives_up`, which t4 0.5.0 ignores, what the store has given up is last.
  */
 static const size_t flags[] = {
     AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
@@ -34,7 +35,8 @@ static const size_t flags[] = {
     AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
     AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
     AT(news.paces),         AT(msg.is_slow),         AT(msg.lacks_keys),
-    AT(msg.has_store),      AT(msg.can_pledge),      AT(msg.blames_leader)};
+    AT(msg.has_store),      AT(msg.can_pledge),      AT(msg.blames_leader),
+    AT(news.gives_up)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -58,6 +60,35 @@ static size_t
 count_numbers(const struct cluster_msg *msg)
 {
     return COUNT(numbers) - (msg->compares ? 0 : 2);
+}
+
+static void
+append_given_up(struct buffer *out, const struct given_up *g)
+{
+    buffer_append_varint(out, g->index);
+    buffer_append_varint(out, g->request.number);
+    if (g->request.number == 0)
+        return;
+    buffer_append_varint(out, g->request.index);
+    buffer_append_varint(out, g->request.time_ms);
+    buffer_append_varint(out, (uint64_t)g->request.revision);
+    buffer_append_varint(out, g->request.compacted_by);
+    buffer_append_varint(out, g->request.with_unapplied);
+}
+
+static void
+read_given_up(struct byte_reader *r, struct given_up *g)
+{
+    g->index = reader_varint(r);
+    g->request.number = reader_varint(r);
+    if (g->request.number == 0)
+        return;
+    g->request.index = reader_varint(r);
+    g->request.time_ms = reader_varint(r);
+    g->request.revision = (int64_t)reader_varint(r);
+    g->request.compacted_by = reader_varint(r);
+    g->request.with_unapplied = reader_varint(r) != 0;
+    g->request.is_unlisted = true;
 }
 
 void
@@ -93,8 +124,10 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
         if (news->eras.len > 0)
             buffer_append_varint(out, news->applied);
     }
-    if (msg->allowance != 0)
+    if (msg->allowance != 0 || news->gives_up)
         buffer_append_varint(out, msg->allowance);
+    if (news->gives_up)
+        append_given_up(out, &news->given_up);
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -163,6 +196,8 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
     }
     if (reader_left(&r) > 0)
         out->msg.allowance = reader_varint(&r);
+    if (out->news.gives_up)
+        read_given_up(&r, &out->news.given_up);
     if (r.bad || out->msg.inc == 0 || out->news.stored_revision > INT64_MAX ||
         out->msg.prev > INDEX_MAX)
         return T4_E_CORRUPT;

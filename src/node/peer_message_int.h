@@ -13,6 +13,12 @@
 #include "format/objects.h"
 #include "log/replication/replication.h"
 
+/* What the manifest says the store has given up. */
+struct given_up {
+    uint64_t index;            /* the log up to here */
+    struct forgetting request; /* zeros unless it `is_unlisted` */
+};
+
 /* What a server tells its peers besides the protocol. */
 struct peer_news {
     uint64_t generation;
@@ -24,6 +30,8 @@ struct peer_news {
     uint64_t watch_rate;
     uint64_t covered;         /* a checkpoint holds the log up to here */
     struct chain_floor place; /* the end of the chain */
+    bool gives_up;            /* the next member counts */
+    struct given_up given_up;
     /* What the store has lost. The text belongs to the sender, or to the message. */
     bool lacks_history, lacks_recovery;
     struct t4_slice lost;

@@ -231,8 +231,8 @@ begin_segment(struct wal *w, struct segment *s, const struct frame *start)
     s->last_index = start->first_index - 1;
 }
 
-t4_status
-wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error)
+static t4_status
+start_log(struct wal *w, uint64_t generation, uint64_t term, struct error *error)
 {
     uint64_t last = atomic_load(&w->written), offset = SEGMENT_HEADER_BYTES;
     bool gap = w->flushed > last, begins = gap || !w->continues;
@@ -241,7 +241,6 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     struct frame start;
     t4_status status;
 
-    ONE_THREAD(&w->sync_thread);
     CHECK(w->damaged == SIZE_MAX); /* I3: wal_save_tail() comes first */
     status = wal_check_alive(w, error);
     if (status == T4_OK && !w->started) /* later, wal_prepare() may be creating a file */
@@ -307,6 +306,13 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     return progress_start(w, error);
 }
 
+t4_status
+wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error)
+{
+    WRITER(w);
+    return start_log(w, generation, term, error);
+}
+
 void
 wal_close(struct wal *w)
 {
@@ -321,6 +327,8 @@ wal_close(struct wal *w)
     buffer_free(&w->scratch);
     mutex_destroy(&w->lock);
     mutex_destroy(&w->create_lock);
+    mutex_destroy(&w->open_lock);
+    mutex_destroy(&w->write_lock);
     mem_free((char *)w->options.dir);
     mem_free(w);
 }
@@ -620,19 +628,20 @@ note_group_size(struct wal *w, const struct wal_group *g)
 t4_status
 wal_write(struct wal *w, struct wal_group *g, struct error *error)
 {
-    int64_t revision = w->last_revision;
+    int64_t revision;
     struct error local;
     uint64_t begin;
     bool roll;
     t4_status status;
 
-    ONE_THREAD(&w->sync_thread);
+    WRITER(w);
     if (error == NULL)
         error = &local;
     status = wal_check_alive(w, error);
     if (status != T4_OK || g->last_index == 0)
         return status;
     CHECK(w->started);
+    revision = w->last_revision;
     begin = w->options.metrics != NULL ? w->env->boot_ns(w->env->state) : 0;
     roll = atomic_exchange(&w->roll, false);
     /*
@@ -702,15 +711,14 @@ datasync(struct wal *w, struct segment *s, struct error *error)
     return T4_OK;
 }
 
-t4_status
-wal_sync(struct wal *w, uint64_t *synced, struct error *error)
+static t4_status
+sync_log(struct wal *w, uint64_t *synced, struct error *error)
 {
     uint64_t written = atomic_load(&w->written);
     size_t position = w->active;
     struct segment *active;
     t4_status status;
 
-    ONE_THREAD(&w->sync_thread);
     status = wal_check_alive(w, error);
     if (status != T4_OK)
         return status;
@@ -739,14 +747,45 @@ wal_sync(struct wal *w, uint64_t *synced, struct error *error)
 }
 
 t4_status
+wal_sync(struct wal *w, uint64_t *synced, struct error *error)
+{
+    WRITER(w);
+    return sync_log(w, synced, error);
+}
+
+t4_status
+segment_finish(struct wal *w, size_t position, struct error *error)
+{
+    size_t recorded = w->recorded_segment;
+    t4_status status;
+
+    ASSERT(mutex_is_held(&w->write_lock));
+    /* After a cut or a skip, the owner's start frame must come next. */
+    if (!w->started || !w->continues || w->flushed > atomic_load(&w->written))
+        return T4_E_BUSY;
+    status = sync_log(w, NULL, error);
+    if (status != T4_OK || position != w->active)
+        return status;
+    if (atomic_load(&w->wants)) /* writes would wait while we create the next one */
+        return T4_E_BUSY;
+    w->continues = false;
+    status = start_log(w, w->generation, w->term, error);
+    w->continues = true;
+    w->recorded_segment = recorded; /* see progress_after_sync() */
+    if (status != T4_OK)            /* a part of the start frame may be there */
+        wal_roll(w);
+    return status;
+}
+
+t4_status
 wal_mark(struct wal *w, struct error *error)
 {
     struct segment *s;
     t4_status status;
 
-    ONE_THREAD(&w->sync_thread);
+    WRITER(w);
     /* The mark's synced_through may only cover entries that are durable now. */
-    status = wal_sync(w, NULL, error);
+    status = sync_log(w, NULL, error);
     if (status != T4_OK || w->marked)
         return status;
     mutex_lock(&w->lock);
@@ -788,7 +827,7 @@ wal_zero_ahead(struct wal *w, struct error *error)
     uint64_t at;
     t4_status status;
 
-    ONE_THREAD(&w->sync_thread);
+    WRITER(w);
     status = wal_check_alive(w, error);
     if (status != T4_OK || !atomic_exchange(&w->wants_zeros, false) || !w->continues)
         return status;

@@ -196,9 +196,9 @@ open_in(struct wal_reader *r, struct segment *s, const struct point *at,
     return T4_OK;
 }
 
-t4_status
-wal_reader_open(struct wal *w, int64_t revision, struct wal_reader **out,
-                struct error *error)
+static t4_status
+open_at_revision(struct wal *w, int64_t revision, struct wal_reader **out,
+                 struct error *error)
 {
     struct wal_reader *r = mem_zalloc(sizeof *r);
     struct segment *s = NULL;
@@ -242,9 +242,8 @@ wal_reader_open(struct wal *w, int64_t revision, struct wal_reader **out,
     return open_in(r, s, &at, out, error);
 }
 
-t4_status
-wal_reader_open_at(struct wal *w, uint64_t index, struct wal_reader **out,
-                   struct error *error)
+static t4_status
+open_at_index(struct wal *w, uint64_t index, struct wal_reader **out, struct error *error)
 {
     struct wal_reader *r = mem_zalloc(sizeof *r);
     struct segment *s = NULL;
@@ -274,6 +273,39 @@ wal_reader_open_at(struct wal *w, uint64_t index, struct wal_reader **out,
     return open_in(r, s, &at, out, error);
 }
 
+/* Until the reader has opened the file, wal_trim() must not put another under its name. */
+static void
+begin_opening(struct wal *w)
+{
+    mutex_lock(&w->open_lock);
+    w->opening++;
+    mutex_unlock(&w->open_lock);
+}
+
+t4_status
+wal_reader_open(struct wal *w, int64_t revision, struct wal_reader **out,
+                struct error *error)
+{
+    t4_status status;
+
+    begin_opening(w);
+    status = open_at_revision(w, revision, out, error);
+    w->opening--;
+    return status;
+}
+
+t4_status
+wal_reader_open_at(struct wal *w, uint64_t index, struct wal_reader **out,
+                   struct error *error)
+{
+    t4_status status;
+
+    begin_opening(w);
+    status = open_at_index(w, index, out, error);
+    w->opening--;
+    return status;
+}
+
 /*
  * Finds out how far the segment can be read by now, or moves on to the segment of
  * next_index.
@@ -294,10 +326,10 @@ advance(struct wal_reader *r, struct error *error)
         if (s->live && s->last_index >= r->next_index)
             break;
     }
-    missing = i == w->count || s->first_index > r->next_index;
-    if (i == r->position) {
+    missing = i == w->count || (i != r->position && s->first_index > r->next_index);
+    if (i == r->position) { /* wal_trim() may have replaced the file that we read */
         r->last_index = s->last_index;
-        r->cursor.end = s->end;
+        r->cursor.end = r->cursor.segment->end;
     }
     mutex_unlock(&w->lock);
     if (missing)

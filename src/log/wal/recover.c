@@ -562,6 +562,7 @@ wal_cut(struct wal *w, uint64_t index, struct error *error)
     int64_t revision = -1;
     t4_status status = T4_OK;
 
+    WRITER(w);
     if (index >= atomic_load(&w->written))
         return T4_OK;
     if (wal_has(w, index))
@@ -597,6 +598,7 @@ wal_cut(struct wal *w, uint64_t index, struct error *error)
 void
 wal_skip(struct wal *w, uint64_t index)
 {
+    WRITER(w);
     if (index > w->flushed)
         w->flushed = index;
 }
@@ -663,6 +665,8 @@ wal_open(const struct wal_options *options, uint64_t flushed, wal_replay_fn *rep
     w->active = w->damaged = SIZE_MAX;
     mutex_init(&w->lock);
     mutex_init(&w->create_lock);
+    mutex_init(&w->open_lock);
+    mutex_init(&w->write_lock);
 
     status = recover(w, replay, arg, recovered, error);
     if (status != T4_OK) {

@@ -122,12 +122,13 @@ points_add(struct points *p, uint64_t offset, uint64_t index, int64_t revision)
 void
 segment_free(struct wal *w, struct segment *s)
 {
-    if (s == NULL)
-        return;
-    if (s->file != NULL)
-        w->env->close(w->env->state, s->file);
-    mem_free(s->points.at);
-    mem_free(s);
+    for (struct segment *next; s != NULL; s = next) {
+        next = s->replaced;
+        if (s->file != NULL)
+            w->env->close(w->env->state, s->file);
+        mem_free(s->points.at);
+        mem_free(s);
+    }
 }
 
 static t4_status
@@ -235,10 +236,10 @@ segment_open(struct wal *w, struct segment *s, struct error *error)
     return w->env->open(w->env->state, path, 0, &s->file, error);
 }
 
-static t4_status
-fill_segment(struct wal *w, struct env_file *file, const struct segment *s,
-             struct error *error)
+t4_status
+segment_fill(struct wal *w, const struct segment *s, struct error *error)
 {
+    struct env_file *file = s->file;
     struct segment_header h = {w->options.cluster_id, w->options.lineage, s->number,
                                s->salt, s->bytes};
     uint8_t *block;
@@ -283,7 +284,7 @@ segment_create(struct wal *w, uint64_t number, uint64_t bytes, struct segment **
                            ENV_CREATE | ENV_EXCLUSIVE | ENV_IN_PLACE, &s->file, error);
     if (status != T4_OK)
         goto fail_segment;
-    status = fill_segment(w, s->file, s, error);
+    status = segment_fill(w, s, error);
     if (status == T4_OK)
         status = env->rename(env->state, temporary, path, error);
     if (status != T4_OK)

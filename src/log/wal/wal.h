@@ -293,6 +293,15 @@ t4_status wal_drop_below(struct wal *w, uint64_t index, uint64_t keep_bytes,
                          struct error *error);
 
 /*
+ * Completes wal_drop_below() for the same `index`, which must be below the newest committed
+ * entry: it replaces the oldest segment with a copy of its later entries.  Open readers go on.
+ * OK: no file has an entry up to `index`.  BUSY: a whole segment must be dropped first, or the
+ * log is changing; try again.  After NOSPACE or a read error the log is as before.  Any thread,
+ * but only one at a time.
+ */
+t4_status wal_trim(struct wal *w, uint64_t index, struct error *error);
+
+/*
  * Opens a reader at the first entry with a revision >= `revision`.  From there on, it
  * also returns entries that do not change the revision.  NOTFOUND: the log begins above
  * it, or has a gap above it (a start at flushed + 1).

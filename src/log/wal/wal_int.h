@@ -9,11 +9,12 @@
  * reader.c   reading entries back, by revision
  * inspect.c  wal_inspect(): shows the files to people, whatever their state
  * drop.c     deletes the oldest segments
+ * trim.c     replaces the oldest segment with a copy of its end
  * damage.c   tells damage from a torn tail; saves a damaged log
  * progress.c a second record of where the log ends
  * repair.c   builds a new log from what is left of a damaged one
  *
- * Lock order: create_lock before lock.  No I/O is done with `lock` held.
+ * Lock order: write_lock, create_lock or open_lock, lock.  No I/O is done with `lock` held.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -128,6 +129,7 @@ struct segment {
     struct points points; /* [lock] */
     /* Open while somebody may write to it [sync thread; if spare: create_lock]. */
     struct env_file *file;
+    struct segment *replaced; /* by wal_trim(); readers may still be in that file */
 };
 
 /* The part of a group that goes to one segment. */
@@ -146,6 +148,9 @@ struct wal {
     struct env *env;            /* [const] */
     bool any_identity;          /* [const] accept segments of any cluster (inspect.c) */
 
+    struct mutex write_lock;  /* see WRITER() */
+    struct mutex open_lock;   /* held while a segment that has entries is replaced */
+    _Atomic uint32_t opening; /* readers that are being opened [open_lock to add one] */
     struct mutex create_lock; /* held while a segment or the reserve file is created */
     struct mutex lock;        /* leaf */
 
@@ -169,7 +174,7 @@ struct wal {
     _Atomic uint64_t volume;
     _Atomic uint64_t covered; /* the volume that the reserve file is large enough for */
 
-    /* [sync thread] */
+    /* [write_lock] */
     struct one_thread sync_thread;
     bool started;     /* wal_start() has succeeded */
     bool continues;   /* recovery: the last started segment can be continued */
@@ -193,6 +198,18 @@ struct wal {
     size_t
         recorded_segment; /* a start would notice the loss of all frames up to this one */
 };
+
+static inline void
+writer_leave(struct wal **w)
+{
+    mutex_unlock(&(*w)->write_lock);
+}
+
+/* Makes a function the sync thread until it returns.  Only wal_trim() competes for the lock. */
+#define WRITER(w)                                                                        \
+    ONE_THREAD(&(w)->sync_thread);                                                       \
+    struct wal *writer __attribute__((cleanup(writer_leave), unused)) =                  \
+        (mutex_lock(&(w)->write_lock), (w))
 
 /* segment.c */
 #define PATH_BYTES 4096
@@ -224,6 +241,8 @@ t4_status segment_load(struct wal *w, uint64_t number, struct segment **out,
 t4_status segment_create(struct wal *w, uint64_t number, uint64_t bytes,
                          struct segment **out, struct error *error);
 t4_status segment_open(struct wal *w, struct segment *s, struct error *error);
+/* Gives s->file its size and its header, and syncs it. */
+t4_status segment_fill(struct wal *w, const struct segment *s, struct error *error);
 
 /* Reads the frames of one segment in order, a chunk at a time. */
 struct cursor {
@@ -301,6 +320,8 @@ struct wal_reader {
 /* Marks the log dead; returns IO. */
 t4_status wal_dead(struct wal *w, struct error *error);
 t4_status wal_check_alive(struct wal *w, struct error *error);
+/* [write_lock] Syncs, and leaves that segment if it is the current one.  BUSY: not now. */
+t4_status segment_finish(struct wal *w, size_t position, struct error *error);
 
 /* space.c */
 #define RESERVE_NAME "reserve"

@@ -1,0 +1,22 @@
+/*
+ * erasure.h - what others need to know of the removal of old history from this disk.
+ *
+ * Any thread may call these.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef NODE_ERASURE_H
+#define NODE_ERASURE_H
+
+#include "format/objects.h"
+#include "node/node.h"
+
+/* True while it refuses clients, because it was off during a `t4 forget`. */
+bool node_erases_first(const struct node *n);
+/* True while it removes what the store has given up, and nothing keeps it from finishing. */
+bool node_is_erasing(struct node *n);
+/* True if a node would find something to remove in this closed directory. */
+bool node_directory_has_given_up(struct env *env, const char *dir,
+                                 const struct manifest_object *m);
+
+#endif
