@@ -20,6 +20,7 @@
 #include "base/usage/usage.h"
 #include "format/wire/fields.h"
 #include "node/cluster.h"
+#include "node/erasure.h"
 #include "node/standby.h"
 #include "service/operation_int.h"
 #include "service/service_int.h"
@@ -681,6 +682,9 @@ submit(struct service *s, struct service_request *r)
     if (error == ETCD_OK && node_is_diverged(s->node) && !operation_is(r, OP_IF_DIVERGED))
         error =
             r->is_forwarded ? ETCD_NO_LEADER : ETCD_DIVERGED; /* the follower retries */
+    if (error == ETCD_OK && r->caller != NULL && node_erases_first(s->node) &&
+        !operation_is(r, OP_IF_DIVERGED))
+        error = ETCD_NO_LEADER;
     if (error == ETCD_OK && node_has_stopped(s->node) && !describes_server(r->op))
         error = r->is_forwarded ? ETCD_NO_LEADER : ETCD_STOPPED;
     r->service = s;
