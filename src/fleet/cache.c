@@ -17,6 +17,7 @@
 #include "data/sort/sort.h"
 #include "fleet/branches_int.h"
 #include "fleet/fleet_int.h"
+#include "node/erasure.h"
 
 #define NOTE CLOSED_SUFFIX
 #define OPEN_NOTE ".open"
@@ -179,6 +180,32 @@ read_note(struct fleet *f, uint64_t id, const char *suffix, char name[FLEET_NAME
     memcpy(name, text + ID_DIGITS + 1, FLEET_NAME_BYTES);
     name[text[ID_DIGITS] == ' ' ? strcspn(name, "\n") : 0] = '\0';
     return strtoull(text, NULL, 16);
+}
+
+void
+cache_list(struct fleet *f, struct buffer *ids)
+{
+    size_t n;
+    struct cached *all = list_cached(f, NOTE, &n);
+
+    for (size_t i = 0; i < n; i++)
+        buffer_append(ids, &all[i].id, sizeof all[i].id);
+    mem_free(all);
+}
+
+bool
+cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES])
+{
+    read_note(f, id, NOTE, name);
+    return name[0] != '\0';
+}
+
+bool
+cache_has_given_up(struct fleet *f, uint64_t id, const struct manifest_object *m)
+{
+    char path[PATH_BYTES];
+
+    return node_directory_has_given_up(f->env, path_of(f, id, "", path), m);
 }
 
 /*

@@ -10,6 +10,7 @@
 #include "fleet/cluster_int.h"
 #include "format/objects.h"
 #include "node/cluster.h"
+#include "node/erasure.h"
 #include "service/member_health.h"
 
 #define DISMISS_NS (5 * SECOND)
@@ -132,7 +133,8 @@ leave_early(struct fleet_link *l)
 void
 link_on_sleep(struct fleet_link *l, uint64_t leader)
 {
-    if (node_is_diverged(l->instance->node) || !table_sleep(l->database, l->told_ns))
+    if (node_is_diverged(l->instance->node) || node_is_erasing(l->instance->node) ||
+        !table_sleep(l->database, l->told_ns))
         link_say(l, leader, SAY_BUSY);
     else
         leave_early(l);

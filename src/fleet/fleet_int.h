@@ -275,6 +275,12 @@ void cache_close(const struct instance *i);
 /* True if only marked databases may open. */
 bool cache_is_full(const struct fleet *f);
 bool cache_has(struct fleet *f, uint64_t id);
+/* Appends the id of each sleeper's directory, as a uint64_t. */
+void cache_list(struct fleet *f, struct buffer *ids);
+/* False if that directory is open or gone. */
+bool cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES]);
+/* As node_directory_has_given_up(). */
+bool cache_has_given_up(struct fleet *f, uint64_t id, const struct manifest_object *m);
 /* True if that database has a directory here, and did not close with its writes stored. */
 bool cache_is_unfinished(struct fleet *f, uint64_t id);
 /* Notes a branch's trail in its directory, which must exist. */

@@ -14,6 +14,7 @@
 #include "fleet/fleet_int.h"
 #include "fleet/network.h"
 #include "node/cluster.h"
+#include "node/erasure.h"
 #include "node/settle.h"
 #include "plugin/formats/formats.h"
 #include "service/host.h"
@@ -368,7 +369,8 @@ instance_prepare_sleep(struct fleet_database *d)
     if (node_has_running_lease(n) || !is_stored(n))
         return false;
     node_settle(n, CHECKPOINT_WAIT_NS);
-    return !node_has_running_lease(n) && is_stored(n) && !awaits_repair(n);
+    return !node_has_running_lease(n) && is_stored(n) && !awaits_repair(n) &&
+           !node_is_erasing(n);
 }
 
 bool

@@ -3,6 +3,7 @@
  *
  * The leader of the server's own database visits all sleepers in rounds.  It tells the other
  * servers of a loss, and each then checks that database itself until the loss has ended.
+ * Each server also compares its own sleepers' directories with what their stores have given up.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -28,6 +29,8 @@
 #define FAILURES_MAX 3u /* in a row; it is visited again after RETRY_NS or more */
 #define RETRY_NS (10 * MINUTE)
 #define DUTY_NS (30 * SECOND)
+#define FIRST_SWEEP_NS (5 * SECOND) /* after a start; the server may have missed a wake */
+#define SWEEP_STEP_NS (20 * MILLISECOND)
 #define SUSPECTS_MAX 1000u
 
 struct suspect {
@@ -64,6 +67,8 @@ struct sleepers {
     struct object_store *store;        /* a view for `duty`, from start to stop */
     struct scrub_duty duty;            /* [thread] */
     uint64_t duty_ns;                  /* [thread] when to note it again */
+    struct buffer unswept;             /* [thread] ids of directories, see sweep() */
+    uint64_t sweep_ns, next_sweep_ns;  /* [thread] the next step; the next beginning */
 
     struct mutex lock;          /* a leaf */
     struct suspect *suspect;    /* [lock] */
@@ -716,6 +721,53 @@ note_duty(struct sleepers *s, uint64_t now)
     return s->duty_ns = now + duty_period(s);
 }
 
+/* Wakes the database if its directory has history that its store has given up. */
+static t4_status
+sweep_directory(struct sleepers *s, uint64_t id, bool *wakes)
+{
+    struct manifest_object *m = mem_alloc(sizeof *m);
+    struct buffer text = {0};
+    struct visit v = {0};
+    t4_status status = cache_name(s->fleet, id, v.name) ? arrive(s, &v) : T4_E_NOTFOUND;
+
+    if (status == T4_OK)
+        status =
+            v.id == id && !v.is_removed ? get(&v, MANIFEST_KEY, &text) : T4_E_NOTFOUND;
+    *wakes = status == T4_OK && manifest_decode(buffer_slice(&text), m) == T4_OK &&
+             cache_has_given_up(s->fleet, id, m);
+    if (*wakes)
+        table_wake(s->fleet, v.name);
+    leave(s, &v);
+    buffer_free(&text);
+    mem_free(m);
+    return status;
+}
+
+/* Only an open node removes such history.  Returns when to call it again. */
+static uint64_t
+sweep(struct sleepers *s, uint64_t now)
+{
+    uint64_t id;
+    t4_status status;
+    bool wakes;
+
+    if (s->fleet->options.node.engine_ops == NULL) /* the log must stay */
+        return UINT64_MAX;
+    if (s->unswept.len == 0 && now >= s->next_sweep_ns) {
+        s->next_sweep_ns = now + period(s, ROUND_NS);
+        buffer_free(&s->unswept);
+        cache_list(s->fleet, &s->unswept);
+    }
+    if (s->unswept.len == 0 || now < s->sweep_ns)
+        return s->unswept.len == 0 ? s->next_sweep_ns : s->sweep_ns;
+    s->unswept.len -= sizeof id;
+    memcpy(&id, s->unswept.data + s->unswept.len, sizeof id);
+    status = sweep_directory(s, id, &wakes);
+    if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
+        s->next_sweep_ns = least(s->next_sweep_ns, now + period(s, RETRY_NS));
+    return s->sweep_ns = now + (wakes ? SECOND : SWEEP_STEP_NS);
+}
+
 struct scrub_delays
 fleet_scrub_delays(struct fleet *f)
 {
@@ -737,6 +789,7 @@ turn(void *sleepers)
     at = least(at, s->of_suspect.scrub != NULL ? proceed(s, &s->of_suspect)
                                                : begin_suspect(s, now));
     at = least(at, note_duty(s, now));
+    at = least(at, sweep(s, now));
     now = env_now_ns(s->fleet->env);
     return at == UINT64_MAX ? UNTIL_WOKEN : at > now ? at - now : 0;
 }
@@ -774,11 +827,13 @@ sleepers_start(struct sleepers *s)
     s->retry_ns = UINT64_MAX;
     s->duty_ns = env_now_ns(s->fleet->env) + duty_period(s);
     s->round_ns = env_now_ns(s->fleet->env) + period(s, SCRUB_DELAY_NS);
+    s->next_sweep_ns = env_now_ns(s->fleet->env) + period(s, FIRST_SWEEP_NS);
     lazy_start(&s->thread, "t4-scrub", turn, s);
     mutex_lock(&s->lock);
     has_suspects = s->n > 0;
     mutex_unlock(&s->lock);
-    timer_set(&s->delay, has_suspects ? MILLISECOND : duty_period(s));
+    timer_set(&s->delay,
+              has_suspects ? MILLISECOND : least(duty_period(s), FIRST_SWEEP_NS));
 }
 
 void
@@ -808,6 +863,7 @@ sleepers_free(struct sleepers *s)
     mutex_destroy(&s->lock);
     buffer_free(&s->queue);
     buffer_free(&s->failed);
+    buffer_free(&s->unswept);
     mem_free(s->suspect);
     mem_free(s);
 }
