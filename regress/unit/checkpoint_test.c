@@ -20,6 +20,7 @@
 #include "base/memory.h"
 #include "base/scale.h"
 #include "checkpoint_bed.h"
+#include "log/objectlog/damage.h"
 
 static const struct manifest_object *
 manifest(const struct lead *l)
@@ -816,7 +817,54 @@ test_damage_does_not_stop_removal_for_good(void **unused)
     log_model_free(&model);
 }
 
-/* A fenced leader's in-flight segment is skipped, recorded and never deleted (I6). */
+static bool
+is_fence(struct lead *l, uint64_t slot)
+{
+    enum slot_state state;
+
+    assert_int_equal(objectlog_read_slot(l->chain, slot, &state, &(struct error){0}),
+                     T4_OK);
+    return state == SLOT_FENCE;
+}
+
+/* Without their archive nobody knows that they were accepted, so their slots stay filled. */
+static void
+test_segments_without_an_archive_become_fences(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct chance c = {test_seed()};
+    struct objectlog_tail tail;
+    struct manifest_object next;
+    struct objectlog *late;
+    struct error error = {0};
+    uint64_t last = 0;
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "unarchived", NULL, &model, 5);
+    take(&l);
+    for (int i = 0; i < 3; i++)
+        add_checkpoint(&l, &c);
+    assert_int_equal(
+        objectlog_open(&l.options, &late, &(enum objectlog_found){0}, &error), T4_OK);
+    next = *manifest(&l);
+    next.floor = next.archive = next.newest.place; /* as in a standby that was cut off */
+    assert_int_equal(publish_manifest(l.checkpointer, &next, &error), T4_OK);
+    flip(l.store, "wal/00000000000000000002", 150);
+    assert_int_equal(collect(&l.checkpointer->collector, true, &error), T4_OK);
+    for (uint64_t slot = 0; slot < next.archive.next_slot; slot++)
+        assert_true(is_fence(&l, slot));
+    /* A reader with an older manifest must not take that for an empty log. */
+    assert_int_equal(objectlog_read(late, count_entry, &last, &tail, &error),
+                     T4_E_INVALID);
+    lead_control(&l, "fail get wal/ 100 denied\n");
+    assert_int_equal(collect(&l.checkpointer->collector, true, &error), T4_OK);
+    objectlog_close(late);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
+/* A fenced leader's in-flight segment is skipped and recorded.  Later a fence replaces it (I6). */
 static void
 test_leftovers_stay(void **unused)
 {
@@ -853,10 +901,14 @@ test_leftovers_stay(void **unused)
     put.key = slice_str(key);
     put.body = buffer_slice(&object);
     assert_int_equal(object_put(l.store, &put, 0, &info, &error), T4_OK);
-    some_history(&l, &c, 4);
+    lead_do(&l, WORK_COLLECT);
+    some_history(&l, &c, 1);
+    lead_do(&l, WORK_COLLECT);
+    assert_false(is_fence(&l, place.next_slot));
+    some_history(&l, &c, 3);
     for (int i = 0; i < 3; i++)
         lead_do(&l, WORK_COLLECT);
-    assert_int_equal(count_objects(l.store, key), 1);
+    assert_true(is_fence(&l, place.next_slot));
     slot_key(key, place.next_slot - 1);
     assert_int_equal(count_objects(l.store, key), 1); /* its fence */
     assert_int_equal(count_objects(l.store, "wal/"), 3);
@@ -1438,6 +1490,7 @@ main(void)
         cmocka_unit_test(test_only_what_is_needed_stays),
         cmocka_unit_test(test_damage_does_not_stop_removal_for_good),
         cmocka_unit_test(test_leftovers_stay),
+        cmocka_unit_test(test_segments_without_an_archive_become_fences),
         cmocka_unit_test(test_pins_count),
         cmocka_unit_test(test_an_unused_registry_may_be_lost),
         cmocka_unit_test(test_folders_of_unknown_branches),

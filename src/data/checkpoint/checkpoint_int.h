@@ -277,6 +277,8 @@ struct collector {
     uint64_t *slot;
     size_t n_slots, slot_capacity;
     bool slots_are_known; /* this process has listed wal/ from the beginning */
+    /* Once the log begins here or later, a slot below it may need a fence.  0: none will. */
+    uint64_t fences_due_at;
 
     struct gc_result result; /* totals so far */
 };

@@ -10,7 +10,10 @@
  * Raw segments go when an archive holds them.  This process knows those of archives that
  * it has made.  To find others, and late PUTs of former leaders, it lists wal/ from the
  * beginning, once at the start and then once a day.  Slots that an archive records as
- * skipped stay (I6).  SPDX-License-Identifier: Apache-2.0
+ * skipped stay filled (I6).  Once the log begins above a slot, a fence replaces whatever else
+ * is still there, because a leftover may have copies of acknowledged writes.
+ *
+ * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -18,6 +21,7 @@
 #include "base/hints.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
+#include "log/objectlog/damage.h"
 
 #define REMOVE_KEYS 500u /* per request */
 #define ROUNDS_MAX 10u
@@ -349,10 +353,23 @@ look_at(void *arg, struct t4_slice key, const struct t4_object_info *info)
 
 /* --- raw slots ---------------------------------------------------------------------- */
 
+static void
+note_unfenced(struct collector *g, uint64_t slot)
+{
+    if (g->fences_due_at == 0 || slot < g->fences_due_at)
+        g->fences_due_at = slot + 1;
+}
+
 void
 collector_add_slots(struct collector *g, const struct archive *a)
 {
+    uint64_t term = a->begin.term;
+
     for (size_t i = 0; i < a->n; i++) {
+        if (a->slot[i].term < term) /* a leftover */
+            note_unfenced(g, a->slot[i].slot);
+        else
+            term = a->slot[i].term;
         if (a->slot[i].skipped)
             continue;
         if (g->n_slots == g->slot_capacity) {
@@ -364,10 +381,11 @@ collector_add_slots(struct collector *g, const struct archive *a)
 }
 
 struct slots {
-    uint64_t *at; /* the slots that were listed below the floor, ascending */
-    uint64_t *bytes;
+    uint64_t *at;    /* the slots that were listed below the floor, ascending */
+    uint64_t *bytes; /* UINT64_MAX: it will be deleted */
     size_t n, capacity;
-    uint64_t floor;
+    uint64_t floor, begins; /* of the log */
+    uint64_t kept_from; /* `begins`, or the first slot of an archive that reaches it */
     struct buffer archives; /* keys of archives that hold one of them */
 };
 
@@ -416,6 +434,9 @@ take_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
     (void)info;
     if (!archive_key_parse(key, &first, &last))
         return T4_OK;
+    /* It has the hashes of its leftovers, which `t4 verify` compares. */
+    if (first < s->kept_from && last >= s->begins)
+        s->kept_from = first;
     i = first_at(s, first);
     if (i == s->n || s->at[i] > last)
         return T4_OK;
@@ -457,8 +478,8 @@ doom_held(struct collector *g, struct slots *s, const char *key, struct buffer *
 }
 
 /*
- * True for an archive that nobody will read any more.  If it is damaged, its raw segments
- * stay forever, but that is all.
+ * True for an archive that nobody will read any more.  If it is damaged, fences replace
+ * its raw segments.
  */
 static bool
 is_below_archives(const struct collector *g, const char *key)
@@ -471,49 +492,98 @@ is_below_archives(const struct collector *g, const char *key)
 
 /* Compares everything in wal/ below the floor with all archives. */
 static t4_status
-find_all_slots(struct collector *g, struct doomed *d, struct error *error)
+find_all_slots(struct collector *g, struct slots *s, struct doomed *d,
+               struct error *error)
 {
-    struct slots s = {.floor = objectlog_manifest(g->log)->floor.next_slot};
     struct buffer object = {0};
     const char *key, *end;
-    t4_status status = objectlog_walk(g->log, "wal/", NULL, take_slot, &s, error);
+    t4_status status = objectlog_walk(g->log, "wal/", NULL, take_slot, s, error);
 
-    if (status == T4_OK && s.n > 0)
-        status = objectlog_walk_archives(g->log, take_archive, &s, error);
-    key = (const char *)s.archives.data;
-    end = key + s.archives.len;
+    if (status == T4_OK && s->n > 0)
+        status = objectlog_walk_archives(g->log, take_archive, s, error);
+    key = (const char *)s->archives.data;
+    end = key + s->archives.len;
     for (; status == T4_OK && key < end; key += strlen(key) + 1) {
-        status = doom_held(g, &s, key, &object, d, error);
+        status = doom_held(g, s, key, &object, d, error);
         if (status == T4_E_CORRUPT && is_below_archives(g, key))
             status = T4_OK;
     }
     buffer_free(&object);
-    buffer_free(&s.archives);
-    mem_free(s.at);
-    mem_free(s.bytes);
     return status;
 }
 
 static t4_status
-remove_slots(struct collector *g, bool all, struct error *error)
+fence_slot(struct collector *g, uint64_t slot, uint64_t bytes, struct error *error)
 {
-    struct doomed d = {0};
-    size_t n = g->n_slots;
+    char key[SLOT_KEY_BYTES];
+    t4_status status = g->may_remove != NULL ? g->may_remove(g->arg, error) : T4_OK;
+
+    slot_key(key, slot);
+    if (status == T4_OK && g->removing != NULL)
+        g->removing(g->arg, key, bytes);
+    if (status == T4_OK && !g->dry_run)
+        status = objectlog_check_term(g->log, g->term, error);
+    if (status == T4_OK && !g->dry_run &&
+        slot < objectlog_manifest(g->log)->archive.next_slot)
+        status = objectlog_fence_old_slot(g->log, slot, error);
+    if (status == T4_OK) {
+        g->result.objects++;
+        g->result.bytes += bytes;
+    }
+    return status;
+}
+
+/* Swaps what is neither deleted nor a fence, if the log begins above it. */
+static t4_status
+fence_slots(struct collector *g, const struct slots *s, struct error *error)
+{
     t4_status status = T4_OK;
 
-    for (size_t i = 0; i < n; i++) {
+    g->fences_due_at = 0;
+    for (size_t i = 0; i < s->n; i++) {
+        bool is_due = status == T4_OK && s->at[i] < s->kept_from;
+
+        if (s->bytes[i] == UINT64_MAX || s->bytes[i] == FENCE_OBJECT_BYTES)
+            continue;
+        if (is_due)
+            status = fence_slot(g, s->at[i], s->bytes[i], error);
+        if (!is_due || status != T4_OK)
+            note_unfenced(g,
+                          status == T4_OK && s->at[i] < s->begins ? s->begins : s->at[i]);
+    }
+    return status == T4_E_NOSPACE ? T4_OK : status; /* the deletions will make room */
+}
+
+/* `m` is the manifest that the round goes by. */
+static t4_status
+remove_slots(struct collector *g, const struct manifest_object *m, bool all,
+             struct error *error)
+{
+    const struct manifest_object *stored = objectlog_manifest(g->log);
+    struct slots s = {.floor = stored->floor.next_slot, .begins = m->archive.next_slot};
+    struct doomed d = {0};
+    t4_status status = T4_OK;
+
+    if (s.begins > stored->archive.next_slot)
+        s.begins = stored->archive.next_slot;
+    s.kept_from = s.begins;
+    all |= g->fences_due_at != 0 && g->fences_due_at <= s.begins;
+    for (size_t i = 0; !all && i < g->n_slots; i++) { /* a listing finds these too */
         char key[SLOT_KEY_BYTES];
 
         slot_key(key, g->slot[i]);
         doom(&d, slice_str(key), 0);
     }
-    if (all) {
-        doomed_free(&d); /* the listing will find these again */
-        status = find_all_slots(g, &d, error);
-    }
+    if (all)
+        status = find_all_slots(g, &s, &d, error);
     if (status == T4_OK)
         status = remove_all(g, g->log, &d, error);
+    if (status == T4_OK && all)
+        status = fence_slots(g, &s, error);
     doomed_free(&d);
+    buffer_free(&s.archives);
+    mem_free(s.at);
+    mem_free(s.bytes);
     if (status != T4_OK)
         return status;
     g->n_slots = 0;
@@ -560,7 +630,7 @@ collect(struct collector *g, bool all_slots, struct error *error)
         return status;
     status = find_needed(g, &m, registry, &needed, error);
     if (status == T4_OK)
-        status = remove_slots(g, all_slots, error);
+        status = remove_slots(g, &m, all_slots, error);
     if (status == T4_OK)
         status = sweep(g, &s, error);
     if (status == T4_OK && s.doomed.n > 0 && registry->counter == 0 && !g->dry_run &&

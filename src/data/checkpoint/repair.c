@@ -249,6 +249,7 @@ give_up(struct repair_pass *p, struct error *error)
     if (status != T4_OK)
         return status;
     archive_note_floor(c);
+    c->collector.fences_due_at = 1; /* the log may have been cut above raw segments */
     for (uint32_t i = 0; i < before.n_checkpoints; i++) {
         const struct checkpoint_name *name = &before.checkpoint[i];
 

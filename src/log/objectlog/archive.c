@@ -57,6 +57,18 @@ take_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
+t4_status
+objectlog_expired(const struct objectlog *c, struct error *error)
+{
+    error_set(error, T4_E_INVALID,
+              "the log of %s only goes back to entry %" PRIu64
+              ": earlier entries were removed when their retention ended",
+              object_url(c->options.store), c->manifest.archive.last_index + 1);
+    return error_hint(
+        error, "start from a checkpoint, or with a data directory that has the older "
+               "entries; --history-retention sets how long they are kept");
+}
+
 /* No archive has the slot: was it removed because of its age? */
 static t4_status
 none_holds(struct objectlog *c, uint64_t slot, struct error *error)
@@ -65,15 +77,8 @@ none_holds(struct objectlog *c, uint64_t slot, struct error *error)
 
     if (status != T4_OK)
         return status;
-    if (slot < c->manifest.archive.next_slot) {
-        error_set(error, T4_E_INVALID,
-                  "the log of %s only goes back to entry %" PRIu64
-                  ": earlier entries were removed when their retention ended",
-                  object_url(c->options.store), c->manifest.archive.last_index + 1);
-        return error_hint(
-            error, "start from a checkpoint, or with a data directory that has the older "
-                   "entries; --history-retention sets how long they are kept");
-    }
+    if (slot < c->manifest.archive.next_slot)
+        return objectlog_expired(c, error);
     error_set(error, T4_E_CORRUPT,
               "no archive below log/ in %s holds slot %" PRIu64
               ", although the manifest's floor is above it",

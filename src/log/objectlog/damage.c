@@ -110,6 +110,47 @@ objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
 }
 
 /*
+ * The fence has the highest term below the log's beginning.  So the writer of a leftover, if it
+ * still repeats its request, learns that it is deposed.
+ */
+t4_status
+objectlog_fence_old_slot(struct objectlog *c, uint64_t slot, struct error *error)
+{
+    const struct manifest_object *m = &c->manifest;
+    struct t4_object_info version;
+    struct buffer object = {0};
+    char key[SLOT_KEY_BYTES];
+    struct segment old = {0};
+    t4_status status;
+
+    CHECK(slot < m->archive.next_slot);
+    slot_key(key, slot);
+    status =
+        objectlog_fetch_version(c, key, SEGMENT_OBJECT_MAX, &object, &version, error);
+    if (status == T4_OK)
+        status = segment_decode(buffer_slice(&object), &old);
+    if (status == T4_E_CORRUPT ||
+        (status == T4_OK && !old.fence && old.cluster_id == m->cluster_id &&
+         old.lineage == m->lineage)) {
+        buffer_clear(&object);
+        segment_encode(&object, &(struct segment){.cluster_id = m->cluster_id,
+                                                  .lineage = m->lineage,
+                                                  .generation = m->generation,
+                                                  .term = m->archive.term,
+                                                  .fence = true});
+        ASSERT(object.len == FENCE_OBJECT_BYTES);
+        status =
+            objectlog_replace_version(c, key, &version, buffer_slice(&object), error);
+    }
+    buffer_free(&object);
+    if (status == T4_E_NOTFOUND || status == T4_E_UNSUPPORTED)
+        return T4_OK;
+    return status == T4_E_PRECONDITION || status == T4_E_CORRUPT
+               ? (error->status = T4_E_UNAVAILABLE)
+               : status;
+}
+
+/*
  * From the last slot down.  A member that restores slots meanwhile goes upwards, so what it has
  * restored lies before all marks.
  */

@@ -28,6 +28,15 @@ t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
                               struct t4_slice body, bool *is_swapped,
                               struct error *error);
 
+/* No segment with entries is this short, so a listing tells fences from the rest. */
+#define FENCE_OBJECT_BYTES 140u
+/*
+ * Swaps what a slot below the manifest's `archive` holds for a fence.  It leaves a free slot, and
+ * an object of another database or a newer release.  UNAVAILABLE: it has changed.
+ */
+t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
+                                   struct error *error);
+
 /* The slots after the last intact segment, or after the newest checkpoint. */
 struct chain_end {
     uint64_t first; /* the lowest that is damaged, marked or free */

@@ -280,6 +280,10 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     restore = manifest_restore_after(&c->manifest, t.last_index);
     if (restore != NULL && restore->index == t.last_index + 1)
         t.last_index++; /* nothing was written since the restore */
+    /* The manifest was old when we began, and fences have replaced the last segments since. */
+    if (c->begin.next_slot < c->manifest.archive.next_slot &&
+        t.last_index < c->manifest.archive.last_index)
+        return objectlog_expired(c, error);
     *tail = t;
     object_ahead_end(c->options.store);
     c->ahead_to = 0;
