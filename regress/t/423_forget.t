@@ -138,7 +138,7 @@ def interrupted():
         checkpoint(one)
         moment = client.put(b"password", b"second").header.revision
         client.put(b"password", b"third")
-        store.control("fail put sst/ 1000000 unavailable")
+        store.control("fail put sst/ 1000000 denied")
         answer = forget(one, f"--before={moment}", "--yes", "--wait=0s")
         TAP.ok(holders(answer)[0][0] == "store" and not ways_back(one, had) and scantest.find(SECRET.encode(), store.path),
                "the past is refused at once, while its bytes are still there", answer)

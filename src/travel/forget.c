@@ -223,15 +223,16 @@ find_moment(const struct travel_context *c, const struct past_database *d, t4_mo
     struct history_moment moment = travel_moment(at);
     struct history_point point = w->oldest;
     t4_status status = T4_OK;
+    bool is_below = at.revision > 0 && at.revision < point.revision;
 
-    if (at.revision > 0 && at.revision < point.revision)
+    if (is_below)
         point.revision = at.revision;
     else if (at.time_ms == 0 || (uint64_t)at.time_ms > point.time_ms)
         status = history_find(&o, &moment, &point, error);
     else if (objectlog_manifest(d->log)->archive.last_index == 0)
         status = error_set(error, T4_E_INVALID, "there is no history before that time");
     *f = (struct forgetting){
-        .index = point.index, .revision = point.revision, .time_ms = point.time_ms};
+        .index = point.index, .revision = point.revision, .time_ms = point.time_ms, .compacted_by = is_below ? 0 : point.index};
     return status;
 }
 
@@ -239,7 +240,7 @@ static t4_status
 log_compaction(const struct travel_context *c, bool dry_run, struct forgetting *f,
                struct error *error)
 {
-    struct node_forget work = {.revision = f->revision, .index = f->index};
+    struct node_forget work = {.revision = f->revision, .index = f->compacted_by};
     t4_status status = T4_OK;
 
     while (status == T4_OK && !work.is_done) {
@@ -331,7 +332,7 @@ travel_forget(const struct travel_context *c, const struct travel_request *q,
     struct history_options o;
     struct history_window window;
     struct past_database d;
-    struct forgetting f = {0};
+    struct forgetting f = {0}, planned;
     t4_status status = open_own(c, q, &d, error);
 
     o = travel_history_options(c, &d);
@@ -341,10 +342,11 @@ travel_forget(const struct travel_context *c, const struct travel_request *q,
         status = history_window(&o, &window, error);
     if (status == T4_OK)
         status = find_moment(c, &d, q->at, &window, &f, error);
+    planned = f;
     if (status == T4_OK)
-        status = log_compaction(c, true, &f, error);
+        status = log_compaction(c, true, &planned, error);
     if (status == T4_OK)
-        status = describe_cost(c, &d, &f, &window, report, error);
+        status = describe_cost(c, &d, &planned, &window, report, error);
     if (status == T4_OK && !q->dry_run)
         status = log_compaction(c, false, &f, error);
     f.with_unapplied = q->force;

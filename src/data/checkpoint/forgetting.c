@@ -105,7 +105,7 @@ store_request(struct checkpointer *c, struct forgetting wanted, struct error *er
     struct manifest_object next = *objectlog_manifest(c->log);
     const struct forgetting *old = &next.forgetting;
 
-    CHECK(wanted.number > old->number && wanted.compacted_by >= wanted.index);
+    CHECK(wanted.number > old->number);
     if (objectlog_lock(c->log)->data_format < DATA_FORMAT_FORGETTING)
         objectlog_look_at_lock(c->log, error);
     if (objectlog_lock(c->log)->data_format < DATA_FORMAT_FORGETTING) /* I15 */
