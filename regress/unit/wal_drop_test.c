@@ -367,13 +367,13 @@ trim_survives(const char *ignored, t4_status failure, char *why)
             world_clone(&r, &w,
                         i < count ? simdisk_image(w.disk, i) : simdisk_kill(w.disk));
             simdisk_crash_at(r.disk, 0);
+            simdisk_fail_at(r.disk, 0, T4_OK);
             if (w.durable == w.count && first_file_has(&r, 2))
-                snprintf(r.why, sizeof r.why, "a trimmed entry is back");
+                snprintf(why, 1200, "a trimmed entry is back");
             else if (world_boot(&r, 2) != T4_OK || world_prepare(&r) != T4_OK ||
                      trim(&r, 2) != T4_OK || world_write(&r, SIZES(500)) != T4_OK ||
                      world_sync(&r) != T4_OK || world_open(&r, 2) != T4_OK)
-                snprintf(r.why, sizeof r.why, "%s", "the log cannot be used");
-            snprintf(why, 1200, "%s", r.why);
+                snprintf(why, 1200, "unusable: %.500s%.500s", r.why, r.error.message);
             world_free(&r);
         }
         world_free(&w);
