@@ -35,10 +35,6 @@
 #define FULL_PART 50u
 #define FULL_BYTES (UINT64_C(128) << 20)
 
-struct cached {
-    uint64_t id, closed_ns;
-};
-
 struct listing {
     struct fleet *fleet;
     const char *suffix;
@@ -134,7 +130,7 @@ look_at(void *arg, const char *file)
     if (strcmp(rest, l->suffix) == 0 &&
         f->env->stat(f->env->state, path_of(f, id, l->suffix, path), &st, NULL) ==
             T4_OK) {
-        struct cached c = {id, st.modified_ns};
+        struct cached c = {id, st.modified_ns, 0};
 
         buffer_append(&l->found, &c, sizeof c);
     }
@@ -182,15 +178,10 @@ read_note(struct fleet *f, uint64_t id, const char *suffix, char name[FLEET_NAME
     return strtoull(text, NULL, 16);
 }
 
-void
-cache_list(struct fleet *f, struct buffer *ids)
+struct cached *
+cache_list(struct fleet *f, size_t *n)
 {
-    size_t n;
-    struct cached *all = list_cached(f, NOTE, &n);
-
-    for (size_t i = 0; i < n; i++)
-        buffer_append(ids, &all[i].id, sizeof all[i].id);
-    mem_free(all);
+    return list_cached(f, NOTE, n);
 }
 
 bool
@@ -200,12 +191,12 @@ cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES])
     return name[0] != '\0';
 }
 
-bool
-cache_has_given_up(struct fleet *f, uint64_t id, const struct manifest_object *m)
+uint64_t
+cache_oldest_ms(struct fleet *f, uint64_t id, const struct manifest_object *m)
 {
     char path[PATH_BYTES];
 
-    return node_directory_has_given_up(f->env, path_of(f, id, "", path), m);
+    return node_directory_oldest_ms(f->env, path_of(f, id, "", path), m);
 }
 
 /*

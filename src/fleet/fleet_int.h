@@ -275,12 +275,16 @@ void cache_close(const struct instance *i);
 /* True if only marked databases may open. */
 bool cache_is_full(const struct fleet *f);
 bool cache_has(struct fleet *f, uint64_t id);
-/* Appends the id of each sleeper's directory, as a uint64_t. */
-void cache_list(struct fleet *f, struct buffer *ids);
+struct cached {
+    uint64_t id, closed_ns;
+    uint64_t due_ns; /* for the caller */
+};
+/* Returns the sleepers' directories, oldest first.  Free them. */
+struct cached *cache_list(struct fleet *f, size_t *n);
 /* False if that directory is open or gone. */
 bool cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES]);
-/* As node_directory_has_given_up(). */
-bool cache_has_given_up(struct fleet *f, uint64_t id, const struct manifest_object *m);
+/* As node_directory_oldest_ms(). */
+uint64_t cache_oldest_ms(struct fleet *f, uint64_t id, const struct manifest_object *m);
 /* True if that database has a directory here, and did not close with its writes stored. */
 bool cache_is_unfinished(struct fleet *f, uint64_t id);
 /* Notes a branch's trail in its directory, which must exist. */

@@ -30,6 +30,7 @@
 #define RETRY_NS (10 * MINUTE)
 #define DUTY_NS (30 * SECOND)
 #define FIRST_SWEEP_NS (5 * SECOND) /* after a start; the server may have missed a wake */
+#define SWEEP_NS (10 * MINUTE)
 #define SWEEP_STEP_NS (20 * MILLISECOND)
 #define SUSPECTS_MAX 1000u
 
@@ -43,7 +44,8 @@ struct suspect {
 struct visit {
     char name[FLEET_NAME_BYTES];
     struct object_store *family, *store; /* [lock to set] */
-    uint64_t id;
+    uint64_t id, retention_ns;
+    bool lacks_claim;  /* so nothing but hints may be written (invariant 7) */
     bool lacks_folder; /* so its store cannot even be opened */
     bool is_removed;   /* only its branches are left */
     bool is_orphaned;  /* an ancestor is, so no other scrub reads that one's files */
@@ -67,8 +69,9 @@ struct sleepers {
     struct object_store *store;        /* a view for `duty`, from start to stop */
     struct scrub_duty duty;            /* [thread] */
     uint64_t duty_ns;                  /* [thread] when to note it again */
-    struct buffer unswept;             /* [thread] ids of directories, see sweep() */
-    uint64_t sweep_ns, next_sweep_ns;  /* [thread] the next step; the next beginning */
+    struct cached *cached;             /* [thread] see sweep() */
+    size_t n_cached, n_swept;          /* [thread] */
+    uint64_t sweep_ns, next_sweep_ns;  /* [thread] its next step; its next beginning */
 
     struct mutex lock;          /* a leaf */
     struct suspect *suspect;    /* [lock] */
@@ -247,11 +250,12 @@ read_registry(const struct visit *v, struct registry *out)
 
 /* A database that has left this fleet is none of our business.  The scrub reports a lost claim. */
 static t4_status
-check_claim(const struct fleet_catalog *catalog, const struct visit *v)
+check_claim(const struct fleet_catalog *catalog, struct visit *v)
 {
     struct buffer text = {0};
     t4_status status = get(v, FLEET_KEY, &text);
 
+    v->lacks_claim = status != T4_OK;
     if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
         status = strchr(v->name, '/') == NULL ? T4_OK : T4_E_CORRUPT;
     else if (status == T4_OK &&
@@ -319,6 +323,8 @@ arrive(struct sleepers *s, struct visit *v)
     if (status == T4_OK && branch != NULL)
         status = descend(v, branch);
     v->id = t.id ^ object_folder(v->store).id;
+    v->retention_ns =
+        catalog != NULL ? t.retention_ns : s->fleet->options.node.checkpoint.retention_ns;
     return status;
 }
 
@@ -721,51 +727,84 @@ note_duty(struct sleepers *s, uint64_t now)
     return s->duty_ns = now + duty_period(s);
 }
 
-/* Wakes the database if its directory has history that its store has given up. */
-static t4_status
-sweep_directory(struct sleepers *s, uint64_t id, bool *wakes)
+/*
+ * Wakes the database if its directory has history that its store has given up.  The clock only
+ * says when to look again.  Returns whether it did.
+ */
+static bool
+sweep_directory(struct sleepers *s, struct cached *c, uint64_t now)
 {
+    struct env *env = s->fleet->env;
     struct manifest_object *m = mem_alloc(sizeof *m);
+    uint64_t oldest_ms = UINT64_MAX, now_ms = env->wall_ns(env->state) / MILLISECOND;
+    uint64_t pause_ms = period(s, ROUND_NS) / MILLISECOND;
     struct buffer text = {0};
     struct visit v = {0};
-    t4_status status = cache_name(s->fleet, id, v.name) ? arrive(s, &v) : T4_E_NOTFOUND;
+    t4_status status =
+        cache_name(s->fleet, c->id, v.name) ? arrive(s, &v) : T4_E_NOTFOUND;
 
-    if (status == T4_OK)
-        status =
-            v.id == id && !v.is_removed ? get(&v, MANIFEST_KEY, &text) : T4_E_NOTFOUND;
-    *wakes = status == T4_OK && manifest_decode(buffer_slice(&text), m) == T4_OK &&
-             cache_has_given_up(s->fleet, id, m);
-    if (*wakes)
+    if (status == T4_OK && v.id == c->id && !v.is_removed && !v.lacks_claim &&
+        (status = get(&v, MANIFEST_KEY, &text)) == T4_OK &&
+        manifest_decode(buffer_slice(&text), m) == T4_OK)
+        oldest_ms = cache_oldest_ms(s->fleet, c->id, m);
+    if (oldest_ms == 0) {
         table_wake(s->fleet, v.name);
+    } else if (oldest_ms != UINT64_MAX) {
+        uint64_t end_ms = oldest_ms + v.retention_ns / MILLISECOND;
+
+        pause_ms = least(pause_ms, end_ms - least(end_ms, now_ms));
+    } else if (object_is_passing(status)) {
+        pause_ms = 0;
+    }
+    c->due_ns = now + pause_ms * MILLISECOND;
     leave(s, &v);
     buffer_free(&text);
     mem_free(m);
-    return status;
+    return oldest_ms == 0;
+}
+
+/* A directory that has stayed closed keeps its time.  Any other is due at once. */
+static void
+begin_sweep(struct sleepers *s)
+{
+    size_t n, at = 0;
+    struct cached *all = cache_list(s->fleet, &n);
+
+    for (size_t k = 0; k < n; k++) {
+        struct cached *c = &all[k];
+
+        while (at < s->n_cached && s->cached[at].closed_ns < c->closed_ns)
+            at++;
+        for (size_t i = at; i < s->n_cached && s->cached[i].closed_ns == c->closed_ns;
+             i++)
+            if (s->cached[i].id == c->id)
+                c->due_ns = s->cached[i].due_ns;
+    }
+    mem_free(s->cached);
+    s->cached = all;
+    s->n_cached = n;
+    s->n_swept = 0;
 }
 
 /* Only an open node removes such history.  Returns when to call it again. */
 static uint64_t
 sweep(struct sleepers *s, uint64_t now)
 {
-    uint64_t id;
-    t4_status status;
-    bool wakes;
-
     if (s->fleet->options.node.engine_ops == NULL) /* the log must stay */
         return UINT64_MAX;
-    if (s->unswept.len == 0 && now >= s->next_sweep_ns) {
-        s->next_sweep_ns = now + period(s, ROUND_NS);
-        buffer_free(&s->unswept);
-        cache_list(s->fleet, &s->unswept);
+    if (s->n_swept == s->n_cached && now >= s->next_sweep_ns) {
+        s->next_sweep_ns = now + period(s, SWEEP_NS);
+        begin_sweep(s);
     }
-    if (s->unswept.len == 0 || now < s->sweep_ns)
-        return s->unswept.len == 0 ? s->next_sweep_ns : s->sweep_ns;
-    s->unswept.len -= sizeof id;
-    memcpy(&id, s->unswept.data + s->unswept.len, sizeof id);
-    status = sweep_directory(s, id, &wakes);
-    if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
-        s->next_sweep_ns = least(s->next_sweep_ns, now + period(s, RETRY_NS));
-    return s->sweep_ns = now + (wakes ? SECOND : SWEEP_STEP_NS);
+    while (s->n_swept < s->n_cached && s->cached[s->n_swept].due_ns > now)
+        s->n_swept++;
+    if (s->n_swept == s->n_cached)
+        return s->next_sweep_ns;
+    if (now >= s->sweep_ns)
+        s->sweep_ns =
+            now +
+            (sweep_directory(s, &s->cached[s->n_swept++], now) ? SECOND : SWEEP_STEP_NS);
+    return s->sweep_ns;
 }
 
 struct scrub_delays
@@ -863,7 +902,7 @@ sleepers_free(struct sleepers *s)
     mutex_destroy(&s->lock);
     buffer_free(&s->queue);
     buffer_free(&s->failed);
-    buffer_free(&s->unswept);
+    mem_free(s->cached);
     mem_free(s->suspect);
     mem_free(s);
 }

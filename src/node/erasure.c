@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "format/entry.h"
 #include "format/text.h"
 #include "node/node_int.h"
 #include "node/request_int.h"
@@ -744,28 +745,32 @@ node_is_erasing(struct node *n)
 }
 
 static t4_status
-skip_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+take_first(void *head, uint64_t index, struct t4_slice entry, struct error *error)
 {
-    (void)arg, (void)index, (void)entry, (void)error;
-    return T4_OK;
+    struct byte_reader r = reader_of(entry);
+
+    (void)index, (void)error;
+    return entry_decode_head(&r, head) ? T4_E_CANCELLED : T4_OK;
 }
 
-bool
-node_directory_has_given_up(struct env *env, const char *dir,
-                            const struct manifest_object *m)
+uint64_t
+node_directory_oldest_ms(struct env *env, const char *dir,
+                         const struct manifest_object *m)
 {
-    char *log = env_path(dir, "wal");
-    struct wal_inspection found = {0};
+    struct entry oldest = {0};
     struct erasure_record r;
+    char *log;
 
     read_record(env, dir, &r);
-    if (m->archive.last_index > 0)
-        wal_inspect_above(env, log, m->newest.index, skip_entry, NULL, NULL, &found,
-                          &(struct error){0});
-    mem_free(log);
     if (m->forgetting.is_unlisted &&
         (tag_of(&r.request) != tag_of(&m->forgetting) || r.phase != ERASURE_REPORTED))
-        return true;
-    return found.oldest_index > 0 && found.oldest_index <= m->archive.last_index &&
-           found.oldest_index < m->newest.index;
+        return 0;
+    log = env_path(dir, "wal");
+    wal_inspect(env, log, 1, UINT64_MAX, take_first, NULL, &oldest,
+                &(struct wal_inspection){0}, &(struct error){0});
+    mem_free(log);
+    /* A wake may log an entry, which must not be the reason for the next one. */
+    if (oldest.index == 0 || oldest.revision >= m->newest.revision)
+        return UINT64_MAX;
+    return oldest.index <= m->archive.last_index ? 0 : oldest.time_ms + 1;
 }

@@ -15,8 +15,11 @@
 bool node_erases_first(const struct node *n);
 /* True while it removes what the store has given up, and nothing keeps it from finishing. */
 bool node_is_erasing(struct node *n);
-/* True if a node would find something to remove in this closed directory. */
-bool node_directory_has_given_up(struct env *env, const char *dir,
-                                 const struct manifest_object *m);
+/*
+ * Returns when the history of keys in a closed directory begins.  0: the store has given up a
+ * part of it, which a node would remove.  UINT64_MAX: it has none.
+ */
+uint64_t node_directory_oldest_ms(struct env *env, const char *dir,
+                                  const struct manifest_object *m);
 
 #endif
