@@ -94,6 +94,8 @@ const char *service_standby_refusal(const struct service *s,
                                     char text[SERVICE_STANDBY_TEXT_BYTES]);
 /* Its is_ready. */
 bool service_is_ready(const struct service *s);
+/* A hosted database that has found its engine damaged is rebuilt, so its clients should retry. */
+enum etcd_error service_error_for_client(const struct service *s, enum etcd_error error);
 /* True if requests need `encode` and `deadline_ns`: in a cluster, and on a mirror. */
 bool service_forwards(const struct service *s);
 
@@ -191,6 +193,7 @@ struct service_usage {
 struct service_database {
     const char *action; /* the method of t4.v1.Database, such as "Create" */
     const char *name;   /* for the audit log */
+    const char *store;  /* likewise: the URL that the request names, or NULL */
     bool writes;
     const void *message; /* as protobuf-c has unpacked it */
 };

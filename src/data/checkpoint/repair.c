@@ -65,7 +65,7 @@ repair_suspect(struct checkpointer *c, unsigned work)
     mutex_lock(&c->lock);
     r->raw_slots |= work == WORK_ARCHIVE;
     r->checkpoints |= work != WORK_ARCHIVE;
-    r->newest_files |= work == WORK_FOLD || work == WORK_CHECKPOINT;
+    r->newest_files |= (work & (WORK_FOLD | WORK_CHECKPOINT | WORK_FORGET)) != 0;
     c->repair.due_ns = 0;
     mutex_unlock(&c->lock);
 }
@@ -249,6 +249,7 @@ give_up(struct repair_pass *p, struct error *error)
     if (status != T4_OK)
         return status;
     archive_note_floor(c);
+    c->collector.fences_due_at = 1; /* the log may have been cut above raw segments */
     for (uint32_t i = 0; i < before.n_checkpoints; i++) {
         const struct checkpoint_name *name = &before.checkpoint[i];
 

@@ -202,6 +202,10 @@ publish_ready(struct visit *v, struct chain_floor archive, struct chain_floor fl
     m.archive = archive;
     m.floor = floor;
     m.newest = ready->newest;
+    /* The request holds at once, but the old files go only when the new ones are here. */
+    m.forgetting.is_unlisted &= ready->forgetting.is_unlisted &&
+                                ready->forgetting.number == m.forgetting.number &&
+                                archive.next_slot >= ready->archive.next_slot;
     m.n_checkpoints = ready->n_checkpoints;
     memcpy(m.checkpoint, ready->checkpoint, sizeof m.checkpoint);
     return publish(v, &m);
@@ -395,6 +399,10 @@ follow_manifest(struct visit *v, bool *must_wait)
 
     m.term = source->term;
     m.barrier = source->barrier;
+    if (m.forgetting.number != source->forgetting.number) {
+        m.forgetting = source->forgetting;
+        m.forgetting.is_unlisted = false;
+    }
     status = publish(v, &m);
     while (status == T4_OK && !*must_wait &&
            (restore = manifest_restore_after(source, b->stored.newest.index)) != NULL)
@@ -506,6 +514,9 @@ attempt(struct visit *v)
     if (is_thorough && b->stored.counter > 0 && d->lock.move != MOVE_REMOVED &&
         (status = check_history(v)) != T4_OK)
         return status;
+    b->is_trusted = true;
+    if ((status = follower_publish_removals(v->follower, b, v->r.error)) != T4_OK)
+        return status;
     has_files = follower_want_files(v->follower, b);
     status = d->lock.move == MOVE_REMOVED ? copy_removed(v, has_files)
                                           : copy_log(v, is_thorough);
@@ -528,7 +539,7 @@ follower_visit(struct follower *f, struct followed *b, struct error *error)
                             .error = error}};
     t4_status status = T4_E_NOTFOUND;
 
-    b->is_settled = false;
+    b->is_settled = b->is_trusted = false;
     for (int i = 1; status == T4_E_NOTFOUND && i <= ATTEMPTS; i++) {
         v.r.is_last_attempt = i == ATTEMPTS;
         status = attempt(&v);
