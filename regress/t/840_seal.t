@@ -15,6 +15,7 @@ from pathlib import Path
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+import scantest  # noqa: E402
 import t4test  # noqa: E402
 from branchtest import EAGER, Family, ask, begin, end, everything, must  # noqa: E402
 from clustertest import Cluster, retry  # noqa: E402
@@ -144,6 +145,35 @@ def sources():
         with t4test.T4(["--object-store-encryption-key-file=%s" % path]) as server:
             TAP.ok(server.start(wait=False).wait() == 2 and "not encrypted" in server.log(),
                    "keys without a bucket are refused", server.log())
+
+
+def scanner():
+    """Other tests rest on what the scanner does not find."""
+    marker = SECRET[:8] * 8  # compression hides it
+    for is_sealed in (False, True):
+        with Family() as family:
+            store = family.store
+            keys = [save_keys(store, OLD)]
+            store.environment = {"T4_OBJECT_STORE_ENCRYPTION_KEY_FILE": keys[0]} if is_sealed else {}
+            main = family.start("main", "--checkpoint-interval=100ms")
+            main.client.put(b"small", marker)
+            main.client.put(b"large", random.Random(2).randbytes(300000) + marker[::-1])
+            assert until(lambda: main.client.put(b"filler", b"") and family.objects("log/"), 120)
+            snapshot = os.path.join(store.folder, "snapshot")
+            must(ask(main, "snapshot", "save", snapshot))
+            assert until(lambda: family.objects("sst/"), 120)
+            main.client.put(b"last", marker + marker[::-1])
+            main.stop()
+            for what, text in (("small", marker), ("large", marker[::-1])):
+                found = scantest.find(text, main.data_dir, store.path, snapshot, keys=keys)
+                TAP.equal([kind for kind in ("/wal+/", "/log+/", "/sst+/", ".wal", "/data.mdb", "/snapshot")
+                           if not any(kind in path for path in found)], [],
+                          "the scanner finds a %s value in each kind of file%s" % (what, " with the key" * is_sealed))
+            if is_sealed:
+                TAP.equal(scantest.find(marker, store.path, keys=[save_keys(store, NEW)]), [], "but not with another key")
+            else:
+                TAP.ok(any(marker not in Path(path).read_bytes() for path in scantest.find(marker, store.path)), "also where grep does not")
+                TAP.equal(scantest.find(SECRET, main.data_dir, store.path), [], "and no value that was never written")
 
 
 def needed(family, *flags):
@@ -279,8 +309,9 @@ def cluster():
 
 
 def main():
-    for part in (contract, damage, names, sources, database, past_and_repair, move, cluster):
-        part()
+    for part in (contract, damage, names, sources, scanner, database, past_and_repair, move, cluster):
+        if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
+            part()
     TAP.done()
 
 
