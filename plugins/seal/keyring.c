@@ -161,6 +161,17 @@ keyring_current(struct keyring *r, struct key *out)
     pthread_mutex_unlock(&r->lock);
 }
 
+void
+keyring_ids(struct keyring *r, char out[KEY_IDS_BYTES])
+{
+    char *end = out;
+
+    pthread_mutex_lock(&r->lock);
+    for (size_t i = 0; i < r->list.n; i++)
+        end = stpcpy(stpcpy(end, i > 0 ? ", " : ""), r->list.key[i].id);
+    pthread_mutex_unlock(&r->lock);
+}
+
 static bool
 copy_key(struct keyring *r, const char *id, struct key *out)
 {

@@ -12,6 +12,7 @@
 #include "seal.h"
 
 #define KEY_OF TEXT("seal/key-of/")
+#define ALL_KEYS TEXT("seal/keys")
 
 /* --- the table ---------------------------------------------------------------------- */
 
@@ -28,6 +29,29 @@ seal_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     return status == T4_OK ? chunks_put(s, call, &name, put, info) : status;
 }
 
+static t4_status
+answer(const char *text, t4_sink_fn *sink, void *arg, struct t4_object_info *info)
+{
+    info->length = strlen(text);
+    info->tag_length = 1;
+    info->tag[0] = '-';
+    return sink(arg, (struct t4_slice){(const uint8_t *)text, info->length});
+}
+
+/* Serves seal/keys. */
+static t4_status
+get_key_ids(struct t4_store *s, struct t4_call *call, t4_sink_fn *sink, void *arg,
+            struct t4_object_info *info)
+{
+    char text[KEY_IDS_BYTES];
+    t4_status status = keyring_await(s->keyring, call);
+
+    if (status != T4_OK)
+        return status;
+    keyring_ids(s->keyring, text);
+    return answer(text, sink, arg, info);
+}
+
 /* Serves seal/key-of/NAME.  An empty name stands for the next object to be written. */
 static t4_status
 get_key_id(struct t4_store *s, struct t4_call *call, struct t4_slice of, t4_sink_fn *sink,
@@ -41,11 +65,7 @@ get_key_id(struct t4_store *s, struct t4_call *call, struct t4_slice of, t4_sink
     explicit_bzero(key.secret, sizeof key.secret);
     if (status == T4_OK && of.len > 0)
         status = chunks_key_id(s, call, &name, key.id, info);
-    if (status != T4_OK)
-        return status;
-    info->length = info->tag_length = (uint32_t)strlen(key.id);
-    memcpy(info->tag, key.id, info->length);
-    return sink(arg, (struct t4_slice){(const uint8_t *)key.id, info->length});
+    return status == T4_OK ? answer(key.id, sink, arg, info) : status;
 }
 
 static t4_status
@@ -55,6 +75,8 @@ seal_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_t
     struct name name;
     t4_status status;
 
+    if (key.len == ALL_KEYS.len && starts_with(key, ALL_KEYS))
+        return get_key_ids(s, call, sink, arg, info);
     if (starts_with(key, KEY_OF))
         return get_key_id(s, call,
                           (struct t4_slice){key.data + KEY_OF.len, key.len - KEY_OF.len},

@@ -14,6 +14,7 @@
 #define KEY_ID_BYTES 16
 #define SECRET_BYTES 32
 #define KEYS_MAX 64
+#define KEY_IDS_BYTES (KEYS_MAX * (KEY_ID_BYTES + 2)) /* all, with ", " between them */
 #define NAME_BYTES (1024 + 16) /* an object's name, with its hash encrypted */
 #define NAMES_OBJECT "seal/names"
 
@@ -75,9 +76,10 @@ bool hex_decode(const char *text, uint8_t *out, size_t n_bytes);
 /* keyring.c */
 t4_status keyring_start(struct keyring *r, struct t4_call *call);
 void keyring_stop(struct keyring *r);
-/* UNAVAILABLE: there are no keys yet.  The next two need them. */
+/* UNAVAILABLE: there are no keys yet.  The next three need them. */
 t4_status keyring_await(struct keyring *r, struct t4_call *call);
 void keyring_current(struct keyring *r, struct key *out);
+void keyring_ids(struct keyring *r, char out[KEY_IDS_BYTES]);
 bool keyring_find(struct keyring *r, const char *id, struct key *out);
 
 /* chunks.c */

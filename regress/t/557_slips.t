@@ -162,9 +162,9 @@ def sealed_copies():
     keys = " --object-store-encryption-key-file=%s/keys" % FOLDER
     sealed, clear = f"seal+file://{FOLDER}/sealed", "the copy is not encrypted"
     expect(f"restore --from={STORE} --into={sealed}" + keys)
-    expect(f"restore --from={sealed} --into=file://{FOLDER}/plain" + keys, says=clear)
+    expect(f"restore --from={sealed} --into=file://{FOLDER}/plain --standby-unsealed" + keys, says=clear)
     expect(f"restore --from={sealed} --into=seal+file://{FOLDER}/again" + keys)
-    expect(f"store move --object-store={sealed} --to=file://{FOLDER}/moved --dry-run" + keys, says=clear)
+    expect(f"store move --object-store={sealed} --to=file://{FOLDER}/moved --dry-run --standby-unsealed" + keys, says=clear)
     with t4test.T4(["--object-store=" + sealed, keys.strip(), "--log-level=error"], {"T4_BRANCH": ""}) as server:
         expect("snapshot save clear.db --endpoints=" + server.start().address, says=clear)
         TAP.ok("T4_BRANCH IS EMPTY" in server.log(), "no log level hides an empty T4_BRANCH", server.log())

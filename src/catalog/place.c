@@ -10,6 +10,7 @@
 #include "catalog/catalog_int.h"
 #include "format/servers.h"
 #include "log/route/route.h"
+#include "plugin/object/seal.h"
 
 #define SEAL "seal+"
 #define URL_BYTES_MAX 900
@@ -122,8 +123,7 @@ has_url_here(const char *fleet, const struct record *r)
 char *
 catalog_url_of(const char *fleet, const struct record *r)
 {
-    bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' &&
-                     !object_url_names(fleet, "seal", 4);
+    bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' && !seal_covers(fleet);
     struct t4_slice base = without_query(fleet);
     struct buffer url = {0};
 

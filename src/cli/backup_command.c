@@ -21,6 +21,7 @@
 #include "cli/words.h"
 #include "format/wire/failure.h"
 #include "pb/t4pb/database.pb-c.h"
+#include "plugin/object/seal.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/backup/backup.h"
@@ -283,13 +284,13 @@ attach_restored(void *job, const struct record *r, struct error *error)
 
 /* --- the stores --------------------------------------------------------------------- */
 
-/* Keys seal both stores, so that a backup is never left unencrypted by mistake. */
+/* Keys imply seal+, as for a server.  Here they are meant for both stores. */
 static const char *
 with_seal(const struct backup_job *j, const char *url)
 {
     const struct backends_options *o = &j->settings.backends;
 
-    for (size_t i = 0; i < o->n_store_settings && !object_url_names(url, "seal", 4); i++)
+    for (size_t i = 0; i < o->n_store_settings && !seal_covers(url); i++)
         if (name_matches("seal.key*", o->store_settings[i].name))
             return joined(j, "seal+", url);
     return url;
@@ -348,6 +349,10 @@ choose_fleet(struct backup_job *j, enum backup_action action, struct error *erro
             "give --object-store an empty prefix, or restore one database with --only");
     }
     j->options.fleet_url = with_seal(j, url);
+    if (given_check_copy(
+            j->v, &j->settings, action == SAVE ? j->options.fleet_url : j->options.url,
+            action == SAVE ? j->options.url : j->options.fleet_url, error) != T4_OK)
+        return error->status;
     if (j->flags->options.n > 0 || !stores_overlap(url, j->options.url))
         return T4_OK;
     error_set(
@@ -459,6 +464,7 @@ static const struct flag restore_flags[] = {
     FLAG(backup_flags, above_revision, "above-revision", NUMBER, "REVISION",
          "continue above this revision too; the backup may then be read-only", .valid = "1 to 1000000000000000000"),
     SHOWN_SETTING("accept-loss", NULL, "go on without the databases that cannot be restored"),
+    UNSEALED_FLAG,
     KEYS, OPTIONS, TMP, FLAGS_END};
 
 #define SUBCOMMAND(word, what_, ...) \

@@ -7,10 +7,12 @@
 
 #include <sys/stat.h>
 
+#include "base/memory.h"
 #include "cli/endpoints.h"
 #include "cli/travel_ask.h"
 #include "cli/words.h"
 #include "data/branch/branch.h"
+#include "plugin/object/seal.h"
 #include "server/fleet_start.h"
 #include "server/run.h"
 
@@ -147,18 +149,37 @@ given_store_open(const struct invocation *v, const char *url, const char *plugin
     return status;
 }
 
-static bool
-is_sealed(const char *url)
-{
-    return url != NULL && object_url_names(url, "seal", strlen("seal"));
-}
-
 void
 warn_of_clear_copy(const struct invocation *v, const char *source, const char *target)
 {
-    if (is_sealed(source) && !is_sealed(target))
-        command_warn(v, "the source is sealed, but the copy is not encrypted%s",
-                     target != NULL ? "; to encrypt it, put seal+ before its URL" : "");
+    if (seal_covers(source) && !seal_covers(target))
+        command_warn(v, "the source is sealed, but the copy is not encrypted");
+}
+
+const char *
+given_copy_url(const struct invocation *v, const struct run_options *o,
+               const char *source, const char *target)
+{
+    char *made = seal_copy_url(source, target, o->set.standby.unsealed);
+    const char *url = strcpy(pool_alloc(v->pool, strlen(made) + 1), made);
+
+    mem_free(made);
+    if (strcmp(url, target) != 0)
+        command_warn(
+            v, "the source is sealed, so the copy is too; its URL begins with seal+");
+    warn_of_clear_copy(v, source, url);
+    return url;
+}
+
+t4_status
+given_check_copy(const struct invocation *v, const struct run_options *o,
+                 const char *source, const char *target, struct error *error)
+{
+    t4_status status = seal_check_copy(source, target, o->set.standby.unsealed, error);
+
+    if (status == T4_OK)
+        warn_of_clear_copy(v, source, target);
+    return status;
 }
 
 int
@@ -182,31 +203,40 @@ use_store_at(const struct invocation *v, const struct run_options *o, const char
 }
 
 int
+given_store_find(const struct invocation *v, bool only_reads, struct run_options *o,
+                 struct buffer *url)
+{
+    struct error error = {0};
+    t4_status status = read_settings(v, NULL, o, &error);
+    const char *found = NULL;
+
+    if (status == T4_OK && o->backends.place.object_store != NULL)
+        buffer_printf(url, "%s%c", o->backends.place.object_store, '\0');
+    else if (status == T4_OK &&
+             (status = endpoints_find_store(v, o, only_reads, url, &error)) == T4_OK)
+        found = (const char *)url->data;
+    if (status == T4_OK) { /* only now do we know which plugins get settings */
+        bool is_built_in = found != NULL && name_matches("file://*/store", found);
+
+        run_options_free(o);
+        status = given_settings(v, is_built_in ? NULL : found, o, &error);
+    }
+    return status == T4_OK
+               ? EXIT_OK
+               : complain(v, &error, status == T4_E_IO ? EXIT_FAILED : EXIT_USAGE);
+}
+
+int
 use_given_store(const struct invocation *v, bool only_reads, use_store_fn *use)
 {
     struct run_options options;
-    struct buffer found = {0};
-    struct error error = {0};
-    t4_status status = read_settings(v, NULL, &options, &error);
-    const char *url = NULL;
-    int result;
+    struct buffer url = {0};
+    int result = given_store_find(v, only_reads, &options, &url);
 
-    if (status == T4_OK && options.backends.place.object_store == NULL &&
-        (status = endpoints_find_store(v, &options, only_reads, &found, &error)) == T4_OK)
-        url = (const char *)found.data;
-    if (status == T4_OK) { /* only now do we know which plugins get settings */
-        bool is_built_in = url != NULL && name_matches("file://*/store", url);
-
-        run_options_free(&options);
-        status = given_settings(v, is_built_in ? NULL : url, &options, &error);
-    }
-    if (status == T4_OK)
-        result = use_store_at(
-            v, &options, url != NULL ? url : options.backends.place.object_store, use);
-    else
-        result = complain(v, &error, status == T4_E_IO ? EXIT_FAILED : EXIT_USAGE);
+    if (result == EXIT_OK)
+        result = use_store_at(v, &options, (const char *)url.data, use);
     run_options_free(&options);
-    buffer_free(&found);
+    buffer_free(&url);
     return result;
 }
 

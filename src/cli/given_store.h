@@ -25,7 +25,10 @@ typedef int use_store_fn(const struct invocation *v, const struct run_options *o
                          struct object_store *store);
 int use_store_at(const struct invocation *v, const struct run_options *o, const char *url,
                  use_store_fn *use);
-/* Uses --object-store, or else what endpoints_find_store() finds. */
+/* Takes --object-store, or else what endpoints_find_store() finds.  Returns an exit status; always free *o and *url. */
+int given_store_find(const struct invocation *v, bool only_reads, struct run_options *o,
+                     struct buffer *url);
+/* Opens that store. */
 int use_given_store(const struct invocation *v, bool only_reads, use_store_fn *use);
 
 /* INVALID: the store is a whole fleet's, which would look like an empty or damaged database. */
@@ -59,5 +62,13 @@ bool directory_has_own_store(const char *data_dir);
 /* Warns if a sealed store is copied to a store that is not, or to files (`target` is NULL). */
 void warn_of_clear_copy(const struct invocation *v, const char *source,
                         const char *target);
+/* These apply the rule of plugin/object/seal.h, and tell the user.  The URL lasts as long as `v`. */
+const char *given_copy_url(const struct invocation *v, const struct run_options *o,
+                           const char *source, const char *target);
+t4_status given_check_copy(const struct invocation *v, const struct run_options *o,
+                           const char *source, const char *target, struct error *error);
+#define UNSEALED_FLAG                                                                    \
+    SHOWN_SETTING("standby-unsealed", NULL,                                              \
+                  "allow a copy of a sealed store in plain text")
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/json_writer.h"
 #include "cli/answer_table.h"
 #include "cli/commands.h"
+#include "cli/given_store.h"
 #include "cli/inspect_rows.h"
 #include "cli/named_branch.h"
 #include "cli/output.h"
@@ -594,13 +595,19 @@ copy(struct invocation *v, const struct travel_request *q, const char *directory
     int status = travel_connect(&link);
 
     if (status == EXIT_OK) {
+        const char *from = object_url(link.backends.store),
+                   *into = directory == NULL
+                               ? given_copy_url(v, &link.options, from, f->into)
+                               : NULL;
         t4_status copied;
 
+        if (directory != NULL)
+            warn_of_clear_copy(v, from, NULL);
         umask(077);
         progress_begin(v->name, "repeat the command to finish the restore", NULL);
         progress_show("copying");
         copied = directory != NULL ? copy_to_directory(&link, q, directory, r, &error)
-                                   : copy_to_url(&link, q, f->into, r, &error);
+                                   : copy_to_url(&link, q, into, r, &error);
         progress_end();
         status = copied == T4_OK ? EXIT_OK : travel_complain(v, &error);
     }
@@ -775,6 +782,7 @@ static const struct flag restore_flags[] = {
         "the source"),
     FLAG(restore_flags, into, "into", TEXT, "URL",
          "write to an empty prefix of an object store"),
+    UNSEALED_FLAG,
     FLAG(restore_flags, from, "from", PATH, "DIR|URL",
          "the source: a data directory or an object store"),
     SHOWN_SETTING("object-store", "URL", "same as --from=URL"),

@@ -15,6 +15,7 @@
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
+#include "plugin/object/seal.h"
 #include "server/fleet_start.h"
 #include "server/progress.h"
 #include "server/role.h"
@@ -509,8 +510,8 @@ rejoin_site(struct site_job *j)
         return error_set(&j->error, T4_E_INVALID,
                          "--to must lie outside the old store and the primary's");
     if (status == T4_OK && j->flags->to != NULL)
-        status = standby_check_seal(&j->options.set, promoted.own_url, j->flags->to,
-                                    &j->error);
+        status = seal_check_copy(promoted.own_url, j->flags->to,
+                                 j->options.set.standby.unsealed, &j->error);
     if (status == T4_OK)
         status = fence_before_rescue(j, &promoted);
     if (status == T4_OK)

@@ -43,7 +43,7 @@ struct move {
     struct invocation *v;
     const struct move_flags *flags;
     struct run_options options;
-    char *to; /* without trailing slashes */
+    const char *to; /* without trailing slashes */
     struct object_options target;
     struct buffer from; /* URL of the source */
     struct node_directory directory;
@@ -274,16 +274,15 @@ move_with_options(struct move *m)
     const struct backends_options *o = &m->options.backends;
     struct object_store *source = NULL, *target = NULL;
     struct error error = {0};
-    t4_status status =
-        given_second_store(m->v, &m->options, "to-plugin-option", &m->flags->to_option,
-                           m->to, &m->target, &error);
+    t4_status status = find_source(m, &error);
 
-    if (status == T4_OK)
-        status = find_source(m, &error);
+    if (status == T4_OK) {
+        m->to = given_copy_url(m->v, &m->options, (const char *)m->from.data, m->to);
+        status = given_second_store(m->v, &m->options, "to-plugin-option",
+                                    &m->flags->to_option, m->to, &m->target, &error);
+    }
     if (status != T4_OK)
         return complain(m->v, &error, EXIT_USAGE);
-    if (!m->flags->abort)
-        warn_of_clear_copy(m->v, (const char *)m->from.data, m->to);
     status = hold_source(m, &error);
     if (status == T4_OK)
         status = open_store(m, (const char *)m->from.data, o->store_settings,
@@ -372,6 +371,7 @@ move(struct invocation *v)
     const struct move_flags *f = v->flags;
     struct move m = {.v = v, .flags = f, .is_terminal = isatty(STDERR_FILENO) == 1};
     struct error error = {0};
+    char *to;
     int status;
 
     if (f->to == NULL || !backends_is_url(f->to))
@@ -396,8 +396,8 @@ move(struct invocation *v)
                        "--endpoints needs --online");
     warn_of_unused_format(v);
     warn_of_unused_connection(v);
-    m.to = mem_strdup(f->to);
-    strip_slashes(m.to);
+    m.to = to = mem_strdup(f->to);
+    strip_slashes(to);
     if (given_settings(v, m.to, &m.options, &error) != T4_OK) {
         status = complain(v, &error, EXIT_USAGE);
     } else {
@@ -406,7 +406,7 @@ move(struct invocation *v)
     }
     run_options_free(&m.options);
     buffer_free(&m.from);
-    mem_free(m.to);
+    mem_free(to);
     return status;
 }
 
@@ -424,6 +424,7 @@ static const struct flag move_flags[] = {
          "a plugin setting for the target, replacing all shared settings of that plugin; "
          "repeat the flag, or use commas in the variable",
          .variable = "T4_TO_PLUGIN_OPTION", .not_with = "online"),
+    UNSEALED_FLAG,
     FLAGS_END,
 };
 

@@ -155,6 +155,8 @@ repair(struct invocation *v)
         status = endpoints_find_store(v, &o, f->dry_run, &found, &error);
         url = (const char *)found.data;
     }
+    if (status == T4_OK)
+        status = given_check_copy(v, &o, f->copy, url, &error);
     umask(077);
     result = status == T4_OK ? repair_at(v, &o, url) : complain(v, &error, EXIT_USAGE);
     run_options_free(&o);
@@ -169,6 +171,7 @@ static const struct flag repair_flags[] = {
          "first take lost objects from this store's standby, or its primary"),
     SHOWN_SETTING("standby-plugin-option", "PLUGIN.NAME=VALUE",
                   "a setting for that store"),
+    UNSEALED_FLAG,
     SWITCH(repair_flags, dry_run, "dry-run",
            "show what would be repaired, and write nothing"),
     SWITCH(repair_flags, force, "force",

@@ -423,10 +423,8 @@ travel_connect(struct travel_link *l)
         return complain(v, &error, EXIT_USAGE);
     if (wants_store(l)) {
         warn_of_unused_connection(v);
-        if (l->needs_store) {
-            warn_of_clear_copy(v, l->options.backends.place.object_store, l->other_store);
+        if (l->needs_store)
             warn_of_catalog_copy(v, l->options.backends.place.object_store);
-        }
         return open_store(l, &error) == T4_OK ? EXIT_OK
                                               : complain(v, &error, EXIT_FAILED);
     }

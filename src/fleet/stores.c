@@ -10,6 +10,7 @@
 #include "format/objects.h"
 #include "log/route/route.h"
 #include "plugin/object/guest.h"
+#include "plugin/object/seal.h"
 
 #define KEY_CHECK_NS (3 * SECOND)
 #define EDIT_NS (3 * SECOND)
@@ -126,7 +127,7 @@ stores_check_key(struct object_store *store, struct error *error)
     struct buffer text = {0};
     t4_status status;
 
-    if (!object_url_names(object_url(store), "seal", 4))
+    if (!seal_covers(object_url(store)))
         return T4_OK;
     status = object_get(store, slice_str(CLUSTER_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
                         OBJECT_ONCE(KEY_CHECK_NS), &text, NULL, error);

@@ -18,6 +18,7 @@
 #include "log/route/route.h"
 #include "node/cluster.h"
 #include "node/store_loss.h"
+#include "plugin/object/seal.h"
 #include "reseed/donor_int.h"
 
 #define GLANCES 5u
@@ -106,8 +107,7 @@ check_move(const struct subject *own, struct error *error)
         return T4_OK;
     if (!backends_is_url(to) || strpbrk(to, "?#") != NULL ||
         strncmp(d->from, d->to, strcspn(d->from, "/") + 2) != 0 ||
-        (object_url_names(to, "seal", 4) &&
-         !object_url_names(d->options.set->place.object_store, "seal", 4))) {
+        (seal_covers(to) && !seal_covers(d->options.set->place.object_store))) {
         error_set(error, T4_E_INVALID,
                   "a running server keeps the kind and the settings of its store, %s",
                   d->from);
@@ -172,10 +172,8 @@ choose_target(struct subject *own, struct error *error)
                   url == NULL ? "it uses the built-in store" : "it does not lead");
         return error_hint(error, "stop it, and use --data-dir");
     }
-    if (object_url_names(used, "seal", 4) && !object_url_names(url, "seal", 4)) {
-        error_set(error, T4_E_INVALID, "its store was sealed");
+    if (seal_check_copy(used, url, false, error) != T4_OK)
         return error_hint(error, "add --object-store-encryption-key-file");
-    }
     url_address(url, false, configured);
     url_address(memory->built_in ? "" : used, d->is_fleet, d->from);
     url_address(own->node == NULL ? url : to[0] != '\0' ? to : d->from, false, d->to);
@@ -403,7 +401,7 @@ static void
 restore_seal(struct object_store *store)
 {
     struct object_store *root = object_view(store, (struct branch_folder){0, 0});
-    struct t4_put put = {.size = sizeof put, .key = slice_str("seal/names")};
+    struct t4_put put = {.size = sizeof put, .key = slice_str(SEAL_NAMES_KEY)};
 
     if (object_head(root, put.key, OBJECT_RETRY(GLANCE_NS), NULL, NULL) == T4_E_NOTFOUND)
         object_put(root, &put, OBJECT_RETRY(GLANCE_NS), NULL, NULL);
@@ -424,7 +422,7 @@ redirect(struct subject *s, struct error *error)
     if (strcmp(used, wanted) == 0) {
         if (target_is_usable(s, store) && target_is_usable(s, s->store))
             return T4_OK;
-        if (object_url_names(object_url(store), "seal", 4))
+        if (seal_covers(object_url(store)))
             restore_seal(store);
         else if (!url_is_directory(d->url))
             return T4_OK;

@@ -15,6 +15,7 @@
 #include "catalog/catalog.h"
 #include "format/data_format.h"
 #include "node/cluster.h"
+#include "plugin/object/seal.h"
 #include "reseed/reseed.h"
 #include "server/etcd_flags.h"
 #include "server/options_int.h"
@@ -404,7 +405,6 @@ make_next_store(struct options_reader *r)
     const char *next = o->set.next.store, *own = o->set.place.object_store;
     t4_status st = make_second_store(r, "next-plugin-option", &o->set.next.plugin_options,
                                      &o->backends.next);
-    struct buffer url = {0};
 
     if (st != T4_OK || next == NULL)
         return st;
@@ -418,12 +418,7 @@ make_next_store(struct options_reader *r)
     if (reseed_lies_in(next, own) || reseed_lies_in(own, next))
         return options_refuse(r, "next-object-store",
                               "overlaps --object-store; remove it once the move is done");
-    buffer_printf(&url, "%s%s%c",
-                  object_url_names(own, "seal", 4) && !object_url_names(next, "seal", 4)
-                      ? "seal+"
-                      : "",
-                  next, '\0');
-    o->backends.next_store = options_keep(o, (char *)url.data);
+    o->backends.next_store = options_keep(o, seal_copy_url(own, next, false));
     return T4_OK;
 }
 
@@ -455,7 +450,7 @@ make_standby(struct options_reader *r)
             return options_refuse(r, other_sources[i],
                                   "cannot be combined with --standby-of");
     /* Only the store knows whether this site is the standby, so the refusal comes later. */
-    if (object_url_names(source, "seal", 4) && !object_url_names(own, "seal", 4))
+    if (seal_check_copy(source, own, false, &(struct error){0}) != T4_OK)
         options_warn(r->out,
                      "the other site's store is sealed, but this site's is not; %s",
                      r->out->set.standby.unsealed

@@ -19,6 +19,7 @@
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
 #include "plugin/object/redirect.h"
+#include "plugin/object/seal.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
 #include "standby/standby.h"
@@ -506,7 +507,7 @@ create_standby(struct site_watch *w, struct objectlog *root, struct site_object 
                              OBJECT_RETRY(w->sites.timeout_ns), NULL, error);
     if (status != T4_E_NOTFOUND)
         return status;
-    status = standby_check_seal(set, set->standby.source, w->url, error);
+    status = seal_check_copy(set->standby.source, w->url, set->standby.unsealed, error);
     if (status == T4_OK)
         status = check_is_no_circle(w, error);
     return status == T4_OK ? site_create(root, set->standby.source, out, error) : status;

@@ -9,6 +9,7 @@
 #include "catalog/copies.h"
 #include "log/objectlog/site.h"
 #include "plugin/object/redirect.h"
+#include "plugin/object/seal.h"
 #include "standby/standby_int.h"
 
 #define SWITCHING_NS                                                                     \
@@ -49,8 +50,8 @@ make_follower(struct standby *s, struct error *error)
 {
     const struct standby_options *o = &s->options;
     struct follower_options options;
-    t4_status status =
-        standby_check_seal(o->set, o->source_url, object_url(o->store), error);
+    t4_status status = seal_check_copy(o->source_url, object_url(o->store),
+                                       o->set->standby.unsealed, error);
 
     if (status == T4_OK && s->source == NULL)
         status = o->open_source(o->arg, o->source_url, &s->source, error);

@@ -20,21 +20,6 @@ home_of(const struct settings *set)
     return hash_bytes(hash_bytes(0, name, strlen(name)), dir, strlen(dir));
 }
 
-t4_status
-standby_check_seal(const struct settings *set, const char *source_url,
-                   const char *target_url, struct error *error)
-{
-    if (set->standby.unsealed || !object_url_names(source_url, "seal", 4) ||
-        object_url_names(target_url, "seal", 4))
-        return T4_OK;
-    error_set(error, T4_E_INVALID,
-              "the primary's store is sealed, but the standby's store %.*s is not",
-              (int)strcspn(target_url, "?"), target_url);
-    return error_hint(error,
-                      "use an empty prefix, with seal+ before its URL and with "
-                      "the keys; for a copy in plain text, add --standby-unsealed");
-}
-
 static t4_status
 test_primary(struct node_standby *self, struct error *error)
 {

@@ -22,10 +22,6 @@ struct standby_options {
     void *arg;
 };
 
-/* INVALID: a copy from `source_url` to `target_url` would drop the seal, and nobody asked for that. */
-t4_status standby_check_seal(const struct settings *set, const char *source_url,
-                             const char *target_url, struct error *error);
-
 struct standby;
 struct standby *standby_start(const struct standby_options *options);
 /* Ends the copying, and lets another server take it over at once.  Both accept NULL. */

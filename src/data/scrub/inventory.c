@@ -15,6 +15,7 @@
 #include "format/servers.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/newest.h"
+#include "plugin/object/seal.h"
 
 #define RAW_SLOTS_MAX 100000u /* there are 64 or so, unless archives fail */
 
@@ -360,7 +361,7 @@ read_shared(struct inventory *v)
 {
     struct objectlog *root = scrub_open_folder(v->options, (struct branch_folder){0, 0});
     bool has_names = v->manifest.newest.n_runs == 0 ||
-                     !object_url_names(object_url(v->options->store), "seal", 4) ||
+                     !seal_covers(object_url(v->options->store)) ||
                      fetch(v, root, RECORD(SEAL_NAMES_KEY), OBJECT_TEXT_MAX);
 
     if (v->object.len > 0) /* it may be a secret */

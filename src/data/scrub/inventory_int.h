@@ -9,8 +9,6 @@
 #include "data/scrub/scrub.h"
 #include "log/objectlog/objectlog.h"
 
-#define SEAL_NAMES_KEY "seal/names"
-
 /* A file, an archive or a segment. */
 struct item {
     char key[SCRUB_KEY_BYTES];

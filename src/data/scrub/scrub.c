@@ -11,6 +11,7 @@
 #include "data/scrub/inventory_int.h"
 #include "format/unreadable.h"
 #include "plugin/object/guest.h"
+#include "plugin/object/seal.h"
 
 #define STRIKES 3u
 #define CONFIRM_NS SECOND

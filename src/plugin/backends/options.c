@@ -12,6 +12,7 @@
 
 #include "base/memory.h"
 #include "plugin/backends/backends.h"
+#include "plugin/object/seal.h"
 
 #define MAX_URL 1000 /* the lock and the directory's memory have room for this */
 #define BUILT_IN "file:///"
@@ -58,10 +59,10 @@ apply_seal(struct backends_options *o)
     const char *url = o->place.object_store;
     char sealed[MAX_URL + 8];
 
-    if (url != NULL && object_url_names(url, "seal", 4))
+    if (seal_covers(url))
         return NULL;
     if (o->other_store != NULL)
-        return object_url_names(o->other_store, "seal", 4)
+        return seal_covers(o->other_store)
                    ? NULL
                    : "needs seal+ before the URL of each sealed store in this command";
     if (url == NULL)

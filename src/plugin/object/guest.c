@@ -19,6 +19,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "plugin/object/object_int.h"
+#include "plugin/object/seal.h"
 
 #define PATH_MAX_BYTES 512u
 #define PLAIN "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/"
@@ -265,8 +266,7 @@ check_url(const struct object_store *own, const char *url, bool has_key,
     else if (is_within(location_of(url), location_of(own->url)) ||
              is_within(location_of(own->url), location_of(url)))
         why = "it overlaps the server's own database";
-    else if (!has_key && object_url_names(url, "seal", 4) &&
-             !object_url_names(own->url, "seal", 4))
+    else if (!has_key && seal_covers(url) && !seal_covers(own->url))
         why = "it is sealed, but neither it nor the server has a key";
     if (why == NULL)
         return T4_OK;
@@ -280,8 +280,7 @@ copy_layers(struct object_store *s, const struct object_store *own, bool has_key
 {
     struct layer *sealing = NULL;
 
-    if (has_key && !object_url_names(own->url, "seal", 4) &&
-        own->n_layers < OBJECT_MAX_LAYERS)
+    if (has_key && !seal_covers(own->url) && own->n_layers < OBJECT_MAX_LAYERS)
         s->layers[s->n_layers++] = (struct layer){.scheme = "seal"};
     for (size_t i = 0; i < own->n_layers; i++) {
         s->layers[s->n_layers] = own->layers[i];

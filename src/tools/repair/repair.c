@@ -11,6 +11,7 @@
 #include "format/entry.h"
 #include "format/record.h"
 #include "plugin/object/guest.h"
+#include "plugin/object/seal.h"
 #include "tools/repair/repair_int.h"
 
 #define ATTEMPTS 5u /* against other writers */
@@ -400,8 +401,7 @@ find_fleet_of(struct repair *r, struct server_list *servers, struct error *error
     status = *claim == '\0' ? open_catalog(r->run, url, r->options->objects, &catalog,
                                            servers, error)
                             : T4_OK;
-    if (status == T4_OK && catalog != NULL &&
-        (servers->n > 0 || !object_url_names(own, "seal", 4))) {
+    if (status == T4_OK && catalog != NULL && (servers->n > 0 || !seal_covers(own))) {
         status = read_site(r->run, catalog, error);
         object_close(catalog);
         return status;
