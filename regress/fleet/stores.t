@@ -99,10 +99,10 @@ def rotation():
         fleet.stop()
         keys(new, old)
         fleet.start()
-        refused(t4("store", "keys", "--object-store=" + fleet.url, flag), "belongs to a fleet", "store keys explains a fleet's URL")
+        TAP.ok("sleeper" in t4("store", "keys", "--object-store=" + fleet.url, flag)[1], "store keys covers a whole fleet")
         said = [t4("store", "keys", "--reseal", "--object-store=" + url, flag)
                 for url in [fleet.url + "/catalog", *urls(fleet), *urls(fleet, "--dropped")]]
-        TAP.ok(len(said) == 3 and all(status == 0 and "needed" not in text for status, text in said), "the guide's loop reseals all", said)
+        TAP.ok(len(said) == 3 and all(status == 0 and "needed" not in text for status, text in said), "so does a loop over its databases", said)
         fleet.stop()
         keys(new)
         shutil.rmtree(fleet.data_dir)

@@ -395,6 +395,8 @@ def unsealed():
                "without the flag, an existing plain standby serves what it has, and copies no more")
         TAP.ok(wait_for("the report", lambda: "is sealed, but" in t4("standby", "status", "--object-store=" + b.url).stdout),
                "... and its status says why")
+        said = t4("doctor", "--endpoints=" + server.address, "--command-timeout=100s").stdout
+        TAP.ok("in plain text" in said and "--object-store-encryption-key-file" in said, "... and doctor what to do", said)
 
 
 for case in (planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, old_disk,

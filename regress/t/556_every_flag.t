@@ -121,6 +121,11 @@ ELSEWHERE = {
     "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
     "store reseed --promoted": "411_store_reseed.t", "store reseed --none-promoted": "411_store_reseed.t",
+    **{"store keys --" + word: "841_sealed_copies.t" for word in (
+        "standby-of", "standby-plugin-option", "backup", "backup-plugin-option", "database-key-dir")},
+    **{words + " --standby-unsealed": "841_sealed_copies.t" for words in ("store repair", "backup restore")},
+    **{words + " --standby-unsealed": "557_slips.t" for words in ("store move", "restore")},
+    "store keys --tmp": None,  # only for a huge catalog
     "store keys --reseal": "840_seal.t", "verify --parallel": "420_verify.t",
     "user add --interactive": "562_auth_commands.t", "user passwd --interactive": "562_auth_commands.t",
     # Every client takes these. They are tried with t4 get.

@@ -82,6 +82,32 @@ stored_records_read(const struct settings *set, struct object_store *catalog,
     return status;
 }
 
+static bool
+keep_record(void *records, struct t4_slice key, struct record *r, const struct error *why)
+{
+    struct stored_records *s = records;
+
+    (void)key;
+    s->at = mem_realloc(s->at, (s->n + 1) * sizeof *s->at);
+    s->at[s->n] = (struct stored_record){.is_valid = why == NULL};
+    if (why == NULL)
+        record_copy(&s->at[s->n].record, r);
+    s->n++;
+    return true;
+}
+
+t4_status
+stored_records_ask(struct catalog *c, struct stored_records *out, struct error *error)
+{
+    static const char *const prefixes[] = {LIVE_PREFIX, DROPPED_PREFIX, DETACHED_PREFIX,
+                                           DELETED_PREFIX};
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; status == T4_OK && i < sizeof prefixes / sizeof *prefixes; i++)
+        status = keys_scan(c, prefixes[i], slice_str(""), keep_record, out, NULL, error);
+    return status;
+}
+
 /* Whether its settings are valid may depend on the servers' flags, and does not concern its data. */
 static bool
 decode_leniently(struct t4_slice value, const struct settings *set, struct record *r)

@@ -32,6 +32,10 @@ struct stored_records {
 t4_status stored_records_read(const struct settings *set, struct object_store *catalog,
                               const char *tmp, uint64_t index, struct stored_records *out,
                               struct error *error);
+/* The same from a running catalog's local copy.  It sets only `record` and `is_valid`. */
+struct catalog;
+t4_status stored_records_ask(struct catalog *c, struct stored_records *out,
+                             struct error *error);
 void stored_records_parse(struct stored_records *s, const struct settings *set);
 void stored_records_free(struct stored_records *s);
 /* It is ready, or dropped and still kept. */

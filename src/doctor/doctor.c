@@ -92,6 +92,7 @@ examine_own(struct exam *e, struct service *s, const struct doctor_options *o,
     begin_exam(e, s, o);
     examine_database(e);
     examine_host(e, o, metrics);
+    examine_seal(e, o);
 }
 
 /* Anybody may read /readyz, and it is about this server, as it works now. */
@@ -275,6 +276,7 @@ diagnose(const struct doctor_options *o, struct service_request *r, bool is_test
     }
     examine_host(&e, o, buffer_slice(&metrics));
     examine_background(&e, o->fleet);
+    examine_seal(&e, o);
     server = json_pack("{so ss sb}", "name", doctor_string(slice_str(e.status.name)),
                        "version", T4_VERSION, "fleet",
                        !own->is_guest && fleet_has_catalog(o->fleet));

@@ -17,6 +17,7 @@
 #define DOCTOR_LIMIT_MAX 1000 /* of the databases that one check lists */
 
 struct doctor;
+struct key_watch;
 
 /* Who can connect to a client address, if authentication is off.  Worst last. */
 enum exposure { EXPOSED_TO_NOBODY, EXPOSED_WITH_TLS, EXPOSED_WITHOUT_TLS };
@@ -24,6 +25,7 @@ enum exposure { EXPOSED_TO_NOBODY, EXPOSED_WITH_TLS, EXPOSED_WITHOUT_TLS };
 /* What they point to must work until doctor_stop() has returned. */
 struct doctor_options {
     struct fleet *fleet;
+    struct key_watch *keys; /* or NULL */
     struct settings_in_effect settings;
     enum exposure exposure;
     /* Appends the metrics of the process, its listeners and its certificates. */

@@ -70,6 +70,7 @@ void examine_expiry(struct exam *e, const struct doctor_options *o,
 void examine_background(struct exam *e, struct fleet *fleet);
 /* Each check lists the worst `limit` databases. */
 void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
+void examine_seal(struct exam *e, const struct doctor_options *o);
 void examine_room(struct exam *e, bool lacks_room);
 
 /* facts.c: adds what compare_servers() needs to a t4.v1.DiagnosedServer. */

@@ -65,6 +65,7 @@
 #include "plugin/backends/backends.h"
 #include "plugin/store_requests.h"
 #include "reseed/reseed.h"
+#include "rotation/watch.h"
 #include "server/addresses.h"
 #include "server/descriptors.h"
 #include "server/emptied.h"
@@ -102,6 +103,7 @@ struct server {
     struct memory_plan memory;
     struct reseeder *reseeder;
     struct doctor *doctor;
+    struct key_watch *keys;
     struct usage *usage;
     struct listen *listen;
     struct tls *tls; /* NULL without TLS */
@@ -985,6 +987,7 @@ start_doctor(struct server *s)
     for (size_t i = 0; i < o->n_listen; i++)
         if (exposure_of(o, i) > options.exposure)
             options.exposure = exposure_of(o, i);
+    options.keys = s->keys = key_watch_new(&o->set, s->fleet, s->node);
     s->doctor = doctor_start(&options);
 }
 
@@ -1137,6 +1140,7 @@ stop_serving(struct server *s)
     if (s->doctor != NULL)
         http_set_doctor(s->http, NULL);
     doctor_stop(s->doctor);
+    key_watch_stop(s->keys);
     reseeder_stop(s->reseeder);
     standby_stop(s->standby);
     if (s->api != NULL)
@@ -1171,6 +1175,8 @@ stop_serving(struct server *s)
     s->reseeder = NULL;
     doctor_free(s->doctor);
     s->doctor = NULL;
+    key_watch_free(s->keys);
+    s->keys = NULL;
     service_free(s->service);
     addresses_free(s->addresses);
     s->addresses = NULL;
@@ -1303,6 +1309,7 @@ start_serving(struct server *s, struct error *error)
     fleet_start(s->fleet);
     if (s->standby != NULL)
         standby_set_catalog(s->standby, s->catalog);
+    key_watch_start(s->keys, s->catalog);
     addresses_start(s->addresses);
     st = listen_begin(s->listen, LISTEN_FOR_CLIENTS, error);
     if (st == T4_OK)

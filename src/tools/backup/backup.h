@@ -11,6 +11,7 @@
 #include "base/settings/settings.h"
 #include "catalog/record.h"
 #include "plugin/object/object.h"
+#include "rotation/census.h"
 
 struct backup_progress {
     uint64_t done, all, unchanged, failed; /* databases, without the catalog */
@@ -78,6 +79,8 @@ t4_status backup_verify(struct backup *b, struct error *error);
 t4_status backup_list(struct backup *b,
                       void (*fn)(void *arg, const struct backup_index *x),
                       struct error *error);
+/* Counts the seal keys in all backups, finished or not. */
+t4_status backup_count_keys(struct backup *b, struct key_census *c, struct error *error);
 /* Fills the fleet's empty prefix, or continues with that. */
 t4_status backup_restore(struct backup *b, struct error *error);
 /* Fills a new prefix of a running fleet, and has attach() put that in place of the database. */

@@ -70,6 +70,7 @@ const struct backup_entry *backup_index_find(const struct backup_index *x, uint6
 t4_status backup_read_index(struct backup *b, uint64_t number, struct backup_index *out,
                             struct error *error);
 t4_status backup_write_index(struct backup *b, uint64_t number, struct error *error);
+t4_status backup_find_last(struct backup *b, uint64_t *last, struct error *error);
 /* *out: the newest that can be read, or zeros.  *last: the highest number in use. */
 t4_status backup_read_newest(struct backup *b, struct backup_index *out, uint64_t *last,
                              struct error *error);

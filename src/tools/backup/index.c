@@ -152,8 +152,8 @@ backup_write_index(struct backup *b, uint64_t number, struct error *error)
 }
 
 /* A listing may be short or fail on a damaged object, so the next numbers are asked for too (I8). */
-static t4_status
-find_last(struct backup *b, uint64_t *last, struct error *error)
+t4_status
+backup_find_last(struct backup *b, uint64_t *last, struct error *error)
 {
     struct object_cursor l = {.store = b->indexes, .prefix = slice_str(PREFIX)};
     struct buffer text = {0};
@@ -179,16 +179,38 @@ find_last(struct backup *b, uint64_t *last, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
+/* Tells a refusal for want of an old seal key from one for want of credentials. */
+static bool
+has_old_key(struct backup *b, uint64_t number)
+{
+    char key[KEY_BYTES], its[SEAL_ID_BYTES], current[SEAL_ID_BYTES];
+    struct error ignored = {0};
+
+    index_key(key, number);
+    return seal_covers(b->options.url) &&
+           seal_key_of(b->indexes, key, its, &ignored) == T4_OK &&
+           seal_key_of(b->indexes, "", current, &ignored) == T4_OK &&
+           strcmp(its, current) != 0;
+}
+
 t4_status
 backup_read_newest(struct backup *b, struct backup_index *out, uint64_t *last,
                    struct error *error)
 {
-    t4_status status = find_last(b, last, error);
+    t4_status status = backup_find_last(b, last, error);
 
-    for (uint64_t number = *last; status == T4_OK && number > 0 && out->n == 0; number--)
-        if ((status = backup_read_index(b, number, out, error)) == T4_E_CORRUPT ||
-            status == T4_E_NOTFOUND)
+    for (uint64_t number = *last; status == T4_OK && number > 0 && out->n == 0;
+         number--) {
+        status = backup_read_index(b, number, out, error);
+        if (status == T4_E_DENIED && has_old_key(b, number)) {
+            error_wrap(error, "copying everything again");
+            error->status = T4_OK;
+            backup_tell(b, NULL, error);
+            return T4_OK;
+        }
+        if (status == T4_E_CORRUPT || status == T4_E_NOTFOUND)
             status = T4_OK;
+    }
     return status;
 }
 
@@ -196,7 +218,7 @@ static t4_status
 choose_number(struct backup *b, uint64_t *number, struct error *error)
 {
     t4_status status =
-        (*number = b->options.number) == 0 ? find_last(b, number, error) : T4_OK;
+        (*number = b->options.number) == 0 ? backup_find_last(b, number, error) : T4_OK;
 
     if (status != T4_OK || *number > 0)
         return status;
@@ -237,7 +259,8 @@ backup_list(struct backup *b, void (*fn)(void *arg, const struct backup_index *x
          number++) {
         if ((status = backup_read_index(b, number, &b->index, error)) == T4_OK) {
             fn(b->options.arg, &b->index);
-        } else if (!is_one && (status == T4_E_CORRUPT || status == T4_E_NOTFOUND)) {
+        } else if (!is_one && (status == T4_E_CORRUPT || status == T4_E_NOTFOUND ||
+                               (status == T4_E_DENIED && has_old_key(b, number)))) {
             backup_tell(b, NULL, error);
             status = T4_OK;
         }

@@ -30,10 +30,11 @@ ends_with(const struct buffer *key, const char *end)
  * Hashes the tags of all locks and registries, which takes one request.  A write needs a lock,
  * a fork changes a registry, and both have counters.  So while the locks are released, an equal
  * stamp proves that nothing has changed.  *n_locks shows whether the listing had them all.
+ * The seal key for the copy counts too, so that a rotation reaches the sleepers.
  */
 static t4_status
-take_stamp(struct backup_pair *p, uint8_t stamp[HASH_BYTES], size_t *n_locks,
-           struct error *error)
+take_stamp(struct backup_pair *p, const char *key, uint8_t stamp[HASH_BYTES],
+           size_t *n_locks, struct error *error)
 {
     struct object_cursor l = {.store = p->live};
     struct buffer tags = {0};
@@ -48,6 +49,7 @@ take_stamp(struct backup_pair *p, uint8_t stamp[HASH_BYTES], size_t *n_locks,
         buffer_append_counted(&tags, buffer_slice(&l.key));
         buffer_append_counted(&tags, l.tag);
     }
+    buffer_append_slice(&tags, slice_str(key));
     sha256(buffer_slice(&tags), stamp);
     buffer_free(&tags);
     object_cursor_free(&l);
@@ -72,15 +74,47 @@ describe(struct backup_entry *e, const struct store_image *image, size_t n_locks
         memcpy(e->stamp, no_stamp, HASH_BYTES);
 }
 
-/* PRECONDITION: that copy cannot be continued. */
+/*
+ * PRECONDITION: the copy has objects that `key` does not seal.  All of a finished copy has the key
+ * of its first round, which wrote these two.  An interrupted run may have left anything.
+ */
 static t4_status
-extend_copy(struct backup_pair *p, struct backup_entry *e, bool has_previous,
-            struct error *error)
+check_key(struct backup_pair *p, const char *key, bool has_previous, struct error *error)
+{
+    static const char *const oldest[] = {SEAL_NAMES_KEY, CLUSTER_KEY};
+    struct key_census left = {0};
+    char id[SEAL_ID_BYTES];
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; i < 2 && status == T4_OK; i++) {
+        status = seal_key_of(p->copy, oldest[i], id, error);
+        if (status == T4_OK && strcmp(id, key) != 0)
+            status = T4_E_PRECONDITION;
+        if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT) /* the round's business */
+            status = T4_OK;
+    }
+    if (status == T4_OK && !has_previous) {
+        status = census_add(&left, p->copy, "", error);
+        if (left.n_old > 0 || status == T4_E_CORRUPT)
+            status = T4_E_PRECONDITION;
+        census_free(&left);
+    }
+    if (status == T4_E_PRECONDITION)
+        return error_set(error, status, "key \"%s\" does not seal its earlier copy", key);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+/* PRECONDITION: that copy cannot be continued.  `key` is empty without a seal. */
+static t4_status
+extend_copy(struct backup_pair *p, struct backup_entry *e, const char *key,
+            bool has_previous, struct error *error)
 {
     struct store_image next = {0};
     struct buffer bytes = {0};
     t4_status status = pair_open_copy(p, e, error);
 
+    if (status == T4_OK && key[0] != '\0')
+        status = check_key(p, key, has_previous, error);
     if (status == T4_OK && has_previous &&
         (status = pair_read_image(p, e, error)) == T4_E_CORRUPT)
         status = T4_E_PRECONDITION;
@@ -106,8 +140,14 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
     bool continues = e->saved_in == number || (e->saved_in > 0 && !b->options.is_full);
     uint8_t stamp[HASH_BYTES];
     size_t n_locks = 0;
-    t4_status status = take_stamp(p, stamp, &n_locks, error);
+    struct object_store *with_keys = e->seal_key[0] != '\0' ? p->live : b->indexes;
+    char key[SEAL_ID_BYTES] = "";
+    t4_status status = seal_covers(object_url(with_keys))
+                           ? seal_key_of(with_keys, "", key, error)
+                           : T4_OK;
 
+    if (status == T4_OK)
+        status = take_stamp(p, key, stamp, &n_locks, error);
     if (status != T4_OK)
         return status;
     e->saved_in = number;
@@ -121,7 +161,7 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
     for (int tries = 1;; tries++, continues = false) {
         if (!continues)
             e->copy = e->copy < number ? number : e->copy + 1;
-        status = extend_copy(p, e, continues, error);
+        status = extend_copy(p, e, key, continues, error);
         if (status != T4_E_PRECONDITION || tries == COPIES_TRIED)
             break;
         error_wrap(error, "copying all of it again");
