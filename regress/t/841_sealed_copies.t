@@ -13,14 +13,14 @@ from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import scantest  # noqa: E402
-import t4test  # noqa: E402
-from backuptest import ENVIRONMENT, t4  # noqa: E402
-from clustertest import wait_for  # noqa: E402
-from fleetsites import await_value, put  # noqa: E402
-from fleettest import PATIENT, Fleet  # noqa: E402
-from gcs_servers import Tool  # noqa: E402
-from storetest import S3Store  # noqa: E402
+import scantest
+import t4test
+from backuptest import ENVIRONMENT, t4
+from clustertest import wait_for
+from fleetsites import await_value, put
+from fleettest import PATIENT, Fleet
+from gcs_servers import Tool
+from storetest import S3Store
 
 TAP = t4test.Tap()
 FOLDER = tempfile.TemporaryDirectory(prefix="t4test-sealed-")

@@ -28,6 +28,7 @@
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "node/node.h"
+#include "plugin/object/seal.h"
 #include "reseed/reseed.h"
 #include "server/progress.h"
 #include "server/run.h"
@@ -274,13 +275,16 @@ move_with_options(struct move *m)
     const struct backends_options *o = &m->options.backends;
     struct object_store *source = NULL, *target = NULL;
     struct error error = {0};
-    t4_status status = find_source(m, &error);
+    t4_status status;
 
-    if (status == T4_OK) {
-        m->to = given_copy_url(m->v, &m->options, (const char *)m->from.data, m->to);
-        status = given_second_store(m->v, &m->options, "to-plugin-option",
-                                    &m->flags->to_option, m->to, &m->target, &error);
-    }
+    m->to = given_copy_url(m->v, &m->options, o->place.object_store, m->to);
+    status = given_second_store(m->v, &m->options, "to-plugin-option",
+                                &m->flags->to_option, m->to, &m->target, &error);
+    if (status == T4_OK)
+        status = find_source(m, &error);
+    if (status == T4_OK) /* a data directory may have named the source */
+        status = seal_check_copy((const char *)m->from.data, m->to,
+                                 m->options.set.standby.unsealed, &error);
     if (status != T4_OK)
         return complain(m->v, &error, EXIT_USAGE);
     status = hold_source(m, &error);
