@@ -13,7 +13,7 @@ import grpc
 
 import pki
 import t4test
-from clustertest import Member, wait_for
+from clustertest import DIRECT, Member, wait_for
 from etcdclient import api
 
 RECORDS = pathlib.Path(t4test.SRC_DIR, "regress", "stand-in")
@@ -49,12 +49,16 @@ class Machine(Member):
     def argv(self):
         command = self.command
         for old, new in (("machine=https://192.0.2.1:2380", ",".join(m.name + "=" + m.peer_url for m in [*self.others, self])),
-                         ("=machine", "=" + self.name), ("https://127.0.0.1:2379,", ""), ("127.0.0.1:2381 ", self.metrics_address + " "),
+                         ("=machine", "=" + self.name), ("https://127.0.0.1:2379,", "http://%s," % self.address), ("127.0.0.1:2381 ", self.metrics_address + " "),
                          ("https://192.0.2.1:2379", self.url), ("https://192.0.2.1:2380", self.peer_url),
                          ("/var/lib/etcd", self.data_dir), ("/etc/kubernetes/pki", self.pki)):
             command = command.replace(old, new)
-        return [ETCD, *command.split()[1:], "--listen-client-http-urls=http://" + self.address, *self.options,
+        return [ETCD, *command.split()[1:], *self.options,
                 *["--initial-cluster-state=existing"] * self.joins, *self.store.options() * self.has_bucket]
+
+    def status(self):
+        with DIRECT.open("http://%s/status" % self.address, timeout=30) as response:
+            return json.load(response)
 
     def reset(self):
         """Loses the disk. The flags are then those that `kubeadm init` and `upgrade` write."""
@@ -73,7 +77,9 @@ class Machine(Member):
         return self.log_tail(1) if failed else ""
 
     def waits_for(self, words):
-        return wait_for(words, lambda: words in self.page("/readyz")[1]) and not self.is_ready()
+        """Anybody can read the reason, so it must not name the store."""
+        return (wait_for(words, lambda: words in self.page("/readyz")[1]) and not self.is_ready() and
+                self.store.plain_url not in self.page("/readyz")[1])
 
     def members(self):
         response = self.client.call("Cluster/MemberList", api.MemberListRequest(linearizable=True), timeout=2)

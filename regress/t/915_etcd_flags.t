@@ -7,7 +7,6 @@ SPDX-License-Identifier: Apache-2.0
 import json
 import os
 import re
-import subprocess
 import sys
 
 import yaml
@@ -16,7 +15,6 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import pki
 import t4test
-from clustertest import wait_for
 from stackedtest import COMMANDS, ETCD, RECORDS
 
 tap = t4test.Tap()
@@ -109,6 +107,8 @@ def rules():
                    "the command of %s, %s a bucket" % (name, "with" if more else "without"), text)
     tap.equal(settings(), {"data-dir": "default.etcd", "listen": "http://localhost:2379", "node-id": "default",
                            "metrics-addr": "off", "initial-cluster-state": "new"}, "the defaults are etcd's")
+    tap.equal(settings("--listen-metrics-urls=http://127.0.0.1:1", "--listen-metrics-urls=")["metrics-addr"], "off",
+              "as in etcd, an empty flag takes an earlier address for metrics back")
     found = settings("-name", "flag", ETCD_NAME="etcd", ETCD_DATA_DIR="etcd", T4_DATA_DIR="t4", T4_ELECTIONS="lock", T4_S3_BUCKET="b")
     tap.equal([found[name] for name in ("node-id", "data-dir", "elections", "peer-listen")], ["flag", "etcd", "lock", "http://localhost:2380"],
               "a flag beats ETCD_*, which beats T4_*, which beats the default")
@@ -142,32 +142,7 @@ def config_file():
         tap.ok(done.returncode == status and said in done.stdout, "%r: %s" % (content, said), done.stdout)
 
 
-def http_addresses():
-    pki.must(pki.t4("cert", "--dir=certs"))
-    client, plain, guarded = ("127.0.0.1:%d" % t4test.free_port() for _ in range(3))
-    identity = ["--cacert", "certs/ca.pem", "--cert", "certs/client.pem", "--key", "certs/client.key"]
-    argv = [ETCD, "--data-dir=data", "--listen-client-urls=https://" + client, "--cert-file=certs/server.pem", "--key-file=certs/server.key",
-            "--trusted-ca-file=certs/ca.pem", "--client-cert-auth", "--enable-grpc-gateway=false",
-            "--listen-client-http-urls=http://%s,https://%s" % (plain, guarded)]
-
-    def status(url, words=identity):
-        return pki.run("curl", "-s", "--noproxy", "*", "-o", os.devnull, "-w", "%{http_code}", *words, url).stdout
-
-    with subprocess.Popen(argv, cwd=pki.FOLDER, env=pki.ENVIRONMENT, stderr=subprocess.DEVNULL) as server:
-        try:
-            wait_for("a write", lambda: pki.t4("put", "k", "v", "--endpoints=https://" + client, *identity).returncode == 0)
-            for url in "http://" + plain, "https://" + guarded:
-                tap.equal([status(url + path) for path in ("/health", "/metrics", "/version", "/t4/v1/keys/k", "/ui/", "/v3/kv/range")],
-                          ["200"] * 3 + ["404"] * 3, "without the gateway, an %s address for HTTP serves only probes" % url.split(":")[0])
-                done = pki.t4("get", "k", "--endpoints=" + url, "--command-timeout=1s", *identity * url.startswith("https"))
-                tap.equal(done.returncode, 1, "... and no gRPC")
-            tap.equal(status("https://%s/metrics" % guarded, identity[:2]), "000", "... and demands a certificate, as etcd does")
-        finally:
-            server.kill()
-
-
 each_flag()
 rules()
-http_addresses()
 config_file()
 tap.done()

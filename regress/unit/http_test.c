@@ -288,7 +288,8 @@ connect_to_server(void)
 
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fd), 0);
     setsockopt(fd[0], SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-    http_add_connection(server, !of_probe, fd[1], peer_new(fd[1], ""));
+    http_add_connection(server, of_probe ? HTTP_DOOR_PROBES : HTTP_DOOR_BESIDE_GRPC,
+                        fd[1], peer_new(fd[1], ""));
     return fd[0];
 }
 

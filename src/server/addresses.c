@@ -116,7 +116,7 @@ is_beside_own_socket(const struct run_options *o, const char *path)
             continue;
         if (strcmp(own->host, path) == 0)
             return false;
-        is_beside |= !own->https || own->http;
+        is_beside |= !own->http_only && (!own->https || own->http);
     }
     return is_beside;
 }
@@ -154,7 +154,7 @@ allows_plain_text(const struct addresses *a, const struct address *wanted)
     const struct run_options *o = a->options;
 
     for (const struct address *own = o->listen; own < o->listen + o->n_listen; own++)
-        if (!own->is_unix && (!own->https || own->http) &&
+        if (!own->is_unix && !own->http_only && (!own->https || own->http) &&
             (wanted->is_private
                  ? true
                  : own->is_wildcard || strcmp(own->host, wanted->host) == 0))

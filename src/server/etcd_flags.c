@@ -345,6 +345,8 @@ translate_pair(struct translation *t, const struct pair *p)
 
     if (row == NULL || (row->treatment == IS_SAME && !means_default(p))) {
         add_setting(t->out, p->name, p->value);
+    } else if (strcmp(p->name, "listen-metrics-urls") == 0) {
+        drop_settings(t->out, "metrics-addr"); /* the last flag counts, even if empty */
     } else if (row->treatment == IS_IGNORED) {
         ignore_flag(t->out, p->name, row->text);
     } else if (row->treatment == IS_REFUSED && is_off(p->value)) {
@@ -466,13 +468,11 @@ add_defaults(struct translation *t)
     const char *name = setting_or_default(t, "node-id", "default");
     const char *urls = setting_or_default(t, "listen", "http://localhost:2379");
     const char *http_urls = pair_value(t, "listen-client-http-urls");
-    const char *gateway = setting_text(t, "enable-grpc-gateway");
 
-    /* Without the gateway, etcd serves no keys there, so operators leave them unguarded. */
-    if (http_urls[0] != '\0' && gateway != NULL && is_off(gateway))
-        t->out->page_urls = http_urls;
-    else if (http_urls[0] != '\0')
+    if (http_urls[0] != '\0') {
+        t->out->http_urls = http_urls;
         replace_setting(t->out, "listen", kept_text(t, "%s,%s", urls, http_urls));
+    }
     setting_or_default(t, "data-dir", kept_text(t, "%s.etcd", name));
     setting_or_default(t, "metrics-addr", "off");
     settle_peers(t);

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/buffer.h"
 #include "base/env/file.h"
 #include "base/log.h"
@@ -157,26 +158,20 @@ make_listen(struct options_reader *r)
     return why != NULL ? options_refuse(r, "metrics-addr", why) : T4_OK;
 }
 
-/* They join the addresses for probes. */
-static t4_status
-make_etcd_pages(struct options_reader *r)
+/* They are among the clients' addresses, so they have been checked. */
+static void
+mark_http_addresses(struct run_options *o)
 {
-    struct run_options *o = r->out;
-    size_t first = o->n_metrics;
-    const char *why;
+    struct address http[MAX_LISTEN];
+    size_t n = 0;
 
-    if (o->etcd == NULL || o->etcd->page_urls == NULL)
-        return T4_OK;
-    why = make_addresses(o->etcd->page_urls, o->metrics, &o->n_metrics);
-    for (size_t i = first; i < o->n_metrics && why == NULL; i++) {
-        o->metrics[i].is_guarded = true;
-        if (o->metrics[i].https && o->set.tls.cert_file == NULL)
-            why = "has https://, which needs --cert-file";
-    }
-    return why != NULL ? error_set(r->error, T4_E_INVALID,
-                                   "--listen-client-http-urls: \"%.200s\" %s",
-                                   o->etcd->page_urls, why)
-                       : T4_OK;
+    if (o->etcd == NULL || o->etcd->http_urls == NULL)
+        return;
+    CHECK(make_addresses(o->etcd->http_urls, http, &n) == NULL);
+    for (struct address *a = o->listen; a < o->listen + o->n_listen; a++)
+        for (size_t i = 0; i < n; i++)
+            a->http_only |=
+                strcmp(a->host, http[i].host) == 0 && strcmp(a->port, http[i].port) == 0;
 }
 
 static const char *
@@ -209,10 +204,12 @@ format_urls(const struct run_options *o, const char *host_name)
         struct address a = o->listen[i];
         const char *url = a.is_unix ? a.host : text;
 
+        if (a.http_only)
+            continue;
         if (a.is_wildcard)
             snprintf(a.host, sizeof a.host, "%s", host_name);
         address_format(&a, text, sizeof text);
-        if (i > 0)
+        if (b.len > 0)
             buffer_append_u8(&b, ',');
         buffer_append(&b,
                       a.is_unix ? "unix://"
@@ -626,7 +623,7 @@ options_make(struct options_reader *r)
     if (st == T4_OK)
         st = make_listen(r);
     if (st == T4_OK)
-        st = make_etcd_pages(r);
+        mark_http_addresses(r->out);
     if (st == T4_OK)
         st = check_tls(r);
     if (st == T4_OK)

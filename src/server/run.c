@@ -518,7 +518,8 @@ set_state(struct server *s, enum http_state state, const char *reason)
 static enum exposure
 exposure_of(const struct run_options *o, size_t address)
 {
-    if (o->listen[address].is_private)
+    if (o->listen[address].is_private ||
+        (o->listen[address].http_only && !o->set.clients.gateway))
         return EXPOSED_TO_NOBODY;
     if (!o->listen[address].https || o->listen[address].http)
         return EXPOSED_WITHOUT_TLS;
@@ -563,6 +564,23 @@ warn_of_exposure(const struct run_options *o, bool has_users)
     }
 }
 
+/* On the accepting thread.  Unlike t4 run, etcd asks probes for a client's certificate. */
+static enum tls_for
+purpose_of(const struct server *s, enum listen_for which, int fd)
+{
+    if (which == LISTEN_FOR_PROBES)
+        return s->options.etcd != NULL ? TLS_FOR_CERTIFIED_PROBES : TLS_FOR_PROBES;
+    return listen_is_http_only(s->listen, fd) ? TLS_FOR_HTTP_CLIENTS : TLS_FOR_CLIENTS;
+}
+
+static enum http_door
+door_for(enum tls_for purpose)
+{
+    return purpose == TLS_FOR_CLIENTS        ? HTTP_DOOR_BESIDE_GRPC
+           : purpose == TLS_FOR_HTTP_CLIENTS ? HTTP_DOOR_ALONE
+                                             : HTTP_DOOR_PROBES;
+}
+
 /* On the accepting thread. */
 static void
 take_http(void *arg, enum listen_for which, int fd)
@@ -570,7 +588,7 @@ take_http(void *arg, enum listen_for which, int fd)
     struct server *s = arg;
     const struct peer_origin origin = {.listener = listen_database(s->listen, fd)};
 
-    http_add_connection(s->http, which == LISTEN_FOR_CLIENTS, fd,
+    http_add_connection(s->http, door_for(purpose_of(s, which, fd)), fd,
                         peer_new_from(fd, "", &origin));
 }
 
@@ -589,17 +607,16 @@ take_tls(void *arg, enum listen_for which, int fd)
 {
     struct server *s = arg;
 
-    tls_accept(s->tls, which == LISTEN_FOR_PROBES, listen_is_guarded(s->listen, fd), fd,
-               listen_database(s->listen, fd));
+    tls_accept(s->tls, purpose_of(s, which, fd), fd, listen_database(s->listen, fd));
 }
 
 /* On the thread of TLS, as the next one. */
 static void
-take_plain(void *arg, bool probes, int fd, struct peer *peer)
+take_plain(void *arg, enum tls_for purpose, int fd, struct peer *peer)
 {
     struct server *s = arg;
 
-    http_add_connection(s->http, !probes, fd, peer);
+    http_add_connection(s->http, door_for(purpose), fd, peer);
 }
 
 static void
@@ -622,7 +639,7 @@ open_addresses(struct server *s, enum listen_for which, const struct address *ad
                                          addresses[i].fd,
                                          addresses[i].https,
                                          addresses[i].https && !addresses[i].http,
-                                         addresses[i].is_guarded};
+                                         addresses[i].http_only};
 
         st = listen_open(s->listen, which, &a, flag, error);
     }
@@ -678,12 +695,15 @@ static t4_status
 start_http_server(struct server *s, struct error *error)
 {
     const struct settings *set = &s->options.set;
-    struct http_options options = {.max_connections =
-                                       s->max_connections - s->max_connections / 4,
-                                   .usage = s->usage,
-                                   .body_bytes = set->grpc.memory_bytes / 4,
-                                   .response_bytes = s->memory.answers,
-                                   .set = set};
+    const struct etcd_flags *etcd = s->options.etcd;
+    struct http_options options = {
+        .max_connections = s->max_connections - s->max_connections / 4,
+        .usage = s->usage,
+        .body_bytes = set->grpc.memory_bytes / 4,
+        .response_bytes = s->memory.answers,
+        .set = set,
+        .is_like_etcd = etcd != NULL,
+        .has_http_addresses = etcd != NULL && etcd->http_urls != NULL};
 
     if (set->tls.cert_file != NULL && options.max_connections > s->max_relays)
         options.max_connections = s->max_relays;

@@ -30,8 +30,7 @@ struct address {
     bool is_wildcard; /* 0.0.0.0 or :: */
     int fd;           /* a socket already listening there, or -1 */
     bool http, https; /* the URL scheme, if one was given */
-    bool
-        is_guarded; /* for probes, but TLS asks for the same certificates as of clients */
+    bool http_only;   /* of etcd's --listen-client-http-urls */
 };
 
 /*

@@ -98,6 +98,29 @@ is_from_other_site(const struct http_options *o, const struct http_request *r)
                       slice_of(page, (size_t)(host - page) + strcspn(host, "/")));
 }
 
+/* The name in a Host header, without a port or brackets. */
+static struct t4_slice
+name_in(const char *host)
+{
+    return host[0] == '[' ? slice_of(host + 1, strcspn(host + 1, "]"))
+                          : slice_of(host, strcspn(host, ":"));
+}
+
+bool
+guard_admits_host_like_etcd(struct exchange *x, bool is_strict)
+{
+    const struct settings *set = x->loop->options.set;
+    const char *host = http_header(&x->request, "host"), *list = set->clients.hosts;
+
+    if (list == NULL || list[0] == '\0' || x->request.caller.peer->tls ||
+        is_listed(list, name_in(host != NULL ? host : "")) ||
+        (!is_strict && host != NULL && is_our_host(set, slice_str(host))))
+        return true;
+    exchange_refuse(x, MHD_HTTP_FORBIDDEN,
+                    "the name in the Host header is not in --host-whitelist");
+    return false;
+}
+
 bool
 guard_admits(struct exchange *x)
 {

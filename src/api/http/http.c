@@ -40,6 +40,7 @@ struct http_server {
     struct mutex lock;
     enum http_state state;             /* [lock] */
     char reason[REASON_BYTES];         /* [lock] */
+    struct buffer told;                /* [lock] as of the last reason_for() */
     struct node_health health;         /* [lock] as of the last view_now() */
     struct service *service;           /* [lock] may be NULL */
     struct fleet *fleet;               /* [lock] may be NULL */
@@ -70,16 +71,27 @@ is_among_tenants(const struct http_server *s, struct http_request *r)
     return (r->is_guest || s->has_catalog) && exchange_of(r)->loop == s->of_clients;
 }
 
+/* [lock] A probe needs no user, and a reason may name the store. */
+static const char *
+reason_for(struct http_server *s, struct http_request *r, const char *why)
+{
+    if (is_among_tenants(s, r))
+        return "";
+    if (!exchange_of(r)->loop->options.is_like_etcd)
+        return why;
+    s->told.len = 0;
+    like_etcd_hide_urls(why, &s->told);
+    return (const char *)s->told.data;
+}
+
 /* [lock] The process's state, and once that is ready, the database's health. */
 static struct probe_view
 view_now(struct http_server *s, struct http_request *r)
 {
-    struct probe_view v = {.state = s->state, .reason = s->reason};
+    struct probe_view v = {.state = s->state, .reason = reason_for(s, r, s->reason)};
     struct service *service = service_of(s, r);
     struct node_status status;
 
-    if (is_among_tenants(s, r))
-        v.reason = "";
     if (service == NULL)
         return v;
     node_status(service_node(service), &status);
@@ -88,7 +100,7 @@ view_now(struct http_server *s, struct http_request *r)
     service_health(service, &s->health);
     if (s->state == HTTP_READY && (!s->health.is_ready || s->health.why[0] != '\0')) {
         v.state = s->health.is_ready ? HTTP_DEGRADED : HTTP_NOT_LEADING;
-        v.reason = is_among_tenants(s, r) ? "" : s->health.why;
+        v.reason = reason_for(s, r, s->health.why);
     }
     return v;
 }
@@ -183,7 +195,7 @@ answer_probe(struct http_server *s, struct http_request *r, const char *path,
         ask_doctor(s, r, true, &found);
         if (found.degraded[0] != '\0') {
             view.state = HTTP_DEGRADED;
-            view.reason = is_among_tenants(s, r) ? "" : found.degraded;
+            view.reason = reason_for(s, r, found.degraded);
         }
     }
     return probe_answer(path, &view, &query, r->is_guest ? s->guest_counts : s->counts,
@@ -506,6 +518,8 @@ http_start(const struct http_options *o, struct http_server **out, struct error 
                                      .max_body = 64};
     const struct http_options for_probes = {.max_connections = HTTP_PROBE_CONNECTIONS,
                                             .response_bytes = o->response_bytes,
+                                            .is_like_etcd = o->is_like_etcd,
+                                            .has_http_addresses = o->has_http_addresses,
                                             .is_for_probes = true};
 
     *out = NULL;
@@ -524,9 +538,9 @@ http_start(const struct http_options *o, struct http_server **out, struct error 
 }
 
 void
-http_add_connection(struct http_server *s, bool of_client, int fd, struct peer *peer)
+http_add_connection(struct http_server *s, enum http_door door, int fd, struct peer *peer)
 {
-    http1_add(of_client ? s->of_clients : s->of_probes, fd, peer);
+    http1_add(door == HTTP_DOOR_PROBES ? s->of_probes : s->of_clients, door, fd, peer);
 }
 
 void
@@ -643,6 +657,7 @@ http_stop(struct http_server *s)
         return;
     http_loop_stop(s->of_clients);
     http_loop_stop(s->of_probes);
+    buffer_free(&s->told);
     probe_counts_free(s->counts);
     probe_counts_free(s->guest_counts);
     mutex_destroy(&s->lock);

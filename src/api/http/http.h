@@ -44,6 +44,13 @@ enum http_state {
     HTTP_NOT_LEADING, /* serves only reads of already committed data */
 };
 
+/* The kind of address that a connection came to. */
+enum http_door {
+    HTTP_DOOR_BESIDE_GRPC, /* --listen */
+    HTTP_DOOR_ALONE,       /* etcd's --listen-client-http-urls */
+    HTTP_DOOR_PROBES,
+};
+
 #define HTTP_PROBE_CONNECTIONS 64u
 
 /* For the client addresses.  The settings must outlive the server. */
@@ -52,6 +59,8 @@ struct http_options {
     uint32_t max_connections;
     size_t body_bytes, response_bytes; /* limits for all connections together */
     const struct settings *set;        /* for the accepted origins and host names */
+    bool is_like_etcd;                 /* see like_etcd.c */
+    bool has_http_addresses;           /* those of HTTP_DOOR_ALONE */
     bool is_for_probes;                /* private */
 };
 
@@ -62,7 +71,7 @@ t4_status http_start(const struct http_options *o, struct http_server **out,
  * Takes over the connection and a reference to its peer.  At the limit, it replaces
  * an idle or slow connection.  Does not block.
  */
-void http_add_connection(struct http_server *s, bool of_client, int fd,
+void http_add_connection(struct http_server *s, enum http_door door, int fd,
                          struct peer *peer);
 /* The callbacks for api/h2, which must stop before this server does. */
 void http_over_h2(struct http_server *s, struct h2_web *out);

@@ -466,13 +466,14 @@ start(struct http_connection *c, bool has_room)
 /* --- for the loop ------------------------------------------------------------------- */
 
 void
-http1_add(struct http_loop *l, int fd, struct peer *peer)
+http1_add(struct http_loop *l, enum http_door door, int fd, struct peer *peer)
 {
     static const struct http_transport transport = {start, resume, cut};
     struct socket_connection *k = mem_alloc(sizeof *k);
 
     *k = (struct socket_connection){
-        .common = {.transport = &transport, .loop = l, .peer = peer}, .fd = fd};
+        .common = {.transport = &transport, .loop = l, .peer = peer, .door = door},
+        .fd = fd};
     mutex_lock(&l->lock);
     http_loop_add(&k->common);
     mutex_unlock(&l->lock);

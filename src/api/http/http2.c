@@ -240,11 +240,13 @@ on_begin(void *loop, struct h2_stream *h2, const struct h2_request *r)
     if (l->n_streams < l->options.max_connections + SPARE_STREAMS) {
         l->n_streams++;
         s = mem_alloc(sizeof *s);
-        *s = (struct http2_stream){
-            .common = {.transport = &transport, .loop = l, .peer = peer_ref(r->peer)},
-            .method = mem_strdup(r->method),
-            .target = mem_strdup(r->target),
-            .h2 = h2};
+        *s = (struct http2_stream){.common = {.transport = &transport,
+                                              .loop = l,
+                                              .peer = peer_ref(r->peer),
+                                              .door = HTTP_DOOR_BESIDE_GRPC},
+                                   .method = mem_strdup(r->method),
+                                   .target = mem_strdup(r->target),
+                                   .h2 = h2};
         buffer_append_slice(&s->headers, r->headers);
         http_loop_add(&s->common);
     }

@@ -59,6 +59,7 @@ struct http_connection {
     const struct http_transport *transport; /* [const] */
     struct http_loop *loop;                 /* [const] */
     struct peer *peer;                      /* [const] */
+    enum http_door door;                    /* [const] HTTP/2 exists only beside gRPC */
     struct exchange *exchange;              /* or NULL */
     enum http_phase phase;
     uint64_t since;    /* the turn in which it entered its phase */
@@ -181,7 +182,7 @@ void http_forget(struct http_connection *c);
 bool http1_open(struct http_loop *l);
 void http1_close(struct http_loop *l);
 /* Takes over the socket and a reference to the peer.  Any thread. */
-void http1_add(struct http_loop *l, int fd, struct peer *peer);
+void http1_add(struct http_loop *l, enum http_door door, int fd, struct peer *peer);
 void http1_event(struct http_loop *l, void *owner, uint32_t events);
 bool http1_has_work(const struct http_loop *l);
 void http1_run(struct http_loop *l);
@@ -238,6 +239,17 @@ void append_header(struct buffer *list, const char *name, const char *value);
 
 /* Checks Host and Origin.  False: it has responded. */
 bool guard_admits(struct exchange *x);
+/* Applies --host-whitelist to pages too.  `is_strict`: no other name is ours. */
+bool guard_admits_host_like_etcd(struct exchange *x, bool is_strict);
+
+/* --- like_etcd.c -------------------------------------------------------------------- */
+
+/* Does the request's address have its path?  False: it has responded. */
+bool like_etcd_admits(struct exchange *x);
+/* The same for the caller of an API, once the request has its service. */
+bool like_etcd_admits_caller(struct exchange *x);
+/* Appends the text and a NUL, with a placeholder for each URL. */
+void like_etcd_hide_urls(const char *text, struct buffer *out);
 
 /*
  * If the request has a Basic password, starts a login and returns true.  Unless that

@@ -137,7 +137,7 @@ check_headers(struct exchange *x, bool well_formed)
 
     if (!find_mount(x))
         exchange_refuse_stopping(x);
-    else if (x->is_mounted && !guard_admits(x))
+    else if (!like_etcd_admits(x) || (x->is_mounted && !guard_admits(x)))
         return false;
     else if (x->is_mounted && !well_formed)
         exchange_refuse(x, MHD_HTTP_BAD_REQUEST,
@@ -184,7 +184,7 @@ exchange_handle(struct exchange *x)
     struct http_request *r = &x->request;
 
     if (!x->is_mounted || r->service == NULL ||
-        !access_log_in(r->service, x, x->mount.handle))
+        (like_etcd_admits_caller(x) && !access_log_in(r->service, x, x->mount.handle)))
         x->mount.handle(r);
 }
 

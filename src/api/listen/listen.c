@@ -66,7 +66,7 @@ struct listen_socket {
 /* Which protocols an address accepts. */
 struct policy {
     enum listen_for which;
-    bool tls, tls_only, is_guarded;
+    bool tls, tls_only, http_only;
     const struct listen_socket *own; /* or NULL; not valid after the hand-over */
 };
 
@@ -295,7 +295,7 @@ look_at(struct listen *l, int fd)
             hand_over(l, fd, &l->http);
         return true;
     case GREETING_HTTP2:
-        if (policy->which == LISTEN_FOR_PROBES)
+        if (policy->which == LISTEN_FOR_PROBES || policy->http_only)
             drop_waiting(l, fd);
         else
             hand_over(l, fd, &l->grpc);
@@ -538,7 +538,8 @@ speak_first(struct listen *l, uint64_t now)
         int fd = l->unspoken;
 
         l->unspoken = l->slots[fd].next;
-        if (l->slots[fd].policy.tls || *uses_http_api(l, fd))
+        if (l->slots[fd].policy.tls || l->slots[fd].policy.http_only ||
+            *uses_http_api(l, fd))
             continue; /* the client speaks first */
         l->slots[fd].spoken_to = true;
         if (send(fd, settings, sizeof settings, MSG_DONTWAIT | MSG_NOSIGNAL) < 0)
@@ -695,10 +696,10 @@ listen_database(const struct listen *l, int fd)
 }
 
 bool
-listen_is_guarded(const struct listen *l, int fd)
+listen_is_http_only(const struct listen *l, int fd)
 {
     ASSERT(mutex_is_held(&l->lock));
-    return l->slots[fd].policy.is_guarded;
+    return l->slots[fd].policy.http_only;
 }
 
 t4_status
@@ -732,7 +733,7 @@ watch_listener(struct listen *l, struct opened *o, enum listen_for which,
     o->listens = true;
     s->state = SLOT_LISTENS;
     s->policy = (struct policy){which, o->address.tls, o->address.tls_only,
-                                o->address.is_guarded, own};
+                                o->address.http_only, own};
     epoll_ctl(l->epoll, EPOLL_CTL_ADD, o->fd, &event);
 }
 

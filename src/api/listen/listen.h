@@ -35,7 +35,7 @@ struct listen_address {
     int fd;           /* a socket that listens already (systemd's), or -1 */
     bool tls;         /* accepts TLS */
     bool tls_only;    /* refuses plain text */
-    bool is_guarded;  /* for listen_is_guarded() */
+    bool http_only;   /* is for clients, but refuses HTTP/2 and so gRPC */
 };
 
 struct listen_options {
@@ -60,8 +60,8 @@ void listen_serve_tls(struct listen *l, listen_take *take, void *arg);
 void listen_pace_tls(struct listen *l, bool (*is_busy)(void *arg), void *arg);
 /* Only inside take(): the database whose own address the connection came to, or NULL. */
 const char *listen_database(const struct listen *l, int fd);
-/* Only inside take(): must even a probe show a client's certificate at that address? */
-bool listen_is_guarded(const struct listen *l, int fd);
+/* Only inside take(): did the connection come to such an address? */
+bool listen_is_http_only(const struct listen *l, int fd);
 
 /*
  * Binds an address.  Connections are refused until listen_begin().  A name is bound at

@@ -189,7 +189,7 @@ on_alpn(SSL *ssl, const unsigned char **out, unsigned char *n_out,
                                                "\x02h2\x08http/1.1"};
     const struct tls_session *s = SSL_get_app_data(ssl);
     const unsigned char *wanted =
-        orders[!s->is_probe && suits_http2(SSL_get_pending_cipher(ssl))];
+        orders[!s->lacks_http2 && suits_http2(SSL_get_pending_cipher(ssl))];
     unsigned char *chosen;
 
     (void)arg;

@@ -56,7 +56,8 @@ static const uint64_t timeout_ms[STATES] = {[HANDSHAKING] = 10000,
 struct link {
     TAILQ_ENTRY(link) queue;
     enum state state;
-    bool probes, is_guarded;
+    enum tls_for which;
+    bool probes;
     char *listener; /* until it has a session */
     struct relay relay;
     uint32_t watched, watched_plain; /* epoll events */
@@ -217,7 +218,7 @@ begin_relay(struct lane *l, struct link *k)
     if (fd < 0)
         return false;
     l->tls->relays[k->probes]++;
-    l->tls->pass(l->tls->pass_arg, k->probes, fd, peer_ref(tls_peer(k->relay.session)));
+    l->tls->pass(l->tls->pass_arg, k->which, fd, peer_ref(tls_peer(k->relay.session)));
     return relay(l, k);
 }
 
@@ -227,7 +228,7 @@ hand_over(struct lane *l, struct link *k)
     struct relay *r = &k->relay;
 
     /* A probe may have shown no certificate, so it must never reach the API. */
-    if (k->probes || r->out.pending.len > 0)
+    if (k->which != TLS_FOR_CLIENTS || r->out.pending.len > 0)
         return false;
     session_keep_input(r->session);
     watch(l, k, r->fd, &k->watched, 0);
@@ -330,15 +331,17 @@ begin(struct lane *l, struct link *k)
     mutex_lock(&l->tls->files);
     s = k->relay.session = session_new(l->tls->context.ssl, &l->wire);
     mutex_unlock(&l->tls->files);
-    if (s != NULL)
+    if (s != NULL) {
         s->fd = k->relay.fd;
+        s->lacks_http2 = k->which != TLS_FOR_CLIENTS;
+    }
     if (s == NULL || !watch_link(l, k)) {
         mem_free(k->listener);
         drop(l, k);
     } else if (k->probes) {
-        if (!k->is_guarded) /* kubelet and load balancers have no certificate */
+        if (k->which ==
+            TLS_FOR_PROBES) /* kubelet and load balancers have no certificate */
             SSL_set_verify(s->ssl, SSL_VERIFY_NONE, NULL);
-        s->is_probe = true;
     } else {
         s->listener = k->listener;
         cas_install(&l->tls->cas, s);
@@ -549,13 +552,14 @@ tls_is_busy(void *t)
 }
 
 void
-tls_accept(struct tls *t, bool probes, bool is_guarded, int fd, const char *listener)
+tls_accept(struct tls *t, enum tls_for which, int fd, const char *listener)
 {
+    bool probes = which == TLS_FOR_PROBES || which == TLS_FOR_CERTIFIED_PROBES;
     struct link *k = mem_alloc(sizeof *k);
     struct lane *l = choose_lane(t);
 
-    *k = (struct link){
-        .probes = probes, .is_guarded = is_guarded, .relay = {.fd = fd, .plain = -1}};
+    *k =
+        (struct link){.which = which, .probes = probes, .relay = {.fd = fd, .plain = -1}};
     k->listener = listener != NULL ? mem_strdup(listener) : NULL;
     if (!l->is_started && thread_reserve(1, NULL) == T4_OK)
         lane_start(l);

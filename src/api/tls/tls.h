@@ -28,22 +28,26 @@ struct tls_tunnel;
 /* Descriptors for their socket pairs, which --max-connections does not count. */
 #define TLS_EXTRA_DESCRIPTORS (2 * 2 * TLS_RELAYS)
 
+/* What an address is for.  Only the first has HTTP/2. */
+enum tls_for {
+    TLS_FOR_CLIENTS,
+    TLS_FOR_HTTP_CLIENTS,
+    TLS_FOR_PROBES,           /* they need no certificate */
+    TLS_FOR_CERTIFIED_PROBES, /* they need the same as clients */
+};
+
 /* Takes over an HTTP/2 connection and its session.  Runs on a thread t4-tls. */
 typedef void tls_take(void *arg, int fd, struct tls_session *session);
 /* Takes over the decrypted side of an HTTP/1.1 connection, and a reference to `peer`. */
-typedef void tls_pass(void *arg, bool probes, int fd, struct peer *peer);
+typedef void tls_pass(void *arg, enum tls_for which, int fd, struct peer *peer);
 
 /* `set` must outlive the server.  Errors name the file and its flag. */
 t4_status tls_start(const struct tls_settings *set, uint32_t client_relays,
                     tls_pass *pass, void *arg, struct tls **out, struct error *error);
 /* From now on take() gets the HTTP/2 connections.  With NULL, they are closed. */
 void tls_serve_http2(struct tls *t, tls_take *take, void *arg);
-/*
- * Takes over an unread connection.  `probes` need no certificate, unless `is_guarded`.
- * `listener` is as in struct peer_origin.  One thread at a time.
- */
-void tls_accept(struct tls *t, bool probes, bool is_guarded, int fd,
-                const char *listener);
+/* Takes over an unread connection.  `listener`: see struct peer_origin.  One thread at a time. */
+void tls_accept(struct tls *t, enum tls_for which, int fd, const char *listener);
 /* True while more connections wait than the threads can shake hands with soon. */
 bool tls_is_busy(void *t);
 

@@ -142,7 +142,7 @@ struct tls_session {
     const uint8_t *in; /* received, and not yet read by OpenSSL */
     size_t n_in;
     uint8_t *early;        /* holds `in` while the session changes threads */
-    bool is_probe;         /* on an address that has no HTTP/2 */
+    bool lacks_http2;      /* its address has none */
     bool starved;          /* OpenSSL's last call ran out of input */
     unsigned long failure; /* OpenSSL's error that ended the session, or 0 */
 };
