@@ -109,7 +109,7 @@ def as_file(flags):
 def setups():
     if not os.environ.get("T4_EXHAUSTIVE"):
         return [Setup("revocations", True, True, "flags", "CA and names", "pprof"), Setup("none", True, False, "variables", "auto", "none"),
-                Setup("allowed host", False, True, "file", "none", "host names"), Setup("auto", False, True, "flags", "none", "none")]
+                Setup("none", False, True, "file", "none", "host names"), Setup("auto", False, True, "flags", "none", "none")]
     # The peers' flags concern another listener than the clients'.  Sources and extras take turns, and each meets every value of the rest.
     return [*(Setup(tls, split, gateway, SOURCES[(i + j) % 3], "none", list(EXTRAS)[(i + i // 3 + 2 * j) % 3])
               for i, tls in enumerate(TLS) for j, (split, gateway) in enumerate(itertools.product((False, True), repeat=2))),
