@@ -28,7 +28,7 @@ struct tenant_copy {
     bool is_exact, is_thorough, stays_open;
     bool is_at_rest;  /* then the copy is complete, and no server has a lock */
     bool has_changed; /* since it was last pruned */
-    uint64_t reached_ns, prune_ns, sizes_ns, registries;
+    uint64_t reached_ns, prune_ns, sizes_ns, manifests, registries;
     uint8_t manifest[HASH_BYTES]; /* the hash of the source's, when it came to rest */
     struct error *result;
     struct object_store *source, *target; /* [lock to set] and so is the next */

@@ -113,19 +113,22 @@ copy_sizes(struct tenant_copy *t, struct error *error)
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
-/* After its last change, one pruning starts the ages, and a second one deletes. */
+/* After its last change, one pruning starts the ages, and later ones delete. */
 static void
 prune_copy(struct tenant_copy *t, uint64_t now)
 {
     uint64_t keep_ns = t->all->options.keep_ns, every_ns = prune_every_ns(keep_ns);
 
     if (t->prune_ns != 0 && now >= t->prune_ns && !t->is_exact) {
+        uint64_t ns;
+
         /* A round must drop the line of a removed branch in between. */
         if (follower_prune(t->follower) && t->registries > 0 &&
             follower_round(t->follower, false, &(struct follower_progress){0},
                            &(struct error){0}) == T4_OK)
             follower_prune(t->follower);
-        t->prune_ns = t->has_changed ? now + keep_ns + every_ns : 0;
+        ns = follower_prunes_again_in(t->follower);
+        t->prune_ns = ns == UINT64_MAX ? 0 : now + (ns > every_ns ? ns : every_ns);
         t->has_changed = false;
     } else if (t->has_changed && (t->prune_ns == 0 || t->prune_ns > now + every_ns)) {
         t->prune_ns = now + every_ns;
@@ -143,7 +146,9 @@ follow_original(struct tenant_copy *t, uint64_t now, struct error *error)
         return status;
     if (p.registries != t->registries)
         fleet_find_branches(t->all->catalog->fleet, t->record.name);
-    t->has_changed |= p.registries != t->registries || p.is_in_use;
+    t->has_changed |=
+        p.registries != t->registries || p.manifests != t->manifests || p.is_in_use;
+    t->manifests = p.manifests;
     t->registries = p.registries;
     t->is_at_rest = p.is_settled && !p.is_in_use;
     prune_copy(t, now);

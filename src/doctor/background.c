@@ -111,4 +111,5 @@ examine_background(struct exam *e, struct fleet *fleet)
     examine_room(e, fleet_lacks_room(fleet));
     examine_scrub(e, fleet);
     examine_backups(e, fleet);
+    examine_hosted_history(e, fleet);
 }

@@ -309,5 +309,6 @@ examine_database(struct exam *e)
         advise(e, finding_add(e, FOUND_DEGRADED, h.why, "This server is degraded."),
                &disk);
     examine_risks(e, &h, &disk);
+    examine_history(e);
     examine_members(e);
 }

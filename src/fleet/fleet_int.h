@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/usage/guests.h"
 #include "fleet/branches_int.h"
+#include "fleet/expiry.h"
 #include "fleet/reseed.h"
 #include "fleet/sleepers.h"
 #include "fleet/tenant.h"
@@ -109,6 +110,7 @@ struct fleet {
     _Atomic bool has_bound_names;           /* a certificate name has ever been bound */
     _Atomic uint64_t skips_claims_until_ns; /* see tenant_check_claim() */
     struct sleepers *sleepers;              /* [const] */
+    struct expirer *expirer;                /* [const] */
     _Atomic bool lacks_room;                /* see fleet_lacks_room() */
     _Atomic size_t evicts_from;             /* see make_room_except_for() */
     struct bound_names *bound_names;        /* [const] */

@@ -347,14 +347,14 @@ is_stored(struct node *n)
            status.leadership.object_index >= status.leadership.synced_index;
 }
 
-/* A wake would restart the wait before lost history is given up. */
+/* A wake would restart the wait before lost history is given up, and a fold of garbage. */
 static bool
-awaits_repair(struct node *n)
+awaits_upkeep(struct node *n)
 {
     struct node_status status;
 
     node_status(n, &status);
-    return status.checkpoint.repairs;
+    return status.checkpoint.repairs || status.checkpoint.purges;
 }
 
 /* A start gives each lease its time again, so sleep would keep leases alive. */
@@ -368,7 +368,7 @@ instance_prepare_sleep(struct fleet_database *d)
     if (node_has_running_lease(n) || !is_stored(n))
         return false;
     node_settle(n, CHECKPOINT_WAIT_NS);
-    return !node_has_running_lease(n) && is_stored(n) && !awaits_repair(n);
+    return !node_has_running_lease(n) && is_stored(n) && !awaits_upkeep(n);
 }
 
 bool
@@ -393,6 +393,7 @@ instance_stop(struct fleet_database *d)
         link_close(i->link);
     if (node_store_loss(i->node, &loss) != LOSS_NONE)
         sleepers_suspect(d->fleet->sleepers, d->name, i->id, &loss);
+    expirer_note(d->fleet->expirer, d->name, i->options.checkpoint.retention_ns, false);
     /* Invariant 7: a single server has stored its log only after it read the claim. */
     ASSERT(d->fleet->catalog == NULL || d->fleet->cluster != NULL || i->is_claimed ||
            !is_stored(i->node));

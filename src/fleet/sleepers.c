@@ -40,7 +40,8 @@ struct suspect {
 struct visit {
     char name[FLEET_NAME_BYTES];
     struct object_store *family, *store; /* [lock to set] */
-    uint64_t id;
+    uint64_t id, retention_ns;
+    bool lacks_claim;  /* so nothing but hints may be written (invariant 7) */
     bool lacks_folder; /* so its store cannot even be opened */
     bool is_removed;   /* only its branches are left */
     bool is_orphaned;  /* an ancestor is, so no other scrub reads that one's files */
@@ -56,6 +57,7 @@ struct sleepers {
     struct lazy_thread thread;
     struct timer delay;
     struct visit of_round, of_suspect; /* [thread] */
+    struct visit of_caller;            /* of sleepers_visit() */
     struct buffer queue;               /* [thread] the names that the round still lacks */
     uint64_t round_ns;                 /* [thread] when the next begins */
     bool is_in_round;                  /* [thread] */
@@ -87,9 +89,8 @@ period(const struct sleepers *s, uint64_t ns)
     return interval > 0 ? least(interval, ns) : ns;
 }
 
-/* Names of branches begin with it. */
-static const char *
-own_name(const struct sleepers *s)
+const char *
+sleepers_own_name(const struct sleepers *s)
 {
     struct object_store *store = s->fleet->options.node.store;
 
@@ -242,11 +243,12 @@ read_registry(const struct visit *v, struct registry *out)
 
 /* A database that has left this fleet is none of our business.  The scrub reports a lost claim. */
 static t4_status
-check_claim(const struct fleet_catalog *catalog, const struct visit *v)
+check_claim(const struct fleet_catalog *catalog, struct visit *v)
 {
     struct buffer text = {0};
     t4_status status = get(v, FLEET_KEY, &text);
 
+    v->lacks_claim = status != T4_OK;
     if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
         status = strchr(v->name, '/') == NULL ? T4_OK : T4_E_CORRUPT;
     else if (status == T4_OK &&
@@ -314,6 +316,8 @@ arrive(struct sleepers *s, struct visit *v)
     if (status == T4_OK && branch != NULL)
         status = descend(v, branch);
     v->id = t.id ^ object_folder(v->store).id;
+    v->retention_ns =
+        catalog != NULL ? t.retention_ns : s->fleet->options.node.checkpoint.retention_ns;
     return status;
 }
 
@@ -410,7 +414,7 @@ state_of(struct sleepers *s, const char *name)
 {
     enum fleet_state state = FLEET_AWAKE;
 
-    if (strcmp(name, own_name(s)) != 0)
+    if (strcmp(name, sleepers_own_name(s)) != 0)
         fleet_look(s->fleet, name, note_state, &state);
     return state;
 }
@@ -427,6 +431,32 @@ fleet_suspects(struct fleet *f, const char *name)
     is_suspect = find_suspect(s, name) != NULL;
     mutex_unlock(&s->lock);
     return is_suspect || state == FLEET_WAKING || state == FLEET_CLOSING;
+}
+
+t4_status
+sleepers_visit(struct sleepers *s, const char *name, sleeper_fn *fn,
+               void (*branch)(void *arg, const char *word), void *arg)
+{
+    struct visit *v = &s->of_caller;
+    struct registry r = {0};
+    t4_status status;
+
+    if (branch == NULL && state_of(s, name) == FLEET_AWAKE)
+        return T4_OK;
+    snprintf(v->name, sizeof v->name, "%s", name);
+    status = arrive(s, v);
+    if (status == T4_OK && branch != NULL &&
+        (status = read_registry(v, &r)) == T4_E_CORRUPT) /* it may never have had one */
+        status = T4_OK;
+    for (size_t i = 0; status == T4_OK && branch != NULL && i < r.n; i++)
+        if (r.line[i].name[0] != '\0')
+            branch(arg, r.line[i].name);
+    if (status == T4_OK && !v->is_removed && !v->lacks_claim &&
+        state_of(s, name) != FLEET_AWAKE)
+        status = fn(arg, v->store, v->retention_ns);
+    registry_free(&r);
+    leave(s, v);
+    return status;
 }
 
 /* A drop or an unfork removes the name before it deletes any object. */
@@ -495,7 +525,7 @@ visit_again(struct sleepers *s, const struct visit *v)
     if (s->fleet->catalog != NULL)
         memcpy(name, v->name, strcspn(v->name, "/"));
     else
-        snprintf(name, sizeof name, "%s", own_name(s));
+        snprintf(name, sizeof name, "%s", sleepers_own_name(s));
     for (size_t at = 0; at < s->failed.len; at += sizeof name)
         if (strcmp((const char *)s->failed.data + at, name) == 0)
             return;
@@ -660,7 +690,7 @@ begin_next(struct sleepers *s, uint64_t now)
         if (f->catalog != NULL)
             endpoints_list(f, enqueue_tenant, s);
         else
-            enqueue(s, "", own_name(s));
+            enqueue(s, "", sleepers_own_name(s));
         return now;
     }
     f->env->random(f->env->state, &random, sizeof random);
@@ -792,6 +822,8 @@ sleepers_stop(struct sleepers *s)
         object_cancel(s->of_round.store);
     if (s->of_suspect.store != NULL)
         object_cancel(s->of_suspect.store);
+    if (s->of_caller.store != NULL)
+        object_cancel(s->of_caller.store);
     mutex_unlock(&s->lock);
     lazy_stop(&s->thread);
     leave(s, &s->of_round);

@@ -30,6 +30,17 @@ void sleepers_take(struct sleepers *s, const char *name, uint64_t id,
  */
 t4_status sleepers_check(struct sleepers *s, const char *name, uint64_t id);
 
+/* The name of the server's own database.  Those of its branches begin with it. */
+const char *sleepers_own_name(const struct sleepers *s);
+/*
+ * Calls `branch`, unless that is NULL, with the last word of each of its children.  Then calls fn,
+ * if it sleeps and is ours.  NOTFOUND: it has gone.  It blocks, and only one thread may use it.
+ */
+typedef t4_status sleeper_fn(void *arg, struct object_store *store,
+                             uint64_t retention_ns);
+t4_status sleepers_visit(struct sleepers *s, const char *name, sleeper_fn *fn,
+                         void (*branch)(void *arg, const char *word), void *arg);
+
 /* True if the disk was too full to wake a tenant, after the last fleet_make_room(). */
 bool fleet_lacks_room(const struct fleet *f);
 /* The same now, for the live branches of a server without a catalog.  It blocks. */

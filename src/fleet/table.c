@@ -1142,6 +1142,7 @@ fleet_new(const struct fleet_options *o)
     condition_init(&f->timer_wanted);
     f->branches = branches_new(f);
     f->sleepers = sleepers_new(f);
+    f->expirer = expirer_new(f);
     /* Now, because it must answer the waiting requests when no thread can start. */
     thread_start(&f->timer, "t4-fleet", keep_time, f);
     return f;
@@ -1162,6 +1163,7 @@ fleet_start(struct fleet *f)
     mutex_unlock(&f->lock);
     branches_start(f);
     sleepers_start(f->sleepers);
+    expirer_start(f->expirer);
     marks_list(f, table_wake);
 }
 
@@ -1197,6 +1199,7 @@ fleet_stop(struct fleet *f)
         return;
     branches_stop(f);
     sleepers_stop(f->sleepers);
+    expirer_stop(f->expirer);
     if (f->cluster != NULL)
         fleet_begin_leaving(f);
     mutex_lock(&f->lock);
@@ -1228,6 +1231,7 @@ fleet_free(struct fleet *f)
             forget(f->table[i]);
     mem_free(f->table);
     meters_free(f->meters);
+    expirer_free(f->expirer);
     sleepers_free(f->sleepers);
     cluster_free(f->cluster);
     condition_destroy(&f->timer_wanted);

@@ -312,9 +312,11 @@ fleet_retune(struct fleet *f, const char *database, const struct tenant *t)
     }
     buffer_free(&names);
     if (t != NULL) {
+        expirer_note(f->expirer, database, t->retention_ns, true);
         branches_save_names(f);
         return;
     }
+    expirer_note(f->expirer, database, 0, false);
     quota_forget(f, database);
     branches_doubt(f, database);
     branches_forget_trouble(f, database);

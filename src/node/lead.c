@@ -884,6 +884,7 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
         object_limit_puts(l->core->options.store, room_for_store, l);
     leadership_start(leadership);
     l->is_started = true;
+    lead_start_expiry(l);
     leadership_wait(leadership, wait_ns, NULL);
     /* Set this before checking again, so that we or on_failed() see every failure. */
     atomic_store(&l->reports, true);
@@ -909,6 +910,7 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
 void
 lead_stop(struct lead *l)
 {
+    lead_stop_expiry(l);
     stop_checkpoints(l);
     if (!l->is_started)
         return;
@@ -921,6 +923,7 @@ lead_stop(struct lead *l)
 void
 lead_close(struct lead *l)
 {
+    lead_stop_expiry(l);
     scrubbing_stop(&l->scrubbing);
     free_checkpoints(l); /* first: its thread uses leadership and filling */
     leadership_free(l->core->leadership);

@@ -29,6 +29,9 @@ struct lead {
     _Atomic uint32_t checkpoint_users;
     struct retired_checkpointer *retired;
     struct scrubbing scrubbing;
+    struct lazy_thread expiry; /* only with the built-in store */
+    struct timer expiry_delay;
+    bool has_expiry;
     struct wal_reader *unapplied; /* [store thread] of a standby; may be NULL */
     uint64_t term;                /* that the store thread uploads for, in a cluster */
     bool was_fresh;               /* the data directory was empty */
@@ -52,6 +55,10 @@ void lead_release_checkpoints(struct lead *l);
 t4_status lead_read_engine(void *lead, engine_state_fn *fn, void *arg,
                            struct error *error);
 void lead_advance(void *lead, uint64_t index);
+
+/* lead_expiry.c.  The second may be repeated. */
+void lead_start_expiry(struct lead *l);
+void lead_stop_expiry(struct lead *l);
 
 /* A clustered node uses these instead of lead_start(). See leadership_prepare() and _fetch(). */
 t4_status lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,

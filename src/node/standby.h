@@ -20,6 +20,8 @@ struct node_standby {
     /* Could this server read the primary's store, if it became the copier?  It blocks. */
     t4_status (*test_primary)(struct node_standby *self, struct error *error);
     _Atomic bool is_copier; /* this server is, so it also scrubs the copy */
+    /* Until then, by env_now_ns(), its copier keeps history that the primary has given up. */
+    _Atomic uint64_t keeps_until_ns;
 };
 
 static inline bool

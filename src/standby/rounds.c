@@ -60,6 +60,7 @@ make_follower(struct standby *s, struct error *error)
                                         .site = s->site,
                                         .timeout_ns = o->set->lead.timeout_ns,
                                         .keep_ns = o->set->standby.keep_ns,
+                                        .keeps_until_ns = &s->for_nodes.keeps_until_ns,
                                         .wake = wake,
                                         .arg = s};
     if (status == T4_OK && s->follower == NULL)

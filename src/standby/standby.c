@@ -77,7 +77,8 @@ standby_start(const struct standby_options *options)
                                          options->set->standby.max_lag_ns / MILLISECOND,
                                          standby_look,
                                          test_primary,
-                                         false};
+                                         false,
+                                         0};
     env->random(env->state, &s->id, sizeof s->id);
     s->id |= 1;
     s->home = home_of(options->set);

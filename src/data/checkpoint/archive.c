@@ -7,6 +7,9 @@
  * segments.  So a reader of the chain always finds each entry in at least one of the two
  * places.
  *
+ * An archive goes as a whole.  So it ends at a checkpoint rather than reach far beyond one,
+ * or old entries would stay for the sake of new ones.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/scale.h"
@@ -69,26 +72,64 @@ archive_place_after(void *arg, uint64_t slot)
     return place;
 }
 
-t4_status
-archive_step(struct checkpointer *c, struct error *error)
+/*
+ * The checkpoint that the next archive must not pass, or NULL.  It may pass those that expire
+ * within a step of each other, but none with a higher index than `most`.
+ */
+static const struct checkpoint_name *
+find_boundary(const struct checkpointer *c, uint64_t most)
 {
-    struct manifest_object next;
-    struct chain_floor newest;
-    struct archive a;
-    uint64_t bytes;
-    t4_status status;
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    uint32_t present = list_find_present(m, c->changed), i = m->n_checkpoints;
+    uint64_t until_ms;
 
-    mutex_lock(&c->lock);
-    newest = c->mark.place;
-    mutex_unlock(&c->lock);
+    while (i > 0 && list_is_reached(&m->checkpoint[i - 1], &m->floor))
+        i--;
+    if (i-- == 0 || (i < present && most == UINT64_MAX))
+        return NULL;
+    until_ms = m->checkpoint[i].time_ms + window_step_ms(c);
+    while (i > 0 && i != present && m->checkpoint[i - 1].time_ms <= until_ms &&
+           m->checkpoint[i - 1].index <= most)
+        i--;
+    return &m->checkpoint[i];
+}
+
+static t4_status
+find_end(struct checkpointer *c, uint64_t most, struct chain_floor *end,
+         struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct checkpoint_name *boundary = find_boundary(c, most);
+    struct checkpoint_object o = m->newest;
+    t4_status status = T4_OK;
+
+    *end = checkpointer_newest_mark(c).place;
+    if (boundary != NULL && boundary != m->checkpoint)
+        status = objectlog_fetch_checkpoint(c->log, boundary, &o, error);
+    if (boundary != NULL && status == T4_OK)
+        *end = o.place;
+    /* A damaged checkpoint must not stop the archives. */
+    return status == T4_E_CORRUPT && most == UINT64_MAX ? T4_OK : status;
+}
+
+t4_status
+archive_up_to(struct checkpointer *c, uint64_t index, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    uint64_t floor = m->floor.next_slot, bytes;
+    struct manifest_object next;
+    struct chain_floor end;
+    struct archive a;
+    t4_status status = find_end(c, index, &end, error);
+
     objectlog_know_own_segments(c->log, archive_place_after, c);
-    status = objectlog_archive(c->log, &newest, MOST_SLOTS, &a, &bytes, error);
-    /* Only fences and leftovers: archive them with later slots. */
-    if (status == T4_E_NOTFOUND) {
-        mutex_lock(&c->lock);
-        c->raw_bytes = 0;
-        c->floor_slot = newest.next_slot;
-        mutex_unlock(&c->lock);
+    if (status == T4_OK)
+        status = objectlog_archive(c->log, &end, MOST_SLOTS, &a, &bytes, error);
+    /* `t4 gc --retire` may have archived these slots, and deleted them. */
+    if (status == T4_E_CORRUPT &&
+        objectlog_check_term(c->log, c->options.term, &(struct error){0}) == T4_OK &&
+        m->floor.next_slot > floor) {
+        archive_note_floor(c);
         return T4_OK;
     }
     if (status != T4_OK)
@@ -106,4 +147,20 @@ archive_step(struct checkpointer *c, struct error *error)
     }
     archive_free(&a);
     return status;
+}
+
+t4_status
+archive_step(struct checkpointer *c, struct error *error)
+{
+    struct chain_floor newest = checkpointer_newest_mark(c).place;
+    t4_status status = archive_up_to(c, UINT64_MAX, error);
+
+    if (status != T4_E_NOTFOUND)
+        return status;
+    /* Only fences and leftovers: archive them with later slots. */
+    mutex_lock(&c->lock);
+    c->raw_bytes = 0;
+    c->floor_slot = newest.next_slot;
+    mutex_unlock(&c->lock);
+    return T4_OK;
 }

@@ -28,6 +28,23 @@ run_list_replace(struct run_list *list, uint32_t at, uint32_t n,
         list->run[at] = *with;
 }
 
+bool
+run_is_same(const struct checkpoint_run *a, const struct checkpoint_run *b)
+{
+    return a->term == b->term && a->index == b->index &&
+           memcmp(a->sha256, b->sha256, sizeof a->sha256) == 0;
+}
+
+bool
+runs_are_same(const struct checkpoint_object *a, const struct checkpoint_object *b)
+{
+    uint32_t i = 0;
+
+    while (i < a->n_runs && i < b->n_runs && run_is_same(&a->run[i], &b->run[i]))
+        i++;
+    return i == a->n_runs && i == b->n_runs;
+}
+
 uint64_t
 runs_size(const struct checkpoint_run *run, uint32_t n)
 {

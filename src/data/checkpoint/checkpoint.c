@@ -4,7 +4,8 @@
  *
  * The thread sleeps until an accepted segment makes something due: enough log for a
  * checkpoint, an entry that is old enough, or enough raw slots for an archive.  If
- * nothing is written, nothing is due, except one look at the store per day.  A failure is
+ * nothing is written, history expires (window.c), and then nothing is due, except one look
+ * at the store per day.  A failure is
  * shown, counted, and tried again after a pause, because no request depends on this
  * thread.  lag.c slows writers down if the thread works, but cannot keep up.
  *
@@ -152,6 +153,7 @@ checkpointer_settle(struct checkpointer *c, uint64_t timeout_ns)
 
     mutex_lock(&c->lock);
     c->is_settling = true;
+    c->purge_ns = 0;
     lazy_wake(&c->thread);
     for (; c->is_settling && !c->has_ended && !c->stop && now < until;
          now = checkpointer_now(c))
@@ -229,6 +231,15 @@ earlier(uint64_t *next, uint64_t at)
         *next = at;
 }
 
+/* [lock] When a checkpoint is needed even without a write, so that old values can go. */
+static uint64_t
+owed_at(const struct checkpointer *c)
+{
+    if (folding_awaits_name(c))
+        return 0;
+    return c->renew_ns != 0 && c->options.advance != NULL ? c->renew_ns : UINT64_MAX;
+}
+
 /*
  * [lock] Returns when the next checkpoint is due; UINT64_MAX: there is nothing to put
  * into one, no room for it, or a fold goes first.
@@ -240,9 +251,11 @@ checkpoint_at(const struct checkpointer *c, uint64_t now)
         least = c->published_ns + least_interval(c) / (has_enough_log(c) ? 2 : 1);
 
     ASSERT(mutex_is_held(&c->lock));
-    if (c->first_ns == 0 || smaller(c->bytes, c->space.live_bytes) >= c->space.room ||
+    if (smaller(c->bytes, c->space.live_bytes) >= c->space.room ||
         folding_holds_checkpoints(c))
         return UINT64_MAX;
+    if (c->first_ns == 0 || (c->is_settling && owed_at(c) <= now))
+        return owed_at(c);
     if (c->hurried > c->view.index || lag_is_urgent(c))
         return now;
     at = has_enough_log(c) ? now : c->first_ns + c->options.set.interval_ns;
@@ -295,6 +308,7 @@ due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns
     earlier(&next, at);
     if (at <= now)
         work |= WORK_CHECKPOINT;
+    earlier(&next, folding_purge_at(c));
     if (folding_has_work(c))
         work |= WORK_FOLD;
     at = c->repair.blocked & WORK_COLLECT ? UINT64_MAX : collect_at(c);
@@ -334,6 +348,9 @@ find_work(struct checkpointer *c, uint64_t *sleep_ns)
         c->last_work = 0;
     if (work == 0 && !folding_is_under_way(c))
         c->is_settling = false;
+    c->view.purges = c->folds != NULL && c->log != NULL && !c->paused && !is_held &&
+                     c->space.room == UINT64_MAX && !c->view.failing &&
+                     objectlog_manifest(c->log)->newest.compacted > c->purged;
     if (must_poll(c, is_held))
         *sleep_ns = smaller(*sleep_ns, LOW_DISK_NS);
     mutex_unlock(&c->lock);
@@ -553,13 +570,21 @@ checkpoint(struct checkpointer *c, bool is_forced, const struct checkpoint_objec
 {
     struct checkpoint_mark mark;
     uint64_t bytes;
-    bool by_time;
+    bool by_time, is_owed;
     t4_status status;
 
     mutex_lock(&c->lock);
+    is_owed = !is_forced && owed_at(c) <= checkpointer_now(c);
+    mark = c->mark;
+    mutex_unlock(&c->lock);
+    if (is_owed && mark.index <= objectlog_manifest(c->log)->newest.index &&
+        (status = repair_await_entry(c, objectlog_manifest(c->log)->newest.index + 1,
+                                     error)) != T4_OK)
+        return status;
+    mutex_lock(&c->lock);
     mark = c->mark;
     bytes = c->bytes;
-    by_time = !is_forced && !has_enough_log(c) && c->hurried <= c->view.index;
+    by_time = !is_forced && !is_owed && !has_enough_log(c) && c->hurried <= c->view.index;
     mutex_unlock(&c->lock);
     status = by_time ? publish_survey(c, mark.index, error) : T4_OK;
     if (status != T4_OK)
@@ -593,21 +618,40 @@ checkpointer_publish_now(struct checkpointer *c, const struct checkpoint_object 
     return checkpoint(c, true, base, error);
 }
 
+/* A busy database has a round after each checkpoint.  Waiting a step lets that come first. */
+static void
+plan_next_round(struct checkpointer *c, const struct window *w)
+{
+    uint64_t wait_ms = window_wait_ms(c, w), now = checkpointer_now(c);
+
+    c->renew_ns = 0;
+    if (wait_ms >= DAY_NS / MILLISECOND)
+        return;
+    if (window_needs_checkpoint(c))
+        c->renew_ns = now + wait_ms * MILLISECOND;
+    else
+        c->retire_ns = now + (wait_ms + window_step_ms(c)) * MILLISECOND;
+}
+
 static t4_status
 collect_round(struct checkpointer *c, struct error *error)
 {
     uint64_t now = checkpointer_now(c);
     bool all = c->listed_ns == 0 || now - c->listed_ns >= DAY_NS;
     struct gc_result before = c->collector.result;
+    struct window w = {0};
     t4_status status;
 
     c->dirty = false;
     c->retire_ns = 0;
     status = collect(&c->collector, all, error);
     if (status == T4_OK && c->collector.result.paused == GC_RUNS)
-        status = publish_retirement(c, error);
+        status = publish_retirement(c, &w, error);
     else if (status == T4_E_CORRUPT)
         publish_retirement_of_damaged(c);
+    if (status == T4_OK && c->collector.result.paused == GC_RUNS)
+        plan_next_round(c, &w);
+    window_explain(c, &w, status);
     if (c->collector.result.paused == GC_REGISTRY_LOST &&
         before.paused != GC_REGISTRY_LOST)
         LOG_WARN("nothing is deleted in the object store: " REGISTRY_KEY
@@ -622,6 +666,8 @@ collect_round(struct checkpointer *c, struct error *error)
         return error_wrap(error, "removing unneeded objects"), status;
     }
     c->collected_ns = now;
+    if (all && c->listed_ns != 0)
+        c->purged = 0; /* a branch that shared runs may have gone */
     if (all)
         c->listed_ns = now;
     if (c->options.metrics != NULL)

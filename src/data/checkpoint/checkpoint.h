@@ -19,8 +19,8 @@
  *  (4) the manifest's list decides: what it does not reach is never named again.  So a
  *      removal may come late, twice, or from a deposed leader (pin.pml)
  *  (5) nothing is deleted unless every listing, and every object that tells what is
- *      needed, was read completely (I8); fences and ignored leftovers are never deleted
- *      (I6)
+ *      needed, was read completely (I8); the slot of a fence or a leftover is never free
+ *      again (I6)
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -136,7 +136,7 @@ struct checkpointer_options {
     /* Optional.  The store seems to have lost an object. */
     void (*suspects)(void *arg);
     /*
-     * For repairs; both or neither.  The first verifies the engine and passes its committed
+     * For repairs, and checkpoints of an idle database; both or neither.  The first verifies the engine and passes its committed
      * state to fn.  The second asks for the upload of an entry, and logs an empty one if the log
      * ends earlier.  It does not wait, and may have to be repeated.
      */
@@ -192,6 +192,23 @@ void checkpointer_restored(struct checkpointer *c,
 void checkpointer_resume(struct checkpointer *c);
 void checkpointer_free(struct checkpointer *c); /* stops and waits; NULL is allowed */
 
+/* What can keep history beyond the retention. */
+enum history_keeper {
+    KEPT_BY_CLOCKS,
+    KEPT_BY_UPLOADS,
+    KEPT_BY_LOSS,
+    KEPT_BY_BRANCHES,
+    KEPT_BY_HOLD,
+    KEPT_BY_SLEEP,
+    KEPT_REASONS
+};
+
+/* Times of day; 0: never. */
+struct history_delays {
+    uint64_t late_ms;               /* from when the oldest history is overdue */
+    uint64_t from_ms[KEPT_REASONS]; /* from when that keeps some which is overdue */
+};
+
 struct checkpoint_view {
     uint64_t index; /* of the newest checkpoint; 0: none */
     int64_t revision;
@@ -206,7 +223,9 @@ struct checkpoint_view {
     bool lacks_data; /* it fails because something that it needs is damaged or missing */
     bool repair_fails;
     bool repairs;  /* a repair is due, or waits before it gives up lost history */
+    bool purges;   /* a fold of a compaction's garbage is not in a checkpoint yet */
     char why[512]; /* the newest failure, until the next success */
+    struct history_delays delays; /* as of the last round of removal */
 };
 void checkpointer_look(struct checkpointer *c, struct checkpoint_view *out);
 /*

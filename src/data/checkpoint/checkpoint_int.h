@@ -11,6 +11,7 @@
 #include "data/checkpoint/checkpoint.h"
 #include "data/checkpoint/list.h"
 #include "data/history/history.h"
+#include "format/ages.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
 #include "format/sst/sst.h"
@@ -82,8 +83,9 @@ struct run_target {
     bool hashes_index;            /* write files of the cheaper format */
     bool uploads_early;           /* do not wait for one file before making the next */
     uint32_t folded;              /* runs; set by fold_list() */
-    uint64_t uploaded, reused;    /* total bytes so far */
-    bool resumes;                 /* look for each file before uploading it */
+    int64_t compacted; /* a fold reduces by this, if its runs know no higher one */
+    uint64_t uploaded, reused; /* total bytes so far */
+    bool resumes;              /* look for each file before uploading it */
     /* Called between two files.  Any status but OK ends the writing.  May be NULL. */
     t4_status (*between)(void *arg, struct error *error);
     void *arg;
@@ -140,6 +142,8 @@ struct run_list {
 /* Replaces n runs from `at` on with one, or with none if that is NULL. */
 void run_list_replace(struct run_list *list, uint32_t at, uint32_t n,
                       const struct checkpoint_run *with);
+bool run_is_same(const struct checkpoint_run *a, const struct checkpoint_run *b);
+bool runs_are_same(const struct checkpoint_object *a, const struct checkpoint_object *b);
 uint64_t runs_size(const struct checkpoint_run *run,
                    uint32_t n); /* bytes of their files */
 
@@ -186,6 +190,12 @@ uint32_t fold_span(const struct checkpoint_run *run, uint32_t n,
                    struct fork_point shared);
 t4_status fold_find_shared(struct objectlog *log, struct fork_point *shared,
                            struct error *error);
+/* How many of the newest runs are not shared. */
+uint32_t fold_own_runs(const struct checkpoint_run *run, uint32_t n,
+                       struct fork_point shared);
+/* How old the lowest of these runs must be before garbage alone makes a fold rewrite them. */
+uint64_t fold_patience_ms(const struct checkpoint_run *run, uint32_t n,
+                          uint64_t if_small);
 /* How many of the newest n runs belong together by their size. */
 uint32_t fold_tier(const struct checkpoint_run *run, uint32_t n);
 
@@ -212,9 +222,9 @@ t4_status fold_list(struct run_target *t, struct run_list *list, uint32_t span,
 void list_begin_at(struct manifest_object *m, uint32_t i,
                    const struct checkpoint_object *o);
 /*
- * Takes checkpoints off that the retention window does not need.  At least two stay, and
- * at most a quarter of the window, or one checkpoint, goes at a time.  now_ms: the time
- * of the newest entry.  Returns true if the list changed.
+ * Takes checkpoints off that the retention window does not need.  The newest stays, and
+ * with a retention of 0 the newest two.  At most a quarter of the window, or one checkpoint,
+ * goes at a time.  now_ms: the end of the window.  Returns true if the list changed.
  */
 bool list_retire(struct manifest_object *m, uint64_t now_ms, uint64_t retention_ms);
 /* Takes off up to n of the oldest, whatever their age.  Returns true if any went. */
@@ -228,6 +238,17 @@ uint32_t list_count_restores(const struct manifest_object *m);
  */
 bool list_oldest_serves(const struct manifest_object *m, uint64_t now_ms,
                         uint64_t retention_ms);
+
+/* True if the log up to this place has all entries of the checkpoint. */
+bool list_is_reached(const struct checkpoint_name *name, const struct chain_floor *place);
+/*
+ * The position of the oldest checkpoint to which the newer ones add nothing.  None below
+ * the index `changed` is one.
+ */
+uint32_t list_find_present(const struct manifest_object *m, uint64_t changed);
+/* The checkpoint that frees something when it leaves the window.  NULL: there is no past. */
+const struct checkpoint_name *list_next_to_expire(const struct manifest_object *m,
+                                                  uint64_t changed);
 
 /* --- garbage ------------------------------------------------------------------------ */
 
@@ -306,6 +327,7 @@ struct fold {
     struct checkpointer *owner;
     struct objectlog *log; /* its own handle */
     uint64_t index;        /* in the names of its objects */
+    int64_t compacted;     /* as of the checkpoint where it began */
     struct run_list before;
     struct run_list after;        /* belongs to its thread until it has ended */
     uint32_t span;                /* [lock] its inputs are the newest runs of `before` */
@@ -378,6 +400,7 @@ struct checkpointer {
     struct checkpoint_lag lag;   /* [lock] */
     struct fold *folds;          /* newest first; take the lock to change the list */
     uint64_t marked_ns;          /* [lock] when the log last grew */
+    uint64_t purge_ns;           /* [lock] no look for garbage before this */
     bool awaits_fold;            /* [lock] */
     /* [lock] the places of the latest marks, by next_slot modulo KNOWN_SLOTS */
     struct chain_floor known[KNOWN_SLOTS];
@@ -392,11 +415,15 @@ struct checkpointer {
     struct collector collector;
     struct repair_state repair;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
+    uint64_t retire_ns; /* when more history will have expired; 0: there is none */
+    uint64_t renew_ns;  /* when window_needs_checkpoint() is to get one; 0: never */
     uint64_t
-        retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
-    uint64_t retry_ns; /* do nothing before this */
-    unsigned failures; /* in a row */
-    unsigned failing;  /* the kinds of work whose last attempt failed */
+        changed; /* the checkpoints below this index have other runs than the newest */
+    int64_t
+        purged; /* no garbage of the compactions up to this revision is left to fold */
+    uint64_t retry_ns;  /* do nothing before this */
+    unsigned failures;  /* in a row */
+    unsigned failing;   /* the kinds of work whose last attempt failed */
     unsigned last_work; /* the kind that ran last; 0: the thread was idle since */
     unsigned archives_in_a_row;
     uint64_t published_bytes;      /* log in the last checkpoint */
@@ -435,6 +462,13 @@ struct run_target checkpointer_target(const struct checkpointer *c, struct objec
 bool folding_has_work(const struct checkpointer *c);          /* [lock] */
 bool folding_is_under_way(const struct checkpointer *c);      /* [lock] */
 bool folding_holds_checkpoints(const struct checkpointer *c); /* [lock] */
+/* [lock] When to look for the garbage of a compaction; UINT64_MAX: there is no need. */
+uint64_t folding_purge_at(const struct checkpointer *c);
+/* [lock] True if a fold has ended that may have removed some, and needs a checkpoint. */
+bool folding_awaits_name(const struct checkpointer *c);
+/* Sets how many of the newest runs have such garbage, and how long their fold must wait. */
+t4_status folding_find_garbage(struct checkpointer *c, bool is_hurried, uint32_t *span,
+                               uint64_t *wait_ms, struct error *error);
 /* Reports a fold that has failed, or begins one that is due. */
 t4_status folding_step(struct checkpointer *c, struct error *error);
 /* Folds the newest runs.  If the checkpointer has no thread, this waits for the result. */
@@ -485,8 +519,36 @@ t4_status publish_without_damaged(struct checkpointer *c, struct error *error);
 t4_status checkpoint_put(struct objectlog *log, const struct checkpoint_object *o,
                          uint8_t sha[SHA256_BYTES], struct error *error);
 
-/* Retires checkpoints in the manifest, and the log below them.  publish.c */
-t4_status publish_retirement(struct checkpointer *c, struct error *error);
+/* window.c */
+struct window {
+    uint64_t
+        end_ms; /* now, or earlier, so that it covers all whose measured age is too low */
+    uint64_t length_ms;
+    struct age age[MANIFEST_CHECKPOINTS_MAX];
+    uint32_t n_ages;
+};
+uint64_t window_step_ms(const struct checkpointer *c);
+uint64_t window_now_ms(const struct checkpointer *c); /* not before the newest entry */
+t4_status window_measure(struct checkpointer *c, struct window *w, struct error *error);
+/* The time until more history may go; UINT64_MAX: there is none. */
+uint64_t window_wait_ms(const struct checkpointer *c, const struct window *w);
+/* Without a retention two checkpoints stay, so only a new one lets the last past go. */
+bool window_needs_checkpoint(const struct checkpointer *c);
+/* Only archived log can go, so this archives what has left the window. */
+t4_status window_archive(struct checkpointer *c, const struct window *w, bool is_hurried,
+                         struct error *error);
+/* As run_check_checkpoint(). */
+t4_status window_read_newest(struct checkpointer *c, uint64_t after_term,
+                             const struct record_copy *source, struct error *error);
+/* Does that if `next` gives up the last history, which might bring a lost file back (I16). */
+t4_status window_check_last(struct checkpointer *c, const struct manifest_object *next,
+                            struct error *error);
+/* Sets view.delays after a round that has ended with `status`. */
+void window_explain(struct checkpointer *c, const struct window *w, t4_status status);
+
+/* Retires checkpoints in the manifest, and the log below them.  It measures *w.  publish.c */
+t4_status publish_retirement(struct checkpointer *c, struct window *w,
+                             struct error *error);
 /*
  * The same after something on the list was found damaged.  Nothing is removed while it is
  * on the list, so it must come off with age like any other.
@@ -526,6 +588,8 @@ struct repair_pass {
 /* repair.c.  This kind of work has met damage. */
 void repair_suspect(struct checkpointer *c, unsigned work);
 t4_status repair_step(struct checkpointer *c, bool is_manual, struct error *error);
+/* Waits until the chain has this entry.  An idle database logs an empty one for it. */
+t4_status repair_await_entry(struct checkpointer *c, uint64_t index, struct error *error);
 void repair_state_free(struct repair_state *r);
 /* CORRUPT: it is too long, fails its seal, or neither a read nor a listing finds it. */
 t4_status repair_fetch(struct checkpointer *c, const char *key, size_t limit,
@@ -544,6 +608,8 @@ void archive_note_floor(struct checkpointer *c);
 /* The place after a slot that this leader has filled lately, or any other place. */
 struct chain_floor archive_place_after(void *c, uint64_t slot);
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */
+/* Makes one archive that ends with this listed checkpoint at the latest.  NOTFOUND: it cannot. */
+t4_status archive_up_to(struct checkpointer *c, uint64_t index, struct error *error);
 t4_status archive_step(struct checkpointer *c, struct error *error);
 
 #endif

@@ -670,10 +670,13 @@ static void
 show_retirements(const struct gc_options *o, const struct manifest_object *m)
 {
     struct manifest_object next = *m;
+    uint64_t now_ms = o->env->wall_ns(o->env->state) / MILLISECOND;
 
+    if (now_ms < m->newest.time_ms)
+        now_ms = m->newest.time_ms;
     if (o->retiring == NULL || m->n_checkpoints == 0)
         return;
-    while (list_retire(&next, m->newest.time_ms, o->retention_ns / 1000000) && o->retires)
+    while (list_retire(&next, now_ms, o->retention_ns / MILLISECOND) && o->retires)
         continue;
     for (uint32_t i = next.n_checkpoints; i < m->n_checkpoints; i++)
         o->retiring(o->arg, &m->checkpoint[i]);

@@ -64,6 +64,22 @@ fold_span(const struct checkpoint_run *run, uint32_t n, struct fork_point shared
     return folded * 2 >= rest ? n : span;
 }
 
+uint32_t
+fold_own_runs(const struct checkpoint_run *run, uint32_t n, struct fork_point shared)
+{
+    uint32_t own = 0;
+
+    while (own < n && is_after(shared, run[own].term, run[own].index))
+        own++;
+    return own;
+}
+
+uint64_t
+fold_patience_ms(const struct checkpoint_run *run, uint32_t n, uint64_t if_small)
+{
+    return runs_size(run, n) <= SMALL_BYTES ? if_small : BASE_AGE_MS;
+}
+
 /* A run joins only if the result is three times its size, so no byte is rewritten often. */
 uint32_t
 fold_tier(const struct checkpoint_run *run, uint32_t n)
@@ -155,11 +171,14 @@ fold_runs(struct run_target *t, const struct checkpoint_run *runs, uint32_t n,
 
     if (status == T4_OK) {
         struct sst_merge *merge = sst_merge_new(source, n);
-        struct sst_reduce reduce = {.compacted = in[0].run.compacted, .is_base = is_base};
+        /* A compaction that no write has followed is in no run. */
+        int64_t compacted =
+            t->compacted > in[0].run.compacted ? t->compacted : in[0].run.compacted;
+        struct sst_reduce reduce = {.compacted = compacted, .is_base = is_base};
         struct run_index base = {.first_index = is_base ? 0 : in[n - 1].run.first_index,
                                  .last_index = in[0].run.last_index,
                                  .last_revision = in[0].run.last_revision,
-                                 .compacted = in[0].run.compacted,
+                                 .compacted = compacted,
                                  .is_base = is_base};
         struct sst_source records = sst_reduce_source(&reduce);
         const struct run_index *input[CHECKPOINT_RUNS_MAX] = {0};

@@ -10,6 +10,8 @@
  * there is a newer checkpoint they look like orphans, so every removal spares them.  The
  * `t4 gc` of older releases does not, so in their formats checkpoints wait for the fold.
  *
+ * A compaction also makes a fold due, or a deleted value would stay in an idle database's base.
+ *
  * Threads: the checkpointer's, except for fold_main() and what it calls.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -69,6 +71,7 @@ fold_main(void *arg)
     object_work_in_background(true);
     target.between = between_files;
     target.arg = f;
+    target.compacted = f->compacted;
     status = fold_list(&target, &f->after, f->span, &f->error);
     if (status == T4_OK && metrics != NULL) {
         metric_add(metrics, METRIC_CHECKPOINT_FOLDS, 1);
@@ -87,23 +90,16 @@ fold_main(void *arg)
 
 /* --- folds and lists ---------------------------------------------------------------- */
 
-static bool
-is_same_run(const struct checkpoint_run *a, const struct checkpoint_run *b)
-{
-    return a->term == b->term && a->index == b->index &&
-           memcmp(a->sha256, b->sha256, sizeof a->sha256) == 0;
-}
-
 /* [lock] Returns where the fold's inputs begin among the runs, or n if one is missing. */
 static uint32_t
 find_inputs(const struct fold *f, const struct checkpoint_run *run, uint32_t n)
 {
     uint32_t at = 0;
 
-    while (at < n && !is_same_run(&run[at], &f->before.run[0]))
+    while (at < n && !run_is_same(&run[at], &f->before.run[0]))
         at++;
     for (uint32_t i = 0; i < f->span; i++)
-        if (at + i >= n || !is_same_run(&run[at + i], &f->before.run[i]))
+        if (at + i >= n || !run_is_same(&run[at + i], &f->before.run[i]))
             return n;
     return at;
 }
@@ -223,11 +219,104 @@ due_span(const struct checkpointer *c)
                : 0;
 }
 
+/* Naming the result may take an empty entry.  With little room, the rule above decides. */
+static bool
+may_have_garbage(const struct checkpointer *c)
+{
+    return c->log != NULL && c->options.advance != NULL && c->space.room == UINT64_MAX &&
+           objectlog_manifest(c->log)->newest.compacted > c->purged;
+}
+
+uint64_t
+folding_purge_at(const struct checkpointer *c)
+{
+    ASSERT(mutex_is_held(&c->lock));
+    return c->folds == NULL && may_have_garbage(c) ? c->purge_ns : UINT64_MAX;
+}
+
+bool
+folding_awaits_name(const struct checkpointer *c)
+{
+    ASSERT(mutex_is_held(&c->lock));
+    for (const struct fold *f = c->folds; f != NULL; f = f->next)
+        if (f->has_ended && f->status == T4_OK)
+            return may_have_garbage(c);
+    return false;
+}
+
+/* A run dates from the oldest listed checkpoint that may have named it. */
+static uint64_t
+first_named_ms(const struct manifest_object *m, const struct checkpoint_run *run)
+{
+    uint64_t ms = m->newest.time_ms;
+
+    for (uint32_t i = 0; i < m->n_checkpoints && m->checkpoint[i].index >= run->index;
+         i++)
+        ms = m->checkpoint[i].time_ms;
+    return ms;
+}
+
+t4_status
+folding_find_garbage(struct checkpointer *c, bool is_hurried, uint32_t *span,
+                     uint64_t *wait_ms, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct checkpoint_run *run = m->newest.run;
+    uint32_t own = fold_own_runs(run, m->newest.n_runs, c->shared);
+    uint64_t now_ms = window_now_ms(c), due_ms;
+    struct run_index lowest;
+    t4_status status;
+
+    *span = 0;
+    *wait_ms = 0;
+    if (own == 0)
+        return T4_OK;
+    status = run_fetch(c->log, &run[own - 1], &lowest, error);
+    if (status != T4_OK)
+        return status;
+    if (lowest.compacted < m->newest.compacted)
+        *span = own;
+    run_index_free(&lowest);
+    due_ms = (own == m->newest.n_runs ? c->base_ms : first_named_ms(m, &run[own - 1])) +
+             fold_patience_ms(run, own, is_hurried ? 0 : window_step_ms(c));
+    if (due_ms > now_ms)
+        *wait_ms = due_ms - now_ms;
+    return T4_OK;
+}
+
+/* Before a sleep it does not wait for a small one, which would cost a wake. */
+static t4_status
+plan_purge(struct checkpointer *c, uint32_t *span, struct error *error)
+{
+    bool is_due, is_settling;
+    uint64_t wait_ms;
+    t4_status status;
+
+    mutex_lock(&c->lock);
+    is_due = folding_purge_at(c) <= checkpointer_now(c);
+    is_settling = c->is_settling;
+    mutex_unlock(&c->lock);
+    if (!is_due)
+        return T4_OK;
+    status = folding_find_garbage(c, is_settling, span, &wait_ms, error);
+    if (status == T4_OK && *span == 0) {
+        c->purged = objectlog_manifest(c->log)->newest.compacted;
+    } else if (status == T4_OK && wait_ms > 0) {
+        *span = 0;
+        mutex_lock(&c->lock);
+        if (c->is_settling == is_settling)
+            c->purge_ns = checkpointer_now(c) + wait_ms * MILLISECOND;
+        mutex_unlock(&c->lock);
+    }
+    return status;
+}
+
 bool
 folding_has_work(const struct checkpointer *c)
 {
-    /* Only a later checkpoint can name a fold, so without new writes it would be useless. */
-    return find_failed(c) != NULL || (c->first_ns != 0 && due_span(c) > 0);
+    /* Only a later checkpoint can name a fold, and only garbage is worth an idle one. */
+    return find_failed(c) != NULL || (c->first_ns != 0 && due_span(c) > 0) ||
+           folding_purge_at(c) <= checkpointer_now(c);
 }
 
 /* --- beginning and ending ----------------------------------------------------------- */
@@ -276,6 +365,7 @@ folding_begin(struct checkpointer *c, uint32_t span, struct error *error)
     *f = (struct fold){.owner = c,
                        .log = log,
                        .index = newest->index + 1,
+                       .compacted = newest->compacted,
                        .span = span,
                        .before.n = newest->n_runs,
                        .next = c->folds};
@@ -311,7 +401,9 @@ folding_step(struct checkpointer *c, struct error *error)
         mutex_lock(&c->lock);
         span = due_span(c);
         mutex_unlock(&c->lock);
-        if (span > 0)
+        if (span == 0)
+            status = plan_purge(c, &span, error);
+        if (status == T4_OK && span > 0)
             status = folding_begin(c, span, error);
     }
     if (status != T4_OK)
@@ -319,7 +411,7 @@ folding_step(struct checkpointer *c, struct error *error)
     return status;
 }
 
-/* A base dates from the oldest listed checkpoint that may have named it. */
+/* The list may be shorter than the base is old, so this remembers its time. */
 static void
 note_base(struct checkpointer *c, const struct manifest_object *m)
 {
@@ -328,12 +420,9 @@ note_base(struct checkpointer *c, const struct manifest_object *m)
     if (m->newest.n_runs == 0)
         return;
     base = &m->newest.run[m->newest.n_runs - 1];
-    if (is_same_run(base, &c->base))
+    if (run_is_same(base, &c->base))
         return;
-    c->base_ms = m->newest.time_ms;
-    for (uint32_t i = 0; i < m->n_checkpoints && m->checkpoint[i].index >= base->index;
-         i++)
-        c->base_ms = m->checkpoint[i].time_ms;
+    c->base_ms = first_named_ms(m, base);
     c->base = *base;
 }
 

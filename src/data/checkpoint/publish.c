@@ -13,7 +13,6 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "data/checkpoint/checkpoint_int.h"
-#include "log/objectlog/ages.h"
 
 static void
 update_eras(struct checkpointer *c, struct manifest_object *next)
@@ -50,8 +49,11 @@ t4_status
 publish_manifest(struct checkpointer *c, struct manifest_object *next,
                  struct error *error)
 {
-    t4_status status;
+    const struct collector *g = &c->collector;
+    t4_status status = g->may_remove != NULL ? g->may_remove(g->arg, error) : T4_OK;
 
+    if (status != T4_OK)
+        return status;
     next->term = c->options.term;
     update_eras(c, next);
     if (next->generation < c->options.generation)
@@ -217,6 +219,7 @@ publish(struct checkpointer *c, const struct checkpoint_mark *mark,
     struct manifest_object next;
     struct run_list list;
     uint8_t sha[SHA256_BYTES];
+    bool is_changed;
     t4_status status = mark->compacted == 0 || base != NULL
                            ? publish_survey(c, mark->index, error)
                            : T4_OK;
@@ -233,12 +236,16 @@ publish(struct checkpointer *c, const struct checkpoint_mark *mark,
     if (status != T4_OK)
         return status;
     next = *objectlog_manifest(c->log);
+    is_changed = !runs_are_same(&o, &next.newest);
     list_add(&next, &o, sha);
     status = publish_manifest(c, &next, error);
     if (status != T4_OK)
         return status;
+    if (is_changed)
+        c->changed = o.index;
     folding_follow_manifest(c);
     c->dirty = true;
+    c->renew_ns = 0;
     c->survey = (struct survey){.index = o.index,
                                 .revision = o.revision,
                                 .compacted = o.compacted,
@@ -339,42 +346,11 @@ checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m)
     return m->n_checkpoints - (uint32_t)(m->n_checkpoints * limit / history);
 }
 
-/*
- * The entries' times come from one clock.  This moves the end of the window back until it
- * covers every checkpoint whose measured age is below the retention (I8).
- */
-static t4_status
-hold_window_back(struct checkpointer *c, const struct manifest_object *m,
-                 uint64_t retention_ms, uint64_t *end_ms, struct error *error)
-{
-    struct age ages[MANIFEST_CHECKPOINTS_MAX] = {{0}};
-    t4_status status;
-
-    if (retention_ms == 0 || c->options.trusts_entry_times)
-        return T4_OK;
-    for (uint32_t i = 0; i < m->n_checkpoints; i++)
-        ages[i].id = get_u64be(m->checkpoint[i].sha256);
-    status = ages_measure(c->log, AGES_OF_CHECKPOINTS, ages, m->n_checkpoints, error);
-    for (uint32_t i = 0; i < m->n_checkpoints; i++) {
-        uint64_t leaves_ms = m->checkpoint[i].time_ms + retention_ms;
-
-        if (ages[i].ms < retention_ms && leaves_ms <= *end_ms) {
-            *end_ms = leaves_ms - 1;
-            c->retire_ns =
-                checkpointer_now(c) + (retention_ms - ages[i].ms) * MILLISECOND;
-        }
-    }
-    return status == T4_E_NOSPACE ? T4_OK : status; /* retiring is what makes room */
-}
-
 t4_status
-publish_retirement(struct checkpointer *c, struct error *error)
+publish_retirement(struct checkpointer *c, struct window *w, struct error *error)
 {
-    struct manifest_object next = *objectlog_manifest(c->log);
-    uint64_t now_ms =
-        c->survey.time_ms > next.newest.time_ms ? c->survey.time_ms : next.newest.time_ms;
-    uint64_t retention_ms = c->options.set.retention_ns / 1000000;
-    uint32_t excess = checkpoints_over_limit(c, &next);
+    struct manifest_object next;
+    uint32_t excess;
     bool changed;
     t4_status status;
 
@@ -382,18 +358,24 @@ publish_retirement(struct checkpointer *c, struct error *error)
         c->dirty = true; /* try again in a later round */
         return T4_OK;
     }
-    status = hold_window_back(c, &next, retention_ms, &now_ms, error);
+    status = window_measure(c, w, error);
+    if (status == T4_OK)
+        status = window_archive(c, w, false, error);
     if (status != T4_OK)
         return status;
-    changed = list_retire(&next, now_ms, retention_ms);
+    next = *objectlog_manifest(c->log);
+    excess = checkpoints_over_limit(c, &next);
+    changed = list_retire(&next, w->end_ms, w->length_ms);
     changed |= list_trim(&next, excess);
-    if (excess > 0 || list_oldest_serves(&next, now_ms, retention_ms))
+    if (excess > 0 || list_oldest_serves(&next, w->end_ms, w->length_ms))
         status = cut_log(c, &next, &changed, error);
     if (status == T4_E_CORRUPT && changed)
         status = T4_OK; /* the damaged checkpoint will come off the list in its turn */
     if (status != T4_OK || !changed)
         return status;
-    status = publish_manifest(c, &next, error);
+    status = window_check_last(c, &next, error);
+    if (status == T4_OK)
+        status = publish_manifest(c, &next, error);
     c->dirty |= status == T4_OK;
     return status;
 }
@@ -409,7 +391,8 @@ publish_retirement_of_damaged(struct checkpointer *c)
      */
     if (look_at_runs(c, &objectlog_manifest(c->log)->newest, &error) != T4_OK)
         return;
-    publish_retirement(c, &error); /* if this fails, the next round tries again */
+    publish_retirement(c, &(struct window){0},
+                       &error); /* if this fails, the next round tries again */
 }
 
 /*
@@ -451,41 +434,33 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
                                    "same command again once the bucket accepts writes");
 }
 
-/* Without a server's disk, only the history can bring back a lost file (I16). */
-static t4_status
-read_newest(struct objectlog *log, const struct checkpoint_object *o, struct error *error)
-{
-    t4_status status = run_check_checkpoint(log, o, 0, NULL, error);
-
-    if (status != T4_E_CORRUPT)
-        return status;
-    error_wrap(error, "no history is given up while the newest checkpoint is incomplete");
-    return error_hint(error, RECOVER_HINT);
-}
-
 t4_status
 publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
                            struct error *error)
 {
-    struct checkpointer *c =
-        checkpointer_new(&(struct checkpointer_options){.env = o->env, .term = g->term});
-    struct manifest_object before = *objectlog_manifest(g->log), next = before;
-    uint64_t end_ms = next.newest.time_ms, retention_ms = o->retention_ns / MILLISECOND;
+    struct checkpointer *c = checkpointer_new(&(struct checkpointer_options){
+        .env = o->env, .term = g->term, .set.retention_ns = o->retention_ns});
+    struct manifest_object before, next;
     const struct registry *registry;
+    struct window w = {0};
     bool changed = false, again = true;
     t4_status status = pins_read(g, false, &registry, error);
 
     c->log = g->log;
     if (status == T4_OK)
-        status = hold_window_back(c, &next, retention_ms, &end_ms, error);
+        status = window_measure(c, &w, error);
+    if (status == T4_OK && g->result.paused == GC_RUNS)
+        status = window_archive(c, &w, true, error);
+    before = next = *objectlog_manifest(g->log);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
-        again = list_retire(&next, end_ms, retention_ms);
-        if (!again && list_oldest_serves(&next, end_ms, retention_ms))
+        again = list_retire(&next, w.end_ms, w.length_ms);
+        if (!again && list_oldest_serves(&next, w.end_ms, w.length_ms))
             status = cut_log(c, &next, &again, error);
         changed |= again;
     }
+    /* Without a server's disk, only the history can bring back a lost file (I16). */
     if (status == T4_OK && changed)
-        status = read_newest(g->log, &next.newest, error);
+        status = window_read_newest(c, 0, NULL, error);
     if (status == T4_OK && objectlog_manifest(g->log)->counter != before.counter)
         status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
     for (uint32_t i = next.n_checkpoints; status == T4_OK && i < before.n_checkpoints;

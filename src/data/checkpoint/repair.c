@@ -125,9 +125,8 @@ repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why)
 
 /* --- the present state -------------------------------------------------------------- */
 
-/* Waits until the chain has this entry.  An idle database logs an empty one for it. */
-static t4_status
-await_entry(struct checkpointer *c, uint64_t index, struct error *error)
+t4_status
+repair_await_entry(struct checkpointer *c, uint64_t index, struct error *error)
 {
     uint64_t until = checkpointer_now(c) + UPLOAD_NS;
 
@@ -191,7 +190,8 @@ checkpoint_anew(struct checkpointer *c, bool has_new_base, struct error *error)
     if (has_new_base)
         status = c->options.read_engine(c->options.arg, write_base, &r, error);
     if (status == T4_OK)
-        status = await_entry(c, r.base.index > least ? r.base.index : least, error);
+        status =
+            repair_await_entry(c, r.base.index > least ? r.base.index : least, error);
     if (status == T4_OK)
         status = checkpointer_publish_now(c, has_new_base ? &r.base : NULL, error);
     if (status != T4_OK)
@@ -243,7 +243,7 @@ give_up(struct repair_pass *p, struct error *error)
     /* Our own next start must find its place in the log.  An upload saves that place. */
     if (p->log_begins != 0 && c->options.remembered != NULL &&
         c->options.remembered(c->options.arg) < p->next.archive.last_index)
-        status = await_entry(c, checkpointer_newest_mark(c).index + 1, error);
+        status = repair_await_entry(c, checkpointer_newest_mark(c).index + 1, error);
     if (status == T4_OK)
         status = publish_manifest(c, &p->next, error);
     if (status != T4_OK)

@@ -153,6 +153,7 @@ write_run_again(struct checkpointer *c, const struct checkpoint_object *o, uint3
     if (status != T4_OK)
         return status;
     if (as_fold && from.index + 1 == run->index && from.n_runs > below) {
+        target.compacted = from.compacted;
         list.n = from.n_runs;
         memcpy(list.run, from.run, sizeof list.run);
         status = fold_list(&target, &list, list.n - below, error);

@@ -86,11 +86,11 @@ list_count_restores(const struct manifest_object *m)
 }
 
 static bool
-oldest_may_go(const struct manifest_object *m)
+oldest_may_go(const struct manifest_object *m, uint32_t least)
 {
     const struct checkpoint_name *oldest;
 
-    if (m->n_checkpoints <= KEPT_LEAST)
+    if (m->n_checkpoints <= least)
         return false;
     oldest = &m->checkpoint[m->n_checkpoints - 1];
     return !checkpoint_is_restored(oldest) || m->archive.last_index >= oldest->index;
@@ -101,9 +101,16 @@ list_trim(struct manifest_object *m, uint32_t n)
 {
     uint32_t before = m->n_checkpoints;
 
-    while (n-- > 0 && oldest_may_go(m))
+    while (n-- > 0 && oldest_may_go(m, KEPT_LEAST))
         list_take_off(m, m->n_checkpoints - 1);
     return m->n_checkpoints < before;
+}
+
+/* Once the newest has left the window, it alone has every state within it. */
+static uint32_t
+kept_least(uint64_t retention_ms)
+{
+    return retention_ms > 0 ? 1 : KEPT_LEAST;
 }
 
 bool
@@ -125,7 +132,7 @@ list_retire(struct manifest_object *m, uint64_t now_ms, uint64_t retention_ms)
      * was written for longer than a quarter of the window, no round could ever pass that
      * pause.
      */
-    while (oldest_may_go(m) &&
+    while (oldest_may_go(m, kept_least(retention_ms)) &&
            m->checkpoint[m->n_checkpoints - 2].time_ms <= (changed ? bound : begin)) {
         list_take_off(m, m->n_checkpoints - 1);
         changed = true;
@@ -137,6 +144,39 @@ bool
 list_oldest_serves(const struct manifest_object *m, uint64_t now_ms,
                    uint64_t retention_ms)
 {
-    return m->n_checkpoints >= KEPT_LEAST &&
+    return m->n_checkpoints >= kept_least(retention_ms) &&
            m->checkpoint[m->n_checkpoints - 1].time_ms + retention_ms <= now_ms;
+}
+
+bool
+list_is_reached(const struct checkpoint_name *name, const struct chain_floor *place)
+{
+    return place->last_index + checkpoint_is_restored(name) >= name->index;
+}
+
+/* No checkpoint below a run's index has it.  Those that came during its fold lack it too. */
+uint32_t
+list_find_present(const struct manifest_object *m, uint64_t changed)
+{
+    uint32_t i = 0;
+
+    for (uint32_t k = 0; k < m->newest.n_runs; k++)
+        if (m->newest.run[k].index > changed)
+            changed = m->newest.run[k].index;
+    while (i + 1 < m->n_checkpoints && m->checkpoint[i + 1].index >= changed &&
+           m->checkpoint[i + 1].revision == m->newest.revision)
+        i++;
+    return i;
+}
+
+const struct checkpoint_name *
+list_next_to_expire(const struct manifest_object *m, uint64_t changed)
+{
+    uint32_t oldest = m->n_checkpoints - 1;
+
+    if (m->n_checkpoints == 0)
+        return NULL;
+    if (!list_is_reached(&m->checkpoint[oldest], &m->archive))
+        return &m->checkpoint[oldest];
+    return oldest > list_find_present(m, changed) ? &m->checkpoint[oldest - 1] : NULL;
 }

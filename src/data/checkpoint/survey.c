@@ -38,7 +38,8 @@ survey_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *err
     for (uint32_t i = eras_of_entry(&r, NULL);
          i < e.mutations && !worthy && entry_next(&r, &m); i++)
         worthy = !is_remainder(&m);
-    s->worthy |= (worthy && e.kind == ENTRY_NORMAL) || e.kind == ENTRY_RESET;
+    s->worthy |= (worthy && e.kind == ENTRY_NORMAL) || e.kind == ENTRY_RESET ||
+                 (e.kind == ENTRY_COMPACTION && e.compact_revision > s->compacted);
     if (s->bytes == 0)
         s->first_time_ms = e.time_ms;
     s->bytes += bytes.len;

@@ -233,6 +233,7 @@ sum_up(const struct follower *f, struct follower_progress *out, struct error *er
             out->fresh_ns = fresh_ns;
         out->is_in_use |= !b->image.lock.released && b->image.lock.move == MOVE_NONE;
         out->registries = 31 * out->registries + b->stored_registry.counter;
+        out->manifests = 31 * out->manifests + b->stored.counter;
         out->is_settled &= b->is_settled && b->is_surveyed;
         if (status == T4_OK && b->failure.status != T4_OK)
             status = (*error = b->failure).status;

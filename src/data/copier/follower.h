@@ -17,6 +17,8 @@ struct follower_options {
     struct objectlog *site;               /* of the store with the object `site` */
     uint64_t timeout_ns;
     uint64_t keep_ns; /* the target keeps what the source has deleted for this long */
+    /* Optional.  Each pruning raises it to when the last such history goes, by env_now_ns(). */
+    _Atomic uint64_t *keeps_until_ns;
     /*
      * With this, other threads prune and copy checkpoints, and call it when one has arrived.
      * Without it, the caller's thread does that work, and the log waits.
@@ -32,6 +34,7 @@ struct follower_progress {
     int64_t revision;        /* of main's copy */
     struct lock_object lock; /* of main in the source */
     bool is_in_use;          /* a server holds one of the source's locks */
+    uint64_t manifests;      /* changes with them */
     uint64_t registries;     /* changes with them; 0: it was never forked */
 };
 
@@ -51,5 +54,7 @@ t4_status follower_round(struct follower *f, bool is_exact, struct follower_prog
                          struct error *error);
 /* Deletes what has been kept long enough.  Call it after a successful round.  False: it is busy. */
 bool follower_prune(struct follower *f);
+/* Without options.wake: the time from the last pruning until more can go.  UINT64_MAX: none. */
+uint64_t follower_prunes_again_in(const struct follower *f);
 
 #endif

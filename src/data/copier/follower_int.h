@@ -60,6 +60,7 @@ struct pruning {
     _Atomic enum job_state state;
     struct live_folder *live;
     size_t n_live;
+    uint64_t again_in_ns; /* see follower_prunes_again_in() */
     struct buffer
         expired; /* its result: the ids of branches that were kept long enough */
 };

@@ -126,6 +126,33 @@ read_saved(struct objectlog *log, uint64_t counter, bool is_removed,
     buffer_free(&text);
 }
 
+/* Plans a pruning for when this is old enough. */
+static void
+await_age(struct follower *f, struct age a)
+{
+    uint64_t ns = f->options.keep_ns - a.ms * MILLISECOND + MILLISECOND;
+
+    if (!is_old_enough(f, a) && ns < f->pruning.again_in_ns)
+        f->pruning.again_in_ns = ns;
+}
+
+/* For doctor.  The log begins later than in `old`, by which this pruning goes. */
+static void
+note_kept(struct follower *f, const struct manifest_object *now,
+          const struct manifest_object *old, const struct age_list *saved)
+{
+    struct age newest = saved->at[saved->n - 1];
+
+    if (f->options.keeps_until_ns != NULL && f->options.keep_ns > 0 && saved->n > 1 &&
+        !is_old_enough(f, newest) && now->archive.last_index > old->archive.last_index) {
+        uint64_t until =
+            env_now_ns(f->options.env) + f->options.keep_ns - newest.ms * MILLISECOND;
+
+        if (until > *f->options.keeps_until_ns)
+            *f->options.keeps_until_ns = until;
+    }
+}
+
 static t4_status
 prune_database(struct follower *f, const struct live_folder *d, struct error *error)
 {
@@ -140,6 +167,10 @@ prune_database(struct follower *f, const struct live_folder *d, struct error *er
         n_old++;
     if (n_old > 0)
         read_saved(log, saved.at[n_old - 1].id, d->is_removed, old);
+    if (status == T4_OK && n_old < saved.n) {
+        await_age(f, saved.at[n_old]);
+        note_kept(f, objectlog_manifest(log), old, &saved);
+    }
     if (status == T4_OK)
         status = checkpoint_gc_standby(&o, old, error);
     /* CORRUPT: this store has been a primary since then, and has deleted what it names. */
@@ -235,6 +266,7 @@ prune_branches(struct follower *f, struct error *error)
         struct branch_folder folder = {get_u64le(r.parents.data + 8 * i),
                                        r.ages.at[i].id};
 
+        await_age(f, r.ages.at[i]);
         if (!is_old_enough(f, r.ages.at[i]))
             continue;
         buffer_append_u64(&f->pruning.expired, folder.id);
@@ -269,7 +301,10 @@ follower_pruning_turn(void *follower)
 
     if (f->pruning.state != JOB_RUNS)
         return UNTIL_WOKEN;
-    if ((status = prune_all(f, &error)) != T4_OK && status != T4_E_CANCELLED)
+    f->pruning.again_in_ns = UINT64_MAX;
+    if ((status = prune_all(f, &error)) != T4_OK)
+        f->pruning.again_in_ns = 0;
+    if (status != T4_OK && status != T4_E_CANCELLED)
         LOG_WARN("cannot delete old objects of the standby", "reason", error.message,
                  NULL);
     f->pruning.state = JOB_DONE;
@@ -286,6 +321,12 @@ follower_finish_pruning(struct follower *f)
     f->must_list = true;
     mem_free(f->pruning.live);
     f->pruning = (struct pruning){0};
+}
+
+uint64_t
+follower_prunes_again_in(const struct follower *f)
+{
+    return f->pruning.state == JOB_DONE ? f->pruning.again_in_ns : 0;
 }
 
 bool

@@ -337,6 +337,10 @@ void
 leadership_remember(struct leadership *l)
 {
     atomic_store(&l->remember, true);
+    mutex_lock(&l->lock);
+    l->is_reminded = true;
+    wake(l);
+    mutex_unlock(&l->lock);
 }
 
 void

@@ -221,7 +221,7 @@ enum leadership_state leadership_state(struct leadership *l);
 void leadership_synced(struct leadership *l, uint64_t index, size_t bytes);
 /*
  * Returns the chain index that store-memory durably records, from which the next start
- * will read. leadership_remember() updates it with the next segment. Any thread.
+ * will read. leadership_remember() updates it soon, and with the next segment. Any thread.
  */
 uint64_t leadership_remembered(struct leadership *l);
 void leadership_remember(struct leadership *l);

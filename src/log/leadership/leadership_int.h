@@ -202,6 +202,7 @@ struct leadership {
     _Atomic bool lease_used;     /* since the last look */
     _Atomic uint64_t remembered; /* memory.place.last_index on the disk */
     _Atomic bool remember;       /* save the memory after the next segment */
+    bool is_reminded;            /* [lock] and now, because there may be no next one */
     _Atomic uint32_t required;   /* see leadership_require_format() */
     bool is_unproven;            /* [lock] as last reported */
 

@@ -38,7 +38,8 @@ enum work {
     WORK_ERRAND = 4,
     WORK_STOP = 8,
     WORK_DECIDED = 16, /* the oldest segment in flight has an outcome */
-    WORK_CHECK = 32    /* see store_check.c */
+    WORK_CHECK = 32,   /* see store_check.c */
+    WORK_REMEMBER = 64
 };
 
 static bool
@@ -127,6 +128,8 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
         work |= WORK_ERRAND;
     if (check_at <= now)
         work |= WORK_CHECK;
+    if (uploads && l->is_reminded && l->uploaded >= l->synced)
+        work |= WORK_REMEMBER;
     if (uploads && objectlog_append_is_decided(l->chain))
         work |= WORK_DECIDED;
     if (uploads && l->synced > l->sent && objectlog_append_fits(l->chain)) {
@@ -735,6 +738,18 @@ upload_finish(struct leadership *l, struct error *error)
     return status;
 }
 
+/* The store keeps the log above the remembered place, and no segment may follow for months. */
+static t4_status
+remember_while_idle(struct leadership *l, struct error *error)
+{
+    mutex_lock(&l->lock);
+    l->is_reminded = false;
+    mutex_unlock(&l->lock);
+    if ((l->options.built_in && !l->taken) || l->remembered >= l->memory.place.last_index)
+        return T4_OK;
+    return atomic_exchange(&l->remember, false) ? remember(l, error) : T4_OK;
+}
+
 /* Does the due work, most urgent for clients first. No step waits for a segment. */
 static t4_status
 do_work(struct leadership *l, unsigned work, struct error *error)
@@ -758,6 +773,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
             (status == T4_E_CORRUPT && leadership_is_stuck(l)))
             status = T4_OK; /* again at l->retry_ns */
     }
+    if (status == T4_OK && (work & WORK_REMEMBER))
+        status = remember_while_idle(l, error);
     if (status == T4_OK && (work & WORK_LOOK))
         status = look(l, error);
     if (status == T4_OK && (work & WORK_CHECK))
