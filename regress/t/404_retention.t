@@ -109,16 +109,16 @@ def by_hand():
         server = family.start("main", BRIEF[1])
         revision = server.client.put(b"password", SECRET).header.revision
         last = server.client.put(b"password", KEPT).header.revision
+        server.client.compact(last)
+        last = server.client.put(b"k").header.revision
         assert until(lambda: metric(server, "t4_checkpoint_revision") == last)
         server.stop()
-        file = next(path for path in pathlib.Path(family.store.path).glob("sst+/*") if KEPT[1500:1516] in path.read_bytes())
-        os.rename(file, family.store.folder + "/aside")
+        files = family.store.path + "/sst+"
+        os.rename(files, family.store.folder + "/aside")
         TAP.ok(until(lambda: "incomplete" in family.run("gc", "--retire", BRIEF[0])[1]), "the last history stays while the checkpoint is incomplete")
-        os.rename(family.store.folder + "/aside", file)
-        must(family.run("gc", "--retire", BRIEF[0]))
-        said = family.run("restore", "--in-place", "--dry-run", f"--to-revision={revision}")[1]
-        TAP.ok(REFUSAL in said and not family.objects("log/") and len(family.objects("checkpoint/")) == 1,
-               "t4 gc --retire gives up the rest", (said, family.objects()))
+        os.rename(family.store.folder + "/aside", files)
+        TAP.ok(until(lambda: must(family.run("gc", "--retire", BRIEF[0])) and
+                     REFUSAL in family.run("restore", "--in-place", "--dry-run", f"--to-revision={revision}")[1]), "t4 gc --retire gives up the rest")
         start(server).client.put(b"k")
 
 

@@ -8,6 +8,7 @@
  */
 #include "base/log.h"
 #include "checkpoint_bed.h"
+#include "log/objectlog/damage.h"
 #include "spy_store.h"
 
 #define BRANCH BRANCHES_PREFIX "0000000000000000-0000000000000001/"
@@ -128,7 +129,8 @@ set_up(void **unused)
     archive_key(key, 0, 2); /* two archives may hold the same slots */
     store_put(store, "log/00000000000000000000-00000000000000000001",
               store_get(store, key));
-    assert_int_equal(publish_retirement(l.checkpointer, &error), T4_OK);
+    assert_int_equal(publish_retirement(l.checkpointer, &(struct window){0}, &error),
+                     T4_OK);
     add_history(&l, 1, WORK_CHECKPOINT | WORK_ARCHIVE);
     m = manifest();
     add_history(&l, 1, WORK_ARCHIVE); /* the first image has it, but not its manifest */
@@ -324,17 +326,42 @@ count_in(json_t *listing, const char *letters, uint64_t *bytes)
     return n;
 }
 
+/* Returns the listing of what fences must replace: the rest below the log and its archives. */
+static json_t *
+find_unfenced(json_t *all, json_t *garbage)
+{
+    uint64_t begins = manifest().archive.next_slot, below = begins, first, last;
+    json_t *unfenced = json_object();
+
+    EACH_KEY(key, all)
+    {
+        if (archive_key_parse(slice_str(key), &first, &last) && last >= begins &&
+            first < below)
+            below = first;
+    }
+    EACH_KEY(key, all)
+    {
+        if (garbage != NULL && slot_key_parse(slice_str(key), &first) && first < below &&
+            json_object_get(garbage, key) == NULL &&
+            json_integer_value(json_object_get(all, key)) != FENCE_OBJECT_BYTES)
+            json_object_set(unfenced, key, json_object_get(all, key));
+    }
+    return unfenced;
+}
+
 /* Compares a round's status, effect and report with the rule. */
 static void
 check_round(enum runner runner)
 {
     json_t *all = store_listing(store), *garbage = find_garbage(runner, all);
+    json_t *unfenced = find_unfenced(all, garbage);
     uint64_t bytes;
 
     spy = (struct spy){0};
     assert_int_equal(run_round(runner), garbage != NULL ? T4_OK : T4_E_CORRUPT);
-    assert_int_equal(spy.puts, 0);
+    assert_int_equal(spy.puts, runner != DRY_RUN ? json_object_size(unfenced) : 0);
     if (garbage == NULL) {
+        json_decref(unfenced);
         assert_true(strstr(error.message, "nothing is deleted") != NULL ||
                     strstr(error.message, "log/") != NULL);
         json_object_del(all, LEFTOVER "wal/00"); /* only the registry decides on these */
@@ -345,6 +372,12 @@ check_round(enum runner runner)
     if (runner == DRY_RUN)
         assert_same_objects(store_listing(store), json_copy(all));
     leave_out(all, garbage);
+    json_object_update(garbage, unfenced);
+    EACH_KEY(key, unfenced)
+    {
+        json_object_set_new(all, key, json_integer(FENCE_OBJECT_BYTES));
+    }
+    json_decref(unfenced);
     if (runner != STANDBY) {
         assert_int_equal(result.paused, GC_RUNS);
         assert_int_equal(result.objects, count_in(garbage, "bclrsw", &bytes));
@@ -665,7 +698,7 @@ list_of(uint32_t n, uint64_t restored)
     return m;
 }
 
-/* Two always stay.  A restored one stays while the log reaches back beyond it. */
+/* Without a retention, two stay.  A restored one stays while the log reaches back beyond it. */
 static void
 test_which_checkpoints_may_go(void **unused)
 {
@@ -679,7 +712,8 @@ test_which_checkpoints_may_go(void **unused)
             may++;
         m.archive.last_index = cut;
         copy = m;
-        assert_int_equal(list_oldest_serves(&m, 2000, 999 + asked), n >= 2 && asked <= 1);
+        assert_int_equal(list_oldest_serves(&m, 2000, 999 + asked), n >= 1 && asked <= 1);
+        assert_int_equal(list_oldest_serves(&m, 2000, 0), n >= 2);
         assert_int_equal(list_trim(&m, asked), may > 0 && asked > 0);
         assert_int_equal(m.n_checkpoints, n - (asked < may ? asked : may));
         assert_int_equal(list_retire(&copy, 9000, 0), may > 0);
