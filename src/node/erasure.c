@@ -195,17 +195,17 @@ void
 erasure_read_manifest(struct erasure *x)
 {
     struct newest_manifest *newest;
-    struct object_version version;
+    uint64_t changes;
     bool is_news;
 
     if (x->store == NULL)
         return;
     newest = leadership_manifest(x->core->leadership);
-    version = newest_manifest_version(newest);
+    changes = newest->changes;
     mutex_lock(&x->lock);
-    is_news = version_is_older(x->seen, version);
+    is_news = x->seen < changes;
     if (is_news)
-        x->seen = version;
+        x->seen = changes;
     mutex_unlock(&x->lock);
     if (is_news) {
         struct manifest_object *m = mem_alloc(sizeof *m);
@@ -342,7 +342,6 @@ static t4_status
 clean_engine(struct erasure *x, struct error *error)
 {
     const struct forgetting *r = &x->record.request;
-    int64_t compacted = publication_now(x->publication).compacted;
     char why[256];
 
     if (x->is_defragmented)
@@ -351,8 +350,7 @@ clean_engine(struct erasure *x, struct error *error)
         return error_set(error, T4_E_NOTFOUND, "the checkpoint cannot be fetched: %s",
                          why);
     if (!is_flushed(x, r->compacted_by) || !mvcc_is_complete(x->core->mvcc) ||
-        mvcc_compacted_physically(x->core->mvcc) <
-            (r->revision < compacted ? r->revision : compacted))
+        mvcc_compacted_physically(x->core->mvcc) < r->revision)
         return T4_E_BUSY;
     return defragment(x, error);
 }
@@ -503,11 +501,12 @@ static t4_status
 clean(struct erasure *x, struct error *error)
 {
     const struct forgetting *r = &x->record.request;
-    uint64_t applied = publication_now(x->publication).index;
+    struct published now = publication_now(x->publication);
+    uint64_t applied = now.index;
     t4_status of_log, status;
     struct error log_error = {0};
 
-    if (applied < r->compacted_by || !request_local_is_taken(x->core))
+    if (applied < r->compacted_by || now.compacted < r->revision || !request_local_is_taken(x->core))
         return error_set(error, x->has_served ? T4_E_UNAVAILABLE : T4_E_BUSY,
                          "this server has not caught up");
     of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);

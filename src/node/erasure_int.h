@@ -59,7 +59,7 @@ struct erasure {
 
     struct mutex lock;
     struct given_up given_up;   /* [lock] as last heard */
-    struct object_version seen; /* [lock] the last manifest that was read */
+    uint64_t seen; /* [lock] the last manifest that was read */
     uint64_t checkpointed;      /* [lock] the index of its newest checkpoint */
     uint32_t tag;               /* [lock] of the newest request; 0: none */
     bool is_open;               /* [lock] that one is not reported yet */

@@ -190,11 +190,10 @@ prepare_cut(struct checkpointer *c, struct error *error)
     if (cut.n_kept == 0)
         return can_fold ? begin_fold(c, error) : make_checkpoint(c, error);
     /* At once, because an ordinary archive could reach across the cut. */
-    for (uint64_t floor = UINT64_MAX; status == T4_OK && floor != m->floor.next_slot &&
-                                      m->floor.next_slot < cut.place.next_slot;) {
-        floor = m->floor.next_slot;
-        status = archive_up_to(c, &cut.place, error);
-    }
+    while (status == T4_OK && !list_is_reached(&cut.first, &m->floor))
+        status = archive_up_to(c, cut.first.index, error);
+    if (status == T4_E_NOTFOUND)
+        status = T4_OK;
     if (m->floor.next_slot < cut.place.next_slot) /* only fences are in between */
         cut.place = m->floor;
     if (status == T4_OK)

@@ -45,14 +45,24 @@ newest_manifest_free(struct newest_manifest *n)
     mutex_destroy(&n->lock);
 }
 
+/* A standby's manifest keeps its version while the checkpoints arrive.  This grows meanwhile. */
+static uint64_t
+reach_of(const struct manifest_object *m)
+{
+    return m->newest.index + m->archive.last_index + m->forgetting.is_unlisted;
+}
+
 void
 newest_manifest_note(struct newest_manifest *n, const struct manifest_object *m)
 {
     if (n == NULL)
         return;
     mutex_lock(&n->lock);
-    if (version_is_older(n->version, VERSION_OF(m))) {
+    if (version_is_older(n->version, VERSION_OF(m)) ||
+        (!version_is_older(VERSION_OF(m), n->version) && reach_of(m) > n->reach)) {
         n->version = VERSION_OF(m);
+        n->reach = reach_of(m);
+        n->changes++;
         manifest_encode(&n->text, m);
     }
     mutex_unlock(&n->lock);
