@@ -146,6 +146,8 @@ def interrupted():
         whole = t4(one, "restore", "--in-place", f"--to={had}")
         TAP.ok("compacted" in watch.stdout and "t4 forget" in whole.stdout and "t4 forget" in t4(one, "branch", "fork", "--branch-id=late").stdout,
                "so are a watch, a restore of everything and a fork", watch.stdout + whole.stdout)
+        TAP.ok("would bring back" in t4(one, "restore", "--in-place", f"--to={moment}").stdout,
+               "and a restore of the moment itself, which still has the older versions")
         TAP.ok(any(line.get("action") == "Forget" and line.get("revision") == moment for line in map(json.loads, audit.read_text().splitlines())),
                "the audit log has the moment")
         one.kill()
@@ -199,6 +201,7 @@ def built_in():
         client.put(b"password", b"new")
         TAP.ok("t4 forget" in str(swap()) and client.range(b"password").kvs[0].value == b"new", "a stored response goes, and its request still does not run twice")
         t4(one, "branch", "unfork", "--branch-id=old")
+        TAP.equal([kind for kind, _ in holders(forget(one, "--status"))], ["store"], "the files of a removed branch do not count as gone")
         Path(one.data_dir, "divergent-7-9.log").write_text(SECRET)
         TAP.equal([kind for kind, _ in holders(forget(one, "--before=now", "--yes"))], ["files"], "files with unapplied writes are listed")
         TAP.equal(scantest.find(SECRET.encode(), one.data_dir), [one.data_dir + "/divergent-7-9.log"], "and nothing else has the value")

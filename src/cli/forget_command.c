@@ -154,8 +154,7 @@ await_holders(struct travel_link *l, uint64_t wait_ns, t4_report **out,
         if ((status == T4_OK ? (*out)->count == 0 : status != T4_E_UNAVAILABLE) ||
             env_now_ns(env_posix()) >= until_ns)
             break;
-        progress_show("waiting for the %s",
-                      status == T4_OK ? (*out)->warnings[0]->danger : "server");
+        progress_show("waiting for the store and the servers");
         owned_free(*out);
         nanosleep(
             &(struct timespec){(time_t)(pause_ns / SECOND), (long)(pause_ns % SECOND)},
@@ -178,6 +177,12 @@ report_outcome(struct travel_link *l, const t4_report *cost)
     fflush(stdout);
     if (await_holders(l, waits ? (uint64_t)f->wait_ns : 0, &r, &error) != T4_OK)
         return travel_complain(l->v, &error);
+    if (cost != NULL && r->at.revision < cost->at.revision) {
+        owned_free(r);
+        error_set(&error, T4_E_UNAVAILABLE, "the store has lost the request, and was repaired");
+        error_hint(&error, "run the command again");
+        return complain(l->v, &error, EXIT_FAILED);
+    }
     if (wants_json(l->v))
         print_as_json(cost, r);
     else

@@ -18,7 +18,7 @@ static const struct text_line lines[] = {
     LINE(ID, "lineage", lineage),       LINE(ID, "member", member_id),
     LINE(NUMBER, "number", number),     LINE(SENTENCE, "name", name),
     LINE(SENTENCE, "problem", problem), LINE(NUMBER, "unapplied", n_unapplied),
-    LINE(SENTENCE, "files", unapplied),
+    LINE(SENTENCE, "files", unapplied), LINE(NUMBER, "pinned", is_pinned),
 };
 
 void

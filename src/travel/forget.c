@@ -46,12 +46,8 @@ add_branches(struct objectlog *log, const struct forgetting *f, t4_report *r,
 
     for (size_t i = 0; status == T4_OK && i < registry->n; i++) {
         const struct branch_line *line = &registry->line[i];
-        struct checkpoint_object o;
-        bool is_clean = false;
 
-        if (line->checkpoint.index >= f->compacted_by && examined++ < BRANCHES_MAX &&
-            objectlog_fetch_checkpoint(log, &line->checkpoint, &o, error) == T4_OK &&
-            forget_is_clean(log, f, &o, &is_clean, error) == T4_OK && is_clean)
+        if (examined++ < BRANCHES_MAX && forget_pin_is_clean(log, f, line))
             continue;
         if (line->state == BRANCH_KEPT)
             add_holder(r, "origin", "", false,
@@ -158,13 +154,16 @@ add_servers(const struct travel_context *c, struct objectlog *log, t4_report *r,
 }
 
 static t4_status
-add_store(const struct travel_context *c, struct objectlog *log, t4_report *r,
+add_store(const struct travel_context *c, struct objectlog *log, bool has_branches, t4_report *r,
           struct error *error)
 {
     struct forgotten_report f;
     t4_status status = forget_read_report(log, FORGOTTEN_STORE, &f, error);
     const char *url = object_url(c->store);
 
+    if (status == T4_OK && f.is_pinned && !has_branches)
+        add_holder(r, "store", url, false,
+                   "a branch has kept old files here until its removal; run t4 forget again");
     if (status == T4_OK)
         add_reported(r, "store", url, &f);
     else if (status == T4_E_NOTFOUND)
@@ -200,12 +199,12 @@ travel_forgotten(const struct travel_context *c, const struct travel_request *q,
         status == T4_OK ? objectlog_manifest(d.log)->forgetting : (struct forgetting){0};
 
     report->at = (t4_moment){f.revision, (int64_t)f.time_ms, 0};
-    if (f.number > 0)
-        status = add_store(c, d.log, report, error);
+    if (f.is_unlisted)
+        status = add_branches(d.log, &f, report, error);
+    if (status == T4_OK && f.number > 0)
+        status = add_store(c, d.log, report->warned > 0, report, error);
     if (status == T4_OK && f.is_unlisted)
         status = add_servers(c, d.log, report, error);
-    if (status == T4_OK && f.is_unlisted)
-        status = add_branches(d.log, &f, report, error);
     if (status == T4_OK && f.is_unlisted)
         status = add_other_site(c, report, error);
     travel_close(&d);

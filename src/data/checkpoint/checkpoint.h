@@ -297,7 +297,7 @@ struct gc_result {
     /* Unless it is GC_RUNS, no checkpoint, file or archive was deleted. */
     enum { GC_RUNS, GC_HELD, GC_REGISTRY_LOST } paused;
 };
-/* Deletes what `old`, an earlier manifest of a standby, and its present registry do not need. */
+/* Deletes what `old`, an earlier manifest of a standby, and its present registry do not need.  BUSY: some is left. */
 t4_status checkpoint_gc_standby(const struct gc_options *o,
                                 const struct manifest_object *old, struct error *error);
 /*

@@ -306,6 +306,8 @@ struct collector {
 };
 
 void collector_free(struct collector *g);
+/* After a round by this manifest.  False: it was paused, or a full store refused a fence. */
+bool collector_has_finished(const struct collector *g, const struct manifest_object *m);
 void collector_add_slots(struct collector *g, const struct archive *a);
 /*
  * Does one round of removal.  all_slots: list wal/ from the beginning.  PRECONDITION: the

@@ -646,6 +646,13 @@ collect(struct collector *g, bool all_slots, struct error *error)
     return status;
 }
 
+bool
+collector_has_finished(const struct collector *g, const struct manifest_object *m)
+{
+    return g->result.paused == GC_RUNS &&
+           (g->fences_due_at == 0 || g->fences_due_at > m->archive.next_slot);
+}
+
 void
 collector_free(struct collector *g)
 {
@@ -757,6 +764,8 @@ checkpoint_gc_standby(const struct gc_options *o, const struct manifest_object *
         return status;
     g.term = objectlog_manifest(g.log)->term;
     status = collect(&g, true, error);
+    if (status == T4_OK && !collector_has_finished(&g, old))
+        status = T4_E_BUSY;
     objectlog_close(g.log);
     collector_free(&g);
     return status;

@@ -38,6 +38,31 @@ forget_is_clean(struct objectlog *log, const struct forgetting *f,
     return T4_OK;
 }
 
+bool
+forget_pin_is_clean(struct objectlog *log, const struct forgetting *f,
+                    const struct branch_line *line)
+{
+    struct checkpoint_object o;
+    struct error ignored;
+    bool is_clean = false;
+
+    return line->checkpoint.index >= f->compacted_by &&
+           objectlog_fetch_checkpoint(log, &line->checkpoint, &o, &ignored) == T4_OK &&
+           forget_is_clean(log, f, &o, &is_clean, &ignored) == T4_OK && is_clean;
+}
+
+bool
+forget_is_pinned(struct objectlog *log, const struct forgetting *f)
+{
+    const struct registry *r;
+    bool is_pinned = objectlog_read_registry(log, &r, &(struct error){0}) != T4_OK;
+
+    for (size_t i = 0; !is_pinned && i < r->n; i++)
+        is_pinned = r->line[i].state != BRANCH_MAKING &&
+                    !forget_pin_is_clean(log, f, &r->line[i]);
+    return is_pinned;
+}
+
 /* --- archives ----------------------------------------------------------------------- */
 
 struct straddlers {
@@ -174,11 +199,11 @@ note_saved_slot(void *report, struct t4_slice key, const struct t4_object_info *
 
 t4_status
 forget_write_report(struct objectlog *log, const struct forgetting *f,
-                    const char *problem, struct error *error)
+                    const char *problem, bool is_pinned, struct error *error)
 {
     struct forgotten_report r = {.lineage = objectlog_manifest(log)->lineage,
                                  .member_id = FORGOTTEN_STORE,
-                                 .number = f->number};
+                                 .number = f->number, .is_pinned = is_pinned};
     char key[FORGOTTEN_KEY_BYTES];
     struct buffer text = {0};
     t4_status status = T4_OK;

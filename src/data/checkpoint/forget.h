@@ -19,6 +19,12 @@ t4_status forget_is_clean(struct objectlog *log, const struct forgetting *f,
                           const struct checkpoint_object *o, bool *is_clean,
                           struct error *error);
 
+/* True if the checkpoint that this line of the registry keeps is clean. */
+bool forget_pin_is_clean(struct objectlog *log, const struct forgetting *f,
+                         const struct branch_line *line);
+/* True unless all of them are. */
+bool forget_is_pinned(struct objectlog *log, const struct forgetting *f);
+
 struct forget_cut {
     uint32_t n_clean;             /* of the newest checkpoints */
     uint32_t n_kept;              /* of those; 0: a new checkpoint is needed */
@@ -36,9 +42,9 @@ t4_status forget_read_report(struct objectlog *log, uint64_t member_id,
 bool forget_is_done(struct objectlog *log);
 /*
  * Writes the report on the store.  An empty `problem` says that it is done; the saved bytes of
- * damaged slots are then listed, or deleted if the request says so.
+ * damaged slots are then listed, or deleted if the request says so.  Find `is_pinned` before the deletion.
  */
 t4_status forget_write_report(struct objectlog *log, const struct forgetting *f,
-                              const char *problem, struct error *error);
+                              const char *problem, bool is_pinned, struct error *error);
 
 #endif

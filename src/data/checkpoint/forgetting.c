@@ -16,11 +16,18 @@
 #define READ_NS (2 * SECOND)  /* of reading files, before other work has a turn */
 #define FILES_AHEAD 8u
 
+static bool
+reaches_beyond(const struct forgetting *f, uint64_t index)
+{
+    return f->index > index || f->compacted_by > index;
+}
+
 void
 checkpointer_forget(struct checkpointer *c, const struct forgetting *request)
 {
     mutex_lock(&c->lock);
-    if (request->number > c->forget.wanted.number) {
+    /* The caller repeats it, so it can wait until we have heard of its upload. */
+    if (request->number > c->forget.wanted.number && !reaches_beyond(request, c->mark.index)) {
         c->forget.wanted = *request;
         c->forget.due_ns = 0;
     }
@@ -56,7 +63,7 @@ say(struct checkpointer *c, const char *problem)
     struct forget_state *s = &c->forget;
 
     if (strncmp(s->said, problem, sizeof s->said - 1) != 0 &&
-        forget_write_report(c->log, &objectlog_manifest(c->log)->forgetting, problem,
+        forget_write_report(c->log, &objectlog_manifest(c->log)->forgetting, problem, false,
                             &(struct error){0}) == T4_OK)
         snprintf(s->said, sizeof s->said, "%s", problem);
 }
@@ -293,18 +300,34 @@ unlist(struct checkpointer *c, struct error *error)
 static t4_status
 delete_unlisted(struct checkpointer *c, struct error *error)
 {
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    bool is_pinned;
     t4_status status;
 
     if (forget_is_done(c->log))
         return come_back(c, UINT64_MAX);
+    is_pinned = forget_is_pinned(c->log, &m->forgetting);
     c->listed_ns = 0; /* so the round lists all slots */
     if ((status = checkpointer_do(c, WORK_COLLECT, error)) != T4_OK)
         return status;
     if (c->collector.result.paused != GC_RUNS)
         return wait_for_removal(c);
-    status =
-        forget_write_report(c->log, &objectlog_manifest(c->log)->forgetting, "", error);
+    if (!collector_has_finished(&c->collector, m))
+        return wait_for(c, "the store is full");
+    status = forget_write_report(c->log, &m->forgetting, "", is_pinned, error);
     return status == T4_OK ? come_back(c, UINT64_MAX) : status;
+}
+
+/* After a forced promotion or another loss, new entries use the request's indexes again. */
+static t4_status
+shorten_request(struct checkpointer *c, uint64_t end, struct error *error)
+{
+    struct manifest_object next = *objectlog_manifest(c->log);
+
+    if (next.forgetting.index > end)
+        next.forgetting.index = end;
+    next.forgetting.compacted_by = end;
+    return swap(c, &next, error);
 }
 
 t4_status
@@ -312,12 +335,15 @@ forgetting_step(struct checkpointer *c, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
     const struct forget_cut *cut = &c->forget.cut;
+    uint64_t end = checkpointer_newest_mark(c).index;
     struct forgetting wanted;
     t4_status status;
 
     mutex_lock(&c->lock);
     wanted = c->forget.wanted;
     mutex_unlock(&c->lock);
+    if (reaches_beyond(&m->forgetting, end))
+        return shorten_request(c, end, error);
     if (wanted.number > m->forgetting.number)
         return store_request(c, wanted, error);
     if (m->forgetting.number == 0)

@@ -80,6 +80,22 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     return T4_OK;
 }
 
+/* A state from before the compaction of t4 forget has older versions and stored responses. */
+static t4_status
+check_forgetting(const struct moment *m, const struct history_moment *when,
+                 struct error *error)
+{
+    const struct forgetting *f = &objectlog_manifest(m->source.log)->forgetting;
+    bool is_past = when->index != 0 || when->revision != 0 || when->time_ms != 0;
+
+    if (f->number == 0 || !is_past || when->kept != NULL ||
+        (m->point.index >= f->compacted_by && m->point.compacted >= f->revision))
+        return T4_OK;
+    error_set(error, T4_E_INVALID,
+              "that moment would bring back what t4 forget is removing");
+    return error_hint(error, "name a later moment, or restore only some keys");
+}
+
 t4_status
 moment_open(struct moment *m, const struct history_options *source,
             const struct history_moment *when, struct error *error)
@@ -97,7 +113,7 @@ moment_open(struct moment *m, const struct history_options *source,
     if (status == T4_OK)
         status = history_replay(source, when, &m->base, take_entry, m, &m->point, error);
     system_records_sort(&m->system);
-    return status;
+    return status == T4_OK ? check_forgetting(m, when, error) : status;
 }
 
 void

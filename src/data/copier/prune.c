@@ -165,7 +165,7 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
     struct age_list saved = {0};
     t4_status status = save_manifest(log, &saved, error);
     const struct forgetting forgetting = objectlog_manifest(log)->forgetting;
-    bool forgets = forgetting.is_unlisted && forgetting.number == d->forget_number;
+    bool forgets = forgetting.is_unlisted && forgetting.number == d->forget_number, is_pinned;
     size_t n_old = 0;
 
     while (status == T4_OK && n_old < saved.n &&
@@ -181,10 +181,15 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
         await_age(f, saved.at[n_old]);
         note_kept(f, objectlog_manifest(log), old, &saved);
     }
+    is_pinned = forgets && forget_is_pinned(log, &forgetting);
     if (status == T4_OK)
         status = checkpoint_gc_standby(&o, old, error);
+    if (status == T4_E_BUSY) { /* the next pruning goes on */
+        forgets = false;
+        status = T4_OK;
+    }
     if (status == T4_OK && forgets && !d->has_removed_child)
-        d->has_forgotten = forget_write_report(log, &forgetting, "", error) == T4_OK;
+        d->has_forgotten = forget_write_report(log, &forgetting, "", is_pinned, error) == T4_OK;
     /* CORRUPT: this store has been a primary since then, and has deleted what it names. */
     for (size_t i = 0; i + (status != T4_E_CORRUPT && !forgets) < n_old; i++) {
         char key[SAVED_KEY_BYTES];

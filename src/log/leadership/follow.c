@@ -42,6 +42,7 @@ tell_node(struct leadership *l, const struct leadership_acquired *a, struct erro
     bool is_news = a->object_frontier != l->object_index, is_first;
     t4_status status;
 
+    newest_manifest_note(&l->check.manifest, objectlog_manifest(l->chain));
     wal_set_object_frontier(l->wal, a->object_frontier);
     /* The next start must not look for a part of the log that is about to be deleted. */
     if (l->stored.place.last_index < covered)

@@ -112,6 +112,10 @@ manifest_from_survey(struct repair *r, const struct survey *s, struct manifest_o
                                     s->start.next_slot < oldest->object.place.next_slot)
                      ? s->start
                      : oldest->object.place;
+    /* The list may have old checkpoints again, so the next leader forgets once more. */
+    m->forgetting = r->manifest.forgetting;
+    m->forgetting.number += m->forgetting.number > 0;
+    m->forgetting.is_unlisted = m->forgetting.with_unapplied = false;
     m->eras = r->manifest.eras;
     eras_cut(&m->eras, s->end.last_index);
     m->floor = s->floor.next_slot > m->archive.next_slot ? s->floor : m->archive;
