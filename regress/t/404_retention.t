@@ -72,8 +72,11 @@ def idle():
             revision = server.client.put(b"k").header.revision
             assert until(lambda revision=revision: metric(server, "t4_checkpoint_revision") == revision)
         TAP.ok(until(lambda: overdue(server) == {"branches"}), "it names a branch that keeps older history")
+        assert until(lambda: not family.objects("log/") and metric(server, "t4_checkpoints_kept") == 1)
         server.stop()
         must(family.run("verify", "--deep"))
+        TAP.ok(str(revision) in must(family.run("status")) and start(family.server("main")).client.range(b"kept").kvs[0].value == KEPT,
+               "a store without any log has a status, and fills an empty disk")
 
 
 def no_retention():

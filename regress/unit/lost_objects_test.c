@@ -1008,7 +1008,7 @@ static const struct row {
     {"new:T4wacwacg", ROOTS "-checkpoint/ -log/#0", 0, "BAD too little is left"},
     {"new:T4wTTTw", ROOTS "-@2 ~@3", 0, "fence 2 of 4 term 5|fence 3 of 4 term 5"},
     {"new:T4wTTwTlwTw", ROOTS "-@2 -@0", 0, "fence 0 of 1 term 2|fence 2 of 3 term 4|at 3/5"},
-    {"new:T4wc.wacgws", "<manifest", 0, "older than|list 3 2; log 0 floor 2"},
+    {"new:T4wc.wacgws", "<manifest", 0, "older than|list 3 2; log 0 floor 3"},
     {"new:T4wc.wacgw", "<manifest", 0, "BAD|leader holds the lock|list 2;"},
 
     {.past = "a lost end is named, and gets no fence"},
@@ -1168,7 +1168,7 @@ static const struct row {
     {STANDBY, "-@5", SCRUB | BRIEF, "BAD recovery wal/"},
     {"new:T4wacws", "~sst/", SCRUB | FAILS, "BAD recovery sst/|damaged\n"},
     {"", "", SCRUB | FAILS, "whole"},
-    {"new:T4wcwwaawas", "-log/#1", SCRUB | BRIEF, "BAD recovery log/"},
+    {"new:T4wcwwawas", "-log/#1", SCRUB | BRIEF, "BAD recovery log/"},
     {"", "~log/#2", SCRUB, "BAD recovery log/"},
     {"new:T4wac.was", "<manifest ~log/#1", SCRUB, "whole"},
     {"new:T4ws fork:a", "", SCRUB, "whole"},

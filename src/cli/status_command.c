@@ -199,7 +199,8 @@ look_at_archive(struct object_store *s, const struct listing *l, struct newest *
  * Scans backward for the newest accepted data segment: one whose term no earlier slot
  * exceeds.  Leftovers after a fence have a lower term, and the scan meets them before the
  * fence, so a higher term discards the candidate.  Slots below the floor may be gone; their
- * newest segment is the last one of the newest archive.
+ * newest segment is the last one of the newest archive.  If the whole log has expired, the
+ * newest checkpoint ends with it.
  */
 static t4_status
 find_newest(struct object_store *s, const struct listing *l,
@@ -219,9 +220,12 @@ find_newest(struct object_store *s, const struct listing *l,
             status = T4_OK;
     }
     buffer_free(&object);
-    if (status == T4_OK && candidate_term == 0 && floor > 0)
-        status = look_at_archive(s, l, out, error);
-    return status;
+    if (status != T4_OK || candidate_term != 0 || floor == 0)
+        return status;
+    if (m->archive.next_slot < floor)
+        return look_at_archive(s, l, out, error);
+    *out = (struct newest){m->newest.index, m->newest.time_ms, m->newest.revision};
+    return T4_OK;
 }
 
 /* --- the report ------------------------------------------------------------------------------- */

@@ -149,12 +149,27 @@ archive_up_to(struct checkpointer *c, uint64_t index, struct error *error)
     return status;
 }
 
+/* True if the last archive has ended early, at a checkpoint. */
+static bool
+was_cut_short(const struct manifest_object *m, const struct chain_floor *newest)
+{
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        if (m->checkpoint[i].index ==
+            m->floor.last_index + checkpoint_is_restored(&m->checkpoint[i]))
+            return m->floor.last_index < newest->last_index;
+    return false;
+}
+
 t4_status
 archive_step(struct checkpointer *c, struct error *error)
 {
     struct chain_floor newest = checkpointer_newest_mark(c).place;
-    t4_status status = archive_up_to(c, UINT64_MAX, error);
+    t4_status status;
 
+    do
+        status = archive_up_to(c, UINT64_MAX, error);
+    while (status == T4_OK && was_cut_short(objectlog_manifest(c->log), &newest) &&
+           checkpointer_between(c, NULL) == T4_OK);
     if (status != T4_E_NOTFOUND)
         return status;
     /* Only fences and leftovers: archive them with later slots. */

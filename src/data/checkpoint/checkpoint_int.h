@@ -535,7 +535,7 @@ uint64_t window_wait_ms(const struct checkpointer *c, const struct window *w);
 /* Without a retention two checkpoints stay, so only a new one lets the last past go. */
 bool window_needs_checkpoint(const struct checkpointer *c);
 /* Only archived log can go, so this archives what has left the window. */
-t4_status window_archive(struct checkpointer *c, const struct window *w, bool is_hurried,
+t4_status window_archive(struct checkpointer *c, struct window *w, bool is_hurried,
                          struct error *error);
 /* As run_check_checkpoint(). */
 t4_status window_read_newest(struct checkpointer *c, uint64_t after_term,

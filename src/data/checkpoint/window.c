@@ -148,11 +148,12 @@ window_needs_checkpoint(const struct checkpointer *c)
 /* --- before history goes ------------------------------------------------------------ */
 
 t4_status
-window_archive(struct checkpointer *c, const struct window *w, bool is_hurried,
+window_archive(struct checkpointer *c, struct window *w, bool is_hurried,
                struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
     uint32_t i = w->length_ms == 0; /* then the newest two stay */
+    const struct chain_floor floor = m->floor;
     struct checkpoint_name left;
     t4_status status = T4_OK;
 
@@ -165,6 +166,12 @@ window_archive(struct checkpointer *c, const struct window *w, bool is_hurried,
     while (status == T4_OK && !list_is_reached(&left, &m->floor) &&
            (status = checkpointer_between(c, error)) == T4_OK)
         status = archive_up_to(c, left.index, error);
+    /* A standby gets until the next round to copy these archives. */
+    for (; c->started && m->floor.next_slot > floor.next_slot && i < m->n_checkpoints;
+         i++)
+        if (!list_is_reached(&m->checkpoint[i], &floor) &&
+            w->end_ms >= m->checkpoint[i].time_ms + w->length_ms)
+            w->end_ms = m->checkpoint[i].time_ms + w->length_ms - 1;
     if (status == T4_E_CORRUPT)
         repair_suspect(c, WORK_ARCHIVE);
     /* The checkpoints can go without it. */
