@@ -166,7 +166,10 @@ def free_full_bucket(kind, retention, *options):
         quota, last = used() + VALUE_BYTES // 2, os.urandom(4 * VALUE_BYTES)
         amazon.rule("PUT ", refuse, ALWAYS)
         retry(put, start(main), b"small")
-        history = checkpoints()
+        manifest = next(body for key, body in list(amazon.objects.items()) if key.endswith("/manifest/latest"))
+        # The stop may have interrupted a checkpoint, whose object is garbage.
+        history = {key for key in checkpoints() if b"checkpoint-index %d\n" % int(key.split("/")[-2].split("-")[1]) in manifest}
+        assert len(history) > 2
         with concurrent.futures.ThreadPoolExecutor() as pool:
             pool.submit(put, main, b"k", last)
             wait_for("its upload", lambda: any("/wal/" in r.path and len(r.body) > len(last) for r in list(amazon.requests)))
