@@ -504,7 +504,7 @@ manifest_encode(struct buffer *out, const struct manifest_object *m)
         state_text(out, &m->newest);
     for (uint32_t i = 0; i < m->n_checkpoints; i++)
         name_text(out, &m->checkpoint[i]);
-    if (format >= MANIFEST_WITH_ERAS)
+    if (m->eras.n > 0)
         eras_write_lines(out, &m->eras);
     if (format >= MANIFEST_WITH_FORGETTING)
         TEXT_LINES(out, forgetting_lines, &m->forgetting);
@@ -531,6 +531,13 @@ read_checkpoints(struct text_reader *r, struct manifest_object *m)
     m->newest.term = m->checkpoint[0].term;
 }
 
+static bool
+eras_follow(struct text_reader ahead)
+{
+    text_read_u64(&ahead, "eras");
+    return !ahead.bad;
+}
+
 t4_status
 manifest_decode(struct t4_slice text, struct manifest_object *m)
 {
@@ -547,7 +554,8 @@ manifest_decode(struct t4_slice text, struct manifest_object *m)
         m->barrier = text_read_u64(&r, "barrier");
     if (format >= 2)
         read_checkpoints(&r, m);
-    if (format >= MANIFEST_WITH_ERAS)
+    /* A standby's manifest may get a request to forget before it gets its first era. */
+    if (format == MANIFEST_WITH_ERAS || (format > MANIFEST_WITH_ERAS && eras_follow(r)))
         eras_read_lines(&r, &m->eras);
     if (format >= MANIFEST_WITH_FORGETTING) {
         TEXT_READ_LINES(&r, forgetting_lines, &m->forgetting);
