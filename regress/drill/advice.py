@@ -134,7 +134,7 @@ class Operator:
         site.store = url
         if disk and not step["standby"]:
             self.world.primary = site
-        if source:
+        if source or "Leave out --standby-of" in step["text"]:
             site.standby_of = source
         if disk and disk.machine.disk is disk:
             disk.machine.stop()  # if it runs, it hangs in its start, and the plan has not seen that

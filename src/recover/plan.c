@@ -300,7 +300,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     /* That step needs the whole log of the primary. */
     if (is_sound && !start.accept_loss && !start.will_upload)
         settle_old_site(p);
-    if (is_sound || p->can_start || keep != NULL)
+    /* If the store is left to a later plan, that one must see the revisions to jump over (I10). */
+    if (is_sound || p->can_start || (keep != NULL && changes_store(p)))
         remove_abandoned(p);
     is_sound = is_sound && !refill_given_up(p);
     if (!is_sound && best_directory(p, "") != NULL)

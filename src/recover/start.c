@@ -54,6 +54,24 @@ is_of_site(const struct recovery_plan *p, const struct found_copy *c, bool is_st
            strcmp(c->address, p->standby->address) == 0;
 }
 
+static void
+stop_standby(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_of_site(p, c, true))
+            step_stop(p, c);
+}
+
+/* A re-seed from one of the standby's directories makes that site the primary's. */
+static bool
+standby_takes_over(const struct recovery_plan *p)
+{
+    const struct found_database *donor = best_directory(p, "");
+
+    return p->can_start && p->restored == NULL && p->standby != NULL && donor != NULL &&
+           strcmp(donor->copy->address, p->standby->address) == 0;
+}
+
 static bool
 keeps_running(const struct recovery_plan *p, const struct found_copy *c)
 {
@@ -118,6 +136,8 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
     if (!is_standby && (p->primary == NULL || url != p->primary->url))
         s->text = inventory_text(p->inventory, "%s Keep the new store in its settings.",
                                  s->text);
+    if (!is_standby && standby_takes_over(p))
+        s->text = inventory_text(p->inventory, "%s Leave out --standby-of.", s->text);
     if (start->take_over_now || start->accept_loss)
         s->text = inventory_text(p->inventory,
                                  "%s Leave the last flag out of later starts.", s->text);
@@ -187,6 +207,8 @@ start_primary(struct recovery_plan *p, struct start *start)
     const struct found_database *successor =
         successor_name(p) != NULL ? best_directory(p, successor_name(p)) : NULL;
 
+    if (standby_takes_over(p))
+        stop_standby(p);
     if (successor != NULL && successor->copy->is_branch_server)
         start->has_leader = successor->leads || successor->follows;
     else
@@ -205,14 +227,6 @@ start_primary(struct recovery_plan *p, struct start *start)
 }
 
 /* --- the standby -------------------------------------------------------------------- */
-
-static void
-stop_standby(struct recovery_plan *p)
-{
-    EACH_COPY (c, p->inventory)
-        if (is_of_site(p, c, true))
-            step_stop(p, c);
-}
 
 /* A standby that was replaced or promoted leaves no store to start its servers on. */
 static bool
@@ -244,10 +258,10 @@ must_copy_anew(struct recovery_plan *p)
 void
 start_standby(struct recovery_plan *p)
 {
-    struct found_copy *store = p->standby;
+    struct found_copy *store = standby_takes_over(p) ? NULL : p->standby;
     const struct found_database *own = own_database(store);
 
-    if (store == NULL && had_standby(p))
+    if (store == NULL && (p->standby != NULL || had_standby(p)))
         step_add(p, ACTION_OTHER, NULL,
                  "The database has no standby now. To get one, start servers with empty "
                  "data directories, an empty prefix, and --standby-of=%.*s.",
