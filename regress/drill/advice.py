@@ -50,6 +50,7 @@ class Operator:
         self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
         self.finds_old_disks = self.rng.random() < 0.5
         self.waits = []
+        self.freed = None  # the disk whose file site he has just deleted
         self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
 
     # --- looking ---
@@ -90,6 +91,9 @@ class Operator:
         """He recognizes an empty database, but between two forks he may take either."""
         real = [copy for copy in plan["copies"] if copy.get("revision", 0) > 1]
         live = [copy for copy in real if copy["role"] != "backup"]
+        freed, self.freed = self.freed, None
+        if freed in plan["choices"]:
+            return freed
         if plan["choices"]:
             return self.rng.choice([copy["name"] for copy in live if copy["name"] in plan["choices"]] or plan["choices"])
         doubted = [step.get("copy") for step in plan["steps"] if step["action"] == "other"]
@@ -177,6 +181,8 @@ class Operator:
             self.forget(lambda disk: disk.path == place)
         elif action == "clear" and os.path.exists(file_of(place)):
             move_away(file_of(place), world.new_name("aside"))
+            if place == f"{step['copy']}/site":
+                self.freed = step["copy"]
             if place == world.other.store != world.primary.store:
                 self.drill.forget_copies()
         elif action == "wait":
