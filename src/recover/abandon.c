@@ -30,7 +30,9 @@ stop_abandoned(struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
-            if (d->standing != STANDING_KEPT)
+            if (d->standing != STANDING_KEPT ||
+                (p->standby != NULL && strcmp(c->address, p->standby->address) == 0 &&
+                 own_database(p->standby)->standing == STANDING_GIVEN_UP))
                 step_stop(p, c);
 }
 
@@ -47,16 +49,36 @@ set_aside_whole(struct recovery_plan *p, const struct found_copy *c)
     return s;
 }
 
+static bool
+is_planned(const struct recovery_plan *p, enum step_action action, const char *place)
+{
+    struct plan_step **s;
+
+    EACH (s, p->steps)
+        if ((*s)->action == action && (*s)->place == place)
+            return true;
+    return false;
+}
+
+static void
+clear(struct recovery_plan *p, const struct found_database *d)
+{
+    bool is_whole = d->name[0] == '\0';
+
+    if (!is_whole || !is_planned(p, ACTION_CLEAR, d->copy->url))
+        name_lost_writes(p, step_clear(p, d, "so that no server can use them again"),
+                         d->copy, is_whole ? NULL : d);
+}
+
 static void
 set_aside(struct recovery_plan *p, const struct found_database *d)
 {
     const struct found_copy *c = d->copy;
     bool is_whole = d->name[0] == '\0' || c->is_branch_server;
-    struct plan_step *s, **earlier;
+    struct plan_step *s;
 
-    EACH (earlier, p->steps)
-        if ((*earlier)->action == ACTION_SET_ASIDE && (*earlier)->place == d->place)
-            return;
+    if (is_planned(p, ACTION_SET_ASIDE, d->place))
+        return;
     s = is_whole
             ? set_aside_whole(p, c)
             : step_add(
@@ -71,6 +93,11 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
 void
 set_aside_rivals(struct recovery_plan *p)
 {
+    const struct found_database *copied = own_database(p->standby);
+
+    /* A re-seed refuses a directory whose store is a standby. */
+    if (standby_has_best_directory(p) && copied->standing == STANDING_GIVEN_UP)
+        clear(p, copied);
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
@@ -141,9 +168,7 @@ remove_abandoned(struct recovery_plan *p)
             if (c->kind == KIND_DIRECTORY)
                 set_aside(p, d);
             else if (must_be_cleared(p, d))
-                name_lost_writes(p,
-                                 step_clear(p, d, "so that no server can use them again"),
-                                 c, d->name[0] != '\0' ? d : NULL);
+                clear(p, d);
             else if (d->standing == STANDING_GIVEN_UP && p->replacing != NULL)
                 name_lost_writes(p, p->replacing, c, NULL);
         }

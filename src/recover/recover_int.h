@@ -47,6 +47,8 @@ const struct found_database *standing_best(const struct inventory *i,
 /* The best one in the primary's directories, or NULL. */
 const struct found_database *best_directory(const struct recovery_plan *p,
                                             const char *name);
+/* True if that one was a standby's, until the operator deleted its file `site`. */
+bool standby_has_best_directory(const struct recovery_plan *p);
 /* False if that store has a tenant, or writes, that the directories lack. */
 bool directories_contain(const struct recovery_plan *p, const struct found_copy *store);
 

@@ -270,6 +270,15 @@ best_directory(const struct recovery_plan *p, const char *name)
 }
 
 bool
+standby_has_best_directory(const struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, "");
+
+    return p->standby != NULL && best != NULL &&
+           strcmp(best->copy->address, p->standby->address) == 0;
+}
+
+bool
 directories_contain(const struct recovery_plan *p, const struct found_copy *store)
 {
     EACH_DATABASE (d, store) {

@@ -66,10 +66,7 @@ stop_standby(struct recovery_plan *p)
 static bool
 standby_takes_over(const struct recovery_plan *p)
 {
-    const struct found_database *donor = best_directory(p, "");
-
-    return p->can_start && p->restored == NULL && p->standby != NULL && donor != NULL &&
-           strcmp(donor->copy->address, p->standby->address) == 0;
+    return p->can_start && p->restored == NULL && standby_has_best_directory(p);
 }
 
 static bool
