@@ -19,6 +19,7 @@ from forktest import FORMATS, GIVEN_UP, MANIFEST, fork_sites, keys, refusal, rej
 from outagetest import MAJORITY, SHORT_LOG, SWITCHED, agree, empty_disk, outgrow_logs, put, voters
 from reseedtest import directories, reseed, t4, wipe
 from sitetest import Site, pair
+from sitetest import t4 as any_t4
 from storetest import metric
 
 TAP = t4test.Tap()
@@ -142,6 +143,30 @@ def switchover_to_stuck_standby():
             TAP.ok(switchover.wait(120) == 0 and west.put(b"last"), "... until it can")
 
 
+def switchover_to_forked_branch():
+    with Site(1) as east, Site(1) as west, Site(1) as again:
+        pair(east, west, is_named=False)
+        east.ask("branch", "fork", "fix")
+        east.ask("put", "copied", "1", "--branch=fix")
+        wait_for("its copy", lambda: west.ask("get", "copied", "--consistency=s", "--branch=fix"))
+        west.first.stop()
+        east.ask("put", "lost", "1", "--branch=fix")
+        old = east.first
+        old.stop()
+        assert west.command("promote", "--force").returncode == 0
+        west.first.start()
+        rejoin(east, old, again, west)
+        old.start(wait=False)
+        wait_for("the refusal", lambda: "acknowledged writes" in any_t4("get", "lost", "--branch=fix", "--consistency=s",
+                                                                        "--endpoints=" + old.address).stdout)
+        with again.killed("switchover", "--timeout=10m") as switchover:
+            wait_for("its answer", lambda: "cannot take over" in old.log() or switchover.poll() is not None)
+            TAP.equal(again.line("site", "role"), "asked", "a standby with a forked copy of a branch does not answer a switchover")
+            for folder in files(old, "db/" + "?" * 16):
+                folder.rename(folder.parent.with_name("aside"))
+            TAP.ok(switchover.wait(120) == 0, "... until that folder is moved away", old.log_tail())
+
+
 def killed_member_as_standby():
     def go_on_alone(site):
         site.first.start()
@@ -225,7 +250,7 @@ def empty_log():
 
 
 for case in (forked_voter, voter_of_other_reseed, backup_after_reseed, switchover_to_stuck_standby,
-             killed_member_as_standby, discard_after_promotion, empty_log):
+             switchover_to_forked_branch, killed_member_as_standby, discard_after_promotion, empty_log):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -184,5 +184,7 @@ void fleet_look(struct fleet *f, const char *name, fleet_view_fn *fn, void *arg)
 void fleet_list(struct fleet *f, fleet_view_fn *fn, void *arg);
 /* The same for each branch that has a last_failure, even if it is asleep. */
 void fleet_list_failed_branches(struct fleet *f, fleet_view_fn *fn, void *arg);
+/* Names a database whose directory was refused for writes that the store lacks, and retries it. */
+bool fleet_find_forked(struct fleet *f, char name[FLEET_NAME_BYTES]);
 
 #endif

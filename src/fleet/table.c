@@ -262,6 +262,7 @@ set_last_failure(struct fleet_database *d, const struct error *error)
 {
     mem_free(d->last_failure);
     d->last_failure = error != NULL ? mem_strdup(error->message) : NULL;
+    d->has_forked = error != NULL && error->cause == CAUSE_DIVERGENT_TAIL;
 }
 
 /* Ends the entry's job, which began at that time, after its instance has gone.  Releases the lock. */
@@ -1121,6 +1122,21 @@ fleet_list_failed_branches(struct fleet *f, fleet_view_fn *fn, void *arg)
     for (size_t at = 0; at < names.len; at += strlen((char *)names.data + at) + 1)
         fleet_look(f, (char *)names.data + at, fn, arg);
     buffer_free(&names);
+}
+
+bool
+fleet_find_forked(struct fleet *f, char name[FLEET_NAME_BYTES])
+{
+    name[0] = '\0';
+    mutex_lock(&f->lock);
+    for (size_t i = 0; i < f->n_slots && name[0] == '\0'; i++)
+        for (const struct fleet_database *d = f->table[i]; d != NULL; d = d->same_hash)
+            if (d->has_forked)
+                snprintf(name, FLEET_NAME_BYTES, "%s", d->name);
+    mutex_unlock(&f->lock);
+    if (name[0] != '\0') /* it may have been dropped, or its directory moved away */
+        table_wake(f, name);
+    return name[0] != '\0';
 }
 
 /* --- start and stop ----------------------------------------------------------------- */

@@ -16,6 +16,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "catalog/catalog.h"
+#include "fleet/fleet.h"
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
 #include "plugin/object/redirect.h"
@@ -49,6 +50,7 @@ struct site_watch {
     struct site_object site;      /* [lock] */
     struct site_object opened;    /* [lock] what role_settle() has returned */
     struct node *node;            /* [lock] or NULL */
+    struct fleet *fleet;          /* [lock] or NULL */
     bool must_reopen;             /* [lock] until role_settle() */
     struct error error;           /* [lock] of the last look */
     uint64_t n_begun, n_ended;    /* [lock] looks */
@@ -603,6 +605,24 @@ tend(struct site_watch *w, struct site_object *site)
         set_other(w, NULL);
 }
 
+/* [lock] A database that this server cannot join would have no leader on either site. */
+static bool
+can_serve_all(struct site_watch *w)
+{
+    char name[FLEET_NAME_BYTES];
+
+    if (!w->is_open || w->fleet == NULL || !node_is_standby(w->node) ||
+        !node_standby_follows(w->node))
+        return false;
+    if (!fleet_find_forked(w->fleet, name))
+        return true;
+    if (!w->has_complained)
+        LOG_WARN("cannot take over: this disk has writes that the store lacks",
+                 "database", name, "hint", RECOVER_HINT, NULL);
+    w->has_complained = true;
+    return false;
+}
+
 static uint64_t
 look_at_site(void *watch)
 {
@@ -626,9 +646,7 @@ look_at_site(void *watch)
     w->error = error;
     w->error.status = status;
     w->n_ended++;
-    /* A server that cannot join its own store would leave both sites without a leader. */
-    can_take_over = status == T4_OK && w->is_open && site.role == SITE_ASKED &&
-                    node_is_standby(w->node) && node_standby_follows(w->node);
+    can_take_over = status == T4_OK && site.role == SITE_ASKED && can_serve_all(w);
     condition_broadcast(&w->looked);
     mutex_unlock(&w->lock);
     if (status != T4_OK)
@@ -774,7 +792,16 @@ role_watch(struct site_watch *w, struct node *node)
 {
     mutex_lock(&w->lock);
     w->node = node;
+    w->fleet = NULL;
     w->is_open = node != NULL;
+    mutex_unlock(&w->lock);
+}
+
+void
+role_watch_fleet(struct site_watch *w, struct fleet *fleet)
+{
+    mutex_lock(&w->lock);
+    w->fleet = fleet;
     mutex_unlock(&w->lock);
 }
 

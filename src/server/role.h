@@ -25,6 +25,7 @@ struct role_events {
     void *arg;
 };
 
+struct fleet;
 struct node;
 struct site_watch;
 struct site_watch *role_new(const struct run_options *o,
@@ -35,6 +36,8 @@ void role_free(struct site_watch *w);
 t4_status role_settle(struct site_watch *w, struct site_object *out, struct error *error);
 /* Call it once the databases are open in that role, and with NULL before they close. */
 void role_watch(struct site_watch *w, struct node *node);
+/* After that, once the hosted databases can be opened.  role_watch() forgets it. */
+void role_watch_fleet(struct site_watch *w, struct fleet *fleet);
 /* The newest version that was read.  True: the server must reopen.  Any thread. */
 bool role_is_outdated(struct site_watch *w, struct site_object *out);
 /* After a failed start.  True: the site has another role than role_settle() has assumed. */

@@ -1267,6 +1267,7 @@ start_serving(struct server *s, struct error *error)
         st = open_service(s, error);
     if (st == T4_OK) {
         open_fleet(s);
+        role_watch_fleet(s->role, s->fleet);
         start_doctor(s);
         start_grpc(s);
     }
