@@ -110,6 +110,26 @@ def prefix_set_back(cluster):
     assert server.stop() == 0 and path(cluster, MANIFEST).read_bytes() == old
 
 
+def follower_of_set_back_prefix(cluster):
+    """a follower that has applied more than a store without members has does not use the revisions again"""
+    leader = cluster.start(1)[0]
+    durable_put(leader, b"early").result()
+    with leader.frozen():
+        copy = shutil.copytree(cluster.store.path, cluster.store.path + ".copy")
+    follower = cluster.add().start()
+    cluster.settle()
+    for _ in range(3):  # its log notes how far the store had come, and a start applies that much
+        durable_put(leader, b"seen").result()
+        retry(follower.client.range, b"seen")
+    follower.kill()
+    last = retry(leader.client.put, b"unseen").header.revision
+    leader.kill()
+    empty(cluster)
+    shutil.copytree(copy, cluster.store.path, dirs_exist_ok=True)
+    assert retry(follower.start().client.put, b"next").header.revision > last
+    assert follower.client.range(b"seen").kvs
+
+
 def snapshot_without_store(cluster):
     """a synchronous server without its prefix gives a snapshot, and keeps a new database out"""
     server, _ = in_second_term(cluster, SHORT_LEASE)
@@ -293,7 +313,8 @@ def outage(cluster):
 CASES = [(restored_prefix, "running"), (restored_prefix, "stopped"), (unfinished_repair,), (member_awaits_repair,),
          *((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),
-         (old_lock,), (prefix_set_back,), (snapshot_without_store,), (deleted_prefix,), (old_lock_in_cluster,),
+         (old_lock,), (prefix_set_back,), (follower_of_set_back_prefix,),
+         (snapshot_without_store,), (deleted_prefix,), (old_lock_in_cluster,),
          (replaced_server, "leader"), (replaced_server, "follower"), (outage,), (idle,),
          (faster_server, "cluster"), (faster_server, "single")]
 run_cases(CASES)

@@ -52,6 +52,10 @@ why_reset(const struct join *j)
     if (j->l->log_is_short)
         return "any writes that only the store's lost objects had are gone; revisions "
                "continue above all that may have been issued";
+    if (j->is_ahead_of_store)
+        return "the store lacks writes that it once had, and another server may have "
+               "later "
+               "ones; revisions continue above all that may have been issued";
     if (j->is_alone)
         return "going on alone, because no member could vouch for its log: writes that "
                "only silent or damaged members have are lost; revisions continue above "

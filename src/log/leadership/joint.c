@@ -839,9 +839,13 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone,
                      .term = term,
                      .generation = l->ids.generation,
                      .is_alone = alone};
-    bool jumps = alone || l->log_is_short;
+    bool jumps;
     t4_status status;
 
+    /* Without members, only the chain commits.  So our log is all that shows later writes. */
+    j.is_ahead_of_store =
+        objectlog_lock(l->chain)->n_members == 0 && l->applied > l->uploaded;
+    jumps = alone || l->log_is_short || j.is_ahead_of_store;
     l->local_end = wal_last_index(l->wal);
     l->eras_end = 0; /* the protocol may have replaced the tail */
     /* Invariants (3) and (4) of replication.h. */
