@@ -116,6 +116,9 @@ class Operator:
                 self.ledger.excuse("the plan", lambda write: write.revision > loss["after_revision"], loss["database"])
             elif "database" in loss and (step["action"] == "run" or step["action"] == "other" and "copy" not in step):
                 self.ledger.excuse("the plan", database=loss["database"])
+            elif loss["text"] == "the branches and the history":
+                for branch in filter(None, self.ledger.books):
+                    self.ledger.excuse("the plan", database=branch)
 
     def note_choice(self, plan: dict, keep: str) -> None:
         """All that the chosen copy has must stay."""
