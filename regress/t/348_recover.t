@@ -243,6 +243,7 @@ def displaced(d):
     old = [machine.disk.path for machine in east.machines]
     lock, = glob.glob(path_of(east.store) + "/db/blue.*/leader-lock")
     d.must("its members", lambda: d.ledger.write(east.machines[0], "blue") and b"members 3" in Path(lock).read_bytes())
+    d.must("the catalog's upload", lambda: east.machines[0].ask("catalog", "/v3/kv/deleterange", {"key": "bm9uZQ=="}, durable=True))
     east.kill()
     d.world.t4("recover", f"--object-store={east.store}/catalog", "--accept-loss", "--take-over-now")
     for machine in east.machines:
