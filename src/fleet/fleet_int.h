@@ -84,7 +84,7 @@ struct fleet_database {
 
     struct error *failure;     /* [lock] why it failed, or is closing in order to fail */
     char *last_failure;        /* [lock] its message, until it is awake again */
-    bool has_forked;           /* [lock] that failure was a divergent tail */
+    bool has_forked;           /* [lock] a divergent tail, until it is awake again */
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
     uint32_t n_failures;       /* [lock] in a row */
     uint64_t retry_ns;         /* [lock] */

@@ -262,7 +262,8 @@ set_last_failure(struct fleet_database *d, const struct error *error)
 {
     mem_free(d->last_failure);
     d->last_failure = error != NULL ? mem_strdup(error->message) : NULL;
-    d->has_forked = error != NULL && error->cause == CAUSE_DIVERGENT_TAIL;
+    d->has_forked =
+        error != NULL && (d->has_forked || error->cause == CAUSE_DIVERGENT_TAIL);
 }
 
 /* Ends the entry's job, which began at that time, after its instance has gone.  Releases the lock. */
