@@ -179,7 +179,8 @@ report_outcome(struct travel_link *l, const t4_report *cost)
         return travel_complain(l->v, &error);
     if (cost != NULL && r->at.revision < cost->at.revision) {
         owned_free(r);
-        error_set(&error, T4_E_UNAVAILABLE, "the store has lost the request, and was repaired");
+        error_set(&error, T4_E_UNAVAILABLE,
+                  "the store has lost the request, and was repaired");
         error_hint(&error, "run the command again");
         return complain(l->v, &error, EXIT_FAILED);
     }

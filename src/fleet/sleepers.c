@@ -29,6 +29,7 @@
 #define FAILURES_MAX 3u /* in a row; it is visited again after RETRY_NS or more */
 #define RETRY_NS (10 * MINUTE)
 #define DUTY_NS (30 * SECOND)
+#define REWAKE_NS (60 * MINUTE) /* a node that could not finish has gone back to sleep */
 #define FIRST_SWEEP_NS (5 * SECOND) /* after a start; the server may have missed a wake */
 #define SWEEP_NS (10 * MINUTE)
 #define SWEEP_STEP_NS (20 * MILLISECOND)
@@ -71,8 +72,10 @@ struct sleepers {
     struct scrub_duty duty;            /* [thread] */
     uint64_t duty_ns;                  /* [thread] when to note it again */
     struct cached *cached;             /* [thread] see sweep() */
-    size_t n_cached, n_swept;          /* [thread] */
-    uint64_t sweep_ns, next_sweep_ns;  /* [thread] its next step; its next beginning */
+    struct buffer
+        woken; /* [thread] of struct cached: when the sweep may wake them again */
+    size_t n_cached, n_swept;         /* [thread] */
+    uint64_t sweep_ns, next_sweep_ns; /* [thread] its next step; its next beginning */
 
     struct mutex lock;          /* a leaf */
     struct suspect *suspect;    /* [lock] */
@@ -775,6 +778,9 @@ sweep_directory(struct sleepers *s, struct cached *c, uint64_t now)
         oldest_ms = cache_oldest_ms(s->fleet, c->id, m);
     if (oldest_ms == 0) {
         table_wake(s->fleet, v.name);
+        buffer_append(&s->woken,
+                      &(struct cached){c->id, .due_ns = now + period(s, REWAKE_NS)},
+                      sizeof *c);
     } else if (oldest_ms != UINT64_MAX) {
         uint64_t end_ms = oldest_ms + v.retention_ns / MILLISECOND;
 
@@ -789,13 +795,17 @@ sweep_directory(struct sleepers *s, struct cached *c, uint64_t now)
     return oldest_ms == 0;
 }
 
-/* A directory that has stayed closed keeps its time.  Any other is due at once. */
+/* A directory that has stayed closed keeps its time, and so does one that we have woken. */
 static void
-begin_sweep(struct sleepers *s)
+begin_sweep(struct sleepers *s, uint64_t now)
 {
-    size_t n, at = 0;
-    struct cached *all = cache_list(s->fleet, &n);
+    size_t n, at = 0, n_woken = 0;
+    struct cached *all = cache_list(s->fleet, &n), *woken = (void *)s->woken.data;
 
+    for (size_t i = 0; i < s->woken.len / sizeof *woken; i++)
+        if (woken[i].due_ns > now)
+            woken[n_woken++] = woken[i];
+    s->woken.len = n_woken * sizeof *woken;
     for (size_t k = 0; k < n; k++) {
         struct cached *c = &all[k];
 
@@ -805,6 +815,9 @@ begin_sweep(struct sleepers *s)
              i++)
             if (s->cached[i].id == c->id)
                 c->due_ns = s->cached[i].due_ns;
+        for (size_t i = 0; i < n_woken; i++)
+            if (woken[i].id == c->id)
+                c->due_ns = woken[i].due_ns;
     }
     mem_free(s->cached);
     s->cached = all;
@@ -820,7 +833,7 @@ sweep(struct sleepers *s, uint64_t now)
         return UINT64_MAX;
     if (s->n_swept == s->n_cached && now >= s->next_sweep_ns) {
         s->next_sweep_ns = now + period(s, SWEEP_NS);
-        begin_sweep(s);
+        begin_sweep(s, now);
     }
     while (s->n_swept < s->n_cached && s->cached[s->n_swept].due_ns > now)
         s->n_swept++;
@@ -930,6 +943,7 @@ sleepers_free(struct sleepers *s)
     mutex_destroy(&s->lock);
     buffer_free(&s->queue);
     buffer_free(&s->failed);
+    buffer_free(&s->woken);
     mem_free(s->cached);
     mem_free(s->suspect);
     mem_free(s);

@@ -27,6 +27,7 @@
 #define FILE_BYTES 4096u
 #define LOOK_NS (SECOND / 4)
 #define PATIENCE_NS MINUTE /* a longer wait without progress is a problem */
+#define SKEW_MS 60000u     /* between the leader's clock and ours */
 #define PAUSE_MAX_NS MINUTE
 
 #define LINE(form, name, member)                                                         \
@@ -370,11 +371,29 @@ name_twin(const struct core *c, const char *suffix, char out[64])
     return c->options.guest != NULL && core_has_file(c, out) ? out : NULL;
 }
 
+/*
+ * A directory that is new, or has lost its record, carries out an old request again.  Its number
+ * is the time at which it was made, so it shows which files came later.  Those must stay.
+ */
+static bool
+is_newer(const struct core *c, const char *name, const struct forgetting *request)
+{
+    struct env *env = c->options.env;
+    char *path = env_path(c->data_dir, name);
+    struct env_stat st;
+    bool is_old = env->stat(env->state, path, &st, NULL) == T4_OK &&
+                  st.modified_ns / MILLISECOND <= request->number + SKEW_MS;
+
+    mem_free(path);
+    return !is_old;
+}
+
 struct listing {
     const char *folder; /* with its slash, or empty */
     char *names;
     size_t size;
     uint64_t n;
+    bool has_damaged; /* a damaged directory that was set aside counts too */
 };
 
 static void
@@ -412,6 +431,8 @@ list_unapplied(struct core *c, struct listing *l, struct error *error)
     l->names[0] = '\0';
     l->folder = "";
     if (name_twin(c, UNLISTED_TWIN, twin) != NULL)
+        add_name(l, twin);
+    if (l->has_damaged && name_twin(c, DAMAGED_TWIN, twin) != NULL)
         add_name(l, twin);
     status = env->list(env->state, c->data_dir, add_if_unapplied, l, error);
     l->folder = "engine/";
@@ -451,11 +472,14 @@ clean_files(struct erasure *x, struct error *error)
             return error_set(error, T4_E_UNAVAILABLE,
                              "%s is still needed, or stays until the next start",
                              copies[i]);
-    if (name_twin(x->core, DAMAGED_TWIN, name) != NULL)
+    if (name_twin(x->core, DAMAGED_TWIN, name) != NULL &&
+        !is_newer(x->core, "identity", &x->record.request))
         status = remove_durably(x, name, error);
     for (const char *at = x->record.doomed, *end;
          status == T4_OK && (end = strchr(at, ' ')) != NULL; at = end + 1) {
         snprintf(name, sizeof name, "%.*s", (int)(end - at), at);
+        if (is_newer(x->core, name, &x->record.request))
+            continue;
         status = remove_durably(x, name, error);
         if (status == T4_OK)
             LOG_INFO("deleted writes that were never applied, as t4 forget has asked",
@@ -506,7 +530,8 @@ clean(struct erasure *x, struct error *error)
     t4_status of_log, status;
     struct error log_error = {0};
 
-    if (applied < r->compacted_by || now.compacted < r->revision || !request_local_is_taken(x->core))
+    if (applied < r->compacted_by || now.compacted < r->revision ||
+        !request_local_is_taken(x->core))
         return error_set(error, x->has_served ? T4_E_UNAVAILABLE : T4_E_BUSY,
                          "this server has not caught up");
     of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);
@@ -530,7 +555,8 @@ report(struct erasure *x, const char *problem, struct error *error)
     struct forgotten_report r = {.lineage = c->identity.lineage,
                                  .member_id = c->identity.member_id,
                                  .number = x->record.request.number};
-    struct listing files = {.names = r.unapplied, .size = sizeof r.unapplied};
+    struct listing files = {
+        .names = r.unapplied, .size = sizeof r.unapplied, .has_damaged = true};
     struct t4_put put = {.size = sizeof put};
     char key[FORGOTTEN_KEY_BYTES];
     struct buffer text = {0};
@@ -621,7 +647,7 @@ follow_retention(struct erasure *x)
     if (is_problem(status) && status != T4_E_PRECONDITION && !x->is_stuck)
         LOG_WARN("cannot delete the log beyond the retention; retrying", "reason",
                  error.message, NULL);
-    return !is_problem(status);
+    return status == T4_OK || !(is_problem(status) || x->limits->disk_full);
 }
 
 static uint64_t

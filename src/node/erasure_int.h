@@ -58,11 +58,11 @@ struct erasure {
     _Atomic bool is_stuck;   /* the last turn met a problem */
 
     struct mutex lock;
-    struct given_up given_up;   /* [lock] as last heard */
-    uint64_t seen; /* [lock] the last manifest that was read */
-    uint64_t checkpointed;      /* [lock] the index of its newest checkpoint */
-    uint32_t tag;               /* [lock] of the newest request; 0: none */
-    bool is_open;               /* [lock] that one is not reported yet */
+    struct given_up given_up; /* [lock] as last heard */
+    uint64_t seen;            /* [lock] the last manifest that was read */
+    uint64_t checkpointed;    /* [lock] the index of its newest checkpoint */
+    uint32_t tag;             /* [lock] of the newest request; 0: none */
+    bool is_open;             /* [lock] that one is not reported yet */
 
     /* [thread] */
     struct erasure_record record;

@@ -5,8 +5,24 @@
  */
 #include <stdio.h>
 
+#include "format/objects.h"
 #include "plugin/object/guest.h"
 #include "rotation/census.h"
+
+/* A site that was a standby keeps its copy of a deleted database for a while. */
+static bool
+is_kept_copy(struct object_store *store)
+{
+    struct lock_object lock = {0};
+    struct buffer text = {0};
+    t4_status status = object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
+                                  OBJECT_TEXT_MAX, NULL, &text, NULL, &(struct error){0});
+
+    if (status == T4_OK)
+        status = lock_decode(buffer_slice(&text), &lock);
+    buffer_free(&text);
+    return status == T4_OK && lock.move == MOVE_STANDBY;
+}
 
 static t4_status
 add_database(struct key_census *c, const struct census_fleet *f, const struct record *r,
@@ -16,6 +32,11 @@ add_database(struct key_census *c, const struct census_fleet *f, const struct re
     struct object_store *store = NULL;
     t4_status status = f->open(f->arg, r, &store, error);
 
+    if (r->state == RECORD_DELETED && !f->is_standby &&
+        (status != T4_OK || store == NULL || !is_kept_copy(store))) {
+        f->close(f->arg, store);
+        return T4_OK;
+    }
     /* The new owner of a detached database may lack our new key. */
     c->reseal &= f->is_standby || r->state != RECORD_DETACHED;
     if (status == T4_OK && store != NULL && seal_covers(object_url(store)))
@@ -44,8 +65,7 @@ census_add_databases(struct key_census *c, const struct census_fleet *f)
         }
         snprintf(name, sizeof name, r->state == RECORD_READY ? "%s" : "%s (%s)", r->name,
                  record_state_names[r->state]);
-        if ((r->state != RECORD_DELETED || f->is_standby) &&
-            add_database(c, f, r, name, &error) != T4_OK)
+        if (add_database(c, f, r, name, &error) != T4_OK)
             census_add_unknown(c, name, &error);
         if (error.status == T4_E_CANCELLED)
             return;

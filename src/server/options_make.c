@@ -160,19 +160,27 @@ make_listen(struct options_reader *r)
 }
 
 /* They are among the clients' addresses, so they have been checked. */
-static void
-mark_http_addresses(struct run_options *o)
+static t4_status
+mark_http_addresses(struct options_reader *r)
 {
+    struct run_options *o = r->out;
+    bool has_grpc = false;
     struct address http[MAX_LISTEN];
     size_t n = 0;
 
     if (o->etcd == NULL || o->etcd->http_urls == NULL)
-        return;
+        return T4_OK;
     CHECK(make_addresses(o->etcd->http_urls, http, &n) == NULL);
     for (struct address *a = o->listen; a < o->listen + o->n_listen; a++)
         for (size_t i = 0; i < n; i++)
             a->http_only |=
                 strcmp(a->host, http[i].host) == 0 && strcmp(a->port, http[i].port) == 0;
+    for (size_t i = 0; i < o->n_listen; i++)
+        has_grpc |= !o->listen[i].http_only;
+    return has_grpc ? T4_OK
+                    : options_refuse(r, "listen",
+                                     "--listen-client-http-urls has the same addresses, "
+                                     "so none is left for gRPC");
 }
 
 static const char *
@@ -618,7 +626,7 @@ options_make(struct options_reader *r)
     if (st == T4_OK)
         st = make_listen(r);
     if (st == T4_OK)
-        mark_http_addresses(r->out);
+        st = mark_http_addresses(r);
     if (st == T4_OK)
         st = check_tls(r);
     if (st == T4_OK)

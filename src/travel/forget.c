@@ -154,16 +154,17 @@ add_servers(const struct travel_context *c, struct objectlog *log, t4_report *r,
 }
 
 static t4_status
-add_store(const struct travel_context *c, struct objectlog *log, bool has_branches, t4_report *r,
-          struct error *error)
+add_store(const struct travel_context *c, struct objectlog *log, bool has_branches,
+          t4_report *r, struct error *error)
 {
     struct forgotten_report f;
     t4_status status = forget_read_report(log, FORGOTTEN_STORE, &f, error);
     const char *url = object_url(c->store);
 
     if (status == T4_OK && f.is_pinned && !has_branches)
-        add_holder(r, "store", url, false,
-                   "a branch has kept old files here until its removal; run t4 forget again");
+        add_holder(
+            r, "store", url, false,
+            "a branch has kept old files here until its removal; run t4 forget again");
     if (status == T4_OK)
         add_reported(r, "store", url, &f);
     else if (status == T4_E_NOTFOUND)
@@ -230,8 +231,10 @@ find_moment(const struct travel_context *c, const struct past_database *d, t4_mo
         status = history_find(&o, &moment, &point, error);
     else if (objectlog_manifest(d->log)->archive.last_index == 0)
         status = error_set(error, T4_E_INVALID, "there is no history before that time");
-    *f = (struct forgetting){
-        .index = point.index, .revision = point.revision, .time_ms = point.time_ms, .compacted_by = is_below ? 0 : point.index};
+    *f = (struct forgetting){.index = point.index,
+                             .revision = point.revision,
+                             .time_ms = point.time_ms,
+                             .compacted_by = is_below ? 0 : point.index};
     return status;
 }
 

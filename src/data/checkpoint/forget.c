@@ -203,7 +203,8 @@ forget_write_report(struct objectlog *log, const struct forgetting *f,
 {
     struct forgotten_report r = {.lineage = objectlog_manifest(log)->lineage,
                                  .member_id = FORGOTTEN_STORE,
-                                 .number = f->number, .is_pinned = is_pinned};
+                                 .number = f->number,
+                                 .is_pinned = is_pinned};
     char key[FORGOTTEN_KEY_BYTES];
     struct buffer text = {0};
     t4_status status = T4_OK;

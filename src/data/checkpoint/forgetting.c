@@ -27,7 +27,8 @@ checkpointer_forget(struct checkpointer *c, const struct forgetting *request)
 {
     mutex_lock(&c->lock);
     /* The caller repeats it, so it can wait until we have heard of its upload. */
-    if (request->number > c->forget.wanted.number && !reaches_beyond(request, c->mark.index)) {
+    if (request->number > c->forget.wanted.number &&
+        !reaches_beyond(request, c->mark.index)) {
         c->forget.wanted = *request;
         c->forget.due_ns = 0;
     }
@@ -63,8 +64,8 @@ say(struct checkpointer *c, const char *problem)
     struct forget_state *s = &c->forget;
 
     if (strncmp(s->said, problem, sizeof s->said - 1) != 0 &&
-        forget_write_report(c->log, &objectlog_manifest(c->log)->forgetting, problem, false,
-                            &(struct error){0}) == T4_OK)
+        forget_write_report(c->log, &objectlog_manifest(c->log)->forgetting, problem,
+                            false, &(struct error){0}) == T4_OK)
         snprintf(s->said, sizeof s->said, "%s", problem);
 }
 

@@ -193,16 +193,25 @@ window_read_newest(struct checkpointer *c, uint64_t after_term,
     return error_hint(error, RECOVER_HINT);
 }
 
+/* True if the list has a checkpoint from which a lost file of the newest one may be rebuilt. */
+static bool
+has_older_runs(const struct checkpointer *c, const struct manifest_object *m)
+{
+    return list_find_present(m, c->changed) + 1 < m->n_checkpoints;
+}
+
 /* A branch's history cannot give back what it has inherited, so those files are not read. */
 t4_status
 window_check_last(struct checkpointer *c, const struct manifest_object *next,
                   struct error *error)
 {
+    const struct manifest_object *m = objectlog_manifest(c->log);
     const struct ancestry *a;
     t4_status status;
 
-    if (list_next_to_expire(objectlog_manifest(c->log), c->changed) == NULL ||
-        list_next_to_expire(next, c->changed) != NULL)
+    if (!(has_older_runs(c, m) && !has_older_runs(c, next)) &&
+        (list_next_to_expire(m, c->changed) == NULL ||
+         list_next_to_expire(next, c->changed) != NULL))
         return T4_OK;
     status = object_ancestry(objectlog_options(c->log)->store, &a, error);
     if (status == T4_OK)

@@ -165,7 +165,8 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
     struct age_list saved = {0};
     t4_status status = save_manifest(log, &saved, error);
     const struct forgetting forgetting = objectlog_manifest(log)->forgetting;
-    bool forgets = forgetting.is_unlisted && forgetting.number == d->forget_number, is_pinned;
+    bool forgets = forgetting.is_unlisted && forgetting.number == d->forget_number,
+         is_pinned;
     size_t n_old = 0;
 
     while (status == T4_OK && n_old < saved.n &&
@@ -189,7 +190,8 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
         status = T4_OK;
     }
     if (status == T4_OK && forgets && !d->has_removed_child)
-        d->has_forgotten = forget_write_report(log, &forgetting, "", is_pinned, error) == T4_OK;
+        d->has_forgotten =
+            forget_write_report(log, &forgetting, "", is_pinned, error) == T4_OK;
     /* CORRUPT: this store has been a primary since then, and has deleted what it names. */
     for (size_t i = 0; i + (status != T4_E_CORRUPT && !forgets) < n_old; i++) {
         char key[SAVED_KEY_BYTES];

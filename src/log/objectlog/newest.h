@@ -37,8 +37,8 @@ struct newest_manifest {
     struct mutex lock;
     struct object_version version; /* [lock] */
     struct buffer text;            /* [lock] far smaller than the struct */
-    uint64_t reach;           /* [lock] see reach_of() */
-    _Atomic uint64_t changes; /* of `text` */
+    uint64_t reach;                /* [lock] see reach_of() */
+    _Atomic uint64_t changes;      /* of `text` */
 };
 
 void newest_manifest_init(struct newest_manifest *n);

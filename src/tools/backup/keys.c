@@ -104,6 +104,18 @@ list_folders(struct backup *b, struct known_copies *k, struct error *error)
     return status;
 }
 
+/* Only an index says that a tenant has a key of its own. */
+static t4_status
+check_unsealed(struct object_store *copy, struct error *error)
+{
+    t4_status status = object_head(copy, slice_str(SEAL_NAMES_KEY), NULL, NULL, error);
+
+    if (status != T4_OK)
+        return status;
+    error_set(error, T4_E_INVALID, "it is sealed with a tenant's own key");
+    return error_hint(error, "delete %s, or finish that backup", object_url(copy));
+}
+
 static void
 count_copy(struct backup *b, const struct known_copy *k, struct key_census *c)
 {
@@ -119,6 +131,8 @@ count_copy(struct backup *b, const struct known_copy *k, struct key_census *c)
              k->entry.name, k->first, k->last);
     if (status == T4_OK && seal_covers(object_url(p.copy)))
         status = census_add(c, p.copy, name, &error);
+    else if (status == T4_OK && k->last == 0)
+        status = check_unsealed(p.copy, &error);
     if (status != T4_OK && status != T4_E_NOTFOUND) /* the operator may have deleted it */
         census_add_unknown(c, name, &error);
     pair_close(&p);

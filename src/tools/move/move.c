@@ -18,6 +18,7 @@
 #include "base/memory.h"
 #include "format/entry.h"
 #include "log/objectlog/hosted.h"
+#include "plugin/object/seal.h"
 #include "tools/move/move_int.h"
 
 #define MARK_TRIES 5 /* another process may write the lock at the same moment */
@@ -116,8 +117,10 @@ move_check_mark(const struct move *m, struct error *error)
     if (lock->move == MOVE_DONE)
         return error_hint(error, "move it from there");
     return error_hint(
-        error, "finish that move (--to=%.300s), or undo it (the same with --abort)",
-        lock->moved);
+        error, "finish that move (--to=%.300s%s), or undo it (the same with --abort)",
+        lock->moved,
+        seal_covers(source_url(m)) && !seal_covers(lock->moved) ? " --standby-unsealed"
+                                                                : "");
 }
 
 /*
