@@ -747,7 +747,7 @@ remember_while_idle(struct leadership *l, struct error *error)
     mutex_unlock(&l->lock);
     if ((l->options.built_in && !l->taken) || l->remembered >= l->memory.place.last_index)
         return T4_OK;
-    return atomic_exchange(&l->remember, false) ? remember(l, error) : T4_OK;
+    return remember(l, error);
 }
 
 /* Does the due work, most urgent for clients first. No step waits for a segment. */
