@@ -81,7 +81,7 @@ wait_for_removal(struct checkpointer *c)
 {
     return wait_for(c, c->collector.result.paused == GC_HELD
                            ? "a fork or a copy holds the store; if it was killed, run "
-                             "t4 gc --force"
+                             "t4 gc --drop-holds"
                            : "the list of branches is lost; run t4 recover");
 }
 
