@@ -309,7 +309,7 @@ start_log(struct wal *w, uint64_t generation, uint64_t term, struct error *error
 t4_status
 wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error)
 {
-    WRITER(w);
+    ONE_WRITER(w);
     return start_log(w, generation, term, error);
 }
 
@@ -634,7 +634,7 @@ wal_write(struct wal *w, struct wal_group *g, struct error *error)
     bool roll;
     t4_status status;
 
-    WRITER(w);
+    ONE_WRITER(w);
     if (error == NULL)
         error = &local;
     status = wal_check_alive(w, error);
@@ -749,7 +749,7 @@ sync_log(struct wal *w, uint64_t *synced, struct error *error)
 t4_status
 wal_sync(struct wal *w, uint64_t *synced, struct error *error)
 {
-    WRITER(w);
+    ONE_WRITER(w);
     return sync_log(w, synced, error);
 }
 
@@ -783,7 +783,7 @@ wal_mark(struct wal *w, struct error *error)
     struct segment *s;
     t4_status status;
 
-    WRITER(w);
+    ONE_WRITER(w);
     /* The mark's synced_through may only cover entries that are durable now. */
     status = sync_log(w, NULL, error);
     if (status != T4_OK || w->marked)
@@ -827,7 +827,7 @@ wal_zero_ahead(struct wal *w, struct error *error)
     uint64_t at;
     t4_status status;
 
-    WRITER(w);
+    ONE_WRITER(w);
     status = wal_check_alive(w, error);
     if (status != T4_OK || !atomic_exchange(&w->wants_zeros, false) || !w->continues)
         return status;

@@ -562,7 +562,7 @@ wal_cut(struct wal *w, uint64_t index, struct error *error)
     int64_t revision = -1;
     t4_status status = T4_OK;
 
-    WRITER(w);
+    ONE_WRITER(w);
     if (index >= atomic_load(&w->written))
         return T4_OK;
     if (wal_has(w, index))
@@ -598,7 +598,7 @@ wal_cut(struct wal *w, uint64_t index, struct error *error)
 void
 wal_skip(struct wal *w, uint64_t index)
 {
-    WRITER(w);
+    ONE_WRITER(w);
     if (index > w->flushed)
         w->flushed = index;
 }

@@ -148,7 +148,7 @@ struct wal {
     struct env *env;            /* [const] */
     bool any_identity;          /* [const] accept segments of any cluster (inspect.c) */
 
-    struct mutex write_lock;  /* see WRITER() */
+    struct mutex write_lock;  /* see ONE_WRITER() */
     struct mutex open_lock;   /* held while a segment that has entries is replaced */
     _Atomic uint32_t opening; /* readers that are being opened [open_lock to add one] */
     struct mutex create_lock; /* held while a segment or the reserve file is created */
@@ -206,7 +206,7 @@ writer_leave(struct wal **w)
 }
 
 /* Makes a function the sync thread until it returns.  Only wal_trim() competes for the lock. */
-#define WRITER(w)                                                                        \
+#define ONE_WRITER(w)                                                                    \
     ONE_THREAD(&(w)->sync_thread);                                                       \
     struct wal *writer __attribute__((cleanup(writer_leave), unused)) =                  \
         (mutex_lock(&(w)->write_lock), (w))
