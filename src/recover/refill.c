@@ -673,13 +673,16 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
 
 /* --- branches, tenants and other objects -------------------------------------------- */
 
-/* A standby's servers would refuse a write. */
+/* A standby's servers would refuse a write.  NULL: only those were named.  Empty: none was. */
 static const char *
 primary_endpoints(struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
         if (is_primary_directory(p, c) && c->is_running && !plan_stops(p, c))
             return c->endpoint;
+    EACH_COPY (c, p->inventory)
+        if (c->is_running && copy_role(p->inventory, c) == STORE_IS_STANDBY)
+            return NULL;
     return "";
 }
 
@@ -761,6 +764,8 @@ refill_lost_hosted(struct recovery_plan *p)
 {
     const struct found_database **dropped;
 
+    if (primary_endpoints(p) == NULL) /* this plan starts the primary's servers */
+        return;
     EACH (dropped, p->primary->dropped) {
         struct plan_step *s =
             step_command(p, ACTION_TYPE, NULL, "database drop",

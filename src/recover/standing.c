@@ -92,6 +92,24 @@ was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
     return !is_standby && strcmp(old->address, promoted->address) != 0;
 }
 
+/* A disk of the old primary can serve a standby, if only a branch or a tenant has lost writes. */
+static void
+replace_hosted(const struct inventory *i, const struct found_copy *promoted,
+               struct found_copy *old)
+{
+    if (old->kind != KIND_DIRECTORY || copy_role(i, old) != STORE_IS_STANDBY)
+        return;
+    EACH_DATABASE (d, old) {
+        const struct found_database *theirs = copy_find(promoted, d->name);
+        struct kinship k;
+
+        if (d->name[0] != '\0' && database_counts(d) && database_counts(theirs) &&
+            (k = databases_compare(d, theirs)).other_was_promoted &&
+            k.relation == COPY_FORKED)
+            d->standing = STANDING_REPLACED;
+    }
+}
+
 static void
 apply_promotions(const struct inventory *i, const struct found_copy *keep)
 {
@@ -99,6 +117,8 @@ apply_promotions(const struct inventory *i, const struct found_copy *keep)
         EACH_COPY (promoted, i)
             if (old != keep && copy_is_kept(old) && was_promoted_over(i, promoted, old))
                 set_standing(old, STANDING_REPLACED);
+            else if (old != keep)
+                replace_hosted(i, promoted, old);
 }
 
 /* --- the operator's choice ---------------------------------------------------------- */
@@ -142,6 +162,16 @@ has_outlived(const struct found_copy *c, const struct found_copy *old)
            (databases_compare(ours, theirs).causes & ERAS_OF_NEW_STORE) != 0;
 }
 
+/* A re-seed takes nothing from a standby's directory, so that site must take over as a whole. */
+static bool
+only_standby_disk_has(const struct inventory *i, const struct found_database *d)
+{
+    const struct found_copy *store = inventory_store_at(i, d->copy->address);
+
+    return d->copy->kind == KIND_DIRECTORY && site_follows(&d->copy->site) &&
+           (store == NULL || !database_contains(copy_find(store, d->name), d));
+}
+
 static void
 apply_choice(const struct inventory *i, const struct found_copy *keep)
 {
@@ -157,7 +187,7 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
                           : !database_counts(kept) || is_compatible(d, kept)))
                 continue;
             goes_back |= has_outlived(c, keep);
-            if (d->name[0] == '\0')
+            if (d->name[0] == '\0' || (!restores && only_standby_disk_has(i, kept)))
                 set_standing(c, STANDING_GIVEN_UP);
             d->standing = STANDING_GIVEN_UP;
         }

@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "format/jump.h"
 #include "format/servers.h"
+#include "log/objectlog/store_role.h"
 #include "tools/backup/backup_int.h"
 
 #define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
@@ -357,6 +358,23 @@ reserve_new_prefix(struct restoration *z, struct backup_pair *p,
     return status;
 }
 
+/* A standby refuses only the attachment.  The objects would then block its copy of that prefix. */
+static t4_status
+refuse_standby(struct backup *b, struct error *error)
+{
+    struct buffer text = {0};
+    struct lock_object lock;
+    const struct role_facts facts = {.url = object_url(b->catalog), .lock = &lock};
+    t4_status status = copier_get(b->requests, b->catalog, slice_str(LOCK_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+        store_role_of(&facts) == STORE_IS_STANDBY)
+        status = store_role_check(&facts, USE_WRITE, error);
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 t4_status
 backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
                    struct error *error)
@@ -378,8 +396,10 @@ backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
                           "t4 backup list --number=N shows the databases of a backup");
     }
     b->result.counts.all = 1;
-    status =
-        stored_records_read(b->options.set, b->catalog, b->options.tmp, 0, &now, error);
+    status = refuse_standby(b, error);
+    if (status == T4_OK)
+        status = stored_records_read(b->options.set, b->catalog, b->options.tmp, 0, &now,
+                                     error);
     if (status == T4_OK)
         status = note_namesakes(&z, &now, &r, error);
     if (status == T4_OK)
