@@ -163,6 +163,9 @@ class Operator:
         world = self.world
         if world.program != world.advisor:  # 0.5.0 lacks that flag
             words = [word for word in words if words[0] != "store" or not word.startswith("--above-revision")]
+        # A plan that was given no server shows the default endpoint, which is none of his.
+        words = [f"--endpoints={world.primary.machines[0].address}" if word.startswith("--endpoints=") and
+                 not any(machine.address in word for machine in world.machines()) else word for word in words]
         return world.t4(*(word + ":secret" * (word == "--user=root") for word in words)).returncode == 0
 
     def do(self, step: dict) -> bool:

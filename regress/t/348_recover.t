@@ -469,6 +469,9 @@ def standby_loses_slot(d):
 @case("single", standby=True, hosted="fleet")
 def standby_set_back(d):
     east, west = d.world.sites
+    done = d.world.t4("backup", "restore", d.backups[0].name, "--only=blue", "--endpoints=" + west.machines[0].address)
+    yield done.returncode == 1 and len(glob.glob(path_of(west.store) + "/db/blue.*")) == 1, \
+        "a restore of one database leaves nothing in a standby", done
     with d.frozen():
         copy_tree(path_of(west.store), old := d.world.new_name("old"))
     d.create_hosted("red")
