@@ -168,7 +168,9 @@ only_standby_disk_has(const struct inventory *i, const struct found_database *d)
 {
     const struct found_copy *store = inventory_store_at(i, d->copy->address);
 
-    return d->copy->kind == KIND_DIRECTORY && site_follows(&d->copy->site) &&
+    return d->copy->kind == KIND_DIRECTORY &&
+           (site_follows(&d->copy->site) ||
+            (store != NULL && site_follows(&store->site))) &&
            (store == NULL || !database_contains(copy_find(store, d->name), d));
 }
 
