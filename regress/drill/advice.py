@@ -50,6 +50,7 @@ class Operator:
         self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
         self.finds_old_disks = self.rng.random() < 0.5
         self.waits = []
+        self.left_out = set()  # backups; the operations still need the first one
         self.freed = None  # the disk whose file site he has just deleted
         self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
 
@@ -66,7 +67,8 @@ class Operator:
                  "--to=" + world.url(os.path.join(reachable.folder, f"store{world.names + 1}"))]
         if world.other is not world.primary:
             words.append("--standby-of=" + world.other.store)
-        words += ["--backup=" + backup.name for backup in self.drill.backups]
+        names = [backup.name for backup in self.drill.backups]
+        words += ["--backup=" + name for name in [name for name in names if name not in self.left_out] or names]
         if world.running():
             words += ["--endpoints=" + ",".join(machine.address for machine in world.running()), *world.login]
         return words + self.drill.skip_wait() + (["--keep=" + keep] if keep else [])
@@ -198,6 +200,7 @@ class Operator:
         elif action == "other" and place:
             self.drill.replace_hosted(place)
         elif action == "other":  # he did not choose that backup, so he leaves it out
+            self.left_out.add(step.get("copy"))
             self.drill.backups[1:] = [backup for backup in self.drill.backups[1:] if backup.name != step.get("copy")]
         return True
 
@@ -296,6 +299,7 @@ class Operator:
     def recover(self) -> None:
         """In the end all must work, and t4 recover must have nothing more to ask for."""
         trouble = "no server runs"
+        self.left_out.clear()
         for attempt in range(ROUNDS):
             has_steps = self.follow_plan()
             if not has_steps and trouble is None:
