@@ -48,7 +48,7 @@ class Drill:
         self.operator = Operator(self)
         self.backups, self.disk_snapshots, self.store_snapshots = [], {}, {}
         self.hurt_stores, self.damaged_disks = set(), set()
-        self.restored_stores = set()
+        self.restored_stores, self.promoted_stores = set(), set()
         self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = False
 
     # --- what the operations share ---
@@ -86,6 +86,7 @@ class Drill:
         for book in self.ledger.books.values():  # a standby gives nothing up, whatever its primary has done since
             book.promised = {key for key, write in book.writes.items() if write.is_copied} - book.undone
         self.ledger.doomed.add(old.store)
+        self.promoted_stores |= {site.store for site in self.world.sites if site is not old}
         self.ledger.may_split |= old.store in self.restored_stores  # nobody fences another database (I16)
 
     def settle(self, seconds: float = 5) -> None:

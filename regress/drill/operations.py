@@ -395,7 +395,7 @@ def promote(d: "Drill") -> None:
     if old is not site and d.rng.random() < 0.6:
         old.cut_off()
     runs = tiredly(d, "standby", "promote", "--object-store=" + site.store, "--force")
-    is_refused = any("nothing was changed" in run.stderr for run in runs)
+    is_refused = site.is_cut_off or any("nothing was changed" in run.stderr for run in runs)
     if site is not world.primary and not is_refused:  # the servers finish what a failed command has begun
         d.note_promotion(old)
     if succeeded(runs):

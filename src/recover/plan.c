@@ -267,6 +267,26 @@ note_waits(struct recovery_plan *p, const struct start *start)
                  "and start them with empty data directories and an empty prefix.");
 }
 
+/* A primary does not know of its standby, so nothing here shows a promotion that could not fence it. */
+static void
+note_silent_stores(struct recovery_plan *p, struct start *start)
+{
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_STORE && own_database(c)->state == STATE_SILENT &&
+            !c->is_linked && c != p->standby && c != p->primary->other_site) {
+            const char *which =
+                inventory_text(p->inventory, "that %s has, if it was promoted", c->name);
+
+            plan_note_unseen(
+                p, inventory_text(p->inventory,
+                                  "the store %s; if it is the primary's, wait for it",
+                                  c->name));
+            EACH_DATABASE (d, p->primary)
+                if (d->has_state)
+                    step_loses_after(p, &start->losses, d, which);
+        }
+}
+
 /* A look only reads a directory, but a re-seed or a server has to lock it. */
 static void
 ask_for_writable(struct recovery_plan *p)
@@ -306,9 +326,10 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     is_sound = is_sound && !refill_given_up(p);
     if (!is_sound && best_directory(p, "") != NULL)
         start.has_leader = best_directory(p, "")->leads;
-    if (is_sound || p->can_start) {
+    if (is_sound && !start.has_leader)
+        note_silent_stores(p, &start);
+    if (is_sound || p->can_start)
         start_primary(p, &start);
-    }
     if (is_sound || (p->can_start && p->restored == NULL))
         start_standby(p);
     if (is_sound) {
