@@ -219,7 +219,7 @@ SERVER_MUTANTS = {
     "damaged-log-stops-single-server": [("src/node/recover.c", "bool can_heal =", "bool can_heal = false &&")],
     "zeroed-sector-reuses-revision": [("src/log/wal/recover.c", "compare_with_progress(s);", ";")],
     "fast-clock-deletes-history": [
-        ("src/data/checkpoint/publish.c", "ages[i].ms < retention_ms &&", "false &&"),
+        ("src/data/checkpoint/window.c", "w->age[i].ms < w->length_ms &&", "false &&"),
         ("src/node/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
     "clock-deletes-dropped-database": [("src/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
     "clock-set-after-start": [("src/node/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],

@@ -166,3 +166,15 @@ service_conceal_report(const struct service *s, t4_report *report)
         if (problems[i].len > 0)
             problems[i] = slice_str(concealed_copy(s, report, problems[i]));
 }
+
+void
+service_conceal_holders(const struct service *s, t4_report *report)
+{
+    for (size_t i = 0; service_limits(s)->is_guest && i < report->n_warnings; i++) {
+        t4_warning *w = (t4_warning *)(uintptr_t)report->warnings[i];
+
+        if (w->key.len > 0)
+            w->key = slice_str(concealed_copy(s, report, w->key));
+        w->text = concealed_copy(s, report, slice_str(w->text));
+    }
+}

@@ -17,5 +17,7 @@ void service_conceal_status(const struct service *s, struct node_status *status)
 void service_conceal_report(const struct service *s, t4_report *report);
 /* For a text without keys, about a guest that has no service.  `own` is the server's. */
 void service_conceal_paths(const struct service *own, struct error *error);
+/* The same for the warnings of Forgotten, which name stores and servers. */
+void service_conceal_holders(const struct service *s, t4_report *report);
 
 #endif

@@ -158,6 +158,8 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
         task_end(&task);
     service_conceal_error(s, &error);
     service_conceal_report(s, report);
+    if (op == TRAVEL_FORGOTTEN)
+        service_conceal_holders(s, report);
     if (r->travel.is_limited) /* it depends on other users' keys */
         report->bytes_read = 0;
     if (status == T4_OK)
