@@ -104,7 +104,7 @@ def one_server(server):
         branch fork b; put n 1 --branch=b; branch list; branch diff b main; branch merge b --into=main
         branch reset b; branch unfork b; branch fork c
         inspect meta; inspect list; inspect get k; inspect count; inspect history k; inspect diff
-        snapshot save snapshot => "file": "snapshot"; snapshot status snapshot; export export""")
+        snapshot save snapshot => "file": "snapshot"; snapshot status snapshot; export export; forget --before=now => still_in""")
     TAP.equal(as_json("alarm disarm"), [], "an empty list has no lines")
     with start("watch k --rev=1 --json") as watch:
         TAP.ok(parsed("watch", watch.stdout.readline())[0]["Events"], "t4 watch prints JSON")

@@ -267,6 +267,7 @@ describe_cost(const struct travel_context *c, const struct past_database *d,
     const struct manifest_object *m = objectlog_manifest(d->log);
     t4_period *kept = travel_add_period(r);
     struct forget_cut cut;
+    struct node_status s;
     t4_status status = forget_find_cut(d->log, f, &cut, error);
 
     r->before = (t4_moment){w->oldest.revision, (int64_t)w->oldest.time_ms, 0};
@@ -277,6 +278,9 @@ describe_cost(const struct travel_context *c, const struct past_database *d,
     if (cut.n_kept > 0)
         kept->first = (t4_moment){cut.first.revision, (int64_t)cut.first.time_ms, 0};
     r->objects = m->n_checkpoints - cut.n_kept;
+    node_status(c->node, &s);
+    if (cut.n_clean == 0)
+        r->bytes = (int64_t)s.checkpoint.pending_bytes;
     for (uint32_t i = 0; cut.n_clean == 0 && i < m->newest.n_runs; i++)
         r->bytes += (int64_t)m->newest.run[i].bytes;
     if (status == T4_OK)
