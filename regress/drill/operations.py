@@ -472,6 +472,13 @@ def restore_backup(d: "Drill") -> None:
         machine.start(names_other_site=False)
 
 
+def at_primary(d: "Drill", database: str) -> list[str]:
+    """The flags that send a command to that database."""
+    is_fleet = d.world.setup.hosted == "fleet"
+    return ["--endpoints=" + ",".join(machine.address for machine in d.world.primary.running()),
+            *[("--database=" if is_fleet else "--branch=") + database] * bool(database), *d.world.login * (not is_fleet)]
+
+
 @operation
 def restore_in_place(d: "Drill") -> None:
     database = d.rng.choice(d.world.setup.databases)
@@ -479,12 +486,17 @@ def restore_in_place(d: "Drill") -> None:
     if not book.promised or not d.world.primary.running():
         return
     target = book.writes[d.rng.choice(sorted(book.promised)[:-1] or sorted(book.promised))]
-    selection = [("--database=" if d.world.setup.hosted == "fleet" else "--branch=") + database] if database else []
-    endpoints = "--endpoints=" + ",".join(machine.address for machine in d.world.primary.running())
-    d.world.t4("restore", "--in-place", f"--to-revision={target.revision}", endpoints, *selection,
-               *d.world.login * (d.world.setup.hosted != "fleet"))
+    d.world.t4("restore", "--in-place", f"--to-revision={target.revision}", *at_primary(d, database))
     book.undone |= book.writes.keys() - target.state
     d.ledger.excuse("the restore", lambda write: write.key not in target.state, database)
+
+
+@operation
+def forget(d: "Drill") -> None:
+    """It costs no present key. Half of the time, the next loss meets it at work."""
+    if d.world.primary.running():
+        d.world.t4("forget", "--before=now", "--yes", "--wait=" + d.rng.choice(["0s", "10s"]), "--command-timeout=15s",
+                   *at_primary(d, d.rng.choice(d.world.setup.databases)))
 
 
 @operation

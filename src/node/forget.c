@@ -9,23 +9,13 @@
 #include "data/script/receipt.h"
 #include "node/evaluation_int.h"
 
-/* An entry with records, even if nothing is left to compact, so that a newer run follows. */
+/* There is always an entry, because the built-in store gets its checkpointer only with one. */
 static enum etcd_error
-compact(struct evaluation *e, struct node_forget *f)
+compact(struct evaluation *e, const struct node_forget *f)
 {
-    struct buffer value = {0};
-    enum etcd_error error;
-
-    if (f->revision > e->now.compacted)
-        return apply_compaction(e, f->revision);
-    buffer_append_varint(&value, (uint64_t)e->now.compacted);
-    error = apply_record(e,
-                         &(struct mutation){.space = SPACE_SYSTEM,
-                                            .key = slice_str(COMPACTED_KEY),
-                                            .value = buffer_slice(&value)},
-                         true);
-    buffer_free(&value);
-    return error;
+    return f->revision > e->now.compacted
+               ? apply_compaction(e, f->revision)
+               : apply_effects(e, &(struct effects){.urgent = true});
 }
 
 void

@@ -134,24 +134,6 @@ store_request(struct checkpointer *c, struct forgetting wanted, struct error *er
 
 /* --- a clean checkpoint ------------------------------------------------------------- */
 
-/* A fold reduces by the compacted revision of its newest run. */
-static t4_status
-can_fold_clean(struct checkpointer *c, bool *can, struct error *error)
-{
-    const struct manifest_object *m = objectlog_manifest(c->log);
-    struct run_index run;
-    t4_status status;
-
-    *can = m->newest.index >= m->forgetting.compacted_by && m->newest.n_runs > 0;
-    if (!*can)
-        return T4_OK;
-    if ((status = run_fetch(c->log, &m->newest.run[0], &run, error)) != T4_OK)
-        return status;
-    *can = run.compacted >= m->forgetting.revision;
-    run_index_free(&run);
-    return T4_OK;
-}
-
 static t4_status
 make_checkpoint(struct checkpointer *c, struct error *error)
 {
@@ -184,19 +166,19 @@ prepare_cut(struct checkpointer *c, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
     struct forget_cut cut;
-    bool can_fold = false, has_ended;
+    bool has_ended, can_fold = m->newest.index >= m->forgetting.compacted_by &&
+                               m->newest.compacted >= m->forgetting.revision;
     t4_status status;
 
     if (c->forget.fold.number == m->forgetting.number &&
         folding_has_base(c, c->forget.fold.index, &has_ended))
         return has_ended ? make_checkpoint(c, error) : come_back(c, LOOK_NS);
     status = forget_find_cut(c->log, &m->forgetting, &cut, error);
-    if (status == T4_OK && cut.n_clean == 0)
-        status = can_fold_clean(c, &can_fold, error);
     if (status != T4_OK)
         return status;
     if (cut.n_kept == 0)
-        return can_fold ? begin_fold(c, error) : make_checkpoint(c, error);
+        return can_fold && cut.n_clean == 0 ? begin_fold(c, error)
+                                            : make_checkpoint(c, error);
     /* At once, because an ordinary archive could reach across the cut. */
     while (status == T4_OK && !list_is_reached(&cut.first, &m->floor))
         status = archive_up_to(c, cut.first.index, error);
