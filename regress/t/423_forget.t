@@ -73,7 +73,7 @@ def writing(client):
             try:
                 client.put(b"load/%05d" % n, b"x")
                 keys.append(n)
-            except Exception as error:  # noqa: BLE001
+            except Exception as error:
                 failures.append(error)
 
     thread = threading.Thread(target=write)

@@ -142,7 +142,8 @@ note_header(struct survey *s, const struct segment *o)
 {
     raise_to(&s->term, o->term);
     raise_to(&s->generation, o->generation);
-    if (o->term < s->writer_term)
+    /* A fence that has replaced expired history names no writer. */
+    if (o->term < s->writer_term || (o->term == s->writer_term && o->writer == 0))
         return;
     s->writer_term = o->term;
     s->writer = o->writer;
