@@ -47,14 +47,13 @@ print_cost(const t4_report *r, bool is_done)
     printf("%s all history before revision %" PRId64 " (%s)\n",
            is_done ? "Forgetting" : "Would forget", r->at.revision,
            when_format((uint64_t)r->at.time_ms, to));
-    printf("  Reads, watches, undos and restores now reach back to revision %" PRId64
-           " (%s).\n",
+    printf("  Until now, the history has reached back to revision %" PRId64 " (%s).\n",
            r->before.revision, when_format((uint64_t)r->before.time_ms, from));
     if (kept->first.revision > r->at.revision)
         printf(
             "  Up to revision %" PRId64 " (%s), t4 log and restores of the whole "
             "database are lost too.\n"
-            "  Until then, keys can be read only by a revision that is not compacted.\n",
+            "  In between, keys can be read only by a revision that is not compacted.\n",
             kept->first.revision, when_format((uint64_t)kept->first.time_ms, from));
     printf("  Checkpoints to delete: %" PRId64 ". Marks that lose their moment: %zu.\n",
            r->objects, marks);
