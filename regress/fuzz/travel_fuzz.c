@@ -85,7 +85,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 static void
 make(struct buffer *out, const ProtobufCMessageDescriptor *type)
 {
-    for (uint64_t n = chance(9); n > 0; n--) {
+    for (uint64_t n = type->n_fields > 0 ? chance(9) : 0; n > 0; n--) {
         const ProtobufCFieldDescriptor *f = &type->fields[chance(type->n_fields)];
         bool has_length = f->type >= PROTOBUF_C_TYPE_STRING;
         struct buffer inner = {0};
