@@ -76,7 +76,7 @@ bool hex_decode(const char *text, uint8_t *out, size_t n_bytes);
 /* keyring.c */
 t4_status keyring_start(struct keyring *r, struct t4_call *call);
 void keyring_stop(struct keyring *r);
-/* UNAVAILABLE: there are no keys yet.  The next three need them. */
+/* Returns UNAVAILABLE until keys are loaded.  The next three functions need them. */
 t4_status keyring_await(struct keyring *r, struct t4_call *call);
 void keyring_current(struct keyring *r, struct key *out);
 void keyring_ids(struct keyring *r, char out[KEY_IDS_BYTES]);

@@ -22,7 +22,7 @@ import pki
 from etcdclient import api
 
 KEY, VALUE, BUCKET = b"marked-key", b"marked-value", "marked-bucket"
-# The server has tried, so this is no refusal.  With allowed host names, etcd's gateway may fail to reach its own server.
+# The server accepted the request, so this does not count as a refusal.  With allowed host names, etcd's gateway may fail to reach its own server.
 FAILED = b"503"
 SECONDS = 120
 STATUS_200 = re.compile(rb"([\x20-\x3e]|\x3f[\x80-\xff]*[\0-\x7f])*\x88")  # in HPACK, after any new sizes of its table

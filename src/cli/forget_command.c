@@ -135,7 +135,7 @@ print_as_json(const t4_report *cost, const t4_report *r)
 
 /* --- the command -------------------------------------------------------------------- */
 
-/* A failover or a restart is no reason to give up, because the work goes on. */
+/* Keeps waiting through a failover or a restart, because the servers carry on. */
 static t4_status
 await_holders(struct travel_link *l, uint64_t wait_ns, t4_report **out,
               struct error *error)

@@ -247,7 +247,7 @@ bool list_is_reached(const struct checkpoint_name *name, const struct chain_floo
  * the index `changed` is one.
  */
 uint32_t list_find_present(const struct manifest_object *m, uint64_t changed);
-/* The checkpoint that frees something when it leaves the window.  NULL: there is no past. */
+/* The next checkpoint whose expiry frees objects, or NULL if no history is left. */
 const struct checkpoint_name *list_next_to_expire(const struct manifest_object *m,
                                                   uint64_t changed);
 
@@ -479,7 +479,7 @@ struct run_target checkpointer_target(const struct checkpointer *c, struct objec
 bool folding_has_work(const struct checkpointer *c);          /* [lock] */
 bool folding_is_under_way(const struct checkpointer *c);      /* [lock] */
 bool folding_holds_checkpoints(const struct checkpointer *c); /* [lock] */
-/* [lock] When to look for the garbage of a compaction; UINT64_MAX: there is no need. */
+/* [lock] When to check whether a compaction has left garbage; UINT64_MAX: never. */
 uint64_t folding_purge_at(const struct checkpointer *c);
 /* [lock] True if a fold has ended that may have removed some, and needs a checkpoint. */
 bool folding_awaits_name(const struct checkpointer *c);

@@ -35,7 +35,7 @@ struct forget_cut {
 t4_status forget_find_cut(struct objectlog *log, const struct forgetting *f,
                           struct forget_cut *out, struct error *error);
 
-/* NOTFOUND: there is no readable report on the manifest's request. */
+/* Returns NOTFOUND if the report is missing, damaged, or about another request. */
 t4_status forget_read_report(struct objectlog *log, uint64_t member_id,
                              struct forgotten_report *out, struct error *error);
 /* True if the store's report says that it has deleted what the manifest's request covers. */
