@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import random
 import subprocess
 
 import etcdclient
@@ -12,6 +13,7 @@ import storetest
 import t4test
 
 SECONDS = 120
+CHANCE = random.Random(1)
 # Checkpoints and garbage collection run all the time.
 EAGER = ["--checkpoint-interval=100ms", "--history-retention=0"]
 
@@ -50,6 +52,29 @@ def start(server):
     server.start()
     server.client = etcdclient.Client(server.address)
     return server
+
+
+def fill(server):
+    """Overwrites 200 kB."""
+    for i in range(10):
+        server.client.put(b"big/%d" % i, CHANCE.randbytes(20000))
+
+
+def checkpoint(server):
+    revision = server.client.put(b"big/5/tick").header.revision
+    assert storetest.until(lambda: storetest.metric(server, "t4_checkpoint_revision") >= revision), server.log_tail()
+    return revision
+
+
+def outgrow(server):
+    """Replaces all data, and waits until no kept checkpoint needs an earlier file."""
+    folds = storetest.metric(server, "t4_checkpoint_folds_total")
+    while storetest.metric(server, "t4_checkpoint_folds_total") < folds + 2:
+        fill(server)
+        server.client.compact(checkpoint(server))
+    checkpoint(server)
+    checkpoint(server)
+    assert storetest.until(lambda: storetest.metric(server, "t4_checkpoints_kept") == 2), server.log_tail()
 
 
 class Family:

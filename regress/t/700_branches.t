@@ -8,7 +8,6 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
-import random
 import re
 import shutil
 import sys
@@ -23,13 +22,11 @@ if not os.path.exists(t4test.T4.binary):
     TAP.skip_all("t4 was not built")
 
 import authtest  # noqa: E402
-from branchtest import EAGER, Family, ask, begin, end, everything, must, start  # noqa: E402
+from branchtest import EAGER, Family, ask, begin, checkpoint, end, everything, fill, must, outgrow, start  # noqa: E402
 from clocktest import HOUR, Clock  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
 from resttest import Rest  # noqa: E402
 from storetest import S3Store, metric, until  # noqa: E402
-
-CHANCE = random.Random(1)
 
 
 def refused(result, text, name):
@@ -39,29 +36,6 @@ def refused(result, text, name):
 def does_not_start(server, text, name):
     server.start(wait=False)
     refused((server.wait(60), server.log()), text, name)
-
-
-def fill(server):
-    """Overwrites 200 kB."""
-    for i in range(10):
-        server.client.put(b"big/%d" % i, CHANCE.randbytes(20000))
-
-
-def checkpoint(server):
-    revision = server.client.put(b"big/5/tick").header.revision
-    assert until(lambda: metric(server, "t4_checkpoint_revision") >= revision), server.log_tail()
-    return revision
-
-
-def outgrow(server):
-    """Replaces all data, and waits until no kept checkpoint needs an earlier file."""
-    folds = metric(server, "t4_checkpoint_folds_total")
-    while metric(server, "t4_checkpoint_folds_total") < folds + 2:
-        fill(server)
-        server.client.compact(checkpoint(server))
-    checkpoint(server)
-    checkpoint(server)
-    assert until(lambda: metric(server, "t4_checkpoints_kept") == 2), server.log_tail()
 
 
 def sharing():
@@ -390,7 +364,7 @@ def two_steps():
                   "--s3-endpoint=" + family.store.server_url]
         source = bucket + ["--s3-prefix=some/prefix/", "--branch-id=experiment"]
         key = must(end(begin("branch", "fork", *source, environment=environment))).strip()
-        flags = ["--branch-prefix=some/prefix/", "--branch-checkpoint=" + key]
+        flags = ["--branch-prefix=some/prefix/", "--branch-checkpoint=" + key, "--branch-in-parent"]
 
         def at(prefix, *options):
             return t4test.T4([*bucket, "--s3-prefix=" + prefix, *options], environment)
@@ -398,9 +372,9 @@ def two_steps():
         with at("experiment/", *flags) as server:
             start(server).client.put(b"own")
             server.stop()
-        with at("experiment/", *flags) as server:
+        with at("experiment/", *flags[:2]) as server:  # as for a prefix that 0.5.0 has used
             TAP.equal(list(everything(start(server).client)), [b"k", b"own"],
-                      "the two-step form starts a branch on S3, also after a lost disk")
+                      "with --branch-in-parent, the two-step form starts a branch on S3, also after a lost disk")
             server.stop()
         does_not_start(at("experiment/"), "stands for a branch", "its prefix needs the flags")
         does_not_start(at("second/", *flags), "another prefix", "two prefixes cannot share it")

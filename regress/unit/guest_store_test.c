@@ -63,7 +63,8 @@ open_alone(const char *url, const char *name, const char *value,
            struct object_store **out)
 {
     const struct plugin_setting setting = {name, value};
-    const struct object_options options = {env_posix(), NULL, &setting, 1};
+    const struct object_options options = {
+        .env = env_posix(), .settings = &setting, .n_settings = 1};
 
     return object_open(url, &options, out, &error);
 }

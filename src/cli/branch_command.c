@@ -11,6 +11,7 @@
 #include "base/report.h"
 #include "cli/commands.h"
 #include "cli/named_branch.h"
+#include "cli/outside_branch.h"
 #include "cli/password.h"
 #include "cli/travel_ask.h"
 #include "cli/words.h"
@@ -19,7 +20,7 @@
 #define STATE_BYTES 300
 
 struct branch_flags {
-    const char *id, *password_file;
+    const char *id, *password_file, *into;
     struct moment_flags at;
     int64_t expires_ns;
     struct text_list listen, certificate_names;
@@ -147,11 +148,15 @@ is_remote_socket(struct t4_slice url)
 }
 
 static void
-explain_access(const struct travel_link *link, const t4_branch *b)
+explain_access(const struct travel_link *link, const t4_branch *b,
+               const struct object_store *into)
 {
     const struct travel_branch *t = travel_branch_of(b);
 
-    if (t->n_endpoints > 0) {
+    if (into != NULL) {
+        printf("to serve it, start t4 run with --object-store=%s\n",
+               shell_word(link->v, object_url(into)));
+    } else if (t->n_endpoints > 0) {
         printf("endpoint: ");
         print_endpoints(b);
     } else if (link->client == NULL) {
@@ -168,7 +173,8 @@ explain_access(const struct travel_link *link, const t4_branch *b)
 }
 
 static void
-print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *b)
+print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *b,
+           const struct object_store *into)
 {
     const struct invocation *v = link->v;
     const struct branch_flags *f = v->flags;
@@ -183,7 +189,7 @@ print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *
     } else {
         printf("forked %s from %s at revision %" PRId64 " (%s)\n", b->name, b->parent,
                b->fork_revision, time_or_dash(r->at.time_ms, when));
-        explain_access(link, b);
+        explain_access(link, b, into);
     }
 }
 
@@ -272,8 +278,9 @@ static int
 ask(struct invocation *v, struct travel_request q)
 {
     const struct branch_flags *f = v->flags;
-    struct travel_link link = {.v = v};
+    struct travel_link link = {.v = v, .other_store = f->into};
     struct own_revisions own = {0};
+    struct object_store *into = NULL;
     t4_report *r = NULL;
     bool is_relative;
     int status;
@@ -302,8 +309,10 @@ ask(struct invocation *v, struct travel_request q)
     if (status == EXIT_OK && q.op == TRAVEL_UNFORK && !wants_json(v))
         own = find_own_revisions(&link, q.branch);
     if (status == EXIT_OK)
-        status = travel_ask_over(&link, &q, &r);
+        status = q.is_outside ? outside_fork(&link, &q, f->into, &into, &r)
+                              : travel_ask_over(&link, &q, &r);
     if (status != EXIT_OK) {
+        object_close(into);
         travel_disconnect(&link);
         return status;
     }
@@ -317,11 +326,12 @@ ask(struct invocation *v, struct travel_request q)
         if (!wants_json(v) && !q.abort)
             print_consequences(&link, &q, r, own);
     } else if (r->n_branches > 0) {
-        print_fork(&link, r, r->branches[0]);
+        print_fork(&link, r, r->branches[0], into);
     }
     for (size_t i = 0; i < r->n_warnings; i++)
         command_warn(v, "%s", r->warnings[i]->text);
     owned_free(r);
+    object_close(into);
     travel_disconnect(&link);
     return EXIT_OK;
 }
@@ -378,6 +388,7 @@ fork_branch(struct invocation *v)
         return misused(v, "the JSON has the endpoints too",
                        "--print-endpoint and --json are mutually exclusive");
     q.needs_endpoint = f->print_endpoint;
+    q.is_outside = f->into != NULL;
     q.listen = split_list(v, f->listen, &q.n_listen);
     q.certificate_names = split_list(v, f->certificate_names, &q.n_certificate_names);
     if (f->password_file != NULL && !f->reset_users)
@@ -434,6 +445,8 @@ static const struct flag fork_flags[] = {
     FLAG(branch_flags, expires_ns, "expires", DURATION, "DURATION",
          "remove the branch after this time, such as 7d, once nothing needs it",
          .valid = "1ms to 87600h"),
+    FLAG(branch_flags, into, "into", TEXT, "URL",
+         "let the branch live in this empty prefix, and only read its parent's"),
     FLAG(branch_flags, listen, "listen", LIST, "ADDRESS",
          "serve the branch at this address, written as for t4 run; may be repeated"),
     FLAG(branch_flags, certificate_names, "certificate-name", LIST, "NAME",
@@ -493,6 +506,7 @@ static const struct command *const subcommands[] = {
     SUBCOMMAND(reset, reset, 1, 1, OPENS_DATABASE,
                "discard everything written since the fork"),
     SUBCOMMAND(promote, promote, 1, 1, OPENS_DATABASE, "let a branch replace its parent"),
+    &branch_detach_command,
     SUBCOMMAND(unfork, unfork, 0, 1, 0, "delete a branch", .alias = "delete"),
     NULL,
 };

@@ -394,6 +394,10 @@ store_setting(const struct travel_link *l, const char *except)
 
         if (name_matches(except, name))
             continue;
+        /* A fork through a server needs the other settings for its target. */
+        if (l->other_store != NULL &&
+            !name_matches("object-store data-dir *-bucket branch branch-*", name))
+            continue;
         if (!is_format_setting(name) ||
             (l->decoding.decoder == NULL && !l->decoding.has_options))
             return name;

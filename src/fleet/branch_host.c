@@ -355,8 +355,9 @@ listed(void *arg, t4_report *report)
 
     for (size_t i = 0; i < report->n_branches; i++) {
         const t4_branch *b = report->branches[i];
-        bool is_gone =
-            strcmp(b->state, "removed") == 0 || strcmp(b->state, "replaced") == 0;
+        bool is_gone = strcmp(b->state, "removed") == 0 ||
+                       strcmp(b->state, "replaced") == 0 ||
+                       strcmp(b->state, BRANCH_STATE_OUTSIDE) == 0;
 
         if (!table_name(h, b->name, name))
             continue;

@@ -639,6 +639,7 @@ add_listed(void *host, const struct branch_info *info)
 
     if (info->id != 0 && strcmp(info->state, "removed") != 0 &&
         strcmp(info->state, "replaced") != 0 &&
+        strcmp(info->state, BRANCH_STATE_OUTSIDE) != 0 &&
         snprintf(name, sizeof name, "%s/%s", h->database, info->name) < (int)sizeof name)
         branches_add(h->fleet,
                      &(struct hosted_branch){.name = name,

@@ -17,6 +17,8 @@
 #include "format/text.h"
 
 #define FORMAT 1u
+#define FORMAT_OUTSIDE 2u /* only for objects that concern an outside branch */
+#define OUTSIDE_STATE "outside"
 #define LINE(form, name, type, member) TEXT_LINE(name, TEXT_##form, struct type, member)
 
 void
@@ -106,25 +108,41 @@ static const struct text_line branch_lines[] = {
     LINE(DIGEST, "base-hash", branch_line, checkpoint.sha256),
 };
 
+static bool
+is_outside(const struct branch_line *line)
+{
+    return line->is_outside && line->state == BRANCH_READY;
+}
+
 void
 registry_encode(struct buffer *out, const struct registry *r)
 {
-    text_begin(out, "t4-branches", FORMAT);
+    unsigned format = FORMAT;
+
+    for (size_t i = 0; i < r->n; i++)
+        if (is_outside(&r->line[i]))
+            format = FORMAT_OUTSIDE;
+    text_begin(out, "t4-branches", format);
     TEXT_LINES(out, registry_lines, r);
     text_u64(out, "lines", r->n);
     for (size_t i = 0; i < r->n; i++) {
-        text_string(out, "state", state_name[r->line[i].state]);
+        text_string(out, "state",
+                    is_outside(&r->line[i]) ? OUTSIDE_STATE
+                                            : state_name[r->line[i].state]);
         TEXT_LINES(out, branch_lines, &r->line[i]);
     }
     text_end(out);
 }
 
 static enum branch_state
-read_state(struct text_reader *reader)
+read_state(struct text_reader *reader, bool *outside)
 {
     char word[16] = "";
 
     text_read_string(reader, "state", word, sizeof word);
+    *outside = strcmp(word, OUTSIDE_STATE) == 0;
+    if (*outside)
+        return BRANCH_READY;
     for (enum branch_state s = BRANCH_MAKING; s <= BRANCH_KEPT; s++)
         if (strcmp(word, state_name[s]) == 0)
             return s;
@@ -142,13 +160,14 @@ registry_decode(struct t4_slice text, struct registry *r)
     text_open(&reader, text, "t4-branches", &format);
     TEXT_READ_LINES(&reader, registry_lines, r);
     for (uint64_t n = text_read_u64(&reader, "lines"); n > 0 && !reader.bad; n--) {
-        struct branch_line line = {.state = read_state(&reader)};
+        struct branch_line line = {.id = 0};
 
+        line.state = read_state(&reader, &line.is_outside);
         TEXT_READ_LINES(&reader, branch_lines, &line);
         reader.bad |= line.id == 0; /* that would be main */
         registry_add(r, &line);
     }
-    return text_verdict(&reader, format, FORMAT);
+    return text_verdict(&reader, format, FORMAT_OUTSIDE);
 }
 
 void
@@ -172,6 +191,15 @@ registry_find_name(const struct registry *r, struct t4_slice name)
 {
     for (size_t i = 0; i < r->n && name.len > 0; i++)
         if (slice_equal(slice_str(r->line[i].name), name))
+            return &r->line[i];
+    return NULL;
+}
+
+struct branch_line *
+registry_kept_line(const struct registry *r)
+{
+    for (size_t i = 0; i < r->n; i++)
+        if (r->line[i].state == BRANCH_KEPT)
             return &r->line[i];
     return NULL;
 }
@@ -384,6 +412,18 @@ ancestry_encode(struct buffer *out, const struct ancestry *parent,
     text_end(out);
 }
 
+void
+ancestry_encode_outside(struct buffer *out, const struct ancestry *a)
+{
+    ASSERT(a->n > 0 && a->parent_url != NULL);
+    text_begin(out, "t4-inherits", FORMAT_OUTSIDE);
+    text_string(out, "parent-store", a->parent_url);
+    text_u64(out, "forks", a->n);
+    for (size_t i = 0; i < a->n; i++)
+        TEXT_LINES(out, step_lines, &a->step[i]);
+    text_end(out);
+}
+
 t4_status
 ancestry_decode(struct t4_slice text, struct ancestry *a)
 {
@@ -393,6 +433,12 @@ ancestry_decode(struct t4_slice text, struct ancestry *a)
 
     *a = (struct ancestry){0};
     text_open(&reader, text, "t4-inherits", &format);
+    if (format == FORMAT_OUTSIDE) {
+        a->parent_url = mem_alloc(LOCATION_BYTES);
+        text_read_string(&reader, "parent-store", a->parent_url, LOCATION_BYTES);
+        /* Only the operator may give a plugin parameters, such as another host. */
+        reader.bad |= strchr(a->parent_url, '?') != NULL;
+    }
     for (uint64_t n = text_read_u64(&reader, "forks"); n > 0 && !reader.bad; n--) {
         struct ancestry_step step = {.id = 0};
 
@@ -405,7 +451,7 @@ ancestry_decode(struct t4_slice text, struct ancestry *a)
     }
     a->name = (char *)name.data;
     reader.bad |= a->n == 0;
-    return text_verdict(&reader, format, FORMAT);
+    return text_verdict(&reader, format, FORMAT_OUTSIDE);
 }
 
 void
@@ -413,6 +459,7 @@ ancestry_free(struct ancestry *a)
 {
     mem_free(a->step);
     mem_free(a->name);
+    mem_free(a->parent_url);
     *a = (struct ancestry){0};
 }
 

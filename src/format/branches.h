@@ -55,7 +55,8 @@ struct branch_line {
     char name[BRANCH_WORD_BYTES]; /* empty for MAKING and KEPT */
     uint64_t id;
     enum branch_state state;
-    int64_t revision;                  /* of the fork */
+    bool is_outside;  /* if READY: it only keeps the files of a branch in another store */
+    int64_t revision; /* of the fork */
     uint64_t created_ms, until_ms;     /* until 0: forever */
     struct checkpoint_name checkpoint; /* whose files it needs; index 0: none */
 };
@@ -80,6 +81,7 @@ void registry_free(struct registry *r);
 /* These return NULL if there is no such line. */
 struct branch_line *registry_find(const struct registry *r, uint64_t id);
 struct branch_line *registry_find_name(const struct registry *r, struct t4_slice name);
+struct branch_line *registry_kept_line(const struct registry *r);
 void registry_add(struct registry *r, const struct branch_line *line);
 void registry_remove(struct registry *r, struct branch_line *line);
 /* Lists the children's names for a message, cut to fit.  Returns their number. */
@@ -149,15 +151,25 @@ struct ancestry {
     struct ancestry_step *step; /* the last one is the branch itself */
     size_t n;                   /* 0: main */
     char *name;                 /* the full name */
+    char *parent_url;           /* only in the store of an outside branch */
 };
 
 /* Encodes the ancestry of a child of `parent`. */
 void ancestry_encode(struct buffer *out, const struct ancestry *parent,
                      const struct ancestry_step *child);
+/* Encodes an ancestry that has a parent_url. */
+void ancestry_encode_outside(struct buffer *out, const struct ancestry *a);
 t4_status ancestry_decode(struct t4_slice text, struct ancestry *a);
 void ancestry_free(struct ancestry *a);
 /* The database that wrote the files of this term. */
 struct branch_folder ancestry_owner(const struct ancestry *a, uint64_t term);
+
+/* The id of the branch itself; 0 for main. */
+static inline uint64_t
+ancestry_id(const struct ancestry *a)
+{
+    return a->n > 0 ? a->step[a->n - 1].id : 0;
+}
 
 /* The highest term of an inherited file; 0 for main. */
 static inline uint64_t

@@ -404,6 +404,20 @@ make_second_store(struct options_reader *r, const char *flag,
 }
 
 static t4_status
+make_parent_store(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    struct object_options *parent = mem_zalloc(sizeof *parent);
+    t4_status st = make_second_store(r, "parent-plugin-option",
+                                     &o->set.place.parent_plugin_options, parent);
+
+    options_keep(o, (char *)parent);
+    if (o->set.place.parent_plugin_options.n > 0)
+        o->backends.parent = parent;
+    return st;
+}
+
+static t4_status
 make_next_store(struct options_reader *r)
 {
     struct run_options *o = r->out;
@@ -613,6 +627,8 @@ options_make(struct options_reader *r)
     st = make_names(r, host_name);
     if (st == T4_OK)
         st = make_backends(r);
+    if (st == T4_OK)
+        st = make_parent_store(r);
     if (st == T4_OK)
         st = make_standby(r);
     if (st == T4_OK)

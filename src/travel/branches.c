@@ -10,6 +10,7 @@
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "data/branch/fork.h"
+#include "plugin/object/place.h"
 #include "travel/travel_int.h"
 
 /* Every fork copies the log since the last checkpoint.  Above this size, we make one. */
@@ -158,6 +159,12 @@ check_endpoints(const struct travel_context *c, const struct travel_request *q,
     struct buffer full = {0};
     t4_status status;
 
+    if (q->is_outside &&
+        (q->needs_endpoint || q->n_listen + q->n_certificate_names > 0)) {
+        error_set(error, T4_E_INVALID,
+                  "a branch in a store of its own gets no endpoint from its parent");
+        return error_hint(error, "give the address to its own t4 run");
+    }
     if (c->host == NULL &&
         (q->needs_endpoint || q->n_listen + q->n_certificate_names > 0)) {
         error_set(error, T4_E_PRECONDITION,
@@ -212,6 +219,7 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                                .expires_ms = (uint64_t)q->expires_ms,
                                .wal_dir = c->wal_dir,
                                .data_format = travel_directory_format(c),
+                               .is_outside = q->is_outside,
                                .root_hash = c->root_hash};
     uint64_t stored = 0;
     t4_status status = create_built_in_store(c, error);
@@ -227,7 +235,11 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
         status = c->node != NULL
                      ? branch_fork_served(&o, &fork, stored, add_branch, report, error)
                      : branch_fork(&o, &fork, add_branch, report, error);
-    if (status == T4_OK && c->host != NULL)
+    if (status == T4_OK && q->is_outside)
+        travel_branch_of(report->branches[0])->parent_store =
+            (const char *)owned_copy(owned_of(report), object_place(c->store).main_url)
+                .data;
+    else if (status == T4_OK && c->host != NULL)
         status = c->host->forked(c->host->branches.arg, q, report, error);
     mem_free(name);
     return status;

@@ -41,6 +41,10 @@ set_branch(json_t *o, const t4_report *r, const t4_branch *b)
     }
     if (b->server[0] != '\0')
         rest_set_text(o, "server", b->server);
+    if (t->parent_store != NULL && t->parent_store[0] != '\0') {
+        rest_set_text(o, "parent_store", t->parent_store);
+        rest_set_text(o, "checkpoint", b->checkpoint);
+    }
     if (b->expires_ms > 0)
         rest_set_int(o, "expires", b->expires_ms);
 }
@@ -93,6 +97,7 @@ create_branch(struct rest_call *c)
     if (strcmp(rest_text(c->in, "from"), MAIN) != 0)
         q.other = rest_text(c->in, "from");
     q.expires_ms = rest_int(c->in, "ttl") * 1000;
+    q.is_outside = rest_bool(c->in, "outside");
     q.root_password = rest_bytes(c->in, "root_password");
     q.listen = report_slices(c, "listen", &q.n_listen);
     q.certificate_names = report_slices(c, "certificate_names", &q.n_certificate_names);
@@ -174,6 +179,8 @@ static const struct rest_field branch_fields[] = {
     OPTIONAL("server", TEXT, "The address of the server that uses it."),
     OPTIONAL("endpoints", TEXT, "The URLs at which this server serves it.", .list = true),
     OPTIONAL("certificate_names", TEXT, "The names of the client certificates that select it.", .list = true),
+    OPTIONAL("parent_store", TEXT, "After a fork with `outside`: the value for `t4 run --branch-prefix`."),
+    OPTIONAL("checkpoint", TEXT, "After a fork with `outside`: the value for `t4 run --branch-checkpoint`."),
     OPTIONAL("warnings", TEXT, "What is unexpected about its expiry or its quota.", .list = true),
     {0}};
 
@@ -200,6 +207,7 @@ const struct rest_route rest_branch_routes[] = {
                        .list = true),
               OPTIONAL("certificate_names", TEXT, "Send clients with these certificate names to it. The same holds.",
                        .list = true),
+              OPTIONAL("outside", BOOL, "Only keep the files for a branch that will live in a store of its own."),
               OPTIONAL("root_password", TEXT, "Make root the branch's only user, with this password.",
                        .min = 1, .max = PASSWORD_BYTES_MAX)),
           .response = branch_fields),

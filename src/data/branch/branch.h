@@ -87,11 +87,12 @@ t4_status branch_select(const struct place_settings *place,
 char *branch_parent_name(const char *name);
 /*
  * Finds the first checkpoint of o->store, which holds the state at the fork.  It stays
- * readable as long as the branch exists.  INVALID: the store is main.
+ * readable as long as the branch exists.  Returns INVALID for a main that was not forked.
  */
 t4_status branch_base(const struct branch_options *o, struct checkpoint_name *out,
                       struct error *error);
 
+#define BRANCH_STATE_OUTSIDE "outside"
 struct branch_info {
     const char *name, *parent;
     uint64_t id, parent_id;
@@ -121,6 +122,7 @@ struct branch_fork {
     uint64_t expires_ms;          /* from now; 0: with its parent */
     const char *wal_dir;          /* main's local log: see history_options */
     uint32_t data_format;         /* of the directory with that log, or 0 */
+    bool is_outside;              /* only keep the files for outside_begin() */
     /* If not empty, root becomes the only user, with this password hash. */
     struct t4_slice root_hash;
 };

@@ -17,6 +17,7 @@ struct database {
     char *name;
     struct buffer trail;   /* if it was found by its name */
     bool all_were_removed; /* its line or an ancestor's has UNTIL_ALL_REMOVED */
+    bool is_outside;       /* as in its line */
 };
 
 /* These do not read the database's own objects. */
@@ -49,6 +50,8 @@ void database_release(const struct database *d);
 /* Removes it from its ancestors' lists.  Their servers also find out by themselves. */
 void database_unlist(struct database *d);
 
+/* Refuses a database that only keeps the files of an outside branch. */
+t4_status database_check_inside(const struct database *d, struct error *error);
 /* Refuses a database that has a server of its own, unless that has released the lock. */
 t4_status database_check_idle(const struct database *d, struct error *error);
 /* Marks the lock, so that no server can take it.  Fences its holder first, if any. */

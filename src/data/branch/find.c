@@ -140,6 +140,7 @@ database_child(const struct database *parent, const struct branch_line *line,
     d->all_were_removed =
         parent->all_were_removed ||
         (branch_was_removed(line) && line->until_ms == UNTIL_ALL_REMOVED);
+    d->is_outside = line->is_outside;
     d->name = mem_alloc(size);
     if (folder.parent == 0)
         snprintf(d->name, size, "%s", line->name);
@@ -155,6 +156,17 @@ database_close(struct database *d)
     mem_free(d->name);
     buffer_free(&d->trail);
     *d = (struct database){0};
+}
+
+t4_status
+database_check_inside(const struct database *d, struct error *error)
+{
+    if (!d->is_outside)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "the branch %s lives in a store of its own", d->name);
+    error_hint(error, "use its own server, or give its store as --object-store, without "
+                      "--branch");
+    return T4_E_INVALID;
 }
 
 static t4_status
@@ -312,6 +324,8 @@ branch_open(const struct branch_options *o, const char *name, struct object_stor
     struct database d = {0};
     t4_status status = database_find(o, name, &d, error);
 
+    if (status == T4_OK)
+        status = database_check_inside(&d, error);
     *out = status == T4_OK ? object_view(d.store, object_folder(d.store)) : NULL;
     database_close(&d);
     return status;
@@ -327,6 +341,8 @@ branch_open_ready(const struct branch_options *o, const char *name,
 
     if (status == T4_OK && !branch_is_ready(line))
         status = branch_missing(name, error);
+    if (status == T4_OK)
+        status = database_check_inside(&d, error);
     if (status == T4_OK && d.all_were_removed) {
         line->state = BRANCH_READY;
         line->until_ms = UNTIL_ALL_REMOVED;
@@ -339,19 +355,10 @@ branch_open_ready(const struct branch_options *o, const char *name,
     return status;
 }
 
-static const struct branch_line *
-kept_line(const struct registry *r)
-{
-    for (size_t i = 0; i < r->n; i++)
-        if (r->line[i].state == BRANCH_KEPT)
-            return &r->line[i];
-    return NULL;
-}
-
 bool
 registry_is_within_limits(const struct registry *own)
 {
-    const struct branch_line *kept = kept_line(own);
+    const struct branch_line *kept = registry_kept_line(own);
 
     return kept != NULL && kept->until_ms == KEPT_WITHIN_LIMITS;
 }
@@ -360,7 +367,7 @@ registry_is_within_limits(const struct registry *own)
 static bool
 predates_limits(const struct registry *own)
 {
-    return kept_line(own) != NULL && !registry_is_within_limits(own);
+    return registry_kept_line(own) != NULL && !registry_is_within_limits(own);
 }
 
 t4_status
@@ -388,11 +395,12 @@ branch_base(const struct branch_options *o, struct checkpoint_name *out,
     struct database d;
     t4_status status;
 
-    if (object_folder(o->store).id == 0)
-        return refuse_main(error);
     database_at(o, object_folder(o->store), &d);
     status = objectlog_read_registry(d.log, &r, error);
-    if (status == T4_OK && kept_line(r) == NULL) {
+    if (status == T4_OK && registry_kept_line(r) == NULL &&
+        object_folder(o->store).id == 0) {
+        status = refuse_main(error);
+    } else if (status == T4_OK && registry_kept_line(r) == NULL) {
         status = branch_missing(object_url(o->store), error);
         if (r->counter > 0) {
             error_set(error, status,
@@ -404,7 +412,7 @@ branch_base(const struct branch_options *o, struct checkpoint_name *out,
         }
     }
     if (status == T4_OK)
-        *out = kept_line(r)->checkpoint;
+        *out = registry_kept_line(r)->checkpoint;
     database_close(&d);
     return status;
 }
@@ -452,6 +460,8 @@ report(const struct database *d, const struct branch_line *line,
         .server = lock->move == MOVE_NONE && !lock->released ? lock->address : "",
         .checkpoint = ""};
 
+    if (d->is_outside && own != NULL && lock->move != MOVE_REMOVED)
+        info.state = BRANCH_STATE_OUTSIDE;
     if (lock_is_hosted(lock)) {
         snprintf(host, sizeof host, "%.*s",
                  (int)(strlen(lock->address) - strlen(HOSTED_SUFFIX)), lock->address);
@@ -494,7 +504,8 @@ list_from(struct database *d, const struct branch_line *line, branch_info_fn *fn
         status = objectlog_look_at_lock(d->log, error);
     if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
-    report(d, line != NULL ? line : kept_line(r), status == T4_OK ? r : NULL, fn, arg);
+    report(d, line != NULL ? line : registry_kept_line(r), status == T4_OK ? r : NULL, fn,
+           arg);
     status = T4_OK;
     if (r->n > 1)
         qsort(r->line, r->n, sizeof *r->line, by_name);

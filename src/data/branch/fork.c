@@ -14,7 +14,9 @@
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/fork.h"
+#include "data/branch/outside.h"
 #include "data/checkpoint/checkpoint.h"
+#include "plugin/object/parent.h"
 
 struct fork {
     const struct branch_options *options;
@@ -54,7 +56,30 @@ find_parent(struct fork *f, struct error *error)
     parent = branch_parent_name(name);
     status = database_find(f->options, parent, &f->parent, error);
     mem_free(parent);
-    return status;
+    return status == T4_OK ? database_check_inside(&f->parent, error) : status;
+}
+
+static t4_status
+check_outside(struct fork *f, struct error *error)
+{
+    const struct object_parent *above;
+
+    if (f->data_format < DATA_FORMAT_OUTSIDE) {
+        error_set(error, T4_E_PRECONDITION,
+                  "a branch in a store of its own needs data format %u, but %s has %u",
+                  DATA_FORMAT_OUTSIDE, f->parent.name, f->data_format);
+        return error_hint(error,
+                          "raise the format first, as the upgrade guide describes");
+    }
+    if (object_find_parent(f->parent.store, NULL, &above, error) != T4_OK)
+        return error->status;
+    if (above == NULL)
+        return T4_OK;
+    error_set(
+        error, T4_E_PRECONDITION,
+        "this database is a branch in a store of its own, so its branches must stay "
+        "in that store");
+    return error_hint(error, "fork an ordinary branch, or run t4 branch detach first");
 }
 
 /* A move or a removal marks the lock and then looks for holds.  We do the reverse. */
@@ -286,9 +311,12 @@ build(struct fork *f, struct error *error)
         f->data_format = f->request->data_format;
     if (status == T4_OK)
         status = objectlog_data_format(f->parent.log, &f->data_format, error);
+    if (status == T4_OK && f->request->is_outside)
+        status = check_outside(f, error);
     if (status != T4_OK)
         return status;
     f->line.id = f->hold->id;
+    f->line.is_outside = f->request->is_outside;
     f->line.state = BRANCH_READY;
     f->line.revision = f->moment.point.revision;
     f->line.created_ms = branch_now_ms(f->options);
@@ -334,18 +362,19 @@ report(const struct fork *f, branch_info_fn *fn, void *arg)
 
     branch_folder_key(key, object_folder(f->branch.store));
     checkpoint_key(key + strlen(key), f->first.term, f->first.revision, f->first.index);
-    fn(arg, &(struct branch_info){.name = f->branch.name,
-                                  .parent = f->parent.name,
-                                  .id = f->line.id,
-                                  .parent_id = object_folder(f->parent.store).id,
-                                  .state = "idle",
-                                  .server = "",
-                                  .checkpoint = key,
-                                  .revision = f->line.revision,
-                                  .moment_ms = f->first.time_ms,
-                                  .created_ms = f->line.created_ms,
-                                  .expires_ms = f->line.until_ms,
-                                  .warning = f->warning});
+    fn(arg,
+       &(struct branch_info){.name = f->branch.name,
+                             .parent = f->parent.name,
+                             .id = f->line.id,
+                             .parent_id = object_folder(f->parent.store).id,
+                             .state = f->line.is_outside ? BRANCH_STATE_OUTSIDE : "idle",
+                             .server = "",
+                             .checkpoint = key,
+                             .revision = f->line.revision,
+                             .moment_ms = f->first.time_ms,
+                             .created_ms = f->line.created_ms,
+                             .expires_ms = f->line.until_ms,
+                             .warning = f->warning});
 }
 
 t4_status

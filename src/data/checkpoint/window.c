@@ -13,6 +13,7 @@
 #include "data/checkpoint/checkpoint_int.h"
 #include "data/checkpoint/expiry.h"
 #include "log/objectlog/ages.h"
+#include "plugin/object/parent.h"
 
 #define STEP_LEAST_NS (SECOND / 4)
 #define STEP_MOST_NS (15 * MINUTE)
@@ -206,6 +207,8 @@ window_check_last(struct checkpointer *c, const struct manifest_object *next,
                   struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct object_parent *outside =
+        object_known_parent(objectlog_options(c->log)->store);
     const struct ancestry *a;
     t4_status status;
 
@@ -215,9 +218,9 @@ window_check_last(struct checkpointer *c, const struct manifest_object *next,
         return T4_OK;
     status = object_ancestry(objectlog_options(c->log)->store, &a, error);
     if (status == T4_OK)
-        status = window_read_newest(c, ancestry_inherited(a),
-                                    c->options.advance != NULL ? &c->options.copy : NULL,
-                                    error);
+        status = window_read_newest(
+            c, a->n == 0 && outside != NULL ? outside->term : ancestry_inherited(a),
+            c->options.advance != NULL ? &c->options.copy : NULL, error);
     if (status == T4_E_CORRUPT)
         repair_suspect(c, WORK_CHECKPOINT);
     return status;

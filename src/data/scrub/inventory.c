@@ -15,6 +15,7 @@
 #include "format/servers.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/newest.h"
+#include "plugin/object/parent.h"
 #include "plugin/object/seal.h"
 
 #define RAW_SLOTS_MAX 100000u /* there are 64 or so, unless archives fail */
@@ -467,6 +468,26 @@ list_files(struct inventory *v, struct objectlog *owner)
     }
 }
 
+/* No listing shows what an outside branch reads from its parent, which it may not list. */
+static void
+examine_inherited(struct inventory *v)
+{
+    const struct object_parent *parent = object_known_parent(v->options->store);
+
+    for (size_t i = 0; parent != NULL && v->status == T4_OK && i < v->n; i++) {
+        struct item *item = &v->item[i];
+        uint8_t sha256[SHA256_BYTES];
+        uint64_t term, index;
+
+        if (item->is_listed ||
+            !sst_key_parse(slice_str(item->key), sha256, &term, &index) ||
+            term > parent->term)
+            continue;
+        v->requests += 2;
+        item->is_listed = objectlog_would_list(v->log, item->key);
+    }
+}
+
 static void
 add_checkpoints(struct inventory *v, const struct ancestry *a)
 {
@@ -487,6 +508,7 @@ add_checkpoints(struct inventory *v, const struct ancestry *a)
         list_files(v, owner);
         scrub_close_folder(owner);
     }
+    examine_inherited(v);
 }
 
 /* --- the log ------------------------------------------------------------------------ */

@@ -126,7 +126,7 @@ struct travel_request {
     bool deep;                    /* VERIFY */
     size_t n_listen, n_certificate_names;
     const struct t4_slice *listen, *certificate_names; /* FORK */
-    bool needs_endpoint;                               /* FORK */
+    bool needs_endpoint, is_outside;                   /* FORK */
 };
 
 /* What each branch in a report really is. */
@@ -134,6 +134,8 @@ struct travel_branch {
     t4_branch common;
     size_t n_endpoints, n_certificate_names;
     const struct t4_slice *endpoints, *certificate_names;
+    const char
+        *parent_store;  /* after the fork of an outside branch; else NULL or empty */
     uint64_t parent_id; /* not on the wire */
 };
 

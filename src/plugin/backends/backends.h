@@ -28,6 +28,7 @@ struct backends_options {
         for_command; /* it creates no database, so it may ignore keys that it cannot use */
     const char *next_store;                 /* of an online move, or NULL */
     struct object_options next;             /* for that */
+    const struct object_options *parent;    /* for an outside branch's parent, or NULL */
     bool is_fleet;                          /* so `next_store` is above the catalog */
     struct plugin_setting *engine_settings; /* for the engine, such as "map_size" */
     struct plugin_setting *store_settings;  /* for other plugins, such as "s3.region" */

@@ -187,6 +187,13 @@ backends_options_make(const struct settings *s, struct backends_options *out,
     if (s->place.branch_prefix != NULL &&
         (s->place.branch != NULL || out->place.object_store == NULL))
         return "needs an object store, and cannot be combined with --branch";
+    *name = "branch-in-parent";
+    if (s->place.branch_in_parent && s->place.branch_prefix == NULL)
+        return "has no effect without --branch-prefix and --branch-checkpoint";
+    *name = "parent-store";
+    if (s->place.parent_store != NULL && (!backends_is_url(s->place.parent_store) ||
+                                          object_url_is_branch(s->place.parent_store)))
+        return "is not the URL of a whole store";
     add_services(out, s);
     return NULL;
 }
@@ -197,7 +204,9 @@ backends_object_options(const struct backends_options *o)
     return (struct object_options){.env = env_posix(),
                                    .plugin_dir = o->place.plugin_dir,
                                    .settings = o->store_settings,
-                                   .n_settings = o->n_store_settings};
+                                   .n_settings = o->n_store_settings,
+                                   .parent_url = o->place.parent_store,
+                                   .parent = o->parent};
 }
 
 struct object_options

@@ -372,7 +372,10 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
                   struct object_store **out, struct error *error)
 {
     const struct plugin_setting key = {"seal.key_file", key_file};
-    const struct object_options options = {h->own->env, h->plugin_dir, &key, 1};
+    const struct object_options options = {.env = h->own->env,
+                                           .plugin_dir = h->plugin_dir,
+                                           .settings = &key,
+                                           .n_settings = 1};
     t4_status st = check_url(h->own, url, key_file != NULL, error);
     struct object_store *s;
     struct t4_slice location;

@@ -156,9 +156,17 @@ check_key(struct t4_slice key, bool part, struct error *error)
 }
 
 static t4_status
+check_change(const struct object_store *s, struct t4_slice key, struct error *error)
+{
+    if (s->owner->is_read_only)
+        return error_set(error, T4_E_DENIED, "this process only reads that store");
+    return check_key(key, false, error);
+}
+
+static t4_status
 check_put(const struct object_store *s, const struct t4_put *put, struct error *error)
 {
-    t4_status st = check_key(put->key, false, error);
+    t4_status st = check_change(s, put->key, error);
 
     if (st != T4_OK)
         return st;
@@ -346,42 +354,45 @@ object_get(struct object_store *s, struct t4_slice key, uint64_t offset, uint64_
     return status;
 }
 
-t4_status
-object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
-               uint64_t length, size_t limit, uint64_t timeout_ns, struct buffer *out,
-               struct t4_object_info *info, struct error *error)
-{
-    struct t4_call call = call_of(s, timeout_ns, error);
-    struct collector c = {.out = out, .start = out->len, .limit = limit};
-    struct layer *l = object_first_layer(s);
-    uint64_t sent_ns = env_now_ns(s->env);
-    struct t4_object_info own;
-    uint64_t expected;
-    char room[VIEW_KEY_BYTES];
-    struct t4_slice plain = key;
-    int turn;
-    t4_status st = check_key(key, false, error);
+/* One try of a get, or of a head if `out` is NULL. */
+struct read {
+    struct t4_slice name; /* the caller's key */
+    uint64_t offset, length, timeout_ns;
+    size_t limit;
+    struct buffer *out;
+    struct t4_object_info *info;
+};
 
-    if (st == T4_OK)
-        st = view_locate(s, &key, room, error);
-    if (st == T4_OK)
-        st = begin_call(s, &call, T4_REQUEST_GET, plain, 0, &turn);
+/* The request counts as one of `s`, but goes to the plugins of `from`. */
+static t4_status
+get_from(struct object_store *s, struct object_store *from, struct t4_slice key,
+         const struct read *r, struct error *error)
+{
+    struct t4_call call = call_of(s, r->timeout_ns, error);
+    struct buffer *out = r->out;
+    struct collector c = {.out = out, .start = out->len, .limit = r->limit};
+    struct layer *l = object_first_layer(from);
+    uint64_t sent_ns = env_now_ns(s->env), offset = r->offset, expected;
+    struct t4_object_info own;
+    int turn;
+    t4_status st = begin_call(s, &call, T4_REQUEST_GET, r->name, 0, &turn);
+
     if (st != T4_OK)
-        return report(s, error, st, "get", key);
+        return report(from, error, st, "get", key);
     info_init(&own);
-    st = known(l->ops.get(l->handle, &call, key, offset, length, collect, &c, &own));
+    st = known(l->ops.get(l->handle, &call, key, offset, r->length, collect, &c, &own));
     end_call(s, &call, T4_REQUEST_GET, turn, st);
-    object_note_date(s, own.date_ms, sent_ns);
+    object_note_date(from, own.date_ms, sent_ns);
     /* collect() has stopped the call then, and the plugin's status only reflects that. */
     if (c.overflow)
         st = error_set(error, T4_E_CORRUPT, "it is larger than the expected %zu bytes",
-                       limit);
+                       r->limit);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_INTERNAL, "the store's answer has a tag of %u bytes",
                        own.tag_length);
     expected = offset < own.length ? own.length - offset : 0;
-    if (expected > length)
-        expected = length;
+    if (expected > r->length)
+        expected = r->length;
     if (st == T4_OK && out->len - c.start != expected) /* invariant (2) */
         st = error_set(error, T4_E_CORRUPT, "%zu bytes arrived instead of %llu",
                        out->len - c.start, (unsigned long long)expected);
@@ -394,44 +405,72 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
     }
     if (st != T4_OK) {
         out->len = c.start;
-        return report(s, error, st, "get", key);
+        return report(from, error, st, "get", key);
     }
-    if (info != NULL)
-        *info = own;
+    if (r->info != NULL)
+        *r->info = own;
     return T4_OK;
 }
 
 static t4_status
-head_once(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
-          struct t4_object_info *info, struct error *error)
+head_from(struct object_store *s, struct object_store *from, struct t4_slice key,
+          const struct read *r, struct error *error)
 {
-    struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = object_first_layer(s);
+    struct t4_call call = call_of(s, r->timeout_ns, error);
+    struct layer *l = object_first_layer(from);
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
-    char room[VIEW_KEY_BYTES];
-    struct t4_slice plain = key;
     int turn;
-    t4_status st = check_key(key, false, error);
+    t4_status st = begin_call(s, &call, T4_REQUEST_HEAD, r->name, 0, &turn);
 
-    if (st == T4_OK)
-        st = view_locate(s, &key, room, error);
-    if (st == T4_OK)
-        st = begin_call(s, &call, T4_REQUEST_HEAD, plain, 0, &turn);
     if (st != T4_OK)
-        return report(s, error, st, "examine", key);
+        return report(from, error, st, "examine", key);
     info_init(&own);
     st = known(l->ops.head(l->handle, &call, key, &own));
     end_call(s, &call, T4_REQUEST_HEAD, turn, st);
-    object_note_date(s, own.date_ms, sent_ns);
+    object_note_date(from, own.date_ms, sent_ns);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_INTERNAL, "the store's answer has a tag of %u bytes",
                        own.tag_length);
     if (st != T4_OK)
-        return report(s, error, st, "examine", key);
-    if (info != NULL)
-        *info = own;
+        return report(from, error, st, "examine", key);
+    if (r->info != NULL)
+        *r->info = own;
     return T4_OK;
+}
+
+/* Finds the store and the folder that have the object. */
+static t4_status
+read_once(struct object_store *s, const struct read *r, struct error *error)
+{
+    struct object_store *parent;
+    struct t4_slice key = r->name;
+    char room[VIEW_KEY_BYTES];
+    t4_status st;
+
+    error_clear(error);
+    st = check_key(key, false, error);
+    if (st == T4_OK)
+        st = view_locate(s, &key, room, error);
+    if (st != T4_OK)
+        return report(s, error, st, r->out != NULL ? "get" : "examine", key);
+    st = (r->out != NULL ? get_from : head_from)(s, s, key, r, error);
+    if (st != T4_E_NOTFOUND ||
+        (st = parent_locate(s, &key, room, r->timeout_ns, &parent, error)) != T4_OK)
+        return st;
+    st = (r->out != NULL ? get_from : head_from)(s, parent, key, r, error);
+    if (st != T4_OK)
+        parent_explain(s, st, error);
+    return st;
+}
+
+t4_status
+object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
+               uint64_t length, size_t limit, uint64_t timeout_ns, struct buffer *out,
+               struct t4_object_info *info, struct error *error)
+{
+    return read_once(s, &(struct read){key, offset, length, timeout_ns, limit, out, info},
+                     error);
 }
 
 t4_status
@@ -443,7 +482,10 @@ object_head(struct object_store *s, struct t4_slice key,
     t4_status st;
 
     do
-        st = head_once(s, key, r.policy.timeout_ns, info, error);
+        st = read_once(
+            s,
+            &(struct read){.name = key, .timeout_ns = r.policy.timeout_ns, .info = info},
+            error);
     while (retry_again(s, &r, st, error));
     return st;
 }
@@ -462,7 +504,7 @@ remove_once(struct object_store *s, const struct t4_slice *keys, size_t n,
     t4_status st;
 
     for (size_t i = 0; i < n; i++) {
-        st = check_key(keys[i], false, error);
+        st = check_change(s, keys[i], error);
         if (st != T4_OK)
             return report(s, error, st, "remove", keys[i]);
     }

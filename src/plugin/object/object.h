@@ -24,6 +24,9 @@ struct object_options {
     const char *plugin_dir;                /* searched first; NULL: see plugin_load() */
     const struct plugin_setting *settings; /* "s3.region", ...: of all plugins */
     size_t n_settings;
+    /* If the store turns out to be an outside branch's (parent.h).  Both may be NULL. */
+    const char *parent_url;              /* replaces the URL that the store names */
+    const struct object_options *parent; /* has other settings for that store */
 };
 
 /*

@@ -77,6 +77,10 @@ struct object_store {
     const char *_Atomic branch;       /* that name, for threads that must not wait */
     bool shares_disk;                 /* [const] see place.h */
 
+    struct parent_link
+        *link;         /* [const] the owner's, if object_open() made it; parent.c */
+    bool is_read_only; /* [const] the owner's */
+
     struct object_store *_Atomic successor; /* set once; see redirect.h */
     struct layer detour;                    /* [const] the owner's, if it has a handle */
     bool is_direct;                         /* [const] see object_direct() */
@@ -121,12 +125,26 @@ void guest_free_host(struct object_host *h); /* accepts NULL */
 size_t view_split_url(const char *url, struct branch_folder *folder);
 t4_status view_read_ancestry(struct object_store *s, const struct object_policy *policy,
                              struct error *error);
+t4_status view_ancestry_damaged(const struct object_store *s, struct error *error);
 #define VIEW_KEY_BYTES (BRANCH_FOLDER_BYTES + MAX_KEY)
 struct t4_slice view_key(const char *prefix, struct t4_slice key,
                          char room[VIEW_KEY_BYTES]);
 /* Replaces *key with the key to read, which may be an ancestor's. */
 t4_status view_locate(struct object_store *s, struct t4_slice *key,
                       char room[VIEW_KEY_BYTES], struct error *error);
+
+/* parent.c */
+struct parent_link *parent_link_new(const struct object_options *own);
+size_t parent_link_free(struct parent_link *link); /* as object_close() */
+/*
+ * For a located key that `s` lacks.  Replaces *key with the key to read in *from, or returns
+ * NOTFOUND and leaves *error alone.
+ */
+t4_status parent_locate(struct object_store *s, struct t4_slice *key,
+                        char room[VIEW_KEY_BYTES], uint64_t timeout_ns,
+                        struct object_store **from, struct error *error);
+/* Says that it was the parent's store whose read has failed. */
+void parent_explain(struct object_store *s, t4_status status, struct error *error);
 
 /* One try of object_get(), without ahead.c. */
 t4_status object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,

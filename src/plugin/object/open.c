@@ -300,6 +300,7 @@ object_open(const char *url, const struct object_options *options,
             goto fail_store;
         s->caps &= s->layers[i].ops.caps;
     }
+    s->link = parent_link_new(options);
     *out = s;
     return T4_OK;
 
@@ -318,7 +319,7 @@ object_close(struct object_store *s)
     ahead_free(s);
     if (s->detour.handle != NULL)
         s->detour.ops.close(s->detour.handle);
-    left = object_close(s->successor);
+    left = object_close(s->successor) + parent_link_free(s->link);
     guest_free_host(s->guests);
     ancestry_free(&s->ancestry);
     mutex_destroy(&s->ancestry_lock);

@@ -93,20 +93,26 @@ object_folder(const struct object_store *s)
 }
 
 t4_status
+view_ancestry_damaged(const struct object_store *s, struct error *error)
+{
+    error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", INHERITS_KEY,
+              s->url);
+    error_hint(error, RECOVER_HINT);
+    return T4_E_CORRUPT;
+}
+
+t4_status
 object_set_ancestry(struct object_store *s, struct t4_slice text, struct error *error)
 {
     struct ancestry a = {0};
 
-    if (ancestry_decode(text, &a) == T4_OK && a.step[a.n - 1].id == s->folder.id) {
+    if (ancestry_decode(text, &a) == T4_OK && ancestry_id(&a) == s->folder.id) {
         s->ancestry = a;
         s->branch = a.name;
         return T4_OK;
     }
     ancestry_free(&a);
-    error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", INHERITS_KEY,
-              s->url);
-    error_hint(error, RECOVER_HINT);
-    return T4_E_CORRUPT;
+    return view_ancestry_damaged(s, error);
 }
 
 t4_status
