@@ -162,6 +162,8 @@ merge_once(struct merge *m, struct error *error)
     if (status != T4_OK)
         return status;
     m->plan.source = ancestry->name;
+    if (object_folder(source->store).id != object_folder(m->fork_database.store).parent)
+        m->plan.source_leases = &m->source.leases;
     m->plan.report->at = m->source.at;
     m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
     /* The record has ranges, so a merge of some objects cannot move the base. */

@@ -27,7 +27,7 @@ read_system(struct merge *m, struct merge_side *s, struct history_moment moment,
                                   .range_end = slice_of("", 1)};
     struct past_view *view;
     t4_status status = past_open(&m->past, &o, &view, error);
-    int64_t id;
+    int64_t id, ttl, remaining;
     t4_kv kv;
 
     buffer_clear(&s->stored);
@@ -36,7 +36,8 @@ read_system(struct merge *m, struct merge_side *s, struct history_moment moment,
         *at = past_moment(view);
     while (status == T4_OK && !s->has_scripts &&
            (status = past_next(view, &kv, error)) == T4_OK) {
-        if (lease_key_decode(kv.key, &id))
+        if (lease_key_decode(kv.key, &id) &&
+            lease_value_decode(kv.value, &ttl, &remaining) && remaining > 0)
             buffer_append(&s->leases, kv.key.data + kv.key.len - 8, 8);
         if (slice_equal(kv.key, merges))
             buffer_append_slice(&s->stored, kv.value);

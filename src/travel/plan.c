@@ -218,15 +218,32 @@ compare_ids(const void *a, const void *b)
 }
 
 static bool
-target_has_lease(const struct target *t, int64_t id)
+lists_lease(const struct buffer *leases, int64_t id)
 {
     uint8_t bytes[8];
 
-    if (t->view == NULL)
-        return node_evaluated_has_lease(t->evaluation, id);
     put_u64be(bytes, (uint64_t)id);
-    return t->leases.len > 0 &&
-           bsearch(bytes, t->leases.data, t->leases.len / 8, 8, compare_ids) != NULL;
+    return leases->len > 0 &&
+           bsearch(bytes, leases->data, leases->len / 8, 8, compare_ids) != NULL;
+}
+
+static bool
+target_has_lease(const struct target *t, int64_t id)
+{
+    return t->view == NULL ? node_evaluated_has_lease(t->evaluation, id)
+                           : lists_lease(&t->leases, id);
+}
+
+/*
+ * An inherited lease ends in a branch because its owner talks to the parent.  That owner still
+ * holds its locks there, so a merge must not delete them.
+ */
+static bool
+went_with_lease(const struct plan *p, const struct item *item)
+{
+    return p->source_leases != NULL && past_existing(&item->wanted) == NULL &&
+           item->base.lease != 0 && !item->is_doubtful &&
+           !lists_lease(p->source_leases, item->base.lease);
 }
 
 uint64_t
@@ -487,7 +504,8 @@ settle(struct plan *p, struct target *t, struct error *error)
         p->triggers.may_fire |= item[i].is_covered;
         if (p->triggers.writes_withheld) {
             item[i].lease = 0;
-        } else if (lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) {
+        } else if ((lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) ||
+                   went_with_lease(p, &item[i])) {
             item[i].is_withheld = true;
             r->skipped++;
             continue;

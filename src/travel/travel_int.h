@@ -347,6 +347,8 @@ struct plan {
     struct buffer turns;   /* an array: the objects that the first transaction left */
     bool is_watched;       /* its node serves clients */
     const char *source;    /* of a merge: its full name */
+    /* Its leases, unless it is an ancestor of the target: ids, big endian and sorted. */
+    const struct buffer *source_leases;
     struct usage_holding held;
     struct plan_step *step; /* may be NULL */
     bool lists_effects;     /* the items are what a dry run produced */
