@@ -10,7 +10,7 @@ import { accepting, kubectlTools, PLAN_QUERY, planPreview } from "./plan.js";
 import { momentName, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
 import { mayWrite, me, where } from "./session.js";
-import { ask, button, choice, code, field, toast } from "./ui.js";
+import { ask, button, choice, code, field, select, toast } from "./ui.js";
 
 export const ESCAPE_HINT = "Write \\xNN for any byte, and \\\\ for a backslash.";
 export const ifMatch = version => (version ? { "If-Match": `"${version}"` } : { "If-None-Match": "*" });
@@ -205,11 +205,18 @@ export async function createBranch(moment) {
   ask({
     heading: moment ? `Branch from ${momentName(moment)}` : "New branch",
     text: `The branch starts with all keys ${moment ? `of revision ${moment.revision}` : "as they are now"}. This does not change ${self.name}.`,
-    fields: field("Name", "name", suggestion, { required: true }),
+    fields: [
+      field("Name", "name", suggestion, { required: true }),
+      select("Inherited leases", "leases", [
+        ["keep", "Keep them until a client renews them"],
+        ["run", "Let them run out"],
+        ["drop", "Drop them with their keys"],
+      ]),
+    ],
     action: "Create branch",
-    async submit({ name }) {
+    async submit({ name, leases }) {
       const source = moment?.id ? { checkpoint: moment.id } : { rev: moment?.revision };
-      const branch = await post("/branches", { name, from: self.name, ...source });
+      const branch = await post("/branches", { name, leases, from: self.name, ...source });
       toast(`Created ${branch.name}.`);
       announceChange();
       const { openBranch } = await import("./switcher.js");

@@ -53,7 +53,8 @@ def every_command():
         def writers(site):
             return [command + " --object-store=" + site.url for command in (
                 "gc", "store repair --force", "recover --accept-loss", "branch fork new", "branch unfork side --force",
-                "branch reset side", "branch promote side --force", "store move --to=file://%s/elsewhere" % folder)]
+                "branch set side --expires=1h", "branch reset side", "branch promote side --force",
+                "store move --to=file://%s/elsewhere" % folder)]
 
         def creators(site):
             return ["import %s --object-store=%s" % (snapshot, site.url),

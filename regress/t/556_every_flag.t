@@ -58,7 +58,7 @@ ARGUMENTS = {
     "activity": "--since='2020-01-01 00:00' --until='2020-01-02 00:00'", "mark": "here",
     "restore": "--in-place --to-revision=2", "undo": "--since=1", "forget": "--before=2",
     "branch fork": "c", "branch diff": "b main", "branch merge": "b --into=main", "branch reset": "b",
-    "branch promote": "b", "branch unfork": "b", "mirror back": t4test.CLOSED_PORT,
+    "branch set": "b --expires=1h", "branch promote": "b", "branch unfork": "b", "mirror back": t4test.CLOSED_PORT,
     "inspect meta": STOPPED, "inspect list": STOPPED + " k", "inspect get": STOPPED + " k",
     "inspect count": STOPPED + " --prefix=k",
     "inspect history": STOPPED + " k", "inspect diff": STOPPED + " --prefix=k",

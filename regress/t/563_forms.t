@@ -102,7 +102,7 @@ def one_server(server):
         script show m; script log m; script call m.f; script running; script kill --all; script explain put k v
         log; activity; undo --since=here --prefix=m; restore list; status; doctor --ignore=same_disk => "findings"
         branch fork b; put n 1 --branch=b; branch list; branch diff b main; branch merge b --into=main
-        branch reset b; branch unfork b; branch fork c
+        branch set b --expires=1h; branch reset b; branch unfork b; branch fork c
         inspect meta; inspect list; inspect get k; inspect count; inspect history k; inspect diff
         snapshot save snapshot => "file": "snapshot"; snapshot status snapshot; export export; forget --before=now => still_in""")
     TAP.equal(as_json("alarm disarm"), [], "an empty list has no lines")

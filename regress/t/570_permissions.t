@@ -93,7 +93,7 @@ RULES = [
     *plain("root", "Branch/Checkpoint", "Branch/Verify", "Branch/Collect", "Branch/Forgotten"),
     *plain("root", "Branch/Forget", dry_run=True),
     *plain("root", "Branch/List", "Branch/Fork", "Branch/Reset", "Branch/Promote",
-           "Branch/Unfork"),
+           "Branch/Unfork", "Branch/Set"),
     ("Watch/Watch", "r", RANGES, lambda k, e: {"create_request": span(k, e)}),
     ("Lease/LeaseRevoke", "lease w", KEYS, lambda k, e: {"ID": LEASE}),
     ("Lease/LeaseKeepAlive", "lease w", KEYS, lambda k, e: {"ID": LEASE}),

@@ -269,6 +269,53 @@ def expiry():
         TAP.equal(list(family.objects("branches/")), ["branches/latest"], "--force removes it")
 
 
+def new_expiry():
+    clock = Clock()
+    with Family() as family:
+        def expire(name, time):
+            return family.run("branch", "set", name, "--expires=" + time)
+
+        def left_after(hours):
+            clock.advance(hours * HOUR)
+            must(family.run("gc"))
+            return list(family.branches())
+
+        family.store.environment = clock.environment
+        family.start("main").stop()
+        for name, time in ("cut", "7d"), ("kept", "1h"), ("longer", "1h"), ("raced", "7d"):
+            must(family.run("branch", "fork", name, "--expires=" + time))
+        TAP.equal(must(expire("kept", "never")), "kept never expires\n", "an expiry can be lifted")
+        must(expire("longer", "30h"))
+        TAP.equal(len(left_after(24)), 5, "or put off")
+        must(expire("cut", "1h"))
+        TAP.equal(left_after(2), ["main", "kept", "longer", "raced"], "a new expiry counts from the change, however old the branch is")
+        TAP.equal(left_after(5), ["main", "kept", "raced"], "a later one comes too")
+        refused(expire("kept", "soon"), "not valid", "a bad duration is refused")
+        refused(expire("main", "1h"), "main was not forked", "main cannot expire")
+
+        lock = "branches/%016x-%s/leader-lock" % (0, family.branches()["raced"]["id"])
+
+        def collect_until(call, has_reached):
+            must(expire("raced", "1h"))
+            clock.advance(2 * HOUR)
+            seen = len(family.store.requests())
+            family.store.control("hold %s %s" % (call, lock))
+            gc = family.begin("gc")
+            assert until(lambda: has_reached("\n".join(family.store.requests()[seen:]))), family.store.requests()[seen:]
+            return gc
+
+        gc = collect_until("head", lambda sent: re.search("get %s OK.*get branches/latest" % lock, sent, re.S))
+        must(expire("raced", "never"))
+        family.store.control()
+        must(end(gc))
+        TAP.ok("raced" in family.branches(), "a change that overtakes the removal keeps the branch")
+        gc = collect_until("put", lambda sent: re.search("head %s OK.*put branches/latest" % lock, sent, re.S))
+        refused(expire("raced", "never"), "has begun", "one that comes too late says so")
+        family.store.control()
+        must(end(gc))
+        TAP.ok("raced" not in family.branches(), "and the branch goes")
+
+
 def leases_and_alarms(ttl=2):
     """Runs on the built-in store, which lags behind its server."""
     with t4test.T4() as main:
@@ -408,7 +455,8 @@ def two_steps():
         does_not_start(at("experiment/", *flags), "no branch", "unfork --branch-id removes it")
 
 
-for part in (sharing, registry, overlaps, overtaken, expiry, leases_and_alarms, users_and_promotion, cheap_promotion,
+for part in (sharing, registry, overlaps, overtaken, expiry, new_expiry, leases_and_alarms, users_and_promotion,
+             cheap_promotion,
              two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()

@@ -358,6 +358,71 @@ def leases():
         TAP.equal(listed(main)["renewed"]["state"], "awake", "a renewed one does not")
 
 
+def previews():
+    with with_store().start() as main:
+        lease = must(main, "lease grant 3600").split()[1]
+        must(main, "put lock held --lease=" + lease)
+        must(main, "put plain 1")
+        TAP.ok("inherited leases: 1, resting" in must(main, "branch fork kept"), "a fork counts the leases that rest")
+        TAP.ok("rests" in t4(main, f"lease timetolive {lease} --branch=kept").stderr
+               and Rest(main, database="kept").get("/leases/" + lease)["rests"]
+               and t4(main, "lease timetolive " + lease).stderr == "", "and such a lease says so")
+
+        fresh = fork(main, "fresh --leases=drop")
+        revision = fresh["fork_revision"]
+        must(main, "branch fork offline --leases=drop " + main.store)
+        for name in "fresh", "offline":
+            TAP.ok("0 created, 0 updated, 1 deleted" in must(main, f"branch diff main {name} --stat"),
+                   f"the leased keys are gone when a fork with --leases=drop returns ({name})")
+        watcher = Running([t4test.T4.binary, "watch", "lock", f"--rev={revision + 1}", at(fresh)], CLEAN)
+        TAP.equal(watcher.take(2), ["DELETE", "lock"], "a watch from the fork sees the deletion")
+        watcher.stop()
+        TAP.equal(value(main, "lock", f"--branch=fresh --rev={revision}"), "held", "the history has them")
+        must(main, "branch reset fresh")
+        TAP.equal((value(main, "lock", "--branch=fresh"), must(main, "lease list --branch=fresh")), ("", "found 0 leases"),
+                  "a reset drops them again")
+        must(main, "del plain --branch=fresh")
+        merged = must(main, "branch merge fresh --into=main")
+        TAP.ok((value(main, "lock"), value(main, "plain")) == ("held", "") and "1 skipped" in merged,
+               "a merge leaves production's leased keys alone", merged)
+        TAP.equal(t4(main, "verify --deep --branch=fresh").returncode, 0, "such a branch is sound")
+
+        must(main, "branch fork running --leases=run")
+        TAP.ok(eventually(lambda: Rest(main, database="running").get("/leases/" + lease)["left"] < 3599),
+               "with --leases=run their time runs")
+        created = Rest(main).post("/branches", {"name": "web", "leases": "drop", "ttl": 3600})
+        TAP.equal((created["inherited_leases"], value(main, "lock", "--branch=web")), (1, ""), "REST has the choice too")
+
+        web = at(listed(main)["web"])
+        must(main, "branch fork sub " + web)
+        refused(main, "branch set web --expires=never " + web, "cannot reach", "a branch cannot extend its own life")
+        capped = t4(main, "branch set sub --expires=never " + web)
+        TAP.ok("expires with its parent" in capped.stderr and listed(main)["web/sub"]["expires_ms"] == created["expires"],
+               "nor let its child outlive it", capped.stderr)
+        TAP.ok("expires" not in Rest(main).call("PATCH", "/branches/web%2Fsub", {"never_expires": True})
+               and listed(main)["web/sub"]["expires_ms"] == 0, "main's root can")
+        TAP.ok("before some of its branches" in t4(main, "branch set web --expires=2h").stderr, "and hears of such a child")
+        TAP.equal(Rest(main).call("PATCH", "/branches/web", {}).status, 400,
+                  "an empty change is refused")
+
+        must(main, "put short 1 --branch=web/sub")
+        for line in "diff web sub", "merge sub --into=web", "reset sub":
+            done = t4(main, f"branch {line} {web}")
+            TAP.ok(done.returncode == 0, f"a branch's server takes short names: {line}", done.stderr)
+        TAP.equal((value(main, "short", web), Rest(main, database="web").get("/branches/sub")["name"]), ("1", "web/sub"), "so does REST")
+        for name in "main", "main/", "./main", "main/main", "web", "kept", "''":
+            for where in "", web:
+                if where or name not in ("web", "kept"):
+                    assert t4(main, f"branch unfork {name} --force --keep-branches {where}").returncode != 0, (name, where)
+        must(main, "branch unfork sub " + web)
+        TAP.equal((must(main, "put still 1"), list(listed(main))), ("OK", ["main", "fresh", "kept", "offline", "running", "web"]),
+                  "unfork takes a short name, but no odd one leads to main, the branch itself or a sibling")
+
+        kept = listed(main)["kept"]
+        must(main, "branch set kept --expires=1s")
+        TAP.ok(eventually(lambda: is_gone(main, kept)), "the server removes a branch at its new time")
+
+
 def emptied_store():
     with with_store("--wal-sync-upload=false", "--upload-max-age=1h").start() as main:
         live = fork(main, "live")
@@ -480,8 +545,8 @@ def other_servers():
 
 
 for part in (built_in_store, restarts, yields, missed_object, aborted_promotion, killed_promotion, killed_leader,
-             asynchronous, in_a_cluster, in_a_fleet, leases, emptied_store, store_set_back, store_set_back_into_fork,
-             unknown_names, created_during_lookup, other_servers):
+             asynchronous, in_a_cluster, in_a_fleet, leases, previews, emptied_store, store_set_back,
+             store_set_back_into_fork, unknown_names, created_during_lookup, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -62,7 +62,7 @@ OWN_METHODS = methods(
     Auth="""AuthEnable AuthDisable AuthStatus UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission""",
     Branch="""Read History Diff Window Restore List Fork Merge Reset Promote Unfork Revisions Activity Mark Checkpoint Verify
-        Collect Undo Unmark Contents Forget Forgotten""",
+        Collect Undo Unmark Contents Forget Forgotten Set""",
     Script="Call Load List Get Rollback Remove SetTrigger Explain Running Kill", Server="Describe Diagnose",
     Usage="List Disconnect RevokeTokens")
 # For methods that refuse an empty request before they look at the caller.

@@ -8,20 +8,22 @@
 
 #include "base/env/when.h"
 #include "base/json_writer.h"
+#include "base/parse.h"
 #include "base/report.h"
 #include "cli/commands.h"
 #include "cli/named_branch.h"
 #include "cli/password.h"
 #include "cli/travel_ask.h"
 #include "cli/words.h"
+#include "data/branch/branch.h"
 #include "server/run.h"
 
 #define STATE_BYTES 300
 
 struct branch_flags {
-    const char *id, *password_file;
+    const char *id, *password_file, *new_expiry;
     struct moment_flags at;
-    int64_t expires_ns;
+    int64_t expires_ns, leases;
     struct text_list listen, certificate_names;
     bool print_endpoint;
     bool json, reset_users, with_users, keep_scripts, force, abort, keep_branches;
@@ -63,7 +65,7 @@ print_endpoints(const t4_branch *b)
 }
 
 static void
-print_branch_json(const t4_branch *b)
+print_branch_json(const t4_branch *b, int64_t inherited_leases)
 {
     const struct travel_branch *t = travel_branch_of(b);
     struct report r = {0};
@@ -78,6 +80,8 @@ print_branch_json(const t4_branch *b)
     report_i64(&r, "expires_ms", NULL, b->expires_ms);
     if (b->checkpoint[0] != '\0')
         report_text(&r, "checkpoint", NULL, b->checkpoint);
+    if (inherited_leases > 0)
+        report_i64(&r, "inherited_leases", NULL, inherited_leases);
     report_list(&r, "endpoints", t->endpoints, t->n_endpoints);
     report_list(&r, "certificate_names", t->certificate_names, t->n_certificate_names);
     print_report(&r);
@@ -168,6 +172,32 @@ explain_access(const struct travel_link *link, const t4_branch *b)
 }
 
 static void
+explain_leases(int64_t choice, int64_t n)
+{
+    static const char *const fate[] = {
+        [LEASES_KEEP] =
+            "resting until renewed here; --leases=run or drop would free their locks",
+        [LEASES_RUN] = "running out once the branch is served",
+        [LEASES_DROP] = "dropped with their keys"};
+
+    if (n > 0)
+        printf("inherited leases: %" PRId64 ", %s\n", n, fate[choice]);
+}
+
+static void
+print_expiry(const struct invocation *v, const t4_branch *b)
+{
+    char when[WHEN_BYTES];
+
+    if (wants_json(v))
+        print_branch_json(b, 0);
+    else if (b->expires_ms == 0)
+        printf("%s never expires\n", b->name);
+    else
+        printf("%s expires at %s\n", b->name, time_or_dash(b->expires_ms, when));
+}
+
+static void
 print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *b)
 {
     const struct invocation *v = link->v;
@@ -177,13 +207,14 @@ print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *
     if (f->print_endpoint) {
         print_endpoints(b);
     } else if (wants_json(v)) {
-        print_branch_json(b);
+        print_branch_json(b, r->leases);
     } else if (v->n == 0 && f->id != NULL) {
         puts(b->checkpoint);
     } else {
         printf("forked %s from %s at revision %" PRId64 " (%s)\n", b->name, b->parent,
                b->fork_revision, time_or_dash(r->at.time_ms, when));
         explain_access(link, b);
+        explain_leases(f->leases, r->leases);
     }
 }
 
@@ -309,9 +340,11 @@ ask(struct invocation *v, struct travel_request q)
     }
     if (q.op == TRAVEL_LIST && wants_json(v)) {
         for (size_t i = 0; i < r->n_branches; i++)
-            print_branch_json(r->branches[i]);
+            print_branch_json(r->branches[i], 0);
     } else if (q.op == TRAVEL_LIST) {
         print_table(r);
+    } else if (q.op == TRAVEL_SET && r->n_branches > 0) {
+        print_expiry(v, r->branches[0]);
     } else if (q.op != TRAVEL_FORK) {
         print_change(v, &q, r);
         if (!wants_json(v) && !q.abort)
@@ -366,7 +399,8 @@ static int
 fork_branch(struct invocation *v)
 {
     const struct branch_flags *f = v->flags;
-    struct travel_request q = {.op = TRAVEL_FORK, .expires_ms = f->expires_ns / 1000000};
+    struct travel_request q = {
+        .op = TRAVEL_FORK, .expires_ms = f->expires_ns / 1000000, .leases = f->leases};
     struct error error = {0};
     char when[WHEN_BYTES];
 
@@ -394,6 +428,25 @@ static int
 list(struct invocation *v)
 {
     return ask(v, (struct travel_request){.op = TRAVEL_LIST});
+}
+
+static int
+set(struct invocation *v)
+{
+    const char *text = ((const struct branch_flags *)v->flags)->new_expiry;
+    struct travel_request q = {.op = TRAVEL_SET};
+    int64_t ns = 0;
+
+    if (text == NULL)
+        return misused(v, "add --expires=DURATION or --expires=never",
+                       "there is nothing to change");
+    q.never_expires = strcmp(text, "never") == 0;
+    if (!q.never_expires && value_parse_duration(text, &ns))
+        q.expires_ms = ns / 1000000;
+    if (!q.never_expires && (q.expires_ms < 1 || q.expires_ms > BRANCH_LIFETIME_MAX_MS))
+        return misused(v, "give a duration from 1ms to 87600h, such as 7d, or never",
+                       "--expires is not valid");
+    return ask(v, q);
 }
 
 static int
@@ -434,6 +487,10 @@ static const struct flag fork_flags[] = {
     FLAG(branch_flags, expires_ns, "expires", DURATION, "DURATION",
          "remove the branch after this time, such as 7d, once nothing needs it",
          .valid = "1ms to 87600h"),
+    FLAG(branch_flags, leases, "leases", CHOICE, "HOW",
+         "inherited leases rest until renewed (keep), run out (run), or end at once with "
+         "their keys (drop)",
+         .default_text = "keep", .valid = BRANCH_LEASES_CHOICES),
     FLAG(branch_flags, listen, "listen", LIST, "ADDRESS",
          "serve the branch at this address, written as for t4 run; may be repeated"),
     FLAG(branch_flags, certificate_names, "certificate-name", LIST, "NAME",
@@ -450,6 +507,11 @@ static const struct flag fork_flags[] = {
     COMMON_FLAGS,
 };
 static const struct flag list_flags[] = {COMMON_FLAGS};
+static const struct flag set_flags[] = {
+    FLAG(branch_flags, new_expiry, "expires", TEXT, "DURATION",
+         "remove the branch this long from now, such as 7d, or never"),
+    COMMON_FLAGS,
+};
 static const struct flag reset_flags[] = {
     SWITCH(branch_flags, with_users, "with-users", "also reset users and roles"),
     SWITCH(branch_flags, keep_scripts, "keep-scripts",
@@ -488,6 +550,7 @@ static const struct command *const subcommands[] = {
     SUBCOMMAND(fork, fork_branch, 0, 1, OPENS_DATABASE,
                "create a branch; a/b is a branch of a", .alias = "create"),
     SUBCOMMAND(list, list, 0, 0, 0, "show the branches"),
+    SUBCOMMAND(set, set, 1, 1, 0, "change when a branch expires"),
     &branch_diff_command,
     &branch_merge_command,
     SUBCOMMAND(reset, reset, 1, 1, OPENS_DATABASE,

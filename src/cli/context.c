@@ -13,8 +13,8 @@
 /* These name their context before they start.  A ? stands for a space. */
 static const char destroying[] = "del txn compact undo restore *?delete *?remove "
                                  "*?revoke* *?promote auth?disable auth?apply "
-                                 "branch?merge branch?reset branch?unfork database?drop "
-                                 "database?detach backup?restore "
+                                 "branch?merge branch?reset branch?set branch?unfork "
+                                 "database?drop database?detach backup?restore "
                                  "store?* script?rollback mirror?back";
 
 /* Flags that belong together.  If the user gives a leading one, the context adds none. */

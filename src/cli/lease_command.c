@@ -14,6 +14,7 @@
 #include "cli/commands.h"
 #include "cli/target.h"
 #include "cli/words.h"
+#include "data/lease/lease.h"
 #include "server/run.h"
 
 struct lease_flags {
@@ -113,6 +114,13 @@ timetolive(struct client_session *s)
     if (answer == NULL)
         return s->status;
     print_lease_time(&s->style, f->keys, answer);
+    fflush(stdout);
+    for (size_t i = 0; i < answer->base.n_unknown_fields; i++)
+        if (answer->base.unknown_fields[i].tag == LEASE_RESTS_FIELD)
+            fputs("This lease rests: the branch has inherited it, so it does not expire "
+                  "until "
+                  "a client renews it.\n",
+                  stderr);
     client_free_answer(answer);
     return EXIT_OK;
 }

@@ -41,6 +41,7 @@ struct known {
     struct hosted_branch branch;
     bool is_new; /* the store's list should get it */
     bool is_doubted;
+    bool has_new_expiry;       /* the store's list should get that */
     bool was_removed;          /* a standby has kept it, so it has no chosen endpoints */
     uint64_t due_ms, pause_ms; /* of the next attempt to let it expire */
 };
@@ -215,6 +216,14 @@ learn_chosen(struct branches *b, struct known *k, const struct hosted_branch *br
     return true;
 }
 
+static void
+set_expiry(struct branches *b, struct known *k, uint64_t until_ms)
+{
+    k->due_ms = k->branch.until_ms = until_ms;
+    k->pause_ms = 0;
+    b->is_unsaved = true;
+}
+
 static bool
 is_within(const char *name, const char *above)
 {
@@ -254,6 +263,11 @@ branches_add(struct fleet *f, const struct hosted_branch *branch)
     k = find_id(b, branch->folder.id);
     if (k != NULL) /* its database may have left and come back */
         quota_note_branch(f, branch, true);
+    if (k != NULL && k->branch.until_ms != branch->until_ms) {
+        set_expiry(b, k, branch->until_ms);
+        k->has_new_expiry = true;
+        mark_dirty(b);
+    }
     if (f->options.audience != FLEET_NOBODY && k == NULL) {
         add(b, branch, true);
         mark_dirty(b);
@@ -701,13 +715,17 @@ edit_list(void *arg, struct hosted_list *list)
     mutex_lock(&b->lock);
     for (size_t i = 0; i < b->n; i++) {
         const struct hosted_branch *branch = &b->known[i].branch;
-        const struct hosted_branch *line = hosted_list_find(list, branch->folder.id);
+        struct hosted_branch *line = hosted_list_find(list, branch->folder.id);
 
         if (line != NULL
                 ? has_chosen(branch) && !has_chosen(line)
                 : b->known[i].is_new && (list->n < LISTED_MAX || has_chosen(branch))) {
             hosted_list_remove(list, branch->folder.id);
             hosted_list_add(list, branch);
+            changed = true;
+        } else if (line != NULL && b->known[i].has_new_expiry &&
+                   line->until_ms != branch->until_ms) {
+            line->until_ms = branch->until_ms;
             changed = true;
         }
     }
@@ -736,6 +754,10 @@ exchange(struct exchange *x, bool *has_doubts, struct error *error)
         if (line != NULL) {
             k->is_new = false;
             learn_chosen(b, k, line);
+            if (line->until_ms == k->branch.until_ms)
+                k->has_new_expiry = false;
+            else if (!k->has_new_expiry)
+                set_expiry(b, k, line->until_ms);
         } else if (!k->is_new && !k->is_doubted) {
             *has_doubts = k->is_doubted = true;
         }

@@ -74,6 +74,7 @@ struct evaluation {
     uint64_t leases_index; /* the published index at the last lease request */
     /* The earliest lease expiry by core_lease_now(), or 0. Any thread may read it. */
     _Atomic uint64_t next_expiry_ns;
+    _Atomic bool has_ending_lease; /* the earliest one is ending; also for any thread */
 };
 
 /* The changes that a request makes. */

@@ -32,6 +32,7 @@ leases_changed(struct evaluation *e)
 
     ASSERT(role_is_held(e->role));
     atomic_store_explicit(&e->next_expiry_ns, next, memory_order_relaxed);
+    atomic_store(&e->has_ending_lease, first != NULL && first->is_ending);
     if (next != 0 && (before == 0 || next < before))
         core_stir(e->core);
     metric_set(&e->core->metrics, METRIC_LEASES, (int64_t)lease_table_count(e->leases));
@@ -548,6 +549,8 @@ leases_time_to_live(struct evaluation *e, struct node_request *r)
                           (uint64_t)l->ttl);
         if (r->lease.keys)
             error = leases_keys(e, l->id, &r->response);
+        if (l->rests)
+            wire_varint_field(&r->response, LEASE_RESTS_FIELD, true);
     }
     answer_if_proven(e, r, error);
 }

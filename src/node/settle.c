@@ -73,6 +73,12 @@ node_has_running_lease(struct node *n)
            atomic_load(&n->evaluation.next_expiry_ns) != 0;
 }
 
+bool
+node_has_ending_lease(struct node *n)
+{
+    return atomic_load(&n->evaluation.has_ending_lease);
+}
+
 static struct objectlog_options
 briefly(const struct node *n)
 {

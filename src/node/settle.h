@@ -15,6 +15,8 @@
 void node_settle(struct node *n, uint64_t timeout_ns);
 /* True if a lease will expire.  Those that a branch has inherited wait for a renewal. */
 bool node_has_running_lease(struct node *n);
+/* True while the keys of a lease that has no time left are being deleted. */
+bool node_has_ending_lease(struct node *n);
 /*
  * These two let automatic compaction count the time between a stop and the next opening.  Each
  * makes a brief request to the store if compaction is periodic.  A failure only delays it.

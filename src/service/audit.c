@@ -341,6 +341,10 @@ add_subject(struct buffer *out, const struct service_request *r, size_t max)
         add_bytes(out, "namespace", r->travel.request->name_space, max);
         if (r->travel.request->op == TRAVEL_FORGET)
             add_forgetting(out, r->travel.request);
+        if (r->travel.request->expires_ms > 0)
+            jw_number(out, "expires_ms", r->travel.request->expires_ms);
+        if (r->travel.request->never_expires)
+            jw_bool(out, "never_expires", true);
         break;
     case SERVICE_LEASE_REVOKE:
     case SERVICE_LEASE_KEEPALIVE:

@@ -10,11 +10,14 @@
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "data/branch/fork.h"
+#include "node/settle.h"
 #include "travel/travel_int.h"
 
 /* Every fork copies the log since the last checkpoint.  Above this size, we make one. */
 #define COPIED_LOG_MAX (256u << 10)
 #define CHECKPOINT_WAIT_NS UINT64_C(5000000000)
+#define DROP_WAIT_NS UINT64_C(60000000000)
+#define DROP_LOOK_NS UINT64_C(5000000)
 
 static void
 warn_about(t4_report *r, const char *branch, const char *predicate)
@@ -46,6 +49,7 @@ add_branch(void *report, const struct branch_info *info)
     b->fork_revision = info->revision;
     b->created_ms = (int64_t)info->created_ms;
     b->expires_ms = (int64_t)info->expires_ms;
+    r->leases += (int64_t)info->leases;
     if (info->moment_ms != 0)
         r->at =
             (t4_moment){.revision = info->revision, .time_ms = (int64_t)info->moment_ms};
@@ -199,6 +203,48 @@ flush_parent(const struct travel_context *c, const char *name, uint64_t *stored_
     return status;
 }
 
+/* Waits until the store has the deletion of the keys whose leases have no time left. */
+static t4_status
+await_dropped_leases(const struct travel_context *c, struct travel_leader *l,
+                     struct error *error)
+{
+    struct travel_write w = {.request = {.op = NODE_BARRIER, .object_durable = true}};
+    uint64_t end = env_now_ns(c->env) + DROP_WAIT_NS;
+    t4_status status;
+
+    mutex_lock(&l->lock);
+    while (node_has_ending_lease(l->node) && env_now_ns(c->env) < end && !l->must_stop &&
+           (c->cancelled == NULL || !*c->cancelled))
+        condition_wait_for(&l->changed, &l->lock, DROP_LOOK_NS);
+    mutex_unlock(&l->lock);
+    if (node_has_ending_lease(l->node))
+        return error_set(error, T4_E_UNAVAILABLE, "the leases have not all ended");
+    status = travel_submit(c, l->node, &w, error);
+    chain_free(&w.request.response);
+    return status;
+}
+
+#define KEYS_REMAIN                                                                      \
+    "may still have keys of the dropped leases; its server deletes them by itself"
+
+/*
+ * The leases end like any others, so history, counts and triggers need no special case.  Any
+ * leader would end them, but we lead the branch now so that its first client sees no such key.
+ */
+static void
+drop_leases(const struct travel_context *c, const char *name, t4_report *report)
+{
+    struct travel_context own = *c;
+    struct travel_leader leader;
+    struct error error = {0};
+
+    own.refusal = NULL; /* the fork has succeeded, whatever happens here */
+    if (travel_lead(&own, name, &leader, &error) != T4_OK ||
+        await_dropped_leases(&own, &leader, &error) != T4_OK)
+        warn_about(report, name, KEYS_REMAIN);
+    travel_release(&leader);
+}
+
 t4_status
 travel_fork(const struct travel_context *c, const struct travel_request *q,
             t4_report *report, struct error *error)
@@ -212,7 +258,8 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                                .expires_ms = (uint64_t)q->expires_ms,
                                .wal_dir = c->wal_dir,
                                .data_format = travel_directory_format(c),
-                               .root_hash = c->root_hash};
+                               .root_hash = c->root_hash,
+                               .leases = (enum branch_leases)q->leases};
     uint64_t stored = 0;
     t4_status status = create_built_in_store(c, error);
 
@@ -229,7 +276,22 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                      : branch_fork(&o, &fork, add_branch, report, error);
     if (status == T4_OK && c->host != NULL)
         status = c->host->forked(c->host->branches.arg, q, report, error);
+    if (status == T4_OK && fork.leases == LEASES_DROP && report->leases > 0)
+        drop_leases(c, report->branches[0]->name, report);
     mem_free(name);
+    return status;
+}
+
+t4_status
+travel_set(const struct travel_context *c, const struct travel_request *q,
+           t4_report *report, struct error *error)
+{
+    struct branch_options o = travel_branch_options(c);
+    t4_status status = branch_set_expiry(&o, name_of(q), (uint64_t)q->expires_ms,
+                                         add_branch, report, error);
+
+    if (status == T4_OK && c->host != NULL)
+        status = c->host->forked(c->host->branches.arg, q, report, error);
     return status;
 }
 
@@ -290,6 +352,10 @@ travel_reset(const struct travel_context *c, const struct travel_request *q,
         status = branch_base(&o, &first, error);
     if (status == T4_OK)
         status = travel_restore_node(c, &leader, &request, report, error);
+    /* The first checkpoint still has the keys of the leases that the fork dropped. */
+    if (status == T4_OK && node_has_ending_lease(leader.node) &&
+        await_dropped_leases(c, &leader, &(struct error){0}) != T4_OK)
+        warn_about(report, name_of(q), KEYS_REMAIN);
     travel_release(&leader);
     return status;
 }

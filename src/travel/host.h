@@ -29,7 +29,7 @@ struct travel_host {
     struct shared_quota *(*join_quota)(void *arg, const struct object_store *store);
     void (*leave_quota)(struct shared_quota *quota);
 
-    /* Before and after a fork.  The second adds the endpoints to the report. */
+    /* Before and after a fork.  The second adds the endpoints to the report, and also follows a new expiry. */
     t4_status (*check_fork)(void *arg, const char *name, const struct travel_request *q,
                             struct error *error);
     t4_status (*forked)(void *arg, const struct travel_request *q, t4_report *report,

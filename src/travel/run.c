@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/memory.h"
 #include "travel/travel_int.h"
 
 static travel_fn *const operations[] = {
@@ -20,6 +21,7 @@ static travel_fn *const operations[] = {
     [TRAVEL_RESET] = travel_reset,
     [TRAVEL_PROMOTE] = travel_promote,
     [TRAVEL_UNFORK] = travel_unfork,
+    [TRAVEL_SET] = travel_set,
 
     [TRAVEL_REVISIONS] = travel_revisions,
     [TRAVEL_ACTIVITY] = travel_activity,
@@ -104,6 +106,11 @@ check(const struct travel_request *q)
         return "a limit, duration or revision is negative";
     if (q->strategy < T4_MERGE_FAIL || q->strategy > T4_MERGE_THEIRS)
         return "the strategy is unknown";
+    if (q->leases < LEASES_KEEP || q->leases > LEASES_DROP)
+        return "the choice for the leases is unknown";
+    if (q->op == TRAVEL_SET && (q->never_expires == (q->expires_ms > 0) ||
+                                q->expires_ms > BRANCH_LIFETIME_MAX_MS))
+        return "a branch expires either after at most ten years, or never";
     if (q->key.len == 0 && q->range_end.len > 0)
         return "the range has an end but no key";
     if (restores && !range_is_single(q->range_end) && !range_is_open(q->range_end) &&
@@ -180,6 +187,22 @@ travel_select(const struct formats *formats, struct travel_request *q,
     return status;
 }
 
+/* A child of a branch has the short name by which it was forked.  The report owns the result. */
+static t4_status
+expand_name(const struct travel_context *c, const char **name, t4_report *report,
+            struct error *error)
+{
+    struct branch_options o = travel_branch_options(c);
+    char *full = NULL;
+    t4_status status =
+        *name != NULL ? branch_expand_name(&o, *name, &full, error) : T4_OK;
+
+    if (full != NULL)
+        *name = travel_text(report, full);
+    mem_free(full);
+    return status;
+}
+
 static t4_status
 dispatch(const struct travel_context *c, const struct travel_request *q,
          t4_report *report, struct error *error)
@@ -196,6 +219,11 @@ dispatch(const struct travel_context *c, const struct travel_request *q,
     if (limited.max_bytes > most) /* the server has little memory */
         limited.max_bytes = most;
     status = travel_select(c->node_options->formats, &limited, error);
+    /* A fork's name is new, and a source with a proof is no descendant. */
+    if (status == T4_OK && q->op != TRAVEL_FORK && q->source_proof.len == 0)
+        status = expand_name(c, &limited.branch, report, error);
+    if (status == T4_OK)
+        status = expand_name(c, &limited.other, report, error);
     if (status == T4_OK)
         status = travel_find_marks(c, &limited, error);
     c->progress->request = *q;

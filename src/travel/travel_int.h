@@ -21,7 +21,8 @@ typedef t4_status travel_fn(const struct travel_context *c,
 t4_status travel_wait_for_store(const struct travel_context *c, struct error *error);
 
 /* branches.c */
-travel_fn travel_branches, travel_fork, travel_reset, travel_promote, travel_unfork;
+travel_fn travel_branches, travel_fork, travel_reset, travel_promote, travel_unfork,
+    travel_set;
 
 /* scripts.c.  travel_choose_scripts() is the review() of a restore, with this argument. */
 struct travel_scripts {

@@ -116,6 +116,7 @@ const struct method methods[] = {
     BRANCH("/t4.v1.Branch/Unmark", UNMARK, unmark),
     BRANCH("/t4.v1.Branch/Forget", FORGET, forget),
     BRANCH("/t4.v1.Branch/Forgotten", FORGOTTEN, forgotten),
+    BRANCH("/t4.v1.Branch/Set", SET, set),
     UNARY("/t4.v1.Mirror/Status", 2, false,
           t4__v1__mirror_status_request, flat, mirror_status_call),
     UNARY("/t4.v1.Mirror/Promote", 2, false,

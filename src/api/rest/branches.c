@@ -7,6 +7,7 @@
 
 #define MAIN "main"
 #define STRATEGIES "fail|keep_target|take_source" /* in the order of T4_MERGE_* */
+#define LEASES "keep|run|drop"                    /* in the order of ForkRequest.Leases */
 
 static struct travel_request
 request_for(const struct rest_call *c, enum travel_op op)
@@ -65,14 +66,25 @@ show_branch(struct rest_call *c, const t4_report *r)
 {
     if (r->n_branches > 0)
         set_branch(c->out, r, r->branches[0]);
+    if (r->leases > 0)
+        rest_set_int(c->out, "inherited_leases", r->leases);
 }
 
 static void
 show_named(struct rest_call *c, const t4_report *r)
 {
-    for (size_t i = 0; i < r->n_branches; i++)
-        if (strcmp(r->branches[i]->name, rest_text(c->in, "name")) == 0)
-            set_branch(c->out, r, r->branches[i]);
+    const char *name = rest_text(c->in, "name");
+
+    for (size_t i = 0; i < r->n_branches && !rest_has(c->out, "name"); i++) {
+        const t4_branch *b = r->branches[i];
+        const char *slash = strrchr(b->name, '/');
+
+        /* A child of this server's branch also has its short name. */
+        if (strcmp(b->name, name) == 0 ||
+            (slash != NULL && strcmp(slash + 1, name) == 0 &&
+             strcmp(b->parent, r->branches[0]->name) == 0))
+            set_branch(c->out, r, b);
+    }
     if (!rest_has(c->out, "name"))
         rest_fail(c, PROBLEM_NOT_FOUND,
                   "there is no such branch; GET " REST_ROOT "/branches lists them");
@@ -93,11 +105,23 @@ create_branch(struct rest_call *c)
     if (strcmp(rest_text(c->in, "from"), MAIN) != 0)
         q.other = rest_text(c->in, "from");
     q.expires_ms = rest_int(c->in, "ttl") * 1000;
+    if (rest_has(c->in, "leases"))
+        q.leases = rest_choice(c->in, "leases", LEASES);
     q.root_password = rest_bytes(c->in, "root_password");
     q.listen = report_slices(c, "listen", &q.n_listen);
     q.certificate_names = report_slices(c, "certificate_names", &q.n_certificate_names);
     if (rest_source(c, &q))
         report_ask(c, q, show_branch);
+}
+
+static void
+change_branch(struct rest_call *c)
+{
+    struct travel_request q = request_for(c, TRAVEL_SET);
+
+    q.expires_ms = rest_int(c->in, "ttl") * 1000;
+    q.never_expires = rest_bool(c->in, "never_expires");
+    report_ask(c, q, show_branch);
 }
 
 static void
@@ -111,8 +135,8 @@ parent_of(struct rest_call *c, const char *name)
 {
     const char *slash = strrchr(name, '/');
 
-    if (slash == NULL)
-        return MAIN;
+    if (slash == NULL) /* a child of this server's database */
+        return "";
     return (const char *)owned_copy(c->memory, slice_of(name, (size_t)(slash - name)))
         .data;
 }
@@ -174,6 +198,7 @@ static const struct rest_field branch_fields[] = {
     OPTIONAL("server", TEXT, "The address of the server that uses it."),
     OPTIONAL("endpoints", TEXT, "The URLs at which this server serves it.", .list = true),
     OPTIONAL("certificate_names", TEXT, "The names of the client certificates that select it.", .list = true),
+    OPTIONAL("inherited_leases", INT, "Only after its creation: how many leases it has inherited."),
     OPTIONAL("warnings", TEXT, "What is unexpected about its expiry or its quota.", .list = true),
     {0}};
 
@@ -196,6 +221,8 @@ const struct rest_route rest_branch_routes[] = {
               OPTIONAL("from", TEXT, "The parent.", .preset = MAIN),
               INCLUDE(report_source_fields),
               OPTIONAL("ttl", INT, "Remove the branch after this many seconds.", .min = 1, .max = INT32_MAX),
+              OPTIONAL("leases", TEXT, "Inherited leases rest until they are renewed, run out, or end at once with their keys.",
+                       .choices = LEASES, .preset = "keep"),
               OPTIONAL("listen", TEXT, "Serve it at these addresses. Only the server's own root may choose them.",
                        .list = true),
               OPTIONAL("certificate_names", TEXT, "Send clients with these certificate names to it. The same holds.",
@@ -205,6 +232,13 @@ const struct rest_route rest_branch_routes[] = {
           .response = branch_fields),
     ROUTE(GET, "/branches/{name}", get_branch, "Describe a branch", .roles = ROLE_MONITOR,
           .params = name_fields, .response = branch_fields),
+    ROUTE(PATCH, "/branches/{name}", change_branch, "Change when a branch expires",
+          .doc = "Give exactly one of the two. A branch's own server cannot change its expiry.",
+          .params = name_fields,
+          .body = FIELDS(
+              OPTIONAL("ttl", INT, "Remove the branch this many seconds from now.", .min = 1, .max = 315360000),
+              OPTIONAL("never_expires", BOOL, "Keep it until it is removed.")),
+          .response = branch_fields),
     ROUTE(DELETE, "/branches/{name}", delete_branch, "Remove a branch", .may_take_long = true,
           .doc = "It refuses `main`, unless a promoted branch has replaced it.",
           .params = FIELDS(INCLUDE(name_fields),

@@ -43,6 +43,9 @@ describe(json_t *o, const Lease *l, size_t max_keys)
 {
     set_times(o, l->id, l->grantedttl, l->ttl);
     rest_set_int(o, "count", (int64_t)l->n_keys);
+    for (size_t i = 0; i < l->base.n_unknown_fields; i++)
+        if (l->base.unknown_fields[i].tag == LEASE_RESTS_FIELD)
+            rest_set_bool(o, "rests", true);
     for (size_t i = 0; i < l->n_keys && i < max_keys; i++)
         rest_add_bytes(o, "keys", rest_from_pb(l->keys[i]));
 }
@@ -176,6 +179,7 @@ static const struct rest_field time_fields[] = {
 
 static const struct rest_field lease_fields[] = {
     INCLUDE(time_fields),
+    OPTIONAL("rests", BOOL, "A branch has inherited it, so it does not expire until a client renews it."),
     REQUIRED("count", INT64, "The number of its keys."),
     REQUIRED("keys", BYTES, "Its first keys: 3 in a list, otherwise 10,000.", .list = true),
     {0},

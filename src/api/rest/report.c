@@ -92,7 +92,7 @@ const struct rest_field report_plan_fields[] = {
     REQUIRED("count", INT, "The number of keys that change."),
     REQUIRED("writes", INT, "How many of them get a value."),
     REQUIRED("deletes", INT, "How many of them are deleted."),
-    REQUIRED("skipped", INT, "Keys that stay as they are, because they cannot have their lease."),
+    REQUIRED("skipped", INT, "Keys that stay as they are, because they cannot have their lease, or it has ended only in a merge's source."),
     REQUIRED("conflicts", INT, "Keys that the target has changed too."),
     REQUIRED("unresolved", INT, "In a dry run: the conflicts that would prevent the write."),
     REQUIRED("items", OBJECT, "The changes and conflicts, by key.", .list = true,

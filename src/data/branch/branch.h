@@ -83,6 +83,12 @@ t4_status branch_edit_hosted(const struct branch_options *o,
 t4_status branch_select(const struct place_settings *place,
                         const struct object_options *options, struct object_store **store,
                         struct error *error);
+/*
+ * For a caller that is confined to a branch, one word may name a child of that branch.  Sets
+ * *full to that child's name, to be freed with mem_free(), or to NULL if the name means no child.
+ */
+t4_status branch_expand_name(const struct branch_options *o, const char *name,
+                             char **full, struct error *error);
 /* Returns the full name of the parent, to be freed with mem_free(); NULL for main. */
 char *branch_parent_name(const char *name);
 /*
@@ -100,6 +106,7 @@ struct branch_info {
     const char *checkpoint;          /* fork only: the value for --branch-checkpoint */
     int64_t revision;                /* of the fork */
     uint64_t moment_ms;              /* fork only: when that revision was written */
+    uint64_t leases;                 /* fork only: how many it has inherited */
     uint64_t created_ms, expires_ms; /* since 1970; 0: none */
     bool predates_limits;            /* see branch_predates_limits() */
     const char *warning; /* continues a sentence that begins with its name; or NULL */
@@ -115,6 +122,14 @@ t4_status branch_drop_holds(const struct branch_options *o, struct error *error)
 
 /* --- changing ----------------------------------------------------------------------- */
 
+/* What becomes of the leases that a branch inherits.  The numbers are on the wire. */
+enum branch_leases {
+    LEASES_KEEP, /* they rest until a client renews them */
+    LEASES_RUN,  /* they get their full time */
+    LEASES_DROP  /* they have expired, so the branch's first leader deletes their keys */
+};
+#define BRANCH_LEASES_CHOICES "keep|run|drop"
+
 struct branch_fork {
     const char *name;             /* a full name, or one word for a child of o->store */
     struct history_moment moment; /* zeros: the newest entry in the store */
@@ -123,16 +138,27 @@ struct branch_fork {
     uint32_t data_format;         /* of the directory with that log, or 0 */
     /* If not empty, root becomes the only user, with this password hash. */
     struct t4_slice root_hash;
+    enum branch_leases leases;
 };
 /* Calls fn once, with the new branch.  EXISTS: the name is taken. */
 t4_status branch_fork(const struct branch_options *o, const struct branch_fork *fork,
                       branch_info_fn *fn, void *arg, struct error *error);
+
+#define BRANCH_LIFETIME_MAX_MS INT64_C(315360000000) /* ten years */
+/*
+ * Lets a branch expire after `expires_ms` from now, or never if that is 0.  It changes only the
+ * line in the parent's registry, and calls fn once.  PRECONDITION: its removal has begun.
+ */
+t4_status branch_set_expiry(const struct branch_options *o, const char *name,
+                            uint64_t expires_ms, branch_info_fn *fn, void *arg,
+                            struct error *error);
 
 struct branch_unfork {
     const char *name;
     bool force;         /* even if a server holds its lock, or if it was promoted */
     bool keep_branches; /* even if it has branches; the files that they need stay */
     bool only_resume;   /* do nothing unless it was removed earlier */
+    bool is_expiry;     /* do nothing if its expiry has changed meanwhile */
 };
 /* PRECONDITION: something needs the branch, and nothing was changed. */
 t4_status branch_unfork(const struct branch_options *o,

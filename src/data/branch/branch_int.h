@@ -36,6 +36,10 @@ t4_status database_read(struct database *d, struct error *error);
 t4_status database_read_unordered(struct database *d, struct error *error);
 void database_close(struct database *d);
 
+/* Reports a branch as a listing would, after its lock was read.  `own` is NULL if it is damaged. */
+void database_report(const struct database *d, const struct branch_line *line,
+                     const struct registry *own, branch_info_fn *fn, void *arg);
+
 /* Opens the database in this folder without a request.  It gets no name. */
 void database_at(const struct branch_options *o, struct branch_folder folder,
                  struct database *d);
@@ -62,6 +66,15 @@ t4_status database_mark(struct database *d, enum move_state mark, const char *br
 t4_status database_find_expired(struct database *d, const struct registry *r,
                                 struct registry *expired, struct error *error);
 
+/* True if the line is one of those that database_find_expired() found, and is still the same. */
+bool line_has_expired(const struct branch_line *line, const struct registry *expired);
+/*
+ * Call this just before the removal of an expired branch.  Afterwards nobody can extend its
+ * life.  PRECONDITION: somebody has just done so.
+ */
+t4_status database_settle_expiry(struct database *parent, const struct branch_line *line,
+                                 struct error *error);
+
 /* When the database expires, as its parent's registry says.  0: never. */
 t4_status database_expiry(struct database *d, uint64_t *until_ms, struct error *error);
 /*
@@ -70,6 +83,8 @@ t4_status database_expiry(struct database *d, uint64_t *until_ms, struct error *
  */
 #define KEPT_WITHIN_LIMITS 1u
 bool registry_is_within_limits(const struct registry *own);
+/* True if one of its branches expires later than that, or never. */
+bool registry_has_child_after(const struct registry *r, uint64_t ms);
 /* True if the caller has rights only in a branch. */
 bool branch_is_confined(const struct branch_options *o);
 /* Refuses to retire the main of a fleet's database. */
@@ -101,8 +116,8 @@ t4_status hold_lapsed(struct error *error);
 t4_status hold_check_name(const struct branch_hold *h, const struct registry *r,
                           struct error *error);
 
-/* Lets all leases rest, or starts them with their full time. */
-void records_rest_leases(struct system_records *s, bool rest);
+/* Returns how many leases it has changed.  It leaves those alone that have begun to expire. */
+uint64_t records_set_leases(struct system_records *s, enum branch_leases how);
 void records_copy(struct system_records *to, struct system_records *from,
                   const char *prefix);
 void records_reset_users(struct system_records *s, struct t4_slice root_hash);

@@ -280,6 +280,27 @@ database_find(const struct branch_options *o, const char *name, struct database 
     return T4_OK;
 }
 
+t4_status
+branch_expand_name(const struct branch_options *o, const char *name, char **full,
+                   struct error *error)
+{
+    struct database own = {0}, child = {0};
+    struct branch_line line;
+    t4_status status;
+
+    *full = NULL;
+    if (!branch_is_confined(o) || name[0] == '\0' || strchr(name, '/') != NULL)
+        return T4_OK;
+    status = database_self(o, &own, error);
+    if (status == T4_OK && strcmp(name, own.name) != 0 && strcmp(name, BRANCH_MAIN) != 0)
+        status = find_child(&own, slice_str(name), &line, &child, error);
+    if (child.name != NULL)
+        *full = mem_strdup(child.name);
+    database_close(&child);
+    database_close(&own);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 static t4_status
 refuse_main(struct error *error)
 {
@@ -426,8 +447,8 @@ state_of(const struct lock_object *lock)
     }
 }
 
-static bool
-has_child_after(const struct registry *r, uint64_t ms)
+bool
+registry_has_child_after(const struct registry *r, uint64_t ms)
 {
     for (size_t i = 0; i < r->n; i++)
         if (branch_is_ready(&r->line[i]) &&
@@ -436,10 +457,9 @@ has_child_after(const struct registry *r, uint64_t ms)
     return false;
 }
 
-/* `own` is its registry, or NULL if it is damaged. */
-static void
-report(const struct database *d, const struct branch_line *line,
-       const struct registry *own, branch_info_fn *fn, void *arg)
+void
+database_report(const struct database *d, const struct branch_line *line,
+                const struct registry *own, branch_info_fn *fn, void *arg)
 {
     const struct lock_object *lock = objectlog_lock(d->log);
     char *parent = branch_parent_name(d->name), host[ADDRESS_BYTES];
@@ -464,7 +484,7 @@ report(const struct database *d, const struct branch_line *line,
     }
     info.predates_limits = own != NULL && predates_limits(own);
     if (info.predates_limits && info.expires_ms != 0 &&
-        has_child_after(own, info.expires_ms))
+        registry_has_child_after(own, info.expires_ms))
         info.warning = "was forked by an older release, so it does not expire while it "
                        "has branches; unfork them";
     if (d->all_were_removed || (line != NULL && branch_was_removed(line))) {
@@ -494,7 +514,8 @@ list_from(struct database *d, const struct branch_line *line, branch_info_fn *fn
         status = objectlog_look_at_lock(d->log, error);
     if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
-    report(d, line != NULL ? line : kept_line(r), status == T4_OK ? r : NULL, fn, arg);
+    database_report(d, line != NULL ? line : kept_line(r), status == T4_OK ? r : NULL, fn,
+                    arg);
     status = T4_OK;
     if (r->n > 1)
         qsort(r->line, r->n, sizeof *r->line, by_name);

@@ -28,6 +28,7 @@ struct fork {
     struct checkpoint_object first;
     struct buffer ancestry;
     const char *warning;
+    uint64_t leases;       /* that it inherits */
     uint64_t stored_index; /* the parent's log reaches at least this far */
     uint32_t data_format;  /* the parent's, so that the same versions can serve both */
 };
@@ -111,7 +112,7 @@ read_moment(struct fork *f, struct error *error)
     if (f->request->root_hash.len > 0)
         records_reset_users(&f->system, f->request->root_hash);
     records_void_tokens(&f->system, f->options->env, 0);
-    records_rest_leases(&f->system, true);
+    f->leases = records_set_leases(&f->system, f->request->leases);
     return status;
 }
 
@@ -343,6 +344,7 @@ report(const struct fork *f, branch_info_fn *fn, void *arg)
                                   .checkpoint = key,
                                   .revision = f->line.revision,
                                   .moment_ms = f->first.time_ms,
+                                  .leases = f->leases,
                                   .created_ms = f->line.created_ms,
                                   .expires_ms = f->line.until_ms,
                                   .warning = f->warning});

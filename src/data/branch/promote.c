@@ -103,7 +103,7 @@ edit_records(void *arg, struct system_records *records)
         system_records_delete_prefix(records, SCRIPT_PREFIX);
         records_copy(records, &p->users, SCRIPT_PREFIX);
     }
-    records_rest_leases(records, false); /* their owners are coming */
+    records_set_leases(records, LEASES_RUN); /* their owners are coming */
 }
 
 static t4_status

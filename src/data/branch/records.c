@@ -8,11 +8,12 @@
 #include "data/branch/users.h"
 #include "data/lease/lease.h"
 
-void
-records_rest_leases(struct system_records *s, bool rest)
+uint64_t
+records_set_leases(struct system_records *s, enum branch_leases how)
 {
     struct system_records leases = {0};
     struct buffer value = {0};
+    uint64_t n = 0;
 
     system_records_sort(s);
     for (size_t i = 0; i < s->n; i++) {
@@ -23,16 +24,19 @@ records_rest_leases(struct system_records *s, bool rest)
             remaining == 0) /* some of its keys are gone, so the rest must follow */
             continue;
         buffer_clear(&value);
-        if (rest)
+        n++;
+        if (how == LEASES_KEEP)
             lease_value_encode_resting(&value, ttl, lease_value_owner(s->at[i].value));
         else
-            lease_value_encode(&value, ttl, ttl, lease_value_owner(s->at[i].value));
+            lease_value_encode(&value, ttl, how == LEASES_RUN ? ttl : 0,
+                               lease_value_owner(s->at[i].value));
         system_records_put(&leases, s->at[i].key,
                            &(struct t4_slice){value.data, value.len});
     }
     records_copy(s, &leases, "");
     system_records_free(&leases);
     buffer_free(&value);
+    return n;
 }
 
 void

@@ -267,25 +267,36 @@ read_child(struct database *parent, struct branch_line *line, struct database *d
     return status;
 }
 
+/* `seen` is the line on which the decision rests. */
+static t4_status
+commit_removal(struct database *parent, const struct branch_line *seen,
+               struct database *d, const struct branch_unfork *u, struct error *error)
+{
+    if (u->is_expiry && database_settle_expiry(parent, seen, error) != T4_OK)
+        return error->status;
+    return database_mark(d, MOVE_REMOVED, d->name, error);
+}
+
 /* We check before we close the branch, so that a refusal does not disturb its clients. */
 static t4_status
 mark_removed(struct database *parent, struct branch_line *line, struct database *d,
              const struct branch_unfork *u, struct error *error)
 {
+    const struct branch_line seen = *line;
     t4_status status = check_unneeded(d, line, u, error);
 
     if (status != T4_OK)
         return status;
     if (parent == NULL ||
         (d->options->host == NULL && !lock_is_hosted(objectlog_lock(d->log))))
-        return database_mark(d, MOVE_REMOVED, d->name, error);
+        return commit_removal(parent, &seen, d, u, error);
     if (database_hold(d, error) != T4_OK)
         return error->status;
     status = read_child(parent, line, d, error);
     if (status == T4_OK && objectlog_lock(d->log)->move != MOVE_REMOVED) {
         status = check_unneeded(d, line, u, error);
         if (status == T4_OK)
-            status = database_mark(d, MOVE_REMOVED, d->name, error);
+            status = commit_removal(parent, &seen, d, u, error);
     }
     database_release(d);
     return status;
@@ -405,12 +416,6 @@ branch_unfork(const struct branch_options *o, const struct branch_unfork *unfork
 
 /* --- expiry ------------------------------------------------------------------------- */
 
-static bool
-has_expired(const struct branch_line *line, const struct registry *expired)
-{
-    return line->state == BRANCH_READY && registry_find(expired, line->id) != NULL;
-}
-
 /* How long the lock has been as it is now, at least. */
 static uint64_t
 age_of_claim(struct database *d)
@@ -431,7 +436,7 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
 {
     const struct lock_object *lock = objectlog_lock(d->log);
     struct t4_object_info info;
-    struct branch_unfork u = {.name = d->name};
+    struct branch_unfork u = {.name = d->name, .is_expiry = true};
     const struct registry *own;
     char names[300];
     t4_status status = object_head(d->store, slice_str(LOCK_KEY),
@@ -461,14 +466,15 @@ static t4_status
 tend_child(struct database *parent, struct branch_line *line, struct database *d,
            const struct registry *expired, struct error *error)
 {
-    t4_status status = has_expired(line, expired) ? read_child(parent, line, d, error)
-                                                  : database_read(d, error);
+    t4_status status = line_has_expired(line, expired)
+                           ? read_child(parent, line, d, error)
+                           : database_read(d, error);
 
     if (status != T4_OK)
         return status;
     if (objectlog_lock(d->log)->move == MOVE_REMOVED)
         return finish(parent, d, error);
-    if (!has_expired(line, expired))
+    if (!line_has_expired(line, expired))
         return T4_OK;
     status = expire(parent, line, d, error);
     return status == T4_E_PRECONDITION ? T4_OK : status; /* it is still needed */
@@ -483,7 +489,8 @@ tend(struct database *d, bool deep, struct error *error)
     t4_status status = read_without_holds(d, &expired, &r, error);
 
     for (size_t i = 0; status == T4_OK && i < r->n; i++)
-        if (r->line[i].name[0] != '\0' && (deep || has_expired(&r->line[i], &expired)))
+        if (r->line[i].name[0] != '\0' &&
+            (deep || line_has_expired(&r->line[i], &expired)))
             registry_add(&due, &r->line[i]);
     for (size_t i = 0; i < due.n; i++) {
         struct error why = {0};

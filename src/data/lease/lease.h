@@ -14,8 +14,8 @@
  *      full time is logged, the first keepalive logs the full time again
  *  (3) a resting lease never expires.  A branch inherits its leases that way, because their
  *      owners still talk to the parent.  The first keepalive logs an ordinary record
- *  (4) a remaining time of 0 is logged only when an expiry has deleted some of the keys.  Such
- *      a lease is ending, and gets no time again
+ *  (4) a remaining time of 0 is logged only when an expiry has deleted some of the keys, or by
+ *      a fork that drops the leases.  Such a lease is ending, and gets no time again
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -32,6 +32,7 @@
 #define LEASE_TTL_MAX 9000000000 /* seconds, etcd's bound */
 /* seconds; shorter leases never log their remaining time. */
 #define LEASE_REMAINDER_MIN 300
+#define LEASE_RESTS_FIELD 1000 /* marks a LeaseTimeToLiveResponse of a resting lease */
 
 struct usage_account;
 

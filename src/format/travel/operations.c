@@ -33,6 +33,7 @@ const struct travel_operation travel_operations[] = {
     /* A promotion that has begun has retired the parent. */
     [TRAVEL_PROMOTE] = {"Promote", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .must_finish = true},
     [TRAVEL_UNFORK] = {"Unfork", LANE_CHANGES, OPEN_TO_ROOT, .writes = true},
+    [TRAVEL_SET] = {"Set", LANE_CHANGES, OPEN_TO_ROOT, .writes = true},
     [TRAVEL_FORGET] = {"Forget", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .takes = WITH_DRY_RUN},
 
     [TRAVEL_CHECKPOINT] = {"Checkpoint", LANE_UPKEEP, OPEN_TO_BACKUPS, .writes = true},

@@ -39,6 +39,7 @@ enum travel_op {
     TRAVEL_CONTENTS,  /* what fills the database, and who writes it */
     TRAVEL_FORGET,    /* the history before `at` */
     TRAVEL_FORGOTTEN, /* what still holds that history */
+    TRAVEL_SET,       /* a branch's expiry */
 };
 
 /* A server has a queue for each, so that none of them holds up another. */
@@ -92,7 +93,8 @@ struct travel_request {
     struct t4_slice manager, labels; /* only such changes: see struct t4_filter */
     int64_t limit, max_bytes;        /* for the lists of the report */
     int64_t strategy;                /* T4_MERGE_* */
-    int64_t expires_ms;              /* FORK: from now */
+    int64_t expires_ms;              /* FORK, SET: from now */
+    int64_t leases;                  /* FORK: an enum branch_leases */
     struct t4_slice root_password;   /* FORK: replaces all users with this root */
     struct t4_slice source_proof;    /* MERGE: see travel_prove_access() */
     bool keys_only, count_only, count_writes, skip_same;
@@ -127,6 +129,7 @@ struct travel_request {
     size_t n_listen, n_certificate_names;
     const struct t4_slice *listen, *certificate_names; /* FORK */
     bool needs_endpoint;                               /* FORK */
+    bool never_expires;                                /* SET */
 };
 
 /* What each branch in a report really is. */

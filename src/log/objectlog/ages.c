@@ -124,6 +124,24 @@ merge(struct update *u, struct age *things, size_t n)
     mem_free(is_named);
 }
 
+static void
+credit(struct update *u, struct age *thing, size_t n)
+{
+    struct age_list *l = &u->list;
+    struct age *known =
+        l->n > 0 ? bsearch(thing, l->at, l->n, sizeof *thing, by_id) : NULL;
+
+    (void)n;
+    u->must_save = true;
+    if (known != NULL && known->ms < thing->ms)
+        known->ms = thing->ms;
+    if (known != NULL || l->n == AGES_MAX)
+        return;
+    l->at = mem_realloc(l->at, (l->n + 1) * sizeof *l->at);
+    l->at[l->n++] = *thing;
+    qsort(l->at, l->n, sizeof *l->at, by_id);
+}
+
 /* --- the object --------------------------------------------------------------------- */
 
 /* One that is damaged, or sealed with a key that is gone, starts again from zero. */
@@ -160,22 +178,21 @@ save(struct update *u, struct buffer *text, struct error *error)
     return object_put(o->store, &u->put, OBJECT_ONCE(o->timeout_ns), NULL, error);
 }
 
-t4_status
-ages_measure(struct objectlog *log, const char *key, struct age *things, size_t n,
-             struct error *error)
+static t4_status
+edit_ages(struct objectlog *log, const char *key,
+          void (*edit)(struct update *u, struct age *things, size_t n),
+          struct age *things, size_t n, struct error *error)
 {
     struct buffer text = {0};
     t4_status status = T4_OK;
 
-    for (size_t i = 0; i < n; i++)
-        things[i].ms = 0;
     for (unsigned tries = 1; n > 0; tries++) {
         struct update u = {.options = &log->options, .key = key};
 
         if ((status = load(log, &u, &text, error)) != T4_OK)
             break;
         status = advance(&u, error);
-        merge(&u, things, n);
+        edit(&u, things, n);
         if (status == T4_OK && u.must_save)
             status = save(&u, &text, error);
         mem_free(u.list.at);
@@ -187,6 +204,21 @@ ages_measure(struct objectlog *log, const char *key, struct age *things, size_t 
     buffer_free(&text);
     /* Others keep writing it, so the ages do advance. */
     return status == T4_E_PRECONDITION ? T4_OK : status;
+}
+
+t4_status
+ages_measure(struct objectlog *log, const char *key, struct age *things, size_t n,
+             struct error *error)
+{
+    for (size_t i = 0; i < n; i++)
+        things[i].ms = 0;
+    return edit_ages(log, key, merge, things, n, error);
+}
+
+t4_status
+ages_credit(struct objectlog *log, const char *key, struct age thing, struct error *error)
+{
+    return edit_ages(log, key, credit, &thing, 1, error);
 }
 
 t4_status
