@@ -333,6 +333,8 @@ forked(void *arg, const struct travel_request *q, t4_report *report, struct erro
     const t4_branch *b = report->branches[0];
     struct wish w;
 
+    if (strcmp(b->state, BRANCH_STATE_OUTSIDE) == 0)
+        return T4_OK;
     if (read_wish(h, b->name, q, &w, &(struct error){0}) != T4_OK)
         return T4_OK; /* check_fork() has allowed a branch without endpoints */
     adopt(h->fleet, &w.branch, b);

@@ -21,7 +21,8 @@ typedef t4_status travel_fn(const struct travel_context *c,
 t4_status travel_wait_for_store(const struct travel_context *c, struct error *error);
 
 /* branches.c */
-travel_fn travel_branches, travel_fork, travel_reset, travel_promote, travel_unfork;
+travel_fn travel_branches, travel_fork, travel_reset, travel_promote, travel_unfork,
+    travel_set;
 
 /* scripts.c.  travel_choose_scripts() is the review() of a restore, with this argument. */
 struct travel_scripts {
@@ -347,6 +348,8 @@ struct plan {
     struct buffer turns;   /* an array: the objects that the first transaction left */
     bool is_watched;       /* its node serves clients */
     const char *source;    /* of a merge: its full name */
+    /* Its leases, unless it is an ancestor of the target: ids, big endian and sorted. */
+    const struct buffer *source_leases;
     struct usage_holding held;
     struct plan_step *step; /* may be NULL */
     bool lists_effects;     /* the items are what a dry run produced */
