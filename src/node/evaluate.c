@@ -165,9 +165,11 @@ evaluate_measured(struct evaluation *e, enum node_op op, uint64_t ns, uint32_t t
 static void
 admit_and_dispatch(struct evaluation *e, struct node_request *r)
 {
-    enum etcd_error refusal = r->admit != NULL ? r->admit(r, e) : ETCD_OK;
+    enum etcd_error refusal;
 
     ASSERT(role_is_held(e->role));
+    e->observer = NULL;
+    refusal = r->admit != NULL ? r->admit(r, e) : ETCD_OK;
     e->origin = r->origin;
     if (e->origin.via == VIA_NONE)
         e->origin.via = VIA_SERVER;

@@ -35,6 +35,7 @@
 #include "node/request_int.h"
 #include "node/role_int.h"
 #include "node/scripting_int.h"
+#include "node/triggers.h"
 
 struct evaluation {
     const struct role *role; /* for ASSERT */
@@ -64,6 +65,8 @@ struct evaluation {
     struct mirror_record mirror;
     struct voters_record voters; /* index 0: none */
     struct origin origin;        /* of the request being evaluated */
+    node_observer_fn *observer;  /* of that request, or NULL */
+    void *observer_arg;
 
     /* Entry timestamps (apply.c). */
     uint64_t time_ms, time_boot_ns; /* the newest, and when it was set */
@@ -159,6 +162,8 @@ bool triggers_cover_writes(const struct evaluation *e, const struct node_request
 /* Makes the work use the role's transaction, leases and catalog. */
 void triggers_attach(struct evaluation *e, struct node_work *n);
 enum etcd_error triggers_fire(struct evaluation *e, struct node_work *n);
+/* Passes the writes in e->txn to e->observer, if there is one. */
+enum etcd_error triggers_show_writes(struct evaluation *e);
 
 /* leases.c */
 /* Begins e->reader and e->txn.  After OK, end the reader. */

@@ -152,6 +152,8 @@ scripts_finish_write(struct evaluation *e, struct node_request *r, bool urgent)
     error = triggers_fire(e, &n);
     if (error == ETCD_OK && !urgent)
         error = quotas_check_writes(e, r);
+    if (error == ETCD_OK)
+        error = triggers_show_writes(e);
     if (error == ETCD_OK && r->idempotency != NULL) {
         urgent &= txn_count_writes(e->txn) > 0; /* a receipt alone frees no space */
         error = store_write_receipt(e, &n, &records);

@@ -5,6 +5,7 @@
  */
 #include "node/triggers.h"
 
+#include "data/txn/stepwise.h"
 #include "node/evaluation_int.h"
 
 static bool
@@ -50,6 +51,32 @@ bool
 node_evaluated_has_trigger(const struct evaluation *e, struct t4_slice key)
 {
     return are_enabled(e, NULL) && catalog_covers(e->catalog, key);
+}
+
+void
+node_evaluated_observe(struct evaluation *e, node_observer_fn *fn, void *arg)
+{
+    e->observer = fn;
+    e->observer_arg = arg;
+}
+
+enum etcd_error
+triggers_show_writes(struct evaluation *e)
+{
+    for (size_t i = 0; e->observer != NULL && i < txn_count_writes(e->txn); i++) {
+        const struct mutation *m = txn_write_at(e->txn, i);
+        struct key_value before, after;
+        enum etcd_error error;
+
+        if (m == NULL)
+            continue;
+        if ((error = txn_get(e->txn, m->key, e->now.revision, &before)) != ETCD_OK ||
+            (error = txn_get(e->txn, m->key, 0, &after)) != ETCD_OK)
+            return error;
+        before.key = after.key = m->key;
+        e->observer(e->observer_arg, &before, &after);
+    }
+    return ETCD_OK;
 }
 
 bool

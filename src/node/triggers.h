@@ -1,5 +1,5 @@
 /*
- * triggers.h - lets a request's admit() see which keys have triggers.
+ * triggers.h - lets a request's admit() see which keys have triggers, and what they write.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -10,5 +10,14 @@
 
 /* True if a write to this key may fire a trigger. */
 bool node_evaluated_has_trigger(const struct evaluation *e, struct t4_slice key);
+
+/* [commit role] A missing key has version 0.  The bytes last only for the call. */
+typedef void node_observer_fn(void *arg, const struct key_value *before,
+                              const struct key_value *after);
+/*
+ * If triggers run for this request, `fn` gets each key that it writes in the end, also in a dry
+ * run.  The request may still fail afterwards, or be admitted again.
+ */
+void node_evaluated_observe(struct evaluation *e, node_observer_fn *fn, void *arg);
 
 #endif
