@@ -22,7 +22,7 @@ from calltest import PATIENT, Scripts
 from etcdclient import Client, prefix_end
 from kubeobjects import (Object, begin_deleting, create, delete, delete_namespace, inside, paste_undo, refused, restore,
                          revision, stored, t4, warnings)
-from pasttest import call, refusal, values, write
+from pasttest import call, refusal, sides, values, write
 from restoretest import at
 
 TAP = t4test.Tap()
@@ -386,6 +386,40 @@ def triggers(server):
     c.ask("Remove", name="freeze")
 
 
+def counters(server):
+    """The counter is written once for each object, in as many transactions."""
+    def counted(report):
+        return values(c, b"/used", b"/usee"), [row for row in sides(report.changes) if row[0] == b"/used"]
+
+    if not os.path.exists(os.path.join(t4test.BUILD_DIR, "plugins", "lua.so")):
+        return
+    c = Scripts(server.address)
+    c.load("count", 'trigger {name = "t", before = {"put", "delete"}, prefix = "/registry/configmaps/n/", call = function(ev) '
+           'kv.put("/used", tostring((tonumber(kv.value("/used") or 0)) + (ev.new and 1 or 0) - (ev.old and 1 or 0))) end}',
+           "allow-registry")
+    create(c, Object("Namespace", "n"))
+    span = {"key": b"/registry/configmaps/n/", "range_end": b"/usee"}
+    for number, size, name in ((3, 1, "several transactions count each object once, and list the stored counter"),
+                               (10, 500_000, "so does a restore that is too large for one dry run")):
+        maps = [Object("ConfigMap", "n/m%d" % i, data={"text": "x" * size}) for i in range(number)]
+        for each in maps:
+            create(c, each)
+        moment = revision(c)
+        c.delete(span["key"], prefix_end(span["key"]))
+        dry = call(c, "Restore", revision=moment, dry_run=True, count_only=True, **span)
+        r = call(c, "Restore", revision=moment, keys_only=size > 1, **span)
+        total = b"%d" % number
+        TAP.equal((counted(r), r.count, len(r.transactions), [w.text for w in r.warnings if "trigger" in w.text]),
+                  (({b"/used": total}, [(b"/used", b"0", total) if size == 1 else (b"/used", b"", b"")]), number + 1, number, []),
+                  name)
+        TAP.equal((dry.count, [w.key for w in dry.warnings if "trigger" in w.text]),
+                  (number + 1, []) if size == 1 else (number, [b"", b"/used"]),
+                  "its dry run lists the counter, or says that triggers decide it")
+        c.delete(span["key"], prefix_end(span["key"]))
+    c.ask("Remove", name="count")
+    c.delete(b"/used")
+
+
 def vanished(c):
     moment, objects = revision(c), [Object("Namespace", "v"), Object("Secret", "v/db")]
     create(c, *objects)
@@ -442,6 +476,7 @@ def main():
         c = Client(server.address)
         moment = reviews(server, c)
         large(server, c)
+        counters(server)
         odd_values(c)
         rights(server, moment)
     tenants()

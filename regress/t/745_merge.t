@@ -50,6 +50,13 @@ trigger{name = "items", after = "put", prefix = "o/item/", call = function()
 end}
 trigger{name = "newest", after = "put", prefix = "o/item/", call = function(ev) kv.put("o/newest", ev.key) end}
 """
+LIBRARY = b"""#!t4 lua name=library
+require("unique").enforce {name = "mail", prefix = "l/user/", index = "l/mail/", field = "mail"}
+require("index").maintain {name = "team", prefix = "l/user/", index = "l/team/", field = "team"}
+require("cascade").delete {name = "files", prefix = "l/user/", children = {"l/file/{id}/"}}
+require("quota").enforce {name = "disk", prefix = "l/file/", usage = "l/used/", per_child = true, max_keys = 9}
+require("appendonly").enforce {name = "news", prefix = "l/news/"}
+"""
 
 
 def key_of(prefix, case):
@@ -182,7 +189,8 @@ def triggers(main, a):
     report = call(main.client, "Merge", branch="a", key=b"t/1")
     then = report.revision
     TAP.equal(below(main.client, b"t/"), {b"t/1": b"GOOD"}, "the merge runs them")
-    TAP.equal(sides(report.changes), [(b"t/1", None, b"GOOD")], "and reports what was stored")
+    TAP.equal(sides(report.changes), [(b"last", b"none", b"t/1"), (b"t/1", None, b"GOOD")],
+              "and reports what was stored, also by a trigger that only the target has")
     write(main.client, {b"t/1": None, b"last": None})
     call(main.client, "Restore", revision=then, key=b"t/", range_end=b"t0")
     TAP.equal(below(main.client, b"last"), {b"last": b"t/1"}, "so does a restore of a prefix")
@@ -282,6 +290,81 @@ def shared_keys(main, a):
     TAP.equal([w.key for w in report.warnings], [b"o/order"], "a restore does too")
 
 
+def library(main, a):
+    """All rules of the library at once."""
+    def user(mail, team):
+        return json.dumps({"mail": mail, "team": team}).encode()
+
+    def derived():
+        got = below(main.client, b"l/")
+        return {key: json.loads(value)["keys"] if key.startswith(b"l/used/") else value
+                for key, value in got.items() if key.startswith((b"l/mail/", b"l/team/", b"l/used/"))}
+
+    def right():
+        want = collections.Counter(b"l/used/%s/" % key.split(b"/")[2] for key in below(main.client, b"l/file/"))
+        for key, value in below(main.client, b"l/user/").items():
+            fields = json.loads(value)
+            want[b"l/mail/" + fields["mail"].encode()] = want[b"l/team/%s/%s" % (fields["team"].encode(), key[7:])] = key
+        return dict(want)
+
+    def check(name, method, **fields):
+        before, dry = values(main.client, b"l/", b"l0"), call(main.client, method, dry_run=True, **fields)
+        real, after = call(main.client, method, **fields), values(main.client, b"l/", b"l0")
+        stored = [(key, before.get(key), after.get(key)) for key in sorted({*before, *after})
+                  if before.get(key) != after.get(key)]
+        TAP.equal((derived(), sides(dry.changes), sides(real.changes), real.count, real.unresolved, bool(stored)),
+                  (right(), stored, stored, len(stored), 0, True), name)
+        return real.revision
+
+    def load(server):
+        server.client.call("Script/Load", authtest.request("Script/Load", sources=sources))
+
+    span = {"key": b"l/", "range_end": b"l0"}
+    sources = [pathlib.Path(t4test.SRC_DIR, "lua", name + ".lua").read_bytes()
+               for name in ("t4lib", "unique", "index", "cascade", "quota", "appendonly")] + [LIBRARY]
+    load(a)
+    write(a.client, {b"l/user/ann": user("a", "red"), b"l/file/ann/1": b"", b"l/news/1": b""})
+    check("if only the source has triggers, a merge takes their keys", "Merge", branch="a", **span)
+    load(main)
+    write(a.client, {b"l/user/bob": user("b", "red"), b"l/file/bob/1": b"", b"l/file/ann/2": b"", b"l/news/2": b""})
+    write(main.client, {b"l/user/cy": user("c", "red"), b"l/file/ann/3": b""})
+    both = check("a merge keeps indexes and counters right, and both reports list what is stored", "Merge", branch="a", **span)
+    write(a.client, {b"l/file/ann/1": None, b"l/file/ann/2": None})
+    check("the source's deleted counter does not win a conflict", "Merge", branch="a", strategy="THEIRS", **span)
+    write(main.client, {b"l/file/bob/2": b""})
+    write(a.client, {b"l/user/bob": None})
+    gone = check("a report lists what a cascade deletes in the target", "Merge", branch="a", **span)
+    check("an undo follows the same rule", "Undo", revision=gone)
+    check("so does a restore of a prefix", "Restore", revision=both, **span)
+    write(main.client, {b"l/user/ann": user("z", "blue")})
+    check("and one of named keys", "Restore", revision=both, keys=[b"l/user/ann", b"l/mail/a"])
+
+    before = below(main.client, b"l/file/ann/")
+    write(main.client, dict.fromkeys(before))
+    answer = Rest(main).post("/keys:restore", {"to_rev": both, "prefix": "l/file/"})
+    TAP.ok("l/used/ann/" in json.dumps(answer) and derived() == right(), "REST lists the counter too", answer)
+
+    write(a.client, {b"l/user/dan": user("d", "red")})
+    write(main.client, {b"l/user/dee": user("d", "red")})
+    got = refusal(main.client, "Merge", branch="a", strategy="THEIRS", **span)
+    TAP.ok("another key has the mail" in got and derived() == right(), "no strategy gets a duplicate past a unique index", got)
+    gone = write(main.client, {b"l/user/cy": None})
+    write(main.client, {b"l/user/cyd": user("c", "red")})
+    got = refusal(main.client, "Undo", revision=gone, strategy="THEIRS")
+    TAP.ok("another key has the mail" in got and derived() == right(), "nor does an undo that overwrites", got)
+
+    main.client.call("Script/Remove", authtest.request("Script/Remove", name="library"))
+    early = write(main.client, {b"l/file/eve/1": b""})
+    load(main)
+    write(main.client, {b"l/used/eve/": b'{"bytes":12,"keys":1}'})
+    write(main.client, {b"l/file/eve/2": b""})
+    last = check("a restore to before a trigger existed keeps its counter", "Restore", revision=early, **span)
+    before = below(main.client, b"l/")
+    write(main.client, {b"l/file/eve/1": None, b"l/news/3": b""})
+    call(main.client, "Restore", revision=last)
+    TAP.equal(below(main.client, b"l/"), before, "a restore of the whole database runs no trigger")
+
+
 def idle(family, main, a):
     a.client.put(b"t/3", b"idle")
     main.stop()
@@ -330,6 +413,7 @@ def run():
             triggers(main, a)
             counters(main, a)
             shared_keys(main, a)
+            library(main, a)
         else:
             TAP.skip("the Lua plugin was not built")
         idle(family, main, a)

@@ -163,6 +163,11 @@ trigger{name = "mirror", after = "put", prefix = "twin/", call = function(ev)
 end}
 return {}
 """
+TRAIL = b"""#!t4 lua name=trail
+trigger{name = "t", after = {"put", "delete"}, prefix = "a/in/", call = function(ev)
+  for _, key in ipairs {"a/last", "hidden"} do kv.put(key, ev.new and "put" or "delete") end
+end}
+"""
 
 
 def triggers(c, t4):
@@ -305,6 +310,21 @@ def certificates(folder):
         TAP.equal(paste_undo(done).returncode, 0, "a printed command has the certificates")
 
 
+def triggers_of_users(root, ann):
+    if not os.path.exists(os.path.join(t4test.BUILD_DIR, "plugins", "lua.so")):
+        return
+    root.call("Script/Load", authtest.request("Script/Load", sources=[TRAIL]))
+    then = write(ann, {b"a/in/1": b""})
+    write(ann, {b"a/in/1": None})
+    span = {"revision": then, "key": b"a/", "range_end": b"a0"}
+    dry = call(ann, "Restore", dry_run=True, **span)
+    TAP.ok([w.key for w in dry.warnings] == [b"", b"a/last"] and "triggers decide" in dry.warnings[1].text,
+           "a user's dry run says which keys triggers decide", dry)
+    TAP.equal([d.key for d in call(ann, "Restore", revision=then, keys=[b"a/in/1"]).changes], [b"a/in/1", b"a/last"],
+              "a user's report has only those of their writes that the user may read")
+    root.call("Script/Remove", authtest.request("Script/Remove", name="trail"))
+
+
 def users(main):
     authtest.add_user(main.client, "ann", (2, b"a/", b"a0"))
     root = authtest.enable(main)
@@ -317,6 +337,7 @@ def users(main):
     call(ann, "Undo", revision=own)
     call(ann, "Undo", revision=mixed, key=b"a/", range_end=b"a0")
     TAP.equal((under(root, b"a/"), values(root)[b"secret"]), ({}, b"1"), "but can undo changes to their own")
+    triggers_of_users(root, ann)
     restore = call(root, "Restore", revision=own).revision
     TAP.ok(refusal(ann, "Undo", revision=restore).startswith("PERMISSION_DENIED"),
            "an undo gives a user no restore of the whole database")

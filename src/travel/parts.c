@@ -216,6 +216,7 @@ admit_part(struct node_request *r, struct evaluation *e)
     mvcc_read_end(&t.reader);
     buffer_free(&t.ikey);
     plan_set_operations(r, &part->operations);
+    stored_observe(part->plan, e);
     return status == T4_OK ? ETCD_OK : ETCD_FAILURE;
 }
 
@@ -249,11 +250,7 @@ correct_report(struct plan *p)
 
         if (!is_dropped(item))
             continue;
-        item->tally = NULL;
-        r->count--;
-        r->created -= item->is_new;
-        r->deleted -= !item->is_new && item->wanted.version == 0;
-        r->updated = r->count - r->created - r->deleted;
+        plan_uncount(p, item);
         r->skipped += item->lacks_lease;
         r->unresolved += item->is_in_conflict;
     }

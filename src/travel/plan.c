@@ -64,6 +64,7 @@ plan_free(struct plan *p)
     buffer_free(&p->items);
     buffer_free(&p->operations);
     buffer_free(&p->turns);
+    buffer_free(&p->triggers.writes);
     buffer_free(&p->record);
     buffer_free(&p->ended_leases);
     owned_free(p->root);
@@ -71,11 +72,11 @@ plan_free(struct plan *p)
 }
 
 /* The plan has its own limit, and only one is made at a time, so this is never refused. */
-static void
-hold(struct plan *p, unsigned copies)
+void
+plan_hold(struct plan *p, unsigned copies)
 {
     usage_hold(&p->held, travel_account(p->context), USAGE_WORK_MEMORY,
-               copies * p->bytes + p->base_bytes);
+               copies * p->bytes + p->base_bytes + p->triggers.write_bytes);
 }
 
 /* Objects take several transactions, so only memory limits them. */
@@ -110,7 +111,7 @@ plan_add(void *plan, const t4_difference *d)
     if (has_base)
         item.base = travel_copy_kv(p->memory, d->before, false);
     buffer_append(&p->items, &item, sizeof item);
-    hold(p, 1);
+    plan_hold(p, 1);
     return true;
 }
 
@@ -266,8 +267,10 @@ forget_changes(struct plan *p)
     r->n_tallies = earlier->n_tallies;
     r->more = earlier->more ||
               (!p->request->count_only && r->conflicting > (int64_t)r->n_conflicts);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < n; i++) {
         item[i].tally = NULL;
+        item[i].is_counted = false;
+    }
 }
 
 static void
@@ -282,9 +285,8 @@ forget_conflicts(struct plan *p)
     r->n_conflicts = earlier->n_conflicts;
 }
 
-/* Returns NULL if no format knows the key.  The plan counts only when it is done. */
-static t4_tally *
-find_tally(struct plan *p, const t4_kv *kv)
+t4_tally *
+plan_tally(struct plan *p, const t4_kv *kv)
 {
     t4_report *r = p->report;
     struct t4_name name;
@@ -309,6 +311,31 @@ find_tally(struct plan *p, const t4_kv *kv)
     return t;
 }
 
+void
+plan_add_to_tally(t4_tally *t, bool is_new, bool is_deleted)
+{
+    if (t == NULL)
+        return;
+    t->count++;
+    t->created += is_new;
+    t->deleted += is_deleted;
+    t->updated = t->count - t->created - t->deleted;
+}
+
+void
+plan_uncount(struct plan *p, struct item *item)
+{
+    t4_report *r = p->report;
+
+    ASSERT(item->is_counted);
+    item->is_counted = false;
+    item->tally = NULL;
+    r->count--;
+    r->created -= item->is_new;
+    r->deleted -= !item->is_new && item->wanted.version == 0;
+    r->updated = r->count - r->created - r->deleted;
+}
+
 static void
 note_change(struct plan *p, struct travel_page *changes, struct item *item,
             const t4_difference *d)
@@ -318,9 +345,9 @@ note_change(struct plan *p, struct travel_page *changes, struct item *item,
     travel_note_change(changes, d);
     item->turn = travel_turn_of(p->context->node_options->formats, d);
     item->turn.order = order;
-    item->is_reviewed = true;
+    item->is_reviewed = item->is_counted = true;
     item->is_new = d->before == NULL;
-    item->tally = find_tally(p, d->after != NULL ? d->after : d->before);
+    item->tally = plan_tally(p, d->after != NULL ? d->after : d->before);
 }
 
 static bool
@@ -399,6 +426,7 @@ resolve(struct travel_page *conflicts, struct item *item, const t4_kv *now)
         return true;
     if (is_newer && !(diverged && strategy == T4_MERGE_OURS))
         strategy = T4_MERGE_FAIL;
+    item->is_contested = true;
     conflicts->report->conflicting++;
     conflicts->report->unresolved += strategy == T4_MERGE_FAIL;
     item->is_reviewed = strategy == T4_MERGE_FAIL;
@@ -414,13 +442,14 @@ revise(struct plan *p, struct travel_page *conflicts, struct item *item, const t
     const t4_kv *conflict = NULL;
     t4_status status;
 
-    if (p->revise == NULL || p->lists_effects || item->is_held_back)
+    if (p->revise == NULL || item->is_held_back)
         return T4_OK;
     item->wanted = item->planned;
     status = p->revise(p, now, &item->wanted, &conflict, error);
     item->wanted.key = item->planned.key;
     if (status != T4_OK || conflict == NULL)
         return status;
+    item->is_contested = true;
     p->report->conflicting++;
     travel_list(conflicts,
                 &(t4_difference){.key = item->wanted.key,
@@ -445,10 +474,8 @@ settle(struct plan *p, struct target *t, struct error *error)
     size_t n;
     struct item *item = items(p, &n);
 
-    if (!p->lists_effects) {
-        forget_conflicts(p);
-        forget_needed_leases(p);
-    }
+    forget_conflicts(p);
+    forget_needed_leases(p);
     if (p->step != NULL)
         changes.bytes = p->step->earlier_bytes;
     forget_changes(p);
@@ -475,10 +502,6 @@ settle(struct plan *p, struct target *t, struct error *error)
         if (past_same(&now, wanted) || item[i].is_held_back)
             continue;
         d.before = past_existing(&now);
-        if (p->lists_effects) {
-            note_change(p, &changes, &item[i], &d);
-            continue;
-        }
         item[i].has_successor = is_successor(p, &now, wanted);
         if (plan_spares(p, &now, wanted))
             continue;
@@ -506,8 +529,9 @@ settle(struct plan *p, struct target *t, struct error *error)
     }
     if (p->step != NULL)
         p->step->listed_bytes = changes.bytes;
-    /* No transaction of that size can be tried. */
-    if (must_grant(p) || (q->dry_run && p->bytes > p->max_bytes))
+    if (p->triggers.is_probing)
+        plan_shape_probe(p);
+    else if (must_grant(p) || (q->dry_run && plan_is_too_large_to_try(p)))
         buffer_clear(&p->operations);
     if (r->unresolved > 0 && !q->dry_run && !p->context->progress->has_begun)
         forget_changes(p);
@@ -697,11 +721,11 @@ admit(struct node_request *r, struct evaluation *e)
         return refusal;
     r->record = NULL;
     /* A dry run would show what triggers read and write with their own rights. */
-    r->no_triggers =
+    r->no_triggers = p->triggers.are_skipped =
         r->dry_run && !p->triggers.is_probing && travel_is_limited(p->context);
-    if (!p->lists_effects && !p->context->progress->has_begun)
+    if (!p->context->progress->has_begun)
         p->report->target_revision = revision;
-    if (restores_range(p) && !p->lists_effects && !p->triggers.is_probing)
+    if (restores_range(p) && !p->triggers.is_probing)
         status = catch_up(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
@@ -717,6 +741,8 @@ admit(struct node_request *r, struct evaluation *e)
         (p->turns.len > 0 || (p->step != NULL && p->step->has_more)))
         status = travel_record_progress(p, e, revision, &p->failure);
     plan_set_operations(r, &p->operations);
+    stored_forget(p);
+    stored_observe(p, e);
     return status == T4_OK ? ETCD_OK : ETCD_FAILURE;
 }
 
@@ -796,13 +822,16 @@ plan_submit_unseen(struct plan *p, struct buffer *response, struct error *error)
     const struct travel_request *request = p->request;
     struct travel_request dry = *request;
     t4_report *report = p->report;
+    bool was_unseen = p->triggers.is_unseen;
     t4_status status;
 
     dry.dry_run = dry.count_only = true;
     p->request = &dry;
     p->report = travel_report_new();
     p->report->before = report->before;
+    p->triggers.is_unseen = true;
     status = submit(p, response, error);
+    p->triggers.is_unseen = was_unseen;
     owned_free(p->report);
     p->request = request;
     p->report = report;
@@ -818,45 +847,6 @@ check_dry_run(struct t4_slice response, struct error *error)
         return T4_OK;
     return error_set(error, T4_E_REFUSED, "%.*s",
                      SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
-}
-
-static t4_kv
-effect_of(struct plan *p, struct t4_slice effect)
-{
-    return (t4_kv){.key = owned_copy(p->memory, field_of(effect, PB_EFFECT_KEY).bytes),
-                   .value =
-                       owned_copy(p->memory, field_of(effect, PB_EFFECT_VALUE).bytes),
-                   .lease = (int64_t)field_of(effect, PB_EFFECT_LEASE).v,
-                   .version = field_of(effect, PB_EFFECT_DELETED).v == 0};
-}
-
-/*
- * A dry run answers with a t4.v1.CallResponse.  If triggers ran, its effects replace the
- * plan, and a second pass looks up the values that they would replace.
- */
-static t4_status
-list_effects(struct plan *p, struct buffer *response, struct error *error)
-{
-    struct t4_slice message = buffer_slice(response);
-    struct byte_reader r = reader_of(message);
-    struct wire_field f;
-
-    if (check_dry_run(message, error) != T4_OK)
-        return error->status;
-    if (field_of(message, PB_CALL_RESPONSE_STEPS).number == 0)
-        return T4_OK;
-    buffer_clear(&p->items);
-    while (wire_next_field(&r, &f)) {
-        struct item item = {0};
-
-        if (f.number != PB_CALL_RESPONSE_EFFECTS)
-            continue;
-        item.wanted = effect_of(p, f.bytes);
-        buffer_append(&p->items, &item, sizeof item);
-    }
-    sort_items(p);
-    p->lists_effects = true;
-    return submit(p, response, error);
 }
 
 /* If the transaction then fails, these leases have no keys, and expire. */
@@ -885,76 +875,6 @@ grant_leases(struct plan *p, struct error *error)
     return status;
 }
 
-/* Lists what the plan's only transaction did to the key. */
-static t4_status
-note_stored(struct plan *p, struct target *t, struct travel_page *changes,
-            struct item *item)
-{
-    uint64_t revision = (uint64_t)p->report->revision;
-    struct t4_slice key = item->wanted.key;
-    struct error ignored = {0};
-    struct buffer old = {0};
-    t4_kv before, after;
-    t4_status status = plan_read(t, key, revision - 1, &before, &ignored);
-
-    if (status != T4_OK)
-        return status;
-    buffer_append_slice(&old, before.value); /* the next read would end it */
-    before.value = buffer_slice(&old);
-    status = plan_read(t, key, revision, &after, &ignored);
-    if (status == T4_OK && (item->is_written || !past_same(&before, &after)) &&
-        (before.version > 0 || after.version > 0))
-        note_change(p, changes, item,
-                    &(t4_difference){.key = key,
-                                     .before = past_existing(&before),
-                                     .after = past_existing(&after)});
-    buffer_free(&old);
-    return status;
-}
-
-/* [commit role] Replaces the planned changes in the report with the stored ones. */
-static enum etcd_error
-admit_stored(struct node_request *r, struct evaluation *e)
-{
-    struct plan *p = container_of(r, struct plan, write.request);
-    struct travel_page changes = {p->request, p->report, p->context->budget, 0};
-    struct target t = {.evaluation = e};
-    int64_t revision, compacted;
-    enum etcd_error refusal = node_evaluated_read(e, &t.reader, &revision, &compacted);
-    size_t n;
-    struct item *item = items(p, &n);
-
-    if (refusal != ETCD_OK)
-        return refusal;
-    if (compacted < p->report->revision)
-        forget_changes(p);
-    else
-        refusal = ETCD_FAILURE;
-    for (size_t i = 0; i < n && refusal == ETCD_OK; i++)
-        if ((item[i].is_written || item[i].is_left_out || item[i].is_disputed) &&
-            note_stored(p, &t, &changes, &item[i]) != T4_OK)
-            refusal = ETCD_FAILURE;
-    mvcc_read_end(&t.reader);
-    buffer_free(&t.ikey);
-    return refusal;
-}
-
-/* Triggers may have changed the values.  The keys are written, so this must not fail. */
-static void
-list_stored(struct plan *p)
-{
-    p->write.request = plan_request(p);
-    p->write.request.dry_run = true;
-    p->write.request.admit = admit_stored;
-    if (travel_submit(p->context, p->node, &p->write, &(struct error){0}) != T4_OK)
-        travel_warn(p->report, slice_of("", 0),
-                    "the keys were written, but could not be read back; t4 log shows "
-                    "what triggers have made of them");
-    if (p->context->refusal != NULL)
-        *p->context->refusal = ETCD_OK;
-    chain_free(&p->write.request.response);
-}
-
 static t4_status
 transact(struct plan *p, struct error *error)
 {
@@ -963,15 +883,14 @@ transact(struct plan *p, struct error *error)
 
     if (status == T4_OK && must_grant(p) && (status = grant_leases(p, error)) == T4_OK)
         status = submit(p, &response, error);
-    if (status == T4_OK)
-        plan_warn_of_triggers(p);
     if (status == T4_OK && p->request->dry_run)
-        status = list_effects(p, &response, error);
+        status = check_dry_run(buffer_slice(&response), error);
     else if (status == T4_OK && p->operations.len > 0)
         status = parts_write(p, p->answered_at, error);
-    if (status == T4_OK && p->triggers.may_fire && p->report->revision > 0 &&
-        p->turns.len == 0 && p->step == NULL)
-        list_stored(p);
+    if (status == T4_OK) {
+        stored_list(p);
+        plan_warn_of_triggers(p);
+    }
     if (status == T4_OK && p->turns.len > 0 && p->write_record != NULL) {
         buffer_clear(&p->operations);
         p->write.request = plan_request(p);
@@ -1166,18 +1085,11 @@ complete_report(struct plan *p)
     const struct item *item = items(p, &n);
 
     for (size_t i = 0; i < n; i++) {
-        t4_tally *t = item[i].tally;
-
         if (item[i].has_successor)
             travel_warn_missing(
                 p->report, item[i].wanted.key,
                 "it was created again during the restore, and stays as it is");
-        if (t == NULL)
-            continue;
-        t->count++;
-        t->created += item[i].is_new;
-        t->deleted += item[i].wanted.version == 0;
-        t->updated = t->count - t->created - t->deleted;
+        plan_add_to_tally(item[i].tally, item[i].is_new, item[i].wanted.version == 0);
     }
 }
 
@@ -1229,7 +1141,7 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
         return status;
     if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||
         (status = preview(p, target, error)) == T4_DONE) {
-        hold(p, 2); /* it is encoded as a transaction */
+        plan_hold(p, 2); /* it is encoded as a transaction */
         status = apply_through_node(p, name, target, error);
     }
     if (status == T4_OK && p->step == NULL && p->request->dry_run)

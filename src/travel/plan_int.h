@@ -1,5 +1,5 @@
 /*
- * plan_int.h - what plan.c, parts.c and triggers.c share.
+ * plan_int.h - what plan.c, parts.c, stored.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -8,6 +8,9 @@
 
 #include "format/wire/decode.h"
 #include "travel/travel_int.h"
+
+/* What a probe writes in an item's place. */
+enum stand_in { AS_PLANNED, AS_NOTHING, AS_DELETION };
 
 struct item {
     t4_kv wanted, base;
@@ -23,6 +26,8 @@ struct item {
     t4_tally *tally;      /* of its kind, if it changes and a format knows it */
     int64_t found, lease; /* its mod_revision, or 0; and the lease that it gets */
     bool is_reviewed;     /* it changes, or would if a conflict were decided */
+    bool is_counted;      /* among the report's changes */
+    bool is_observed;     /* stored.c has noted a write to it */
     bool is_in_conflict;  /* it changed between the first transaction and its own */
     bool lacks_lease;     /* which ended in that time */
     bool is_new;          /* the target lacks the key */
@@ -35,6 +40,8 @@ struct item {
     bool is_covered; /* writing it may fire a trigger */
     bool
         is_withheld; /* a comparison has skipped it, or found a conflict that it did not win */
+    bool is_contested;      /* a comparison has found a conflict, whoever won it */
+    enum stand_in stand_in; /* unless it is left out */
     bool is_held_back;      /* from the next run; after a probe, same as is_left_out */
     bool is_written;        /* by the plan itself */
     bool is_altered;        /* written by the plan, but it ended up with another value */
@@ -66,6 +73,13 @@ revision_if_exists(const t4_kv *kv)
     return kv->version > 0 ? kv->mod_revision : 0;
 }
 
+/* Objects take several transactions, so a plan may not fit into one dry run. */
+static inline bool
+plan_is_too_large_to_try(const struct plan *p)
+{
+    return p->bytes > p->max_bytes;
+}
+
 static inline struct wire_field
 field_of(struct t4_slice message, uint32_t number)
 {
@@ -81,11 +95,18 @@ field_of(struct t4_slice message, uint32_t number)
 /* --- plan.c ------------------------------------------------------------------------- */
 
 struct item *plan_find(const struct plan *p, struct t4_slice key);
+/* Charges the caller for the plan, with that many copies of its values. */
+void plan_hold(struct plan *p, unsigned copies);
 /* A view ignores the stamp. */
 t4_status plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
                     struct error *error);
 /* Appends the item's write to an array of operations.  Returns its size. */
 uint64_t plan_add_operation(struct buffer *operations, const struct item *item);
+/* Returns NULL if no format knows the key.  The plan counts only when it is done. */
+t4_tally *plan_tally(struct plan *p, const t4_kv *kv);
+void plan_add_to_tally(t4_tally *t, bool is_new, bool is_deleted); /* t may be NULL */
+/* Takes the item's change out of the report's totals, but not out of its list. */
+void plan_uncount(struct plan *p, struct item *item);
 /* Must this key stay as it is, because it exists again? */
 bool plan_spares(const struct plan *p, const t4_kv *now, const t4_kv *wanted);
 /* A transaction without operations, for a struct travel_write. */
@@ -102,7 +123,18 @@ t4_status plan_submit_unseen(struct plan *p, struct buffer *response,
 /* [commit role] After a comparison: must plan_leave_to_triggers() come before any write? */
 bool plan_needs_probes(struct plan *p);
 t4_status plan_leave_to_triggers(struct plan *p, struct error *error);
+/* [commit role] After a probe's comparison: replaces p->operations with what it tries. */
+void plan_shape_probe(struct plan *p);
 void plan_warn_of_triggers(const struct plan *p);
+
+/* --- stored.c ----------------------------------------------------------------------- */
+
+/* [commit role] Forgets what earlier attempts have observed. */
+void stored_forget(struct plan *p);
+/* [commit role] Notes what triggers make of the transaction that is being admitted. */
+void stored_observe(struct plan *p, struct evaluation *e);
+/* Corrects the report with those notes, after the last transaction. */
+void stored_list(struct plan *p);
 
 /* --- parts.c ------------------------------------------------------------------------ */
 

@@ -349,7 +349,6 @@ struct plan {
     const char *source;    /* of a merge: its full name */
     struct usage_holding held;
     struct plan_step *step; /* may be NULL */
-    bool lists_effects;     /* the items are what a dry run produced */
     struct buffer
         ended_leases; /* an array, in the order of the ids as unsigned numbers */
     /* If only some keys come back, the old holder must not believe that it has them all. */
@@ -358,10 +357,15 @@ struct plan {
     struct {
         bool may_fire;        /* for a key that the last comparison wrote or withheld */
         bool needs_probes;    /* so the last transaction was left empty */
-        bool is_probing;      /* a dry run whose result the caller does not see */
+        bool is_unseen;       /* a dry run whose result the caller does not see */
+        bool is_probing;      /* such a dry run, for triggers.c */
         bool writes_withheld; /* that dry run ignores conflicts and leases */
         bool is_unsure;       /* a key that they maintain may have stayed in the plan */
         unsigned searches;    /* for such keys */
+        bool are_skipped;     /* in the last transaction, a user's dry run */
+        struct buffer writes; /* an array: where the stored keys differ from the plan */
+        uint64_t write_bytes; /* of those */
+        bool is_cut;          /* there were too many to keep */
     } triggers;
     plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */

@@ -31,6 +31,8 @@ struct suspect {
     struct t4_slice effect; /* of the triggers alone */
 };
 
+/* --- probes ------------------------------------------------------------------------- */
+
 static bool
 has_effect(const struct item *item)
 {
@@ -55,10 +57,40 @@ note_effect(struct probes *s, struct t4_slice effect)
         return;
     item->effect = effect;
     item->is_altered = item->is_written && !has_wanted_effect(item);
+    if (item->stand_in == AS_DELETION &&
+        (item->wanted.version == 0 || !has_wanted_effect(item)))
+        return;
     if (!item->is_written && !item->is_left_out && !s->is_checking) {
         item->is_left_out = item->is_held_back = true;
         s->left_out++;
     }
+}
+
+static enum stand_in
+stand_in_of(const struct item *item)
+{
+    return item->is_left_out ? AS_PLANNED : item->stand_in;
+}
+
+/* Keys that may be maintained come first, so that they cannot cover up a `before` trigger's write. */
+void
+plan_shape_probe(struct plan *p)
+{
+    size_t n;
+    struct item *item = items(p, &n);
+
+    buffer_clear(&p->operations);
+    for (size_t i = 0; i < n; i++) {
+        item[i].is_written &= stand_in_of(&item[i]) == AS_PLANNED;
+        if (stand_in_of(&item[i]) == AS_DELETION)
+            plan_add_operation(&p->operations,
+                               &(struct item){.wanted.key = item[i].wanted.key});
+        else if (item[i].is_written && item[i].is_left_out)
+            plan_add_operation(&p->operations, &item[i]);
+    }
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_written && !item[i].is_left_out)
+            plan_add_operation(&p->operations, &item[i]);
 }
 
 static t4_status
@@ -150,8 +182,11 @@ probe_refusal(struct probes *s, struct error *error)
     if (status != T4_OK || s->left_out > had)
         return status;
     /* The transaction itself then reports its conflicts, or the refusal as this caller may see it. */
-    if (s->plan->request->op != TRAVEL_UNDO)
+    if (s->plan->request->op != TRAVEL_UNDO || plan_is_too_large_to_try(s->plan)) {
+        /* Nothing tries all of a large plan, and its parts may pass one by one. */
+        s->plan->triggers.is_unsure |= plan_is_too_large_to_try(s->plan);
         return T4_DONE;
+    }
     *error = refusal;
     return error_hint(error,
                       "nothing was written; to undo a part, name the keys with --prefix "
@@ -225,6 +260,50 @@ probe_round(struct probes *s, struct error *error)
         status = probe(s, error);
     }
     return status == T4_OK && s->left_out == had ? T4_DONE : status;
+}
+
+/* Tries the plan with a stand-in for the plain keys that fire no trigger. */
+static t4_status
+probe_stand_in(struct probes *s, enum stand_in stand_in, bool only_contested,
+               struct error *error)
+{
+    size_t n, m = 0;
+    struct item *item = items(s->plan, &n);
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++)
+        if (item[i].differs && !item[i].is_covered && !item[i].is_left_out &&
+            !item[i].turn.is_object && (item[i].is_contested || !only_contested)) {
+            item[i].stand_in = stand_in;
+            m++;
+        }
+    s->is_refused = false;
+    status = m > 0 ? probe(s, error) : T4_OK;
+    for (size_t i = 0; i < n; i++)
+        if (!item[i].turn.is_object)
+            item[i].stand_in = AS_PLANNED;
+    return status;
+}
+
+/*
+ * The plan's own write can hide a trigger's: a deleted counter is deleted again, and the entry of
+ * a unique index makes its key look like the rightful holder.  So we try without such keys.  If
+ * that is refused, we delete them, and see whether the triggers arrive at the wanted values.  A
+ * trigger may also just read one of them, so the last two tries spare those without a conflict.
+ */
+static t4_status
+probe_hidden(struct probes *s, struct error *error)
+{
+    t4_status status = probe_stand_in(s, AS_NOTHING, false, error);
+
+    if (status != T4_OK || !s->is_refused)
+        return status;
+    status = probe_stand_in(s, AS_DELETION, false, error);
+    if (status == T4_OK)
+        status = probe_stand_in(s, AS_NOTHING, true, error);
+    if (status == T4_OK && s->is_refused)
+        status = probe_stand_in(s, AS_DELETION, true, error);
+    return status;
 }
 
 /*
@@ -341,29 +420,116 @@ check_left_out(struct probes *s, struct error *error)
     return status == T4_DONE ? T4_OK : status;
 }
 
+static t4_status
+search(struct probes *s, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    for (unsigned round = 0; status == T4_OK; round++)
+        status = round < PROBE_ROUNDS_MAX ? probe_round(s, error)
+                                          : cannot_tell(s->plan, error);
+    if (status == T4_DONE)
+        status = probe_hidden(s, error);
+    if (status == T4_OK)
+        status = probe_withheld(s, error);
+    return status == T4_OK ? check_left_out(s, error) : status;
+}
+
+/* --- plans that are too large for one dry run ---------------------------------------- */
+
+/*
+ * Limits the probes to the plain keys, and to those objects from `first` on that fire triggers
+ * and fit in a transaction.  Returns where the next sample begins.
+ */
+static size_t
+choose_sample(struct plan *p, size_t first)
+{
+    size_t n, next;
+    struct item *item = items(p, &n);
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; i < n; i++)
+        item[i].stand_in = item[i].turn.is_object ? AS_NOTHING : AS_PLANNED;
+    for (next = first; next < n; next++) {
+        const t4_kv *kv = &item[next].wanted;
+
+        if (!item[next].turn.is_object || !item[next].is_covered)
+            continue;
+        if (bytes >= p->max_bytes / 2)
+            break;
+        bytes += plan_bytes(&(t4_difference){.key = kv->key, .after = kv});
+        item[next].stand_in = AS_PLANNED;
+    }
+    return next;
+}
+
+/* Leaves out the keys that the triggers of a sample write, unless they leave the wanted value alone. */
+static t4_status
+search_sample(struct probes *s, struct error *error)
+{
+    size_t n, m = 0;
+    struct item *item = items(s->plan, &n);
+    struct suspect *suspect = mem_alloc(n * sizeof *suspect);
+    struct buffer effects;
+    t4_status status;
+
+    s->is_checking = false;
+    for (size_t i = 0; i < n; i++)
+        item[i].is_held_back |= !item[i].is_covered;
+    status = probe_with_withheld(s, error);
+    s->plan->triggers.is_unsure |= s->is_refused;
+    effects = s->response; /* the suspects point into it */
+    s->response = (struct buffer){0};
+    for (size_t i = 0; i < n; i++) {
+        s->plan->triggers.is_unsure |= item[i].is_altered;
+        if (item[i].is_left_out && item[i].differs && !item[i].is_missed) {
+            item[i].is_missed = true; /* until stored.c knows better */
+            suspect[m++] = (struct suspect){&item[i], item[i].effect};
+        }
+    }
+    s->is_checking = true;
+    if (status == T4_OK && m > 0)
+        status = probe_suspects(s, suspect, m, error);
+    mem_free(suspect);
+    buffer_free(&effects);
+    return status;
+}
+
+static t4_status
+search_samples(struct probes *s, struct error *error)
+{
+    size_t n, next = choose_sample(s->plan, 0);
+    t4_status status;
+
+    items(s->plan, &n);
+    if (next == n)
+        return search(s, error);
+    status = search_sample(s, error);
+    while (status == T4_OK && next < n) {
+        next = choose_sample(s->plan, next);
+        status = search_sample(s, error);
+    }
+    return status;
+}
+
+/* --- for the plan ------------------------------------------------------------------- */
+
 t4_status
 plan_leave_to_triggers(struct plan *p, struct error *error)
 {
     struct probes s = {.plan = p};
     size_t n;
     struct item *item = items(p, &n);
-    t4_status status = T4_OK;
+    t4_status status;
 
     p->triggers.searches++;
-    /* No dry run of that size is made.  Triggers rarely maintain objects. */
-    p->triggers.is_unsure = p->bytes > p->max_bytes && p->bytes > p->object_bytes;
+    p->triggers.is_unsure = false;
     for (size_t i = 0; i < n; i++) {
         item[i].is_probed = true;
         item[i].is_left_out = item[i].is_held_back = false;
         item[i].is_missed = item[i].is_disputed = false;
     }
-    for (unsigned round = 0; status == T4_OK; round++)
-        status =
-            round < PROBE_ROUNDS_MAX ? probe_round(&s, error) : cannot_tell(p, error);
-    if (status == T4_DONE)
-        status = probe_withheld(&s, error);
-    if (status == T4_OK)
-        status = check_left_out(&s, error);
+    status = plan_is_too_large_to_try(p) ? search_samples(&s, error) : search(&s, error);
     buffer_free(&s.response);
     return status;
 }
@@ -373,7 +539,17 @@ plan_warn_of_triggers(const struct plan *p)
 {
     size_t n;
     const struct item *item = items(p, &n);
+    bool is_untried = p->request->dry_run && p->triggers.may_fire &&
+                      (p->triggers.are_skipped || plan_is_too_large_to_try(p));
 
+    if (is_untried)
+        travel_warn(
+            p->report, slice_of("", 0),
+            p->triggers.are_skipped
+                ? "only root's dry runs show what triggers do; they may change or "
+                  "refuse these keys, and write others"
+                : "this dry run is too large to show what triggers do; they may "
+                  "change or refuse these keys, and write others");
     if (p->triggers.is_unsure)
         travel_warn(p->report, slice_of("", 0),
                     "keys that triggers maintain could not all be told from the others, "
@@ -384,6 +560,9 @@ plan_warn_of_triggers(const struct plan *p)
                 p->report, item[i].wanted.key,
                 "triggers write it too, and do not arrive at the source's value; "
                 "they run on top of the side that you choose, so check the result");
+        else if (is_untried && item[i].is_left_out && item[i].differs)
+            travel_warn(p->report, item[i].wanted.key,
+                        "triggers decide its value, so it is not listed");
         else if (item[i].is_missed)
             travel_warn(p->report, item[i].wanted.key,
                         "it is left to the triggers that write it, and does not get the "
