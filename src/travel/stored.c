@@ -29,13 +29,12 @@ stored_writes(const struct plan *p, size_t *n)
 static t4_kv
 kv_of(const struct key_value *kv)
 {
-    return kv->version == 0 ? (t4_kv){.key = kv->key}
-                            : (t4_kv){.key = kv->key,
-                                      .value = kv->value,
-                                      .create_revision = kv->create_revision,
-                                      .mod_revision = kv->mod_revision,
-                                      .version = kv->version,
-                                      .lease = kv->lease};
+    return (t4_kv){.key = kv->key,
+                   .value = kv->value,
+                   .create_revision = kv->create_revision,
+                   .mod_revision = kv->mod_revision,
+                   .version = kv->version,
+                   .lease = kv->lease};
 }
 
 static bool
