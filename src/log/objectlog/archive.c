@@ -216,7 +216,8 @@ read_archive(struct objectlog *c, const char *key, const struct archive *a,
 {
     t4_status status = T4_OK;
 
-    for (size_t i = t->next_slot - a->begin.next_slot; status == T4_OK && i < a->n; i++) {
+    for (size_t i = t->next_slot - a->begin.next_slot;
+         status == T4_OK && i < a->n && t->next_slot < objectlog_slot_limit(c); i++) {
         const struct archive_slot *s = &a->slot[i];
         uint64_t accepted = t->segments;
 
@@ -244,6 +245,7 @@ objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     struct buffer object = {0};
     t4_status status = T4_OK;
 
+    CHECK(c->manifest.floor.next_slot <= objectlog_slot_limit(c));
     while (status == T4_OK && t->next_slot < c->manifest.floor.next_slot) {
         char key[ARCHIVE_KEY_BYTES];
         struct archive a;

@@ -218,7 +218,7 @@ static t4_status
 read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
            struct objectlog_tail *t, bool *tail, struct error *error)
 {
-    uint64_t end = UINT64_MAX;
+    uint64_t end = objectlog_slot_limit(c);
 
     for (unsigned met = 0;; t->next_slot++, met++) {
         char key[SLOT_KEY_BYTES];
@@ -231,7 +231,7 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         if (c->term == 0 && c->loss.has_damaged_end)
             end =
                 c->loss.damaged_from > t->next_slot ? c->loss.damaged_from : t->next_slot;
-        if (t->next_slot == end)
+        if (t->next_slot >= end)
             return is_tail(c, end, tail, error);
         look_ahead(c, t->next_slot, met);
         if (c->term == 0 && end == UINT64_MAX && (met + 1) % PROBE_AHEAD == 0)

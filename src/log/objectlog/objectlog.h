@@ -67,6 +67,12 @@ struct objectlog_options {
     bool needs_no_lock;
     /* Optional.  objectlog_open() takes this instead of the store's lock. */
     const struct lock_object *assumed_lock;
+    /*
+     * Optional, for a reader of an earlier state of a store that deletes nothing.  This replaces
+     * the store's manifest, and the chain ends before the slot `assumed_end`.
+     */
+    const struct manifest_object *assumed_manifest;
+    uint64_t assumed_end;
     uint32_t window; /* most segments in flight, up to WINDOW_MAX; 0: 1 */
     void *arg;       /* for the callbacks, which may run on any thread */
     /*

@@ -192,4 +192,11 @@ void objectlog_note_slot(struct objectlog *c, uint64_t slot, const struct segmen
 /* append.c: ends the threads, and waits for their requests in progress. */
 void objectlog_end_flights(struct objectlog *c);
 
+/* Reads of the chain use no slot from this one on. */
+static inline uint64_t
+objectlog_slot_limit(const struct objectlog *c)
+{
+    return c->options.assumed_manifest != NULL ? c->options.assumed_end : UINT64_MAX;
+}
+
 #endif

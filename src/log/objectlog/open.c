@@ -79,10 +79,16 @@ objectlog_read_manifest(struct objectlog *c, struct error *error)
 {
     struct object_version known = newest_manifest_version(c->options.newest);
     struct tag tag;
-    t4_status status =
-        objectlog_get(c, MANIFEST_KEY, OBJECT_TEXT_MAX, &c->object, &tag, TRY, error);
+    t4_status status;
 
     ONE_THREAD(&c->caller);
+    if (c->options.assumed_manifest != NULL) {
+        c->manifest = *c->options.assumed_manifest;
+        c->has_manifest = true;
+        return T4_OK;
+    }
+    status =
+        objectlog_get(c, MANIFEST_KEY, OBJECT_TEXT_MAX, &c->object, &tag, TRY, error);
     c->has_manifest = status == T4_OK;
     return status == T4_OK ? objectlog_adopt_manifest(c, &tag, known, error) : status;
 }
