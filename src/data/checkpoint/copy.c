@@ -119,6 +119,10 @@ claim_target(struct copy *c, struct error *error)
              q->keep_revisions ? " --keep-revisions" : above,
              q->keep_scripts ? " --keep-scripts" : "");
     sha256(slice_str(mark->source), mark->sha256);
+    mark->has_token_key =
+        system_records_get(&c->system, slice_str(ACCOUNTS_STATE_KEY)) != NULL;
+    if (q->mark != NULL)
+        *mark = *q->mark;
     c->claim.now_ms = q->now_ms;
     status = store_claim(&c->claim, error);
     if (status == T4_E_EXISTS) {
@@ -139,12 +143,16 @@ replace_token_key(struct copy *c)
 {
     struct t4_slice key = slice_str(ACCOUNTS_STATE_KEY);
     const struct t4_slice *value = system_records_get(&c->system, key);
+    struct env *env = c->q->source.env;
     struct auth_records encoded = {0};
     struct auth_state state;
 
     if (value == NULL || !auth_state_decode(*value, &state))
         return;
-    memcpy(state.token_key, c->claim.mark.token_key, sizeof state.token_key);
+    if (c->claim.mark.has_token_key)
+        memcpy(state.token_key, c->claim.mark.token_key, sizeof state.token_key);
+    else /* an older release began this copy, and did not note its key */
+        env->random(env->state, state.token_key, sizeof state.token_key);
     auth_records_put_state(&encoded, &state);
     system_records_put(&c->system, key, &encoded.at[0].value);
     auth_records_free(&encoded);
@@ -196,10 +204,10 @@ checkpoint_copy(const struct copy_request *q, struct copy_result *out,
         status = claim_target(&c, error);
         if (status == T4_OK && c.claim.found != OBJECTLOG_COMPLETE)
             status = write_target(&c, error);
-        if (status == T4_OK) {
+        if (status == T4_OK)
             out->revision = objectlog_manifest(c.claim.log)->newest.revision;
+        if (status == T4_OK && q->mark == NULL)
             status = store_claim_release(&c.claim, error);
-        }
     }
     objectlog_close(c.claim.log);
     system_records_free(&c.system);

@@ -15,7 +15,9 @@ struct copy_request {
     const char *source_name; /* for messages */
     struct history_moment moment;
     struct object_store *target; /* NULL: only describe the result */
-    uint32_t data_format;        /* the copy gets the source's, and at least this one */
+    /* Optional.  The caller has put this mark into the target, and removes it later. */
+    const struct restoring_object *mark;
+    uint32_t data_format; /* the copy gets the source's, and at least this one */
     uint64_t timeout_ns;
     uint64_t now_ms; /* the copy's first time; 0: read the clocks */
     bool with_users;
