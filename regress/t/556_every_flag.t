@@ -91,7 +91,7 @@ ELSEWHERE = {
        for word in ("create", "list", "show", "set", "drop", "undrop", "sleep", "wake", "attach", "detach")},
     **{"backup " + words: "989_fleet_backup.t" for words in (
         "save --full", "save --database-key-dir", "list --number", "verify --number", "verify --database-key-dir",
-        "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
+        "restore --as", "restore --dry-run", "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
     "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog
     "doctor --limit": "943_doctor.t", "doctor --ignore": "943_doctor.t",
     **{"database list --" + word: "563_forms.t" for word in ("label", "sort-by", "reverse")},

@@ -68,6 +68,11 @@ def copying(east, west):
         east.act(name.split("/")[0], "sleep")
         TAP.ok(await_value(west, name, "brief"), "it notices a brief wake of " + name)
 
+    must(east, "backup save file://%s/backups %s" % (HOME, KEYS))
+    must(east, "backup restore file://%s/backups --only=far --as=far-saved" % HOME)
+    put(east, "far", "live")
+    TAP.ok(await_value(west, "far", "live") and await_value(west, "far-saved", "first"), "it copies a backup that was opened beside its database")
+
     east.create("late", no_auth=True)
     put(east, "late", "first")
     await_value(west, "late", "first")

@@ -9,6 +9,7 @@ import glob
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -76,6 +77,10 @@ def saved_files():
     return {path: path.read_bytes() for path in pathlib.Path(BACKUP.path).rglob("*") if path.is_file()}
 
 
+def prefixes():
+    return sorted(os.listdir(FLEET.store.path + "/fleet/db"))
+
+
 @contextlib.contextmanager
 def missing(path):
     os.rename(path, HOME + "/aside")
@@ -87,7 +92,7 @@ def missing(path):
 def interrupt(store, key, *words):
     """Kills a command once it has tried to write that key."""
     store.control("fail put %s 1000 before" % key)
-    with subprocess.Popen([FLEET.binary, "backup", *words, KEYS, *store.options()[1:]], env=ENVIRONMENT) as command:
+    with subprocess.Popen([FLEET.binary, *words, *store.options()[1:]], env=ENVIRONMENT) as command:
         wait_for("the write", lambda: any(line.startswith("put " + key) and "UNAVAILABLE" in line for line in store.requests()))
         command.kill()
     store.control()
@@ -117,7 +122,7 @@ def fill():
 def saving():
     TAP.ok("permission denied" in ask("backup", "save", URL, "--user=guest:guest", status=1) and
            "permission denied" in ask("database", "drop", "blue", "--user=job:job", status=1), "a backup needs its role, which may do no more")
-    interrupt(BACKUP, "backups/", "save", "fault+" + URL, "--object-store=" + FLEET.store.plain_url)
+    interrupt(BACKUP, "backups/", "backup", "save", "fault+" + URL, KEYS, "--object-store=" + FLEET.store.plain_url)
     TAP.ok("no finished backup" in t4("backup", "verify", URL, status=1), "an interrupted backup does not count")
     before = {path: path.stat().st_ino for path in saved_files() if "wal" in str(path)}
     revision = put("blue", "saved")
@@ -210,7 +215,7 @@ def lost_bucket():
     FLEET.start()
     TAP.ok("another fleet" in ask("backup", "save", URL, status=1) and saved_files() == before, "an emptied fleet changes no backup")
     destroy(FLEET)
-    interrupt(FLEET.store, "leader-lock", "restore", URL, "--number=3", FLEET.store.options()[0])
+    interrupt(FLEET.store, "leader-lock", "backup", "restore", URL, KEYS, "--number=3", FLEET.store.options()[0])
     TAP.ok("--database-key-dir" in restore("--number=3", status=1), "a restore names the key that it lacks")
     start = subprocess.run(FLEET.argv(), capture_output=True, text=True, timeout=60, check=False)
     TAP.ok("not finished" in start.stderr, "no server starts on an unfinished restore", start)
@@ -236,8 +241,9 @@ def lost_bucket():
 
 
 def one_database():
-    ask("backup", "restore", URL, "--only=sealed", KEYS, ADMIN)
+    said = ask("backup", "restore", URL, "--only=sealed", KEYS, ADMIN)
     TAP.equal(value("sealed"), "second", "a database without data is restored alone")
+    TAP.ok("It was damaged" in said and "To undo" not in said, "no undo is offered that would leave the name without data", said)
     TAP.ok("copying all of it again" in save() and "is intact" in t4("backup", "verify", URL, KEYS, "--number=7"),
            "the backup of a fleet that was set back leaves the other history alone")
     ask("database", "set", "green", "--quota=2GiB", ADMIN)
@@ -245,14 +251,20 @@ def one_database():
     for flag, status in ("--database=copy", 1), ("--branch=fix", 2):
         TAP.ok("cannot take" in ask("backup", "restore", URL, "--only=green", flag, ADMIN, status=status) and value("green") == "wrong",
                f"{flag} is refused, because it looks like another target")
-    ask("backup", "restore", URL, "--only=green", "--number=1", ADMIN)
+    before = saved_files(), prefixes()
+    said = ask("backup", "restore", URL, "--only=green", "--number=1", "--dry-run", ADMIN)
+    TAP.ok("would drop the live database green with the id " + replaced in said and (saved_files(), prefixes()) == before and value("green") == "wrong",
+           "a dry run names what it would drop, and changes nothing", said)
+    said = ask("backup", "restore", URL, "--only=green", "--number=1", ADMIN)
     TAP.equal((value("green"), value("green/fix"), int(FLEET.show("green")["quota_bytes"]), value("blue"), put("green", "x") > seen),
               ("first of green", "fixed", 2 << 30, "third", True), "an awake one keeps its settings, and its revisions go up")
-    TAP.ok("green" in ask("database", "list", "--dropped", ADMIN), "what it replaces is dropped")
+    TAP.ok("green" in ask("database", "list", "--dropped", ADMIN) and "Dropped the live database green with the id " + replaced in said,
+           "it drops what it replaces, and says so", said)
     seen = {name: put(name, "x") for name in ("green", "green/fix")}
-    ask("database", "drop", "green", ADMIN)
-    ask("database", "undrop", "green", "--id=" + replaced, ADMIN)
-    TAP.ok(value("green") == "wrong" and all(put(name, "x") > seen[name] for name in seen), "and comes back above its successor's revisions")
+    for _ in range(2):  # a repetition does no harm
+        subprocess.run(said.split("To undo this: ")[1], shell=True, check=True, stdout=subprocess.DEVNULL,
+                       env={**ENVIRONMENT, "PATH": os.path.dirname(FLEET.binary), "T4_PASSWORD": "admin"})
+    TAP.ok(value("green") == "wrong" and all(put(name, "x") > seen[name] for name in seen), "the printed command brings that back, above its successor's revisions")
     ask("database", "drop", "blue", ADMIN)
     BACKUP.control("readonly")
     words = ["backup", "restore", "fault+" + URL, "--only=blue", "--number=1", ADMIN, "--backup-plugin-option=fault.control=" + BACKUP.control_path]
@@ -260,6 +272,63 @@ def one_database():
     ask(*words, "--above-revision=%d" % 2**52)
     TAP.equal((value("blue"), int(FLEET.show("blue")["quota_bytes"]), put("blue", "x") > 2**52), ("saved", 1 << 30, True),
               "one without a record gets the backup's settings")
+
+
+def beside():
+    def open_as(name, other, *flags, **more):
+        return ask("backup", "restore", URL, "--only=" + name, "--as=" + other, KEYS, ADMIN, *flags, **more)
+
+    def reads(token, name):
+        return Rest(FLEET, token, name).get("/keys/a").status
+
+    ask("database", "set", "blue", "--listen=unix:own.sock", "--certificate-names=blue-app", "--label=team=a", ADMIN)
+    put("blue", "in the backup")
+    number = "--number=" + save().split("Backup ")[1].split()[0]
+    seen, live = put("blue", "live"), FLEET.show("blue")
+    save()
+    before = saved_files(), prefixes()
+    TAP.ok("would create the independent database old" in open_as("blue", "old", "--dry-run"), "a dry run says what --as would do")
+    for name, other, error in (("blue", "green", "green already exists"), ("blue", "blue", "blue already exists"), ("blue", "catalog", "reserved"),
+                               ("blue", "../x", "not valid"), ("blue/none", "old", "has no branch"), ("none", "old", "has no database")):
+        TAP.ok(all(error in open_as(name, other, *flags, status=1) for flags in ([], ["--dry-run"])), f"--only={name} --as={other}: {error}")
+    TAP.ok(all("--only" in restore(flag, status=2) for flag in ("--as=old", "--dry-run")), "neither flag passes for the restore of a fleet")
+    TAP.ok((saved_files(), prefixes()) == before, "none of these has written anything")
+
+    for key in ("cluster", "fleet"):  # before the copy is complete, and in the middle of its attachment
+        interrupt(FLEET.store, key, "backup", "restore", URL, "--only=blue", "--as=old", number, FLEET.store.options()[0],
+                  ADMIN, "--endpoints=" + FLEET.address, *PATIENT)
+    open_as("blue", "old", number)
+    TAP.equal(len(prefixes()), len(before[1]) + 1, "a restore that was killed continues in its prefix")
+    tokens = {name: token_of(FLEET, name, "pw") for name in ("blue", "old")}
+    old, shown = Rest(FLEET, tokens["old"], "old"), FLEET.show("old")
+    TAP.equal((old.get("/keys/a").get("value"), value("blue"), FLEET.show("blue")["id"]), ("in the backup", "live", live["id"]),
+              "an earlier backup is served beside the live database")
+    TAP.equal([reads(token, name) for token in tokens.values() for name in tokens], [200, 401, 401, 200], "each accepts only its own tokens")
+    TAP.equal([shown.get(name) or None for name in ("quota_bytes", "listen", "certificate_names", "labels")], [live["quota_bytes"], None, None, None],
+              "it has the settings, except those that select the live one")
+    seen = int(old.put("/keys/a", b"changed")["revision"]), seen
+    TAP.ok(seen[0] > seen[1] + 2**36 and value("blue") == "live", "its writes and revisions are its own")
+    TAP.ok("already restored" in open_as("blue", "old", number) and old.get("/keys/a")["value"] == "changed", "a repetition succeeds, and leaves it alone")
+    TAP.ok("already exists" in open_as("blue", "old", status=1), "but not with another backup")
+
+    TAP.ok("branches are left out" in open_as("green", "trunk", "--number=1"), "a warning says that it has no branches")
+    open_as("green/fix/deep", "twig", "--number=1")
+    open_as("sealed", "secret", "--number=1")
+    TAP.equal([value(name) for name in ("trunk", "twig", "secret")], ["first of green", "fixed", "first of sealed"], "a branch, or a sealed database, opens too")
+    TAP.ok(pathlib.Path(folder("secret"), "cluster").read_bytes().startswith(b"t4seal1"), "and stays sealed")
+    ask("database", "drop", "secret", ADMIN)
+    TAP.equal(value("sealed"), "second", "dropping the copy leaves the original")
+
+    number = int(save().split("Backup ")[1].split()[0])
+    TAP.ok({"blue", "old"} <= listed(URL, number).keys() and "is intact" in t4("backup", "verify", URL, KEYS), "the next backup has both")
+    ask("database", "drop", "old", ADMIN)
+    open_as("trunk", "old")
+    TAP.ok(put("old", "x") > seen[0] + 2**36, "under a name that was used, it continues above that name's revisions")
+    original = folder("green")
+    ask("database", "drop", "green", ADMIN)
+    with missing(original):
+        t4("verify", "--deep", "--object-store=file://" + folder("twig"))
+    TAP.ok(value("twig") == "fixed", "a copy outlasts its original, and needs none of its objects")
 
 
 def snapshots():
@@ -325,6 +394,14 @@ def archived_log():
         t4("backup", "save", backup.plain_url, *at)
         TAP.equal(listed(backup.plain_url, 1)["red"], int(fleet.rest("red").get("/status")["revision"]),
                   "a backup knows the revision of a log that ends in an archive")
+        saved = fleet.rest("red").get("/keys").get("items")
+        fleet.rest("red").put("/keys/later", b"")
+        t4("restore", "--in-place", "--to=2", "--database=red", *at)
+        t4("backup", "save", backup.plain_url, *at)
+        for number in (1, 2):
+            t4("backup", "restore", backup.plain_url, "--only=red", "--as=red%d" % number, "--number=%d" % number, *at)
+        TAP.equal([fleet.rest(name).get("/keys")["items"] for name in ("red1", "red2")], [saved, fleet.rest("red").get("/keys")["items"]],
+                  "--as opens that backup, and one that ends with a restore in place")
         destroy(fleet)
         t4("backup", "restore", backup.plain_url, "--object-store=" + fleet.store.plain_url)
         fleet.start()
@@ -336,6 +413,13 @@ def tokens():
     FLEET.stop()
     shutil.copytree(FLEET.store.path + "/fleet", HOME + "/copy")
     FLEET.start()
+    with storetest.DirStore() as target:
+        words = ["restore", "--from=file://%s/copy/db/%s" % (HOME, os.path.basename(folder("blue"))), "--into=fault+" + target.plain_url]
+        interrupt(target, "cluster", *words)
+        key = re.search(rb"token-key (\w+)", pathlib.Path(target.path, "restoring").read_bytes())
+        t4(*words)
+        TAP.ok(key and any(bytes.fromhex(key[1].decode()) in path.read_bytes() for path in pathlib.Path(target.path).rglob("*") if path.is_file()),
+               "a repeated t4 restore --into keeps the token key that its first run chose")
     TAP.equal(old.get("/keys/a").status, 200, "a token outlasts a restart")
     with Fleet(url="file://%s/copy" % HOME) as copy:
         for name, password in (("catalog", "admin"), ("blue", "pw")):
@@ -353,6 +437,7 @@ with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
         damage()
         lost_bucket()
         one_database()
+        beside()
         snapshots()
         tokens()
     schedule()

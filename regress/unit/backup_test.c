@@ -68,7 +68,7 @@ attach(void *arg, const struct record *r, struct error *why)
 static t4_status
 restore_blue(struct backup *b, struct error *why)
 {
-    return backup_restore_one(b, "blue", attach, why);
+    return backup_restore_one(b, &(struct backup_one){"blue", .attach = attach}, why);
 }
 
 static t4_status

@@ -18,6 +18,7 @@
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
+#include "cli/target.h"
 #include "cli/words.h"
 #include "format/wire/failure.h"
 #include "pb/t4pb/database.pb-c.h"
@@ -30,9 +31,9 @@
 #define LINE_EVERY_NS (10 * SECOND)
 
 struct backup_flags {
-    const char *only, *tmp;
+    const char *only, *as, *tmp;
     int64_t number, above_revision;
-    bool full;
+    bool full, dry_run;
     struct text_list options;
 };
 
@@ -45,6 +46,8 @@ struct backup_job {
     struct run_options settings;
     struct backup_options options;
     const char *served_url; /* the fleet's, as its servers write it */
+    struct backup_one one;
+    const char *new_id; /* of the database that the servers have attached */
     uint64_t told_ns;
     bool has_heading;
     struct cells table;
@@ -155,6 +158,70 @@ print_backup(void *job, const struct backup_index *x)
     }
 }
 
+/* The ids keep both commands away from any database that gets the name later. */
+static const char *
+format_undo(const struct backup_job *j)
+{
+    const struct backup_one *one = &j->one;
+    const char *flags = target_flags_without_branch(&(struct target){.v = j->v});
+
+    if (one->dropped.id == 0 || one->dropped.is_damaged || one->is_dry_run)
+        return NULL;
+    return pool_printf(
+        j->v->pool,
+        "t4 database drop %s --id=%s%s && t4 database undrop %s --id=%016" PRIx64 "%s",
+        one->name, j->new_id, flags, one->name, one->dropped.id, flags);
+}
+
+static void
+print_plan(const struct backup_one *one)
+{
+    if (one->as != NULL)
+        printf("It would create the independent database %s from revision %" PRId64
+               " of %s\n",
+               one->as, one->saved_revision, one->name);
+    else
+        printf("It would restore %s as it was at revision %" PRId64
+               ", with its branches\n",
+               one->name, one->saved_revision);
+    if (one->dropped.id != 0)
+        printf("It would drop the live database %s with the id %016" PRIx64
+               "; --as=NAME leaves that one alone\n",
+               one->name, one->dropped.id);
+    puts("Nothing was changed");
+}
+
+static void
+print_one(const struct backup_job *j, const struct backup_result *r)
+{
+    const struct backup_one *one = &j->one;
+    char time[WHEN_BYTES];
+
+    if (one->was_restored) {
+        printf("Database %s was already restored from this backup, and stays as it is\n",
+               one->as);
+        return;
+    }
+    if (one->is_dry_run) {
+        print_plan(one);
+        return;
+    }
+    printf("Revisions continue above %" PRId64 "\n", r->revision);
+    if (one->as != NULL)
+        printf("Database %s is an independent copy of revision %" PRId64 " of %s\n",
+               one->as, one->saved_revision, one->name);
+    if (one->dropped.id == 0)
+        return;
+    printf("Dropped the live database %s with the id %016" PRIx64 "%s%s\n", one->name,
+           one->dropped.id, one->dropped.until_ms != 0 ? ", which is kept until " : "",
+           one->dropped.until_ms != 0 ? when_format(one->dropped.until_ms, time) : "");
+    if (one->dropped.is_damaged)
+        puts("It was damaged or not closed cleanly, so t4 database undrop may not bring "
+             "it back");
+    else
+        printf("To undo this: %s\n", format_undo(j));
+}
+
 static int
 print_outcome(const struct backup_job *j, enum backup_action action,
               const struct backup_result *r)
@@ -162,8 +229,13 @@ print_outcome(const struct backup_job *j, enum backup_action action,
     const struct backup_progress *n = &r->counts;
     const char *const done[] = {[SAVE] = n->failed > 0 ? "saved only in part" : "saved",
                                 [VERIFY] = n->failed > 0 ? "is not intact" : "is intact",
-                                [RESTORE] =
-                                    n->failed > 0 ? "restored in part" : "restored"};
+                                [RESTORE] = j->one.is_dry_run ? "can be restored"
+                                            : n->failed > 0   ? "restored in part"
+                                                              : "restored"};
+    const char *dropped_id =
+        j->one.dropped.id == 0
+            ? NULL
+            : pool_printf(j->v->pool, "%016" PRIx64, j->one.dropped.id);
     char time[WHEN_BYTES];
 
     if (action != LIST) {
@@ -172,7 +244,8 @@ print_outcome(const struct backup_job *j, enum backup_action action,
             NUMBER_FACT("databases", n->all), NUMBER_FACT("unchanged", n->unchanged),
             NUMBER_FACT("failed", n->failed), NUMBER_FACT("objects", n->objects),
             NUMBER_FACT("bytes", n->bytes), NUMBER_FACT("store_requests", r->requests),
-            NUMBER_FACT("above_revision", r->revision));
+            NUMBER_FACT("above_revision", r->revision), TEXT_FACT("id", j->new_id),
+            TEXT_FACT("dropped_id", dropped_id), TEXT_FACT("undo", format_undo(j)));
         printf("Backup %" PRIu64 " of %s %s\ndatabases: %" PRIu64, r->number,
                when_format(r->time_ms, time), done[action], n->all);
         if (action == SAVE)
@@ -185,11 +258,12 @@ print_outcome(const struct backup_job *j, enum backup_action action,
     if (action == VERIFY && n->failed > 0)
         puts("Later backups share its objects; t4 backup save --full makes one that does "
              "not");
-    if (action == RESTORE)
-        printf("Revisions continue above %" PRId64 "\n%s", r->revision,
-               j->flags->only == NULL ? "Start the servers with this --object-store and "
-                                        "empty data directories\n"
-                                      : "");
+    if (j->flags->only != NULL)
+        print_one(j, r);
+    else if (action == RESTORE)
+        printf("Revisions continue above %" PRId64 "\nStart the servers with this "
+               "--object-store and empty data directories\n",
+               r->revision);
     return n->failed > 0 && action != RESTORE ? EXIT_FAILED : EXIT_OK;
 }
 
@@ -265,18 +339,22 @@ attach_restored(void *job, const struct record *r, struct error *error)
 {
     struct backup_job *j = job;
     T4__V1__DatabaseAttachRequest request = T4__V1__DATABASE_ATTACH_REQUEST__INIT;
+    T4__V1__DatabaseResponse *response;
     struct owned *memory;
-    void *root = owned_new(1, &memory), *response;
+    void *root = owned_new(1, &memory);
     t4_status status;
 
     request.database =
         message_from_json(&t4__v1__database_info__descriptor, r->json, memory);
     request.url = catalog_url_of(j->served_url, r);
-    request.replace = true;
+    request.replace = j->flags->as == NULL;
     status = ask_fleet(j, "/t4.v1.Database/Attach", &request,
                        &t4__v1__database_response__descriptor, &response, error);
-    if (status == T4_OK)
+    if (status == T4_OK) {
+        j->new_id =
+            joined(j, response->database != NULL ? response->database->id : "", "");
         client_free_answer(response);
+    }
     mem_free(request.url);
     owned_free(root);
     return status;
@@ -378,13 +456,16 @@ perform(struct backup_job *j, struct backup *b, enum backup_action action,
     if (action == LIST)
         return backup_list(b, j->flags->number > 0 ? print_databases : print_backup,
                            error);
+    j->one = (struct backup_one){only, j->flags->as, j->flags->dry_run,
+                                 .attach = attach_restored};
     progress_begin(j->v->name,
-                   action == VERIFY ? "nothing was changed"
-                                    : "run the same command again to continue",
+                   action == VERIFY || j->flags->dry_run
+                       ? "nothing was changed"
+                       : "run the same command again to continue",
                    NULL);
     status = action == SAVE     ? backup_save(b, error)
              : action == VERIFY ? backup_verify(b, error)
-             : only != NULL     ? backup_restore_one(b, only, attach_restored, error)
+             : only != NULL     ? backup_restore_one(b, &j->one, error)
                                 : backup_restore(b, error);
     progress_end();
     return status;
@@ -441,6 +522,13 @@ verify(struct invocation *v)
 static int
 restore(struct client_session *s)
 {
+    const struct backup_flags *f = s->v->flags;
+
+    /* A warning would let the whole fleet be restored. */
+    if (f->only == NULL && (f->as != NULL || f->dry_run))
+        return misused(
+            s->v, "name the database with --only; t4 backup verify checks a whole backup",
+            "--%s is for the restore of one database", f->as != NULL ? "as" : "dry-run");
     return run_action(s->v, s, RESTORE);
 }
 
@@ -459,7 +547,9 @@ static const struct flag list_flags[] = {WHICH("list the databases of this backu
 static const struct flag verify_flags[] = {WHICH("this backup; default: the newest"), KEYS, OPTIONS, FLAGS_END};
 static const struct flag restore_flags[] = {
     SHOWN_SETTING("object-store", "URL", "an empty prefix for the fleet"),
-    FLAG(backup_flags, only, "only", NAME, "NAME", "restore this database into the running fleet"),
+    FLAG(backup_flags, only, "only", NAME, "NAME", "restore this database into the running fleet, in place of the live one"),
+    FLAG(backup_flags, as, "as", NAME, "NAME", "with --only: make an independent database with this name, and leave the live one alone"),
+    SWITCH(backup_flags, dry_run, "dry-run", "with --only: check the backup, say what would happen, and change nothing"),
     WHICH("this backup; default: the newest"),
     FLAG(backup_flags, above_revision, "above-revision", NUMBER, "REVISION",
          "continue above this revision too; the backup may then be read-only", .valid = "1 to 1000000000000000000"),

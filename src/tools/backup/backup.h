@@ -83,10 +83,25 @@ t4_status backup_list(struct backup *b,
 t4_status backup_count_keys(struct backup *b, struct key_census *c, struct error *error);
 /* Fills the fleet's empty prefix, or continues with that. */
 t4_status backup_restore(struct backup *b, struct error *error);
-/* Fills a new prefix of a running fleet, and has attach() put that in place of the database. */
-typedef t4_status backup_attach_fn(void *arg, const struct record *r,
-                                   struct error *error);
-t4_status backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
+
+/* The restore of one database into a running fleet. */
+struct backup_one {
+    const char *name; /* with `as`, it may be a branch such as blue/preview */
+    const char *as;   /* NULL: it replaces the database; else it is an independent one */
+    bool is_dry_run;  /* only read and check what the restore needs */
+    /* Has the fleet adopt the new prefix.  It gets the options' `arg`. */
+    t4_status (*attach)(void *arg, const struct record *r, struct error *error);
+
+    /* The rest is the outcome. */
+    int64_t saved_revision;
+    bool was_restored; /* an earlier run has made the database `as` from this backup */
+    struct {
+        uint64_t id;       /* 0: no database had the name */
+        uint64_t until_ms; /* when its data is deleted; 0: not known */
+        bool is_damaged;   /* or it was not closed cleanly */
+    } dropped;
+};
+t4_status backup_restore_one(struct backup *b, struct backup_one *one,
                              struct error *error);
 
 #endif

@@ -48,6 +48,9 @@ void pair_set_direction(struct backup_pair *p, struct object_store *from,
                         struct object_store *to);
 t4_status pair_read_image(struct backup_pair *p, const struct backup_entry *e,
                           struct error *error);
+/* Opens the copy and reads its image.  It warns if that is of an earlier backup. */
+t4_status pair_load(struct backup_pair *p, const struct backup_entry *e,
+                    struct error *error);
 /* Opens the copy, and passes its image to `live`, or only checks it if that is NULL. */
 t4_status pair_replay(struct backup_pair *p, const struct backup_entry *e,
                       struct error *error);
@@ -80,5 +83,13 @@ t4_status backup_load(struct backup *b, struct error *error);
 /* revive.c.  The mark's holder is the revision above which they continue. */
 t4_status backup_revive(struct backup_pair *p, const struct restoring_object *mark,
                         const struct stored_records *changed, struct error *error);
+
+/* independent.c.  Finds the image of a name such as blue or blue/preview in a loaded pair. */
+t4_status independent_choose(const struct backup_pair *p, const char *name,
+                             const struct database_image **out, struct error *error);
+/* Fills the target, which has this mark, with a new database that has the state of that image. */
+t4_status independent_write(struct backup_pair *p, const struct database_image *d,
+                            struct object_store *target,
+                            const struct restoring_object *mark, struct error *error);
 
 #endif

@@ -11,13 +11,16 @@
 #include "format/jump.h"
 #include "format/servers.h"
 #include "log/objectlog/store_role.h"
+#include "plugin/object/clock.h"
 #include "tools/backup/backup_int.h"
 
 #define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
+#define PASSED_IDS_MAX 10000        /* that earlier restores have used up */
 
 struct restoration {
     struct backup *backup;
-    const char *name; /* NULL: the whole fleet */
+    const char *name; /* that the database gets; NULL: the whole fleet */
+    bool is_independent;
     struct jump
         jump; /* known: by the backups; above: by earlier restores, the fleet or a flag */
     struct restoring_object mark;
@@ -103,16 +106,20 @@ refuse_used(const struct backup_pair *p, struct error *error)
                              "database of a running fleet");
 }
 
-/* EXISTS: it has a lock that no restore has written, or that a server has taken since. */
+/* EXISTS: it has a lock that this restore has not written, or that a server has taken since. */
 static t4_status
-read_restored_lock(struct backup_pair *p, struct lock_object *out, struct error *error)
+read_restored_lock(const struct restoration *z, struct backup_pair *p,
+                   struct error *error)
 {
+    const char *address = z->is_independent ? "" : RESTORE_ADDRESS;
+    struct lock_object lock;
     struct buffer text = {0};
     t4_status status = copier_get(p->backup->requests, p->live, slice_str(LOCK_KEY),
                                   OBJECT_TEXT_MAX, &text, error);
 
-    if (status == T4_OK && (lock_decode(buffer_slice(&text), out) != T4_OK ||
-                            strcmp(out->address, RESTORE_ADDRESS) != 0))
+    if (status == T4_OK &&
+        (lock_decode(buffer_slice(&text), &lock) != T4_OK ||
+         strcmp(lock.address, address) != 0 || lock.holder != z->mark.holder))
         status = refuse_used(p, error);
     buffer_free(&text);
     return status;
@@ -129,6 +136,20 @@ check_empty(struct backup_pair *p, struct error *error)
         continue;
     object_cursor_free(&l);
     return l.has_ended ? status : refuse_used(p, error);
+}
+
+/* The mark keeps them, so that a second run writes the same bytes. */
+static void
+choose_identity(struct restoring_object *mark, struct env *env,
+                struct object_store *target)
+{
+    for (mark->lineage = 0; mark->lineage == 0 || mark->cluster_id == 0;) {
+        env->random(env->state, &mark->cluster_id, sizeof mark->cluster_id);
+        env->random(env->state, &mark->lineage, sizeof mark->lineage);
+    }
+    env->random(env->state, mark->token_key, sizeof mark->token_key);
+    mark->has_token_key = true;
+    mark->time_ms = object_checked_time_ms(target);
 }
 
 /* Creates the mark, or takes over that of an interrupted run.  EXISTS: the prefix is in use. */
@@ -161,6 +182,8 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
         b->env->random(b->env->state, &z->mark.cluster_id, sizeof z->mark.cluster_id);
         snprintf(z->mark.source, sizeof z->mark.source,
                  "a backup (t4 backup restore --number=%" PRIu64 ")", b->index.number);
+        if (z->is_independent)
+            choose_identity(&z->mark, b->env, p->live);
         status = reserve_revisions(z, error);
         restoring_encode(&text, &z->mark);
         if (status == T4_OK)
@@ -175,12 +198,10 @@ fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_en
             struct error *error)
 {
     struct backup *b = z->backup;
-    struct lock_object lock;
-    t4_status status = read_restored_lock(p, &lock, error);
+    t4_status status = read_restored_lock(z, p, error);
 
     if (status != T4_E_NOTFOUND)
-        return status == T4_OK && lock.holder != z->mark.holder ? refuse_used(p, error)
-                                                                : status;
+        return status;
     status = pair_replay(p, e, error);
     if (status == T4_OK && e->id != 0 && z->name == NULL)
         status =
@@ -336,6 +357,12 @@ note_namesakes(struct restoration *z, const struct stored_records *now,
 }
 
 /* A new id keeps the servers' old directories out.  A second run arrives at the same one. */
+static uint64_t
+next_id(const struct backup_index *x, uint64_t id)
+{
+    return hash_bytes(id, &x->time_ms, sizeof x->time_ms) | 1;
+}
+
 static t4_status
 reserve_new_prefix(struct restoration *z, struct backup_pair *p,
                    const struct stored_records *now, struct record *r,
@@ -348,7 +375,7 @@ reserve_new_prefix(struct restoration *z, struct backup_pair *p,
     while (status == T4_E_EXISTS) {
         bool is_taken = false;
 
-        r->tenant.id = hash_bytes(r->tenant.id, &x->time_ms, sizeof x->time_ms) | 1;
+        r->tenant.id = next_id(x, r->tenant.id);
         for (size_t i = 0; i < now->n; i++)
             is_taken |= now->at[i].record.tenant.id == r->tenant.id;
         pair_close(p);
@@ -375,23 +402,209 @@ refuse_standby(struct backup *b, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-t4_status
-backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
-                   struct error *error)
+/* Returns the record that has the name, or NULL. */
+static const struct record *
+find_live(const struct stored_records *now, const char *name)
 {
-    struct restoration z = {
-        .backup = b, .name = name, .jump.above = b->options.above_revision};
-    struct backup_pair p = {.backup = b};
+    for (size_t i = 0; i < now->n; i++) {
+        const struct record *r = &now->at[i].record;
+
+        if (now->at[i].is_valid && strcmp(r->name, name) == 0 &&
+            (r->state == RECORD_READY || r->state == RECORD_CREATING))
+            return r;
+    }
+    return NULL;
+}
+
+/* The restore has succeeded, so a failure here leaves only what was known before it. */
+static void
+note_dropped(struct backup *b, struct backup_one *one, int64_t since)
+{
+    struct stored_records after = {0};
+
+    stored_records_read(b->options.set, b->catalog, b->options.tmp, 0, &after,
+                        &(struct error){0});
+    for (size_t i = 0; i < after.n; i++) {
+        const struct record *r = &after.at[i].record;
+
+        if (!after.at[i].is_valid || r->state != RECORD_DROPPED ||
+            strcmp(r->name, one->name) != 0 || after.at[i].create_revision <= since)
+            continue;
+        since = after.at[i].create_revision;
+        one->dropped.id = r->tenant.id;
+        one->dropped.until_ms = (uint64_t)member_int(r->json, "delete_after");
+        one->dropped.is_damaged = member_bool(r->json, "forced");
+    }
+    stored_records_free(&after);
+}
+
+static t4_status
+attach_prefix(struct restoration *z, struct backup_one *one, struct backup_pair *p,
+              const struct record *r, struct error *error)
+{
+    t4_status status = one->attach(z->backup->options.arg, r, error);
+
+    if (status == T4_OK) /* until now, it has let a second run find the finished copy */
+        release_prefix(z, p);
+    else
+        error_wrap(error, "the data is in %s, but attaching it has failed",
+                   object_url(p->live));
+    return status;
+}
+
+static t4_status
+restore_instead(struct restoration *z, struct backup_one *one,
+                const struct backup_entry *e, const struct stored_records *now,
+                struct record *r, struct error *error)
+{
+    const struct record *live = find_live(now, one->name);
+    struct backup_pair p = {.backup = z->backup};
+    t4_status status = note_namesakes(z, now, r, error);
+
+    one->saved_revision = e->revision;
+    one->dropped.id = live != NULL ? live->tenant.id : 0;
+    if (status != T4_OK)
+        return status;
+    if (one->is_dry_run)
+        status = pair_replay(&p, e, error);
+    else if ((status = reserve_new_prefix(z, &p, now, r, error)) == T4_OK &&
+             (status = fill_prefix(z, &p, e, error)) == T4_OK &&
+             (status = attach_prefix(z, one, &p, r, error)) == T4_OK)
+        note_dropped(z->backup, one, now->revision);
+    pair_close(&p);
+    return status;
+}
+
+/* --- one database under another name ------------------------------------------------ */
+
+/* Addresses and certificate names select the original, and labels may say who manages it. */
+static void
+rename_record(struct record *r, const struct backup_one *one)
+{
+    snprintf(r->name, sizeof r->name, "%s", one->as);
+    member_set_text(r->json, "name", one->as);
+    member_set(r->json, "listen", NULL);
+    member_set(r->json, "certificate_names", NULL);
+    member_set(r->json, "labels", NULL);
+    forget_place(r);
+    /* No other restore may take an interrupted one's prefix for its own. */
+    r->tenant.id = hash_bytes(r->tenant.id, one->name, strlen(one->name) + 1);
+    r->tenant.id = hash_bytes(r->tenant.id, one->as, strlen(one->as));
+}
+
+/* The name is in use.  An earlier run may have ended in the middle of the attachment. */
+static t4_status
+repeat_beside(struct restoration *z, struct backup_one *one, const struct record *live,
+              struct record *r, struct error *error)
+{
+    struct backup_pair p = {.backup = z->backup};
+    t4_status status;
+
+    for (int i = 0; i < PASSED_IDS_MAX && !one->was_restored; i++) {
+        r->tenant.id = next_id(&z->backup->index, r->tenant.id);
+        one->was_restored = r->tenant.id == live->tenant.id;
+    }
+    if (!one->was_restored) {
+        error_set(error, T4_E_EXISTS, "database %s already exists", one->as);
+        return error_hint(error, "give --as another name, or drop that database first");
+    }
+    if (one->is_dry_run)
+        return T4_OK;
+    if ((status = pair_open_live(&p, r, error)) == T4_OK) {
+        pair_set_direction(&p, NULL, p.live);
+        status = attach_prefix(z, one, &p, r, error);
+    }
+    pair_close(&p);
+    return status;
+}
+
+static void
+warn_of_branches(struct backup *b, const struct backup_one *one,
+                 const struct backup_entry *e)
+{
+    struct error warning = {0};
+
+    if (e->branches == 0 || strchr(one->name, '/') != NULL)
+        return;
+    error_set(
+        &warning, T4_OK,
+        "its branches are left out; --only=%s/BRANCH with --as restores one of them",
+        one->name);
+    backup_tell(b, one->name, &warning);
+}
+
+static t4_status
+write_beside(struct restoration *z, struct backup_one *one, struct backup_pair *saved,
+             const struct database_image *d, const struct stored_records *now,
+             struct record *r, struct error *error)
+{
+    struct backup_pair p = {.backup = z->backup};
+    t4_status status = reserve_new_prefix(z, &p, now, r, error);
+
+    if (status == T4_OK && (status = read_restored_lock(z, &p, error)) == T4_E_NOTFOUND)
+        status = T4_OK;
+    if (status == T4_OK) /* even with a lock, it may lack its last objects */
+        status = independent_write(saved, d, p.live, &z->mark, error);
+    if (status == T4_OK)
+        status = attach_prefix(z, one, &p, r, error);
+    pair_close(&p);
+    return status;
+}
+
+static t4_status
+restore_beside(struct restoration *z, struct backup_one *one,
+               const struct backup_entry *e, const struct stored_records *now,
+               struct record *r, struct error *error)
+{
+    const struct record *live = find_live(now, one->as);
+    struct backup_pair saved = {.backup = z->backup};
+    const struct database_image *d = NULL;
+    t4_status status;
+
+    rename_record(r, one);
+    if (live != NULL)
+        return repeat_beside(z, one, live, r, error);
+    if ((status = pair_load(&saved, e, error)) == T4_OK &&
+        (status = independent_choose(&saved, one->name, &d, error)) == T4_OK) {
+        one->saved_revision = d->revision;
+        z->jump.known = e->highest_revision;
+        warn_of_branches(z->backup, one, e);
+        status = note_namesakes(z, now, r, error);
+    }
+    if (status == T4_OK && one->is_dry_run) {
+        pair_set_direction(&saved, saved.copy, NULL);
+        status = copier_repeat(saved.copier, &saved.image, error);
+    } else if (status == T4_OK) {
+        status = write_beside(z, one, &saved, d, now, r, error);
+    }
+    pair_close(&saved);
+    return status;
+}
+
+t4_status
+backup_restore_one(struct backup *b, struct backup_one *one, struct error *error)
+{
+    struct restoration z = {.backup = b,
+                            .name = one->as != NULL ? one->as : one->name,
+                            .is_independent = one->as != NULL,
+                            .jump.above = b->options.above_revision};
     const struct backup_entry *e;
     struct stored_records now = {0};
     struct record r = {0};
-    t4_status status = backup_load(b, error);
+    char database[TENANT_NAME_BYTES + 1];
+    t4_status status = one->as != NULL ? record_check_name(one->as, error) : T4_OK;
 
-    if (status != T4_OK)
+    if (status != T4_OK || (status = backup_load(b, error)) != T4_OK)
         return status;
-    if ((e = choose_entry(b, name, &r)) == NULL) {
-        error_set(error, T4_E_NOTFOUND, "backup %" PRIu64 " has no database %.64s",
-                  b->index.number, name);
+    snprintf(database, sizeof database, "%.*s", (int)strcspn(one->name, "/"), one->name);
+    if (one->as == NULL && strchr(one->name, '/') != NULL) {
+        error_set(error, T4_E_INVALID,
+                  "a branch is restored only as a database of its own");
+        return error_hint(error, "add --as with a name for it");
+    }
+    if ((e = choose_entry(b, database, &r)) == NULL) {
+        error_set(error, T4_E_NOTFOUND, "backup %" PRIu64 " has no database %s",
+                  b->index.number, database);
         return error_hint(error,
                           "t4 backup list --number=N shows the databases of a backup");
     }
@@ -401,17 +614,9 @@ backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
         status = stored_records_read(b->options.set, b->catalog, b->options.tmp, 0, &now,
                                      error);
     if (status == T4_OK)
-        status = note_namesakes(&z, &now, &r, error);
-    if (status == T4_OK)
-        status = reserve_new_prefix(&z, &p, &now, &r, error);
-    if (status == T4_OK)
-        status = fill_prefix(&z, &p, e, error);
-    if (status == T4_OK)
-        status = attach(b->options.arg, &r, error);
-    if (status == T4_OK) /* until now, it has let a second run find the finished copy */
-        release_prefix(&z, &p);
+        status = one->as != NULL ? restore_beside(&z, one, e, &now, &r, error)
+                                 : restore_instead(&z, one, e, &now, &r, error);
     stored_records_free(&now);
     record_free(&r);
-    pair_close(&p);
     return status;
 }

@@ -206,7 +206,7 @@ pair_read_image(struct backup_pair *p, const struct backup_entry *e, struct erro
 }
 
 t4_status
-pair_replay(struct backup_pair *p, const struct backup_entry *e, struct error *error)
+pair_load(struct backup_pair *p, const struct backup_entry *e, struct error *error)
 {
     t4_status status;
 
@@ -218,8 +218,15 @@ pair_replay(struct backup_pair *p, const struct backup_entry *e, struct error *e
                   e->saved_in);
         backup_tell(p->backup, e->name, error);
     }
-    if ((status = pair_open_copy(p, e, error)) == T4_OK)
-        status = pair_read_image(p, e, error);
+    status = pair_open_copy(p, e, error);
+    return status == T4_OK ? pair_read_image(p, e, error) : status;
+}
+
+t4_status
+pair_replay(struct backup_pair *p, const struct backup_entry *e, struct error *error)
+{
+    t4_status status = pair_load(p, e, error);
+
     pair_set_direction(p, p->copy, p->live);
     return status == T4_OK ? copier_repeat(p->copier, &p->image, error) : status;
 }
