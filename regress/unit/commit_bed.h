@@ -118,8 +118,10 @@ store_open(const char *wrapper)
     struct plugin_setting settings[] = {
         {"fault.control", beside_data(control, "control")},
         {"fault.log", beside_data(log, "requests")}};
-    struct object_options o = {env_posix(), build_folder("plugins"), settings,
-                               *wrapper != '\0' ? 2 : 0};
+    struct object_options o = {.env = env_posix(),
+                               .plugin_dir = build_folder("plugins"),
+                               .settings = settings,
+                               .n_settings = *wrapper != '\0' ? 2 : 0};
     struct object_store *s;
     struct error error;
 
