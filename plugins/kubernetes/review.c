@@ -12,8 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "members.h"
-#include "tree.h"
+#include "review.h"
 
 #define DEFINITIONS "apiextensions.k8s.io/customresourcedefinitions/"
 #define SERVICES "services/specs/"
@@ -21,87 +20,11 @@
 #define VOLUME_LOSS                                                                      \
     "also deletes the data of its volume, unless the reclaim policy is Retain, and no "  \
     "undo brings that back"
-#define UID_BYTES 64
-#define VERSION_BYTES 64
-#define TEXT_BYTES 1024
 #define STAGES_MAX 8   /* ends a cycle of owners */
 #define NAME_BYTES 253 /* no valid group, kind or name is longer */
 /* A value can list an owner or an address in a few bytes, and each takes us hundreds. */
 #define LISTED_BASE 10000
 #define LISTED_PER_ROW 2
-#define NONE SIZE_MAX
-
-/* What we remember about a row. */
-struct object {
-    struct kube_key key;
-    char uid[UID_BYTES];
-    char version[VERSION_BYTES]; /* in which it is stored; empty: unknown */
-    json_t *versions;            /* of a definition: see list_versions() */
-    bool
-        drops_stored_version; /* of a definition: objects may be stored in one that goes */
-    bool is_deleting;
-    bool is_opaque;                /* its value is encrypted, or cannot be decoded */
-    bool is_unchecked;             /* a check for a danger has failed */
-    bool has_leftovers;            /* it is deleted, and some of its objects are not */
-    bool is_in_restored_namespace; /* whose value shows that no deletion had begun */
-    bool is_gone;                  /* its key does not exist now */
-    bool exists;                   /* now, with this UID */
-    size_t owners, lost_owners;
-    const char *warning_if_gone; /* if it has been deleted; may be NULL */
-};
-
-enum relation {
-    SELF,
-    NAMESPACE,
-    DEFINITION,
-    OWNER,
-    VOLUME,
-    ADDRESS,
-    KEY,
-    CONTENTS,
-    CLAIMS,
-    VERSIONS,
-    RELATIONS
-};
-
-/* An item of ownerReferences. */
-struct owner {
-    const char *group, *kind, *name, *uid;
-    char text[];
-};
-
-/* A row refers to another object. */
-struct reference {
-    enum relation relation;
-    size_t row;
-    char *key;           /* of that object; NULL: unknown */
-    struct owner *owner; /* OWNER */
-    size_t owner_row;    /* OWNER: its row, if it comes back too; or NONE */
-    const char *loss;    /* what has become of it; NULL: nothing */
-};
-
-/* The rows of one cluster. */
-struct review {
-    const struct kubernetes *plugin;
-    const struct t4_review *host;
-    struct t4_slice prefix;
-    const struct t4_row *rows;
-    struct t4_order *order; /* may be NULL */
-    struct object *objects;
-    size_t n;
-    struct reference *references;
-    size_t n_references, capacity;
-    /* These map a UID, or a Service's address or node port, to a row. */
-    json_t *uids, *addresses;
-    json_t *doomed; /* the same for the UIDs that go, if their objects may own claims */
-    json_t *kinds;  /* maps the group of an owner to the definitions of its kinds */
-    json_t *
-        narrowed; /* maps the directory of a kind to its definition's row, if that may lack a version */
-    size_t listed;                   /* owners and addresses */
-    bool is_cluster;                 /* the database has at least one namespace */
-    bool is_unchecked[RELATIONS][2]; /* reported as a warning, and as a danger */
-    bool is_out_of_memory;
-};
 
 /* --- helpers ------------------------------------------------------------------------ */
 
@@ -123,9 +46,9 @@ is_kind(const struct object *o, const char *kind)
     return key_is_of(&o->key, kind);
 }
 
-/* `danger` is NULL for a mere warning.  An older host has only those. */
-static __attribute__((format(printf, 4, 5))) void
-tell(const struct review *r, size_t row, const char *danger, const char *format, ...)
+void
+review_tell(const struct review *r, size_t row, const char *danger, const char *format,
+            ...)
 {
     char text[TEXT_BYTES];
     va_list args;
@@ -139,7 +62,6 @@ tell(const struct review *r, size_t row, const char *danger, const char *format,
     else
         r->host->warn(r->host->arg, r->rows[row].key, text);
 }
-#define WARN(r, row, ...) tell(r, row, NULL, __VA_ARGS__)
 
 static bool
 removes(const struct review *r, size_t row)
@@ -188,17 +110,17 @@ warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status w
                                                   : &r->is_unchecked[relation][is_danger];
 
     if (!*has_told)
-        tell(r, row, is_danger ? "unchecked" : NULL, "%s were not checked, because %s",
-             what[relation],
-             why == T4_E_DENIED        ? "you may not read all of them"
-             : why == T4_E_UNSUPPORTED ? "they are encrypted"
-             : why == T4_E_NOSPACE     ? "there is too much to read"
-                                       : "they could not be read");
+        review_tell(r, row, is_danger ? "unchecked" : NULL,
+                    "%s were not checked, because %s", what[relation],
+                    why == T4_E_DENIED        ? "you may not read all of them"
+                    : why == T4_E_UNSUPPORTED ? "they are encrypted"
+                    : why == T4_E_NOSPACE     ? "there is too much to read"
+                                              : "they could not be read");
     *has_told = true;
 }
 
-static t4_status
-decode(const struct review *r, const struct t4_row *row, bool whole, json_t **out)
+t4_status
+review_decode(const struct review *r, const struct t4_row *row, bool whole, json_t **out)
 {
     return kube_decode(r->plugin, row->key, row->value,
                        KUBE_NO_MANAGED_FIELDS | (whole ? 0 : KUBE_ONLY_METADATA), out,
@@ -386,18 +308,20 @@ warn_of_address(const struct review *r, size_t row, const char *address,
     const struct kube_key *key = &r->objects[row].key;
 
     if (r->objects[row].is_deleting)
-        tell(r, row, "address-taken",
-             "the end of its deletion would free its %s, which Service %.*s uses too; "
-             "to remove it safely, run this on the same database: "
-             "t4 restore --in-place --object=service/%.*s -n %.*s --to=%lld",
-             address, SHOWN(rival), SHOWN(key->name), SHOWN(key->name_space),
-             (long long)r->rows[row].create_revision - 1);
+        review_tell(
+            r, row, "address-taken",
+            "the end of its deletion would free its %s, which Service %.*s uses too; "
+            "to remove it safely, run this on the same database: "
+            "t4 restore --in-place --object=service/%.*s -n %.*s --to=%lld",
+            address, SHOWN(rival), SHOWN(key->name), SHOWN(key->name_space),
+            (long long)r->rows[row].create_revision - 1);
     else
-        tell(r, row, "address-taken",
-             "its %s is now used by Service %.*s, and deleting either with kubectl would "
-             "free it for both; --print=manifests gets a new one, and t4 undo is the "
-             "safe way back",
-             address, SHOWN(rival));
+        review_tell(
+            r, row, "address-taken",
+            "its %s is now used by Service %.*s, and deleting either with kubectl would "
+            "free it for both; --print=manifests gets a new one, and t4 undo is the "
+            "safe way back",
+            address, SHOWN(rival));
 }
 
 static void
@@ -506,7 +430,7 @@ note_rows(struct review *r)
             continue;
         whole = is_kind(o, "Service") || is_kind(o, "PersistentVolumeClaim");
         if (row->version > 0)
-            status = decode(r, row, whole, &value);
+            status = review_decode(r, row, whole, &value);
         if (status == T4_E_NOTFOUND)
             continue;
         refer(r, SELF, i, make_key(r, "%.*s", SHOWN(kube_after(row->key, r->prefix.len))),
@@ -555,7 +479,7 @@ note_definition(void *arg, const struct t4_row *row)
         return T4_OK;
     if (kube_is_encrypted(row->value))
         return T4_E_UNSUPPORTED;
-    if (decode(r, row, true, &value) != T4_OK)
+    if (review_decode(r, row, true, &value) != T4_OK)
         return T4_E_CORRUPT;
     snprintf(text, sizeof text, "%.*s/%.*s", SHOWN(group), SHOWN(plural));
     put(r, kinds, text_at(member(value, "spec", "names"), "kind"),
@@ -635,8 +559,8 @@ check_removal(struct review *r, size_t row, const json_t *now)
     if ((is_claim || may_own_claims) && is_encrypted(now))
         warn_unchecked(r, row, CLAIMS, T4_E_UNSUPPORTED);
     else if (is_claim && is_bound_claim(now))
-        tell(r, row, "volume-deleted", "%s this claim " VOLUME_LOSS,
-             removes(r, row) ? "deleting" : "replacing");
+        review_tell(r, row, "volume-deleted", "%s this claim " VOLUME_LOSS,
+                    removes(r, row) ? "deleting" : "replacing");
     else if (may_own_claims)
         put(r, r->doomed, text_of(member(now, "metadata", "uid")),
             json_integer((json_int_t)row));
@@ -674,7 +598,7 @@ check_definition(struct review *r, size_t row, const json_t *now)
     char directory[TEXT_BYTES];
     json_t *wanted;
 
-    o->is_opaque |= decode(r, &r->rows[row], true, &wanted) != T4_OK;
+    o->is_opaque |= review_decode(r, &r->rows[row], true, &wanted) != T4_OK;
     o->versions = list_versions(r, wanted);
     json_decref(wanted);
     o->drops_stored_version = now != NULL && (o->is_opaque || is_encrypted(now));
@@ -783,10 +707,11 @@ check_own_version(struct review *r, size_t row, const json_t *definition)
     if (lacks_version(names, o->version) &&
         (row == 0 || strcmp(o[-1].version, o->version) != 0 ||
          kube_compare(o[-1].key.directory, o->key.directory) != 0))
-        tell(r, row, "retired-version",
-             "it is stored in version %s, which its CustomResourceDefinition lacks, so "
-             "every list of %.*s will fail",
-             o->version, SHOWN(o->key.plural));
+        review_tell(
+            r, row, "retired-version",
+            "it is stored in version %s, which its CustomResourceDefinition lacks, so "
+            "every list of %.*s will fail",
+            o->version, SHOWN(o->key.plural));
     json_decref(names);
 }
 
@@ -818,7 +743,7 @@ static t4_status
 take_value(void *arg, const struct t4_row *row)
 {
     struct lookup *l = arg;
-    t4_status status = decode(l->review, row, l->whole, &l->value);
+    t4_status status = review_decode(l->review, row, l->whole, &l->value);
 
     return status == T4_OK || status == T4_E_NOMEM ? status : T4_E_CORRUPT;
 }
@@ -936,9 +861,9 @@ warn_of_places(struct review *r)
             continue;
         last = to->key;
         was_danger = is_danger;
-        tell(r, to->row, is_danger ? "missing-namespace" : NULL, "the %s %s %s",
-             is_namespace ? "namespace" : "CustomResourceDefinition",
-             strrchr(to->key, '/') + 1, to->loss);
+        review_tell(r, to->row, is_danger ? "missing-namespace" : NULL, "the %s %s %s",
+                    is_namespace ? "namespace" : "CustomResourceDefinition",
+                    strrchr(to->key, '/') + 1, to->loss);
     }
 }
 
@@ -988,7 +913,7 @@ check_service(void *arg, const struct t4_row *row)
         return T4_OK;
     if (kube_is_encrypted(row->value))
         return T4_E_UNSUPPORTED;
-    if (decode(r, row, true, &value) == T4_OK)
+    if (review_decode(r, row, true, &value) == T4_OK)
         each_address(r, value, warn_if_wanted, &key);
     json_decref(value);
     return T4_OK;
@@ -1017,15 +942,15 @@ check_claim(void *arg, const struct t4_row *row)
 
     if (kube_is_encrypted(row->value))
         return T4_E_UNSUPPORTED;
-    if (find_row(r, row->key) != NULL || decode(r, row, false, &claim) != T4_OK)
+    if (find_row(r, row->key) != NULL || review_decode(r, row, false, &claim) != T4_OK)
         return T4_OK;
     owners = member(claim, "metadata", "ownerReferences");
     for (size_t i = 0; i < json_array_size(owners) && (i == 0 || doomed != NULL); i++)
         doomed = json_object_get(r->doomed, text_at(json_array_get(owners, i), "uid"));
     if (doomed != NULL && is_bound_claim(claim))
-        tell(r, (size_t)json_integer_value(doomed), "volume-deleted",
-             "the garbage collector will delete its claim %s, which " VOLUME_LOSS,
-             text_of(member(claim, "metadata", "name")));
+        review_tell(r, (size_t)json_integer_value(doomed), "volume-deleted",
+                    "the garbage collector will delete its claim %s, which " VOLUME_LOSS,
+                    text_of(member(claim, "metadata", "name")));
     json_decref(claim);
     return T4_OK;
 }
@@ -1074,7 +999,7 @@ note_leftover(void *arg, const struct t4_row *row)
 
     if (find_row(r, row->key) != NULL || !kube_parse_key(r->plugin, row->key, &key))
         return T4_OK;
-    decode(r, row, false, &value);
+    review_decode(r, row, false, &value);
     r->objects[l->row].has_leftovers |= !key_is_of(&key, "Event");
     matters = !is_namespace ||
               !(kube_is_made_by_cluster(&key, value) ||
@@ -1082,9 +1007,9 @@ note_leftover(void *arg, const struct t4_row *row)
     json_decref(value);
     if (!matters)
         return T4_OK;
-    tell(r, l->row, is_namespace ? "missing-namespace" : "missing-definition",
-         "it is deleted, but %.*s such as %.*s stay behind without it", SHOWN(key.plural),
-         SHOWN(key.name));
+    review_tell(r, l->row, is_namespace ? "missing-namespace" : "missing-definition",
+                "it is deleted, but %.*s such as %.*s stay behind without it",
+                SHOWN(key.plural), SHOWN(key.name));
     return T4_E_CANCELLED;
 }
 
@@ -1125,12 +1050,13 @@ check_stored_version(void *arg, const struct t4_row *row)
         return T4_E_UNSUPPORTED;
     if (o->is_opaque)
         return T4_E_CORRUPT;
-    status = decode(r, row, false, &value);
+    status = review_decode(r, row, false, &value);
     if (status == T4_OK && lacks_version(o->versions, version_of(value))) {
-        tell(r, l->row, "retired-version",
-             "it would lack the version %s, in which objects such as %s are stored, so "
-             "every list of them will fail; first store them in a version that stays",
-             version_of(value), text_of(member(value, "metadata", "name")));
+        review_tell(
+            r, l->row, "retired-version",
+            "it would lack the version %s, in which objects such as %s are stored, so "
+            "every list of them will fail; first store them in a version that stays",
+            version_of(value), text_of(member(value, "metadata", "name")));
         status = T4_E_CANCELLED;
     }
     json_decref(value);
@@ -1227,7 +1153,7 @@ name_key(const struct review *r, const struct t4_row *row, char text[TEXT_BYTES]
     const json_t *about;
     json_t *value;
 
-    if (!kube_is_encrypted(row->value) || decode(r, row, false, &value) != T4_OK)
+    if (!kube_is_encrypted(row->value) || review_decode(r, row, false, &value) != T4_OK)
         return false;
     about = json_object_get(value, "encrypted");
     snprintf(text, TEXT_BYTES, "%s key %s%s%s", text_at(about, "provider"),
@@ -1267,11 +1193,12 @@ warn_of_unused_keys(struct key_search *s, size_t last)
         if (status != T4_OK)
             warn_unchecked(s->review, (size_t)json_integer_value(row), KEY, status);
         else
-            tell(s->review, (size_t)json_integer_value(row), "retired-key",
-                 "none of the current %.*s uses its %s; if the API server has lost that "
-                 "key, every "
-                 "list of them will fail, and only t4 undo can remove this one",
-                 SHOWN(kind->plural), name);
+            review_tell(
+                s->review, (size_t)json_integer_value(row), "retired-key",
+                "none of the current %.*s uses its %s; if the API server has lost that "
+                "key, every "
+                "list of them will fail, and only t4 undo can remove this one",
+                SHOWN(kind->plural), name);
     }
     json_object_clear(s->unused);
 }
