@@ -79,6 +79,7 @@ may_hide_danger(const struct review *r, size_t row, enum relation relation, t4_s
     switch (relation) {
     case ADDRESS:
     case KEY:
+    case UPDATES:
     case CONTENTS: return true;
     case CLAIMS: return why != T4_E_DENIED || r->objects[row].key.resource != NULL;
     case VERSIONS: return r->objects[row].drops_stored_version;
@@ -104,7 +105,8 @@ warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status w
         [KEY] = "encryption keys",
         [CONTENTS] = "the objects that it holds",
         [CLAIMS] = "the claims that go with it",
-        [VERSIONS] = "the versions of its objects"};
+        [VERSIONS] = "the versions of its objects",
+        [UPDATES] = "the immutable fields of custom resources"};
     bool is_danger = r->is_cluster && may_hide_danger(r, row, relation, why);
     bool *has_told = is_danger && removes(r, row) ? &r->objects[row].is_unchecked
                                                   : &r->is_unchecked[relation][is_danger];
@@ -734,7 +736,8 @@ check_place(struct review *r, struct reference *to, const json_t *now)
 }
 
 struct lookup {
-    const struct review *review;
+    struct review *review;
+    const struct reference *to;
     bool whole;
     json_t *value;
 };
@@ -745,16 +748,18 @@ take_value(void *arg, const struct t4_row *row)
     struct lookup *l = arg;
     t4_status status = review_decode(l->review, row, l->whole, &l->value);
 
+    if (status == T4_OK && l->to->relation == SELF)
+        review_update(l->review, l->to->row, row);
     return status == T4_OK || status == T4_E_NOMEM ? status : T4_E_CORRUPT;
 }
 
 /* Finds what a key holds now or, for all relations but SELF, after the restore. */
 static t4_status
-look_up(const struct review *r, const struct reference *to, json_t **out)
+look_up(struct review *r, const struct reference *to, json_t **out)
 {
     const struct object *o = &r->objects[to->row];
     struct lookup l = {
-        r,
+        r, to,
         to->relation == VOLUME || to->relation == DEFINITION ||
             (to->relation == SELF &&
              (is_kind(o, "Service") || is_kind(o, "CustomResourceDefinition"))),
@@ -790,7 +795,7 @@ check_references(struct review *r)
 {
     const struct reference *previous = NULL;
     t4_status status = T4_OK;
-    json_t *now = NULL;
+    json_t *now = NULL, *fixed = NULL;
 
     qsort(r->references, r->n_references, sizeof *r->references, compare_references);
     for (size_t i = 0; i < r->n_references; i++) {
@@ -804,8 +809,13 @@ check_references(struct review *r)
         previous = to;
         if (is_new) {
             json_decref(now);
+            json_decref(fixed);
             status = look_up(r, to, &now);
+            fixed = to->relation == DEFINITION ? review_fixed_fields(r, now) : NULL;
         }
+        if (fixed != NULL)
+            r->objects[to->row].fixed_fields =
+                json_incref(json_object_get(fixed, r->objects[to->row].version));
         if (status != T4_OK)
             warn_unchecked(r, to->row, to->relation, status);
         else if (to->relation == SELF)
@@ -818,6 +828,19 @@ check_references(struct review *r)
             check_place(r, to, now);
     }
     json_decref(now);
+    json_decref(fixed);
+}
+
+/* A definition may follow its objects in the order of the keys, so they need a second pass. */
+static void
+check_custom_updates(struct review *r)
+{
+    for (size_t i = 0; i < r->n; i++) {
+        t4_status status = review_custom_update(r, i);
+
+        if (status != T4_OK)
+            warn_unchecked(r, i, UPDATES, status);
+    }
 }
 
 /* The garbage collector spares an object that has another owner left. */
@@ -1342,6 +1365,7 @@ review_cluster(struct review *r)
         check_owned_claims(r);
         check_contents(r);
         scan_children(r, "", r->narrowed, VERSIONS, check_stored_version);
+        check_custom_updates(r);
         if (r->order != NULL)
             order_writes(r);
         else
@@ -1351,8 +1375,10 @@ review_cluster(struct review *r)
         free(r->references[i].key);
         free(r->references[i].owner);
     }
-    for (size_t i = 0; r->objects != NULL && i < r->n; i++)
+    for (size_t i = 0; r->objects != NULL && i < r->n; i++) {
         json_decref(r->objects[i].versions);
+        json_decref(r->objects[i].fixed_fields);
+    }
     free(r->references);
     free(r->objects);
     json_decref(r->uids);

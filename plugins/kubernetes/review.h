@@ -22,6 +22,7 @@ struct object {
     json_t *versions;            /* of a definition: see list_versions() */
     bool
         drops_stored_version; /* of a definition: objects may be stored in one that goes */
+    json_t *fixed_fields; /* of a custom resource: paths that cannot change, or NULL */
     bool is_deleting;
     bool is_opaque;                /* its value is encrypted, or cannot be decoded */
     bool is_unchecked;             /* a check for a danger has failed */
@@ -44,6 +45,7 @@ enum relation {
     CONTENTS,
     CLAIMS,
     VERSIONS,
+    UPDATES,
     RELATIONS
 };
 
@@ -96,5 +98,14 @@ __attribute__((format(printf, 4, 5))) void review_tell(const struct review *, si
 /* Decodes only the metadata, unless `whole` is set. */
 t4_status review_decode(const struct review *, const struct t4_row *, bool whole,
                         json_t **out);
+
+/* --- updates.c ---------------------------------------------------------------------- */
+
+/* Applies updates.tbl to a row whose key holds `now`. */
+void review_update(struct review *, size_t row, const struct t4_row *now);
+/* Maps the versions of a definition to their fixed_fields, if they have any.  Release it. */
+json_t *review_fixed_fields(struct review *, const json_t *definition);
+/* Reads the row's key again if it has fixed_fields, and compares those. */
+t4_status review_custom_update(struct review *, size_t row);
 
 #endif

@@ -166,7 +166,7 @@ def rules():
             ("nor does its atomic map", "Widget", {"whole": {"a": 1}}, {"whole": {"a": 2}}, {"whole": {"a": 2, "b": 1}}, None)]):
         o = Object(kind, "rules/%d" % n, spec=before, metadata={"managedFields": [{"manager": "m", "fieldsV1": owned}]})
         bad, _ = o.patch(spec=after), o.patch(spec=now)
-        TAP.equal((call(C, "Undo", revision=bad).unresolved, o.get("spec")), (0, expected) if expected else (1, now), name)
+        TAP.equal((call(C, "Undo", revision=bad, accept="refused-update").unresolved, o.get("spec")), (0, expected) if expected else (1, now), name)
 
     def applied(n, node, seconds):
         spec = {"minReadySeconds": seconds, "template": {"spec": {"nodeName": node}}}

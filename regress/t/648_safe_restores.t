@@ -19,6 +19,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import authtest
 import clustertest
 import fleettest
+import kubeupdates
+import kubevalues
 import t4test
 from etcdclient import Client
 from kubeobjects import (Object, begin_deleting, create, delete, delete_namespace, inside, paste_undo, refused, restore,
@@ -191,6 +193,64 @@ def versions(server, c):
     c.delete(key)
     TAP.equal(dangers_of("Restore", keys=[key], revision=before), ["retired-version"], "objects that outlived their definition count too")
     delete(c, new)
+
+
+def refused_updates(server, c):
+    def claim(size, uid="data", **metadata):
+        return Object("PersistentVolumeClaim", "default/data", spec={"resources": {"requests": {"storage": size}}},
+                      status={"capacity": {"storage": "1Gi"}}).encode(uid=uid, **metadata)
+
+    def dangers_of_restore(moment):
+        return restore(c, keys=[key], revision=moment, dry_run=True).dangers
+
+    key = b"/registry/persistentvolumeclaims/default/data"
+    before, grown = (write(c, {key: claim(size)}) for size in ("1Gi", "5Gi"))
+    call(c, "Fork", branch="shrink")
+    call(c, "Restore", branch="shrink", keys=[key], revision=before, accept="refused-update")
+    merge = ["branch", "merge", "shrink", "--into=main"]
+    for words in (["undo", str(grown)], ["restore", "--in-place", "--object=pvc/data", "-n", "default", "--to=%d" % before],
+                  ["restore", "--in-place", "--only=" + key.decode(), "--to=%d" % before], merge):
+        status, out = t4(*words, at(server))
+        TAP.ok((status, revision(c)) == (1, grown) and "spec.resources.requests.storage" in out and "--accept=refused-update" in out,
+               "t4 %s does not make an update that the API server refuses" % words[0], out)
+    TAP.equal((t4(*merge, "--accept=refused-update", at(server))[0], values(c)[key]), (0, claim("1Gi")), "unless that is accepted")
+    write(c, {key: claim("5Gi", uid="another")})
+    TAP.equal(dangers_of_restore(before), [], "replacing an object that has another UID is not an update")
+    c.delete(key)
+
+
+def update_rules(server, c):
+    """regress/kubernetes/updates.t gets the same answers from a real API server."""
+    def verdicts(now, wanted):
+        """Maps each key whose update is refused to whether that stops a command."""
+        moment, _ = write(c, wanted), write(c, now)
+        r = restore(c, keys=list(now), revision=moment, dry_run=True)
+        assert r.warned == len(r.warnings) and r.updated == len(now)
+        return {w.key: w.danger == "refused-update" for w in r.warnings if "would refuse this update" in w.text}
+
+    def has_case(kind, field):
+        return any(kind in ("*", u.kind) and (u.field + ".").startswith((field + ".", field + "[")) for u in updates.values())
+
+    def stops(u):
+        return not u.field.startswith(("status.", "metadata."))
+
+    table, updates = kubeupdates.table(), {u.key + b"-%d" % i: u for i, u in enumerate(kubeupdates.updates())}
+    TAP.equal([(kind, field) for kind, fields, _, _ in table for field in fields if not has_case(kind, field)], [], "each rule has a case")
+    key, definition = kubeupdates.definition()
+    c.put(key, json.dumps(definition).encode())
+    old, new = ({key: json.dumps(getattr(u, side)).encode() for key, u in updates.items()} for side in ("old", "new"))
+    for way, found in enumerate((verdicts(old, new), verdicts(new, old))):
+        TAP.equal([u.name for key, u in updates.items() if found.get(key) != (stops(u) if u.refused[way] else None)], [],
+                  "t4 objects to the same %s as the API server" % ("updates", "ways back")[way])
+    samples = [each for each in kubevalues.objects() if each.served and each.value.startswith(b"k8s\0") and b"/sample/" in each.key]
+    encoded = {each.key: json.dumps(each.served).encode() for each in samples}
+    TAP.equal(verdicts({each.key: each.value for each in samples}, encoded), {}, "another encoding, with its defaults, changes no field")
+    write(c, dict.fromkeys([key, *updates, *encoded]))
+
+    with open(os.path.join(kubeupdates.ROOT, "sql-like-docs", "ref", "kubernetes.md")) as file:
+        listed = file.read().partition("| kind | field | rule |\n|---|---|---|\n")[2].partition("\n\n")[0].splitlines()
+    TAP.equal(listed, ["| %s | `%s` | %s%s |" % (kind.replace("*", "any"), "`, `".join(fields), rule, "" if is_danger else " (a warning)")
+                       for kind, fields, rule, is_danger in table], "the manual lists the rules")
 
 
 def series(server, c):
@@ -378,7 +438,7 @@ def main():
     with t4test.T4([authtest.FAST]) as server:
         c = Client(server.start().address)
         create(c, Object("Namespace", "default"))
-        for part in (dependents, dangers, hidden_dangers, versions, series, printing, encodings):
+        for part in (dependents, dangers, hidden_dangers, versions, refused_updates, update_rules, series, printing, encodings):
             part(server, c)
         crashes(server)
         rights(server)
