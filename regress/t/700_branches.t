@@ -413,6 +413,8 @@ def users_and_promotion():
         TAP.ok(not can_log_in(a, "intruder") and not accepts(a, tester),
                "users and tokens from the branch do not reach production")
         TAP.ok(until(lambda: root.time_to_live(7).TTL < 1000), "its leases run again")
+        refused(family.run("branch", "unfork", "a", "--force"), "stop its server", "no flag removes it while it serves")
+        TAP.equal(authtest.outcome(root, "KV/Put", key=b"k"), authtest.OK, "so it still takes writes")
         a.stop()
         refused(family.run("branch", "unfork", "a"), "replaced its parent", "unfork protects it")
 

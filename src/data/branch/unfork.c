@@ -235,6 +235,12 @@ check_unneeded(struct database *d, const struct branch_line *line,
         error_set(error, T4_E_INVALID, "main is the only database in the store");
         return error_hint(error, "to remove it, delete the store's prefix");
     }
+    /* A promoted branch is production now, so no flag ends its server either. */
+    if (line->state == BRANCH_PROMOTED && database_check_idle(d, error) != T4_OK) {
+        error_wrap(error, "a branch that has replaced its parent cannot be removed now");
+        return error_hint(error,
+                          "stop its server first; if that was killed, start and stop it");
+    }
     if (u->force)
         return T4_OK;
     if (line->state == BRANCH_PROMOTED && mark == MOVE_NONE) {
