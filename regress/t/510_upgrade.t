@@ -21,6 +21,7 @@ import authtest  # noqa: E402
 import resttest  # noqa: E402
 import storetest  # noqa: E402
 import t4test  # noqa: E402
+from branchtest import begin, end, must  # noqa: E402
 from calltest import PATIENT, Scripts, failure  # noqa: E402
 from clustertest import Cluster, retry  # noqa: E402
 from fleettest import Fleet  # noqa: E402
@@ -188,6 +189,18 @@ def merged_before():
             call(client, "Merge", branch="a")
             TAP.equal({kv.key.decode(): kv.value.decode() for kv in client.range(b"a", b"z").kvs}, expected,
                       "merges4: the next merge continues from the recorded one")
+
+
+def outside_branch():
+    with t4test.T4() as server:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "outside6.tar.xz"), server)
+        parent = "file://%s/parent" % server.directory
+        server.options += ["--object-store=file://%s/outside" % server.directory, "--parent-store=" + parent]
+        with connect(server.start()) as client:
+            TAP.equal({kv.key.decode(): kv.value.decode() for kv in client.range(b"a", b"z").kvs}, expected,
+                      "outside6: the branch has its own keys and its parent's")
+        listed = must(end(begin("branch", "list", "--object-store=" + parent)))
+        TAP.ok(listed.endswith(" outside\n"), "outside6: its parent still lists it", listed)
 
 
 def announced_member():
@@ -437,6 +450,7 @@ def main():
         bucket(number)
     features()
     merged_before()
+    outside_branch()
     revoked_before()
     deployed_before()
     receipts()

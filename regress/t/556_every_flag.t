@@ -82,6 +82,7 @@ VALUES = {"N": NUMBERS, "R": NUMBERS, "K": NUMBERS, "ID": NUMBERS, "INDEX": ["2"
 # The effect of these needs more than one short run. The named test must use the flag.
 ELSEWHERE = {
     "activity --skip-routine": "643_object_history.t",
+    "branch detach --parent-store": "716_outside_branch.t",
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",
     "branch diff --decode": "642_decoded_commands.t", "branch merge --decode": "642_decoded_commands.t",
     "undo --show-secrets": "647_undo_fields.t",

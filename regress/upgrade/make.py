@@ -17,6 +17,7 @@
   make.py T4 journal    makes journal4.tar.xz: a data directory whose engine has a journal
   make.py T4 sorted     makes sorted4.tar.xz: a store whose checkpoints have sorted files of format 2
   make.py T4 voters     makes voters5.tar.xz: the store and the directories of three crashed voters
+  make.py T4 outside    makes outside6.tar.xz: the stores of a parent and of its outside branch
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -50,6 +51,7 @@ from calltest import PATIENT, Scripts, failure  # noqa: E402
 from clustertest import Cluster  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
 from fleettest import Fleet  # noqa: E402
+from outsidetest import Prefixes  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import JWT, SEAL_KEY, SEALED, everything, write_jwt_key  # noqa: E402
 
@@ -216,6 +218,18 @@ def make_merges(name):
         pack(name, {"store": family.store.path}, {"k": "fork", "m/kept": "again", "unmerged": "a"})
 
 
+def make_outside(name):
+    with Prefixes() as stores:
+        parent = stores.start("parent")
+        parent.client.put(b"inherited", b"1")
+        must(ask(parent, "branch", "fork", "a", "--into=" + stores.url("outside")))
+        branch = stores.start("outside")
+        branch.client.put(b"own", b"2")
+        branch.stop()
+        parent.stop()
+        pack(name, {part: str(stores.folder / part) for part in ("parent", "outside")}, {"inherited": "1", "own": "2"})
+
+
 def make_members(name):
     with Cluster() as cluster:
         server, = cluster.start(1)
@@ -316,7 +330,7 @@ def main():
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
               "counts4": lambda name: make(name, fill=write_counted),
-              "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters,
+              "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
