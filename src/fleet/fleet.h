@@ -58,6 +58,13 @@ void fleet_stop(struct fleet *f);
 void fleet_free(struct fleet *f);
 /* Another server has taken over the own database, so it must get the others too. */
 void fleet_depose(struct fleet *f);
+/*
+ * While branches rest, they close and refuse their clients.  Those that were in use wake again
+ * afterwards, or at the next start.  It does not block.
+ */
+void fleet_rest_branches(struct fleet *f, bool must);
+/* Makes them rest, and waits for that long at most until they are closed. */
+void fleet_close_branches(struct fleet *f, uint64_t timeout_ns);
 
 bool fleet_has_catalog(const struct fleet *f);
 struct service *fleet_own_service(const struct fleet *f);

@@ -127,6 +127,7 @@ struct fleet {
     uint32_t n_open;               /* [lock] entries with an instance */
     uint32_t n_waiting;            /* [lock] uses, of all entries */
     bool is_started, is_stopping, is_deposed; /* [lock] */
+    bool branches_rest;                       /* [lock] */
 
     /* These start with the first wake. */
     struct workers *wakers, *closers; /* [lock to set] */

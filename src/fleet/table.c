@@ -138,6 +138,13 @@ set_listed(struct fleet_database *d, bool is_listed)
         d->next->previous = d->previous;
 }
 
+/* [lock] */
+static bool
+must_rest(const struct fleet_database *d)
+{
+    return d->fleet->branches_rest && name_branch(d->fleet, d->name) != NULL;
+}
+
 /* --- answers ------------------------------------------------------------------------ */
 
 /* A branch's clients need the address of its own server.  A tenant's never learn one. */
@@ -491,6 +498,19 @@ begin_closing(struct fleet_database *d)
     return closes;
 }
 
+/* Without a cluster, this takes the place of the grace that the server's stop would give. */
+static uint64_t
+grace_of(struct fleet_database *d)
+{
+    struct fleet *f = d->fleet;
+    bool is_last;
+
+    mutex_lock(&f->lock);
+    is_last = must_rest(d) && f->cluster == NULL && !f->is_stopping;
+    mutex_unlock(&f->lock);
+    return is_last ? (uint64_t)f->options.set->process.shutdown_grace_ns : GRACE_NS;
+}
+
 static void
 run_close(struct job *job)
 {
@@ -504,7 +524,7 @@ run_close(struct job *job)
         return;
     }
     instance_tell_health(d);
-    end_uses(d, false, env_now_ns(f->env) + GRACE_NS);
+    end_uses(d, false, env_now_ns(f->env) + grace_of(d));
     has_leases =
         node_has_running_lease(d->instance->node) && !d->instance->is_handing_over;
     is_stored = d->instance->is_stored = instance_stop(d);
@@ -514,7 +534,7 @@ run_close(struct job *job)
     if (was_cut_short(d))
         is_stored = d->instance->is_stored = true;
     /* The next start of the server wakes what was in use when it stopped. */
-    is_marked = !is_stored || (f->is_stopping && !d->slept_idle);
+    is_marked = !is_stored || ((f->is_stopping || must_rest(d)) && !d->slept_idle);
     /* New settings reopen it, which a full disk allows only with the mark. */
     is_marked |= is_disk_full && d->must_wake && d->n_holds == 0;
     d->instance->keeps_mark = is_marked;
@@ -593,7 +613,7 @@ advance(struct fleet_database *d)
     if (d->is_open && d->must_close && !d->has_job)
         start_job(d, f->closers, run_close);
     if (d->state == FLEET_ASLEEP && is_wanted && d->n_holds == 0 && f->is_started &&
-        !f->is_stopping && !f->is_deposed && !is_full(f)) {
+        !f->is_stopping && !f->is_deposed && !must_rest(d) && !is_full(f)) {
         adapt_patience(d);
         d->must_wake = d->is_unfinished = d->has_leases = false;
         d->instance = instance_new(d);
@@ -731,10 +751,27 @@ table_sleep(struct fleet_database *d, uint64_t used_ns)
 
 /* --- the timer ---------------------------------------------------------------------- */
 
+/* In a cluster, only a hold makes all servers close it, and its voters release the lock. */
+static void
+lay_to_rest(struct fleet_database *d)
+{
+    if (d->must_close || d->instance == NULL)
+        return;
+    if (d->fleet->cluster == NULL)
+        request_close(d);
+    else if (d->is_open && !atomic_exchange(&d->instance->is_handing_over, true))
+        branches_hand_over(d->fleet, d->name);
+}
+
 /* Appends the uses that have waited too long to *end, and returns the list's new end. */
 static struct fleet_use **
 tick(struct fleet_database *d, uint64_t now, struct fleet_use **end)
 {
+    if (must_rest(d)) {
+        for (*end = take_waiting(d, UINT64_MAX); *end != NULL; end = &(*end)->next)
+            (*end)->error = ETCD_STOPPED;
+        lay_to_rest(d);
+    }
     for (enum resource r = 0; r < RESOURCES && d->waiting != NULL; r++) {
         struct error why;
 
@@ -820,6 +857,8 @@ enter(struct fleet_database *d, struct fleet_use *u)
         admit(d, u);
     else if (u->is_passive)
         return FLEET_SLEEPS;
+    else if (must_rest(d))
+        u->error = ETCD_STOPPED;
     else if (d->state == FLEET_ASLEEP && is_full(f))
         u->error =
             failure_set(u->failure, CODE_UNAVAILABLE,
@@ -1222,6 +1261,37 @@ fleet_depose(struct fleet *f)
     mutex_lock(&f->lock);
     f->is_deposed = true;
     close_all(f, ETCD_NO_LEADER);
+}
+
+void
+fleet_rest_branches(struct fleet *f, bool must)
+{
+    mutex_lock(&f->lock);
+    if (f->branches_rest != must)
+        condition_signal(&f->timer_wanted); /* tick() does the work */
+    f->branches_rest = must;
+    mutex_unlock(&f->lock);
+}
+
+static bool
+has_open_branch(const struct fleet *f)
+{
+    for (const struct fleet_database *d = f->busy; d != NULL; d = d->next)
+        if (must_rest(d) && !is_closed(d))
+            return true;
+    return false;
+}
+
+void
+fleet_close_branches(struct fleet *f, uint64_t timeout_ns)
+{
+    uint64_t now = env_now_ns(f->env), end = now + timeout_ns;
+
+    fleet_rest_branches(f, true);
+    mutex_lock(&f->lock);
+    for (; has_open_branch(f) && now < end; now = env_now_ns(f->env))
+        condition_wait_for(&f->changed, &f->lock, end - now);
+    mutex_unlock(&f->lock);
 }
 
 void

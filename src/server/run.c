@@ -1222,11 +1222,15 @@ stop_serving(struct server *s)
 static void
 stop(struct server *s)
 {
-    set_state(s, HTTP_STOPPING, "closing connections");
-    systemd_notify("STOPPING=1\nSTATUS=Stopping");
     /* Requests get their grace, and the last upload its 10 seconds. */
-    shortage_give_up_after((uint64_t)s->options.set.process.shutdown_grace_ns +
-                           10 * SECOND);
+    uint64_t ns = (uint64_t)s->options.set.process.shutdown_grace_ns + 10 * SECOND;
+
+    systemd_notify("STOPPING=1\nSTATUS=Stopping");
+    shortage_give_up_after(ns);
+    role_watch_fleet(s->role, NULL);
+    if (s->peers == NULL && s->fleet != NULL) /* no other server could serve meanwhile */
+        fleet_close_branches(s->fleet, ns);
+    set_state(s, HTTP_STOPPING, "closing connections");
     if (s->peers != NULL)
         peers_leave(s->peers);
     stop_serving(s);
