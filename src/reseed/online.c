@@ -267,6 +267,14 @@ is_pending(const struct shipment *s, t4_status status)
 }
 
 static t4_status
+check_tenant(struct shipment *s, struct error *error)
+{
+    t4_status status = shipment_read(s, error);
+
+    return is_pending(s, status) ? shipment_check_branches(s, error) : status;
+}
+
+static t4_status
 copy_tenant_ahead(struct shipment *s, struct error *error)
 {
     t4_status status = shipment_take(s, error);
@@ -295,6 +303,8 @@ copy_all_ahead(struct shipment *root, struct error *error)
     if (!is_pending(root, status) ||
         (status = object_probe(root->target, slice_str(PROBE_PREFIX), error)) != T4_OK ||
         (status = find_tenants(o, error)) != T4_OK ||
+        (status = shipment_check_branches(root, error)) != T4_OK ||
+        (status = each_unmoved_tenant(o, check_tenant, "checking", error)) != T4_OK ||
         (status = ask_servers(root, error)) != T4_OK ||
         (status = each_unmoved_tenant(o, copy_tenant_ahead, "copying", error)) != T4_OK)
         return status;

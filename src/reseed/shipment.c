@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "format/branch_limits.h"
 #include "log/objectlog/ages.h"
+#include "log/objectlog/hosted.h"
 #include "reseed/online_int.h"
 #include "tools/move/move.h"
 
@@ -192,6 +193,30 @@ shipment_take(struct shipment *s, struct error *error)
 
 /* --- marks -------------------------------------------------------------------------- */
 
+/* Only a command lets go by itself, so nothing else is worth another attempt. */
+static t4_status
+refuse_branch_server(struct shipment *s, struct branch_folder folder,
+                     const struct lock_object *l, struct error *error)
+{
+    struct object_store *view = object_view(s->source, folder);
+    const struct ancestry *a;
+
+    if (object_ancestry(view, &a, error) != T4_OK) {
+        error->status = T4_E_BUSY; /* it may have been removed just now */
+    } else {
+        error_set(error,
+                  strcmp(l->address, TEMPORARY_HOLDER) == 0 ? T4_E_BUSY
+                                                            : T4_E_PRECONDITION,
+                  "branch %s: %.200s holds it, and is not one of these servers", a->name,
+                  l->address);
+        error_hint(error, BRANCH_SERVER_HINT, a->name);
+        if (!is_root_shipment(s))
+            error_wrap(error, "database %s", s->place.name);
+    }
+    object_close(view);
+    return error->status;
+}
+
 /* The servers that have answered lead their own database and the hosted ones. */
 static t4_status
 check_holder(struct shipment *s, struct t4_slice key, struct t4_slice text,
@@ -210,6 +235,8 @@ check_holder(struct shipment *s, struct t4_slice key, struct t4_slice text,
     if (l.released || l.move != MOVE_NONE || lock_is_hosted(&l) ||
         (is_root_shipment(s) && folder.id == object_folder(s->online->own.store).id))
         return T4_OK;
+    if (folder.id != 0)
+        return refuse_branch_server(s, folder, &l, error);
     error_set(error, T4_E_BUSY,
               "%.200s holds %.*s of %s, and is not one of these servers", l.address,
               SLICE_ARGS(key), object_url(s->source));
@@ -246,6 +273,30 @@ shipment_mark(struct shipment *s, enum move_state mark, struct error *error)
            (status = copier_list_next(s->copier, &l, error)) == T4_OK && !l.has_ended)
         if (transit_is_lock(buffer_slice(&l.key)))
             status = mark_one_lock(s, buffer_slice(&l.key), mark, error);
+    object_cursor_free(&l);
+    return status;
+}
+
+t4_status
+shipment_check_branches(struct shipment *s, struct error *error)
+{
+    struct object_cursor l = {.store = s->source, .prefix = slice_str(BRANCHES_PREFIX)};
+    struct buffer text = {0};
+    t4_status status = T4_OK;
+
+    while (status == T4_OK &&
+           (status = copier_list_next(s->copier, &l, error)) == T4_OK && !l.has_ended) {
+        struct t4_slice key = buffer_slice(&l.key);
+
+        if (!transit_is_lock(key))
+            continue;
+        status = copier_get(s->copier, s->source, key, OBJECT_TEXT_MAX, &text, error);
+        if (status == T4_OK)
+            status = check_holder(s, key, buffer_slice(&text), error);
+        else if (status == T4_E_NOTFOUND) /* the marks will not rely on this */
+            status = T4_OK;
+    }
+    buffer_free(&text);
     object_cursor_free(&l);
     return status;
 }
@@ -354,6 +405,9 @@ shipment_switch(struct shipment *s, struct error *error)
 {
     t4_status status;
 
+    if (s->has_open_lock) /* the freeze would hold up writes, and then fail */
+        return error_set(error, T4_E_BUSY, "%s has got a new branch during the move",
+                         object_url(s->source));
     s->transit.patience_ms = s->commits_in_store ? PAUSE_MS : UPLOAD_PAUSE_MS;
     if ((status = shipment_write(s, TRANSIT_FROZEN, error)) != T4_OK ||
         (status = copy_the_rest(s, error)) != T4_OK ||

@@ -11,6 +11,11 @@
 /* A host that uploads asynchronously has no lease, but looks for claims this often. */
 #define HOSTED_LOOK_NS UINT64_C(5000000000)
 
+/* The advice if a branch's own server is in the way of its parent.  It takes the branch's name. */
+#define BRANCH_SERVER_HINT                                                               \
+    "stop the branch's server; if it was killed, start and stop it once; or give the "   \
+    "branch up with t4 branch unfork %s --force"
+
 /*
  * If a host holds the lock, asks it to release the lock, and waits.  OK does not mean that
  * it has: objectlog_lock() tells.  *silent_ns is when the lock last changed, or 0.
