@@ -615,6 +615,42 @@ resting_branches_are_checked_together_or_count_for_the_lag(void **state)
     follower_free(f);
 }
 
+/* The reads of the source in ten minutes of rounds. */
+static unsigned
+reads_while_idle(struct follower *f)
+{
+    unsigned before = east.reads;
+
+    for (int i = 0; i < 60; i++)
+        EXPECT(round_after(f, 10 * SECOND + 1) == T4_OK);
+    return east.reads - before;
+}
+
+static void
+a_long_sleep_costs_few_reads_and_hides_no_change(void **state)
+{
+    struct follower *f = new_follower(0);
+    unsigned for_main;
+
+    (void)state;
+    begin("wc");
+    reads_while_idle(f);
+    for_main = reads_while_idle(f);
+    play(&family, "fWCS");
+    reads_while_idle(f);
+    EXPECT(reads_while_idle(f) - for_main <= 100); /* 60 of them read its lock */
+
+    play(&family, "LWS");
+    EXPECT(round_after(f, 11 * SECOND) == T4_OK &&
+           has(SIDE, slot_name(family.side.end.next_slot - 1)));
+    reads_while_idle(f);
+    play(&family, "F");
+    for (int i = 0; i < 4; i++)
+        EXPECT(round_after(f, 11 * SECOND) == T4_OK);
+    EXPECT(has(DEEP, MANIFEST_KEY));
+    follower_free(f);
+}
+
 static void
 the_data_format_and_the_bound_names_only_grow(void **state)
 {
@@ -848,6 +884,7 @@ main(void)
         cmocka_unit_test(a_follower_replaces_nothing_in_a_primary),
         cmocka_unit_test(a_running_follower_notices_a_loss),
         cmocka_unit_test(resting_branches_are_checked_together_or_count_for_the_lag),
+        cmocka_unit_test(a_long_sleep_costs_few_reads_and_hides_no_change),
         cmocka_unit_test(the_data_format_and_the_bound_names_only_grow),
         cmocka_unit_test(deleted_objects_stay_for_a_while),
         cmocka_unit_test(pruning_keeps_what_the_source_has),

@@ -8,6 +8,8 @@
 #define MEMORY_BYTES ((uint64_t)64 << 20) /* for the log, and as much for files */
 #define BRANCHES_NS (2 * SECOND) /* of each round, so that they do not hold up main */
 #define RESTING_NS (10 * SECOND) /* between glances at a branch without a server */
+#define PAUSED_NS (100 * MILLISECOND)  /* replaces BRANCHES_NS while main's writes wait */
+#define DORMANT_CHECK_NS (10 * MINUTE) /* replaces CHECK_NS for a dormant branch */
 
 static struct followed *
 add(struct follower *f, struct branch_folder folder, uint64_t fresh_ns)
@@ -203,12 +205,26 @@ check_one_resting(struct follower *f, uint64_t began_ns)
 {
     struct followed *oldest = NULL;
 
-    for (size_t i = 1; i < f->n; i++)
-        if (needs_only_glance(f, f->at[i]) &&
-            (oldest == NULL || f->at[i]->checked_ns < oldest->checked_ns))
-            oldest = f->at[i];
-    if (oldest != NULL && oldest->checked_ns + CHECK_NS <= began_ns)
+    for (size_t i = 1; i < f->n; i++) {
+        struct followed *b = f->at[i];
+
+        if (needs_only_glance(f, b) &&
+            b->checked_ns + (followed_is_dormant(b) ? DORMANT_CHECK_NS : CHECK_NS) <=
+                began_ns &&
+            (oldest == NULL || b->checked_ns < oldest->checked_ns))
+            oldest = b;
+    }
+    if (oldest != NULL)
         visit(f, oldest);
+}
+
+/* The time that a round may spend on branches before it goes back to main. */
+static uint64_t
+time_for_branches(const struct follower *f)
+{
+    if (f->options.wake == NULL || (f->is_exact && !f->is_root))
+        return UINT64_MAX;
+    return f->is_exact ? PAUSED_NS : BRANCHES_NS;
 }
 
 static t4_status
@@ -261,16 +277,19 @@ follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
             top->failure.status = follower_copy_endpoints(f, &top->failure);
         f->names_ns = began_ns + RESTING_NS;
     }
+    if (is_exact) /* its short time is for the branches alone */
+        began_ns = env_now_ns(env);
     /* A file that main lacks must not keep a deleted user alive in a branch. */
     while ((top->failure.status == T4_OK || top->failure.status == T4_E_CORRUPT ||
             (top->is_trusted && top->failure.status == top->files_failure.status)) &&
-           (is_exact || f->options.wake == NULL ||
-            env_now_ns(env) - began_ns < BRANCHES_NS) &&
+           env_now_ns(env) - began_ns < time_for_branches(f) &&
            (b = next_due(f, began_ns)) != NULL)
-        if (needs_only_glance(f, b))
+        if (needs_only_glance(f, b)) {
             glance_at_due(f, b, began_ns);
-        else
+        } else {
             visit(f, b);
+            b->active_ns = b->visited_ns;
+        }
     if (top->failure.status == T4_OK)
         check_one_resting(f, began_ns);
     for (size_t i = f->n; i-- > 0;) {

@@ -15,6 +15,7 @@
 #include "log/objectlog/site.h"
 
 #define CHECK_NS (30 * SECOND) /* a lost slot looks like an idle source, unless we list */
+#define DORMANT_NS (2 * MINUTE)
 
 /* Main, or a branch. */
 struct followed {
@@ -34,6 +35,8 @@ struct followed {
     struct registry ready_registry;
 
     uint64_t visited_ns, checked_ns, fresh_ns, retry_files_ns;
+    uint64_t active_ns; /* of the last visit that a glance could not replace */
+    unsigned n_glances;
     uint64_t confirmed_slot, confirmed_ns; /* the target had all slots below it then */
     uint64_t listed_counter; /* of the registry whose children the follower has */
     uint64_t continued_slot; /* the source's log that begins here contains the target's */
@@ -43,6 +46,13 @@ struct followed {
     bool is_trusted; /* its last visit found that the source continues the target */
     struct error failure, files_failure;
 };
+
+/* A branch that has rested for this long will probably go on, so it is read less often. */
+static inline bool
+followed_is_dormant(const struct followed *b)
+{
+    return b->visited_ns - b->active_ns >= DORMANT_NS;
+}
 
 /* What pruning must know about a database that the source still has. */
 struct live_folder {
