@@ -359,6 +359,115 @@ a_switchover_that_could_lose_writes_is_undone(void **state)
     }
 }
 
+/* --- branches ----------------------------------------------------------------------- */
+
+static unsigned waits_in_pause; /* for a branch */
+static bool was_paused;
+
+/* The first version of `site` spares main if there is a note. */
+static const char *
+note_pause(const char *key)
+{
+    struct site_object site, note;
+
+    if (site_decode(body_of(&east, SITE_KEY), &site) == T4_OK &&
+        site.role == SITE_YIELDING)
+        was_paused |= site_decode(body_of(&east, "probe/spared"), &note) != T4_OK ||
+                      note.counter != site.counter;
+    return check_one_primary(key);
+}
+
+static void
+count_waits(void *arg, const char *what)
+{
+    waits_in_pause += was_paused && strstr(what, "branch") != NULL;
+    meanwhile(arg, what);
+}
+
+static void
+watch_pause(void)
+{
+    was_paused = false;
+    waits_in_pause = 0;
+    sites.waiting = count_waits;
+    east.check = west.check = note_pause;
+}
+
+static void
+a_branch_is_settled_or_named_before_the_pause(void **state)
+{
+    enum { SILENT, UPLOADS_LATER, CLUSTER, IS_REPAIRED, HOLDERS };
+
+    (void)state;
+    for (unsigned k = 0; k < 4 * HOLDERS; k++) {
+        unsigned holder = k % HOLDERS;
+        bool is_deep = k / HOLDERS % 2, is_hosted = k / HOLDERS / 2;
+        struct db *d = is_deep ? &family.deep : &family.side;
+        const char *name = is_deep ? "side/deep" : "side";
+        char words[100];
+        t4_status status;
+
+        CASE("holder %u of %s, %d", holder, name, is_hosted);
+        prepare(is_deep ? "wcfWCFSs" : "wcfWs", "");
+        d->lock.lease_ms = 8000;
+        d->lock.rule = holder == UPLOADS_LATER ? RULE_LOCAL : RULE_OBJECT;
+        d->lock.n_members = holder == CLUSTER ? 2 : 0;
+        d->lock.member[0] = d->lock.member[1] = (struct lock_member){1, 1};
+        d->lock.released = holder == IS_REPAIRED;
+        strcpy(d->lock.address, holder == IS_REPAIRED ? REPAIR_ADDRESS
+                                : is_hosted           ? "a:1" HOSTED_SUFFIX
+                                                      : "a:1");
+        db_put_lock(d);
+        set_role(&west, SITE_TAKING, CHANGE);
+        watch_pause();
+        status = switchover_run(&sites, 2 * PATIENCE_NS, &error);
+        EXPECT((status == T4_OK) == (holder == SILENT) &&
+               was_paused == (status == T4_OK));
+        EXPECT(waits_in_pause == 0);
+        snprintf(words, sizeof words, "branch %s: ", name);
+        EXPECT(status == T4_OK ||
+               (strstr(error.message, words) && !strstr(error.message, BRANCHES_PREFIX)));
+        snprintf(words, sizeof words, "t4 branch unfork %s --force", name);
+        EXPECT(status == T4_OK || strstr(error.hint, words) != NULL);
+        expect_primary(status == T4_OK ? &west : &east);
+    }
+}
+
+static void
+fork_and_lead(void)
+{
+    if (lock_of(east.store, MAIN).move == MOVE_NONE)
+        play(&family, "f");
+}
+
+static void
+the_pause_waits_for_no_server_that_starts_late(void **state)
+{
+    unsigned n_refused = 0;
+
+    (void)state;
+    for (unsigned n = 1, is_late = false; !is_late; n++) {
+        t4_status status;
+
+        CASE("request %u", n);
+        prepare("wcs", "");
+        set_role(&west, SITE_TAKING, CHANGE);
+        watch_pause();
+        east.check = west.check = NULL; /* the branch may not exist */
+        was_paused = true;
+        set_trap((struct trap){n, "gp", .act = fork_and_lead});
+        status = switchover_run(&sites, PATIENCE_NS, &error);
+        is_late = body_of(&east, KEY(SIDE, LOCK_KEY)).len == 0;
+        if (status == T4_OK)
+            continue;
+        n_refused++;
+        EXPECT(strstr(error.message, "branch side: ") != NULL && waits_in_pause == 0);
+        EXPECT(site_of(&east).role == SITE_PRIMARY &&
+               lock_of(east.store, MAIN).move == MOVE_NONE);
+    }
+    EXPECT(n_refused > 0);
+}
+
 /* --- failures and rivals ------------------------------------------------------------ */
 
 static t4_status rival_status;
@@ -683,6 +792,8 @@ main(int argc, char **argv)
         cmocka_unit_test(a_switchover_in_each_state),
         cmocka_unit_test(a_switchover_succeeds_after_any_story),
         cmocka_unit_test(a_switchover_that_could_lose_writes_is_undone),
+        cmocka_unit_test(a_branch_is_settled_or_named_before_the_pause),
+        cmocka_unit_test(the_pause_waits_for_no_server_that_starts_late),
         cmocka_unit_test(a_switchover_meets_trouble_at_each_request)};
 
     (void)argc;

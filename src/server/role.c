@@ -52,6 +52,9 @@ struct site_watch {
     struct site_object opened;    /* [lock] what role_settle() has returned */
     struct node *node;            /* [lock] or NULL */
     struct fleet *fleet;          /* [lock] or NULL */
+    struct branch_folder folder;  /* [lock] of the last node; before it, main's */
+    bool is_spared;               /* [lock] it may serve, although `site` is YIELDING */
+    uint64_t yields_to;           /* [lock] no note spares it in this switchover */
     bool must_reopen;             /* [lock] until role_settle() */
     struct error error;           /* [lock] of the last look */
     uint64_t n_begun, n_ended;    /* [lock] looks */
@@ -106,7 +109,8 @@ open_sites_at(const struct run_options *o, const char *url, struct object_option
                           .own_url = url,
                           .each_tenant = o->set.fleet.enabled ? site_each_tenant : NULL,
                           .set = &o->set,
-                          .timeout_ns = o->set.lead.timeout_ns};
+                          .timeout_ns = o->set.lead.timeout_ns,
+                          .uses_threads = true};
     status = object_open(out->own_url, &options, &out->own, error);
     if (status == T4_OK && object_folder(out->own).id != 0)
         object_enter(out->own, (struct branch_folder){0});
@@ -396,13 +400,20 @@ fill_copy(void *site, const struct env_stat *st, struct buffer *text)
 
 /* [lock] */
 static bool
+must_yield(const struct site_watch *w)
+{
+    return w->site.role == SITE_YIELDING &&
+           (!w->is_spared || w->site.change == w->yields_to);
+}
+
+/* [lock] */
+static bool
 is_outdated(const struct site_watch *w)
 {
     if (site_follows(&w->opened))
         return w->site.role == SITE_PRIMARY && w->site.counter > 0;
     /* Without a switchover, a new server has only taken our emptied prefix for a new one. */
-    return w->site.role == SITE_YIELDING ||
-           (site_follows(&w->site) && w->site.change != 0);
+    return must_yield(w) || (site_follows(&w->site) && w->site.change != 0);
 }
 
 static t4_status
@@ -440,6 +451,8 @@ adopt_site(struct site_watch *w, struct site_object *site)
     must_reopen = was_open && is_outdated(w);
     w->is_open &= !must_reopen;
     w->must_reopen |= must_reopen;
+    if (w->fleet != NULL && !site_follows(&w->opened))
+        fleet_rest_branches(w->fleet, site->role != SITE_PRIMARY);
     if (w->node != NULL)
         metric_set(node_metrics(w->node), METRIC_STANDBY_UNFENCED, site->must_fence);
     condition_broadcast(&w->looked);
@@ -624,6 +637,27 @@ can_serve_all(struct site_watch *w)
     return false;
 }
 
+/* A switchover closes the branches first, and lets production serve meanwhile. */
+static t4_status
+read_sparing(struct site_watch *w, const struct site_object *site, struct error *error)
+{
+    struct branch_folder folder;
+    bool is_spared = false;
+    t4_status status;
+
+    if (site->role != SITE_YIELDING)
+        return T4_OK;
+    mutex_lock(&w->lock);
+    folder = w->folder;
+    mutex_unlock(&w->lock);
+    status = sites_is_spared(&w->sites, w->sites.own, folder, site, &is_spared, error);
+    mutex_lock(&w->lock);
+    if (status == T4_OK)
+        w->is_spared = is_spared;
+    mutex_unlock(&w->lock);
+    return status;
+}
+
 static uint64_t
 look_at_site(void *watch)
 {
@@ -639,7 +673,8 @@ look_at_site(void *watch)
     signs = w->signs;
     w->signs = (struct promotion_signs){0};
     mutex_unlock(&w->lock);
-    if ((status = read_site(w, &site, &error)) != T4_OK)
+    if ((status = read_site(w, &site, &error)) != T4_OK ||
+        (status = read_sparing(w, &site, &error)) != T4_OK)
         site = w->site;
     if (heed_promotion(w, &signs, &site) || status == T4_OK)
         adopt_site(w, &site);
@@ -756,7 +791,7 @@ judge_site(const struct site_watch *w, bool is_new, struct error *error)
                                failure != T4_OK ? ": " : "", w->error.message);
     if (check_may_serve(w, &w->site, error) != T4_OK)
         return T4_E_INVALID;
-    if (w->site.role == SITE_YIELDING)
+    if (must_yield(w))
         return error_set(error, T4_E_BUSY, "waiting for the switchover to %.400s",
                          w->site.other);
     return w->site.role == SITE_OPENING
@@ -793,6 +828,8 @@ role_watch(struct site_watch *w, struct node *node)
 {
     mutex_lock(&w->lock);
     w->node = node;
+    if (node != NULL && has_store(w))
+        w->folder = object_folder(node_options_of(node)->store);
     w->fleet = NULL;
     w->is_open = node != NULL;
     mutex_unlock(&w->lock);
@@ -827,6 +864,11 @@ role_explains_failure(struct site_watch *w)
     if (has_store(w))
         glance(w);
     explains = !site_is_same(&w->site, &w->opened);
+    /* A branch's server has taken main's note for its own, and has met the mark. */
+    if (w->site.role == SITE_YIELDING && w->yields_to != w->site.change) {
+        w->yields_to = w->site.change;
+        explains = true;
+    }
     mutex_unlock(&w->lock);
     return explains;
 }

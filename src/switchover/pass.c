@@ -11,6 +11,8 @@
 #include "switchover/switchover_int.h"
 
 #define LOOK_NS (100 * MILLISECOND)
+#define BRANCH_THREADS 32u
+#define TENANT_BRANCH_THREADS 4u /* many tenants are visited at once */
 
 static struct objectlog_options
 options_for(const struct sites *s, struct object_store *store)
@@ -167,14 +169,16 @@ seize(struct visit *v, struct objectlog *c, struct lock_object *next,
 }
 
 static t4_status
-visit_until_done(struct visit *v, struct error *error)
+visit_until_done(struct visit *v, const _Atomic bool *has_failed, struct error *error)
 {
     const struct pass *p = v->pass;
 
     for (;;) {
         t4_status status = p->visit(v, error);
 
-        if (status != T4_E_BUSY && status != T4_E_PRECONDITION)
+        if (status != T4_OK && v->branch != NULL)
+            error_wrap(error, "branch %s", v->branch);
+        if ((status != T4_E_BUSY && status != T4_E_PRECONDITION) || *has_failed)
             return status;
         if (env_now_ns(p->sites->env) >= p->deadline_ns)
             return error->status = T4_E_TIMEOUT;
@@ -189,19 +193,82 @@ visit_until_done(struct visit *v, struct error *error)
 
 /* --- all of them -------------------------------------------------------------------- */
 
-struct family {
-    struct branch_folder *at;
-    size_t n;
+struct relative {
+    struct branch_folder folder;
+    char *name; /* NULL for main */
+    bool is_production, is_final;
+    struct registry children; /* as its visit has left them */
 };
 
-static void
-add_folder(struct family *f, struct branch_folder folder)
+/* A database and its branches.  The threads share one generation at a time. */
+struct family {
+    const struct pass *pass;
+    struct object_store *own, *other;
+    struct relative *at;
+    size_t n;
+    _Atomic size_t next;
+    _Atomic bool has_failed;
+    struct error first; /* whoever sets has_failed writes it */
+};
+
+static bool
+is_tenant(const struct family *f)
 {
+    return f->own != f->pass->sites->own;
+}
+
+/* The tenants' families are visited at the same time, so they do not use the list. */
+static struct buffer *
+finished_of(const struct family *f)
+{
+    return is_tenant(f) ? NULL : f->pass->finished;
+}
+
+static bool
+needs_visit(const struct family *f, uint64_t id)
+{
+    const struct buffer *finished = finished_of(f);
+
     for (size_t i = 0; i < f->n; i++)
-        if (f->at[i].id == folder.id)
-            return;
-    f->at = mem_realloc(f->at, (f->n + 1) * sizeof folder);
-    f->at[f->n++] = folder;
+        if (f->at[i].folder.id == id)
+            return false;
+    for (size_t i = 0; finished != NULL && i < finished->len; i += sizeof id)
+        if (memcmp(finished->data + i, &id, sizeof id) == 0)
+            return false;
+    return true;
+}
+
+static void
+add_relative(struct family *f, struct relative r)
+{
+    f->at = mem_realloc(f->at, (f->n + 1) * sizeof r);
+    f->at[f->n++] = r;
+}
+
+static void
+add_children(struct family *f, size_t i)
+{
+    const struct relative parent = f->at[i];
+
+    for (size_t k = 0; k < parent.children.n; k++) {
+        const struct branch_line *line = &parent.children.line[k];
+        struct buffer name = {0};
+
+        if (!needs_visit(f, line->id))
+            continue;
+        if (parent.name != NULL)
+            buffer_printf(&name, "%s/", parent.name);
+        buffer_append(&name, line->name, strlen(line->name) + 1);
+        add_relative(f,
+                     (struct relative){.folder = {parent.folder.id, line->id},
+                                       .name = mem_strdup((const char *)name.data),
+                                       .is_production = parent.is_production &&
+                                                        line->state == BRANCH_PROMOTED});
+        buffer_free(&name);
+    }
+    /* Only a parent's visit leads to its children. */
+    if (parent.is_final && parent.children.n == 0 && finished_of(f) != NULL)
+        buffer_append(finished_of(f), &parent.folder.id, sizeof parent.folder.id);
 }
 
 static struct objectlog *
@@ -233,38 +300,83 @@ pass_damage(const struct visit *v, t4_status status, const struct error *error)
 }
 
 static t4_status
+visit_relative(struct family *f, struct relative *r, struct error *error)
+{
+    const struct pass *p = f->pass;
+    struct visit v = {.pass = p,
+                      .own = open_folder(p->sites, f->own, r->folder),
+                      .other = open_folder(p->sites, f->other, r->folder),
+                      .branch = r->name,
+                      .is_tenant = is_tenant(f),
+                      .is_production = r->is_production,
+                      .since_ns = env_now_ns(p->sites->env)};
+    t4_status status = visit_until_done(&v, &f->has_failed, error);
+
+    if (v.branch != NULL || v.is_tenant)
+        status = pass_damage(&v, status, error);
+    if (status == T4_OK && v.children == NULL)
+        status =
+            pass_damage(&v,
+                        objectlog_read_registry(p->side == SIDE_OWN ? v.own : v.other,
+                                                &v.children, error),
+                        error);
+    for (size_t k = 0; status == T4_OK && k < v.children->n; k++)
+        if (v.children->line[k].name[0] != '\0')
+            registry_add(&r->children, &v.children->line[k]);
+    r->is_final = v.is_final;
+    close_folder(v.own);
+    close_folder(v.other);
+    return status;
+}
+
+static void *
+visit_relatives(void *family)
+{
+    struct family *f = family;
+
+    for (size_t i; !f->has_failed && (i = f->next++) < f->n;) {
+        struct error error = {0};
+
+        error.status = visit_relative(f, &f->at[i], &error);
+        if (error.status != T4_OK && !atomic_exchange(&f->has_failed, true))
+            f->first = error;
+    }
+    return NULL;
+}
+
+/* Visits the relatives from `first` on.  Each silent server takes many seconds to wait for. */
+static void
+visit_generation(struct family *f, size_t first)
+{
+    size_t most = is_tenant(f) ? TENANT_BRANCH_THREADS : BRANCH_THREADS, n = 0;
+    struct thread helper[BRANCH_THREADS];
+
+    f->next = first;
+    while (f->pass->sites->uses_threads && n + 1 < most && first + n + 1 < f->n)
+        thread_start_or_run(&helper[n++], "t4-site-branch", visit_relatives, f);
+    visit_relatives(f);
+    while (n > 0)
+        thread_join(&helper[--n]);
+}
+
+static t4_status
 visit_family(void *pass, struct object_store *own, struct object_store *other,
              struct error *error)
 {
-    const struct pass *p = pass;
-    struct family f = {0};
-    t4_status status = T4_OK;
+    struct family f = {.pass = pass, .own = own, .other = other};
 
-    add_folder(&f, (struct branch_folder){0});
-    for (size_t i = 0; status == T4_OK && i < f.n; i++) {
-        struct visit v = {.pass = p,
-                          .own = open_folder(p->sites, own, f.at[i]),
-                          .other = open_folder(p->sites, other, f.at[i]),
-                          .since_ns = env_now_ns(p->sites->env)};
-
-        status = visit_until_done(&v, error);
-        if (i > 0 || own != p->sites->own)
-            status = pass_damage(&v, status, error);
-        if (status == T4_OK && v.children == NULL)
-            status =
-                pass_damage(&v,
-                            objectlog_read_registry(p->side == SIDE_OWN ? v.own : v.other,
-                                                    &v.children, error),
-                            error);
-        for (size_t k = 0; status == T4_OK && k < v.children->n; k++)
-            if (v.children->line[k].name[0] != '\0')
-                add_folder(&f,
-                           (struct branch_folder){f.at[i].id, v.children->line[k].id});
-        close_folder(v.own);
-        close_folder(v.other);
+    add_relative(&f, (struct relative){.is_production = true});
+    for (size_t i = 0; !f.has_failed && i < f.n;) {
+        visit_generation(&f, i);
+        for (size_t end = f.n; !f.has_failed && i < end; i++)
+            add_children(&f, i);
+    }
+    for (size_t i = 0; i < f.n; i++) {
+        mem_free(f.at[i].name);
+        registry_free(&f.at[i].children);
     }
     mem_free(f.at);
-    return status;
+    return f.has_failed ? (*error = f.first).status : T4_OK;
 }
 
 t4_status
@@ -274,7 +386,7 @@ pass_run(const struct pass *p, struct error *error)
     struct pass shared = *p;
     t4_status status = visit_family(&shared, s->own, s->other, error);
 
-    return status == T4_OK && s->each_tenant != NULL
+    return status == T4_OK && s->each_tenant != NULL && !p->skips_tenants
                ? s->each_tenant(s, p->side, visit_family, &shared, error)
                : status;
 }

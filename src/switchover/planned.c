@@ -8,11 +8,15 @@
 
 #define ANSWER_LOOK_NS (100 * MILLISECOND)
 #define HELP_AFTER_NS (5 * SECOND) /* until then, servers leave the work to the command */
+#define LATE_PASSES_MOST 3u
 
 struct switchover {
     const struct sites *sites;
     struct site_hold to, from; /* the standby `own`, and the primary `other` */
     uint64_t patience_ns;
+    struct outlook outlook;
+    bool has_outlook;
+    struct buffer finished; /* the ids of the branches that are closed and copied */
 };
 
 static bool
@@ -122,15 +126,23 @@ check_primary(const struct switchover *w, struct error *error)
 }
 
 static t4_status
+look_ahead(struct switchover *w, struct error *error)
+{
+    w->has_outlook = true;
+    return pass_run(&(struct pass){.sites = w->sites,
+                                   .hold = &w->to,
+                                   .side = SIDE_OTHER,
+                                   .visit = await_recent_copy,
+                                   .deadline_ns = deadline_of(w),
+                                   .arg = &w->outlook},
+                    error);
+}
+
+static t4_status
 ask_standby_once(struct switchover *w, struct error *error)
 {
     struct site_object next = w->to.site;
-    t4_status status = pass_run(&(struct pass){.sites = w->sites,
-                                               .hold = &w->to,
-                                               .side = SIDE_OTHER,
-                                               .visit = await_recent_copy,
-                                               .deadline_ns = deadline_of(w)},
-                                error);
+    t4_status status = look_ahead(w, error);
 
     next.role = SITE_ASKED;
     next.patience_ms = w->patience_ns / MILLISECOND;
@@ -179,6 +191,18 @@ await_answer(struct switchover *w, struct error *error)
                            "another process has ended the switchover");
 }
 
+/* The note must be there before any server sees the version that it is about. */
+static t4_status
+spare_production(struct switchover *w, struct error *error)
+{
+    struct site_object next = {.role = SITE_YIELDING,
+                               .counter = w->from.site.counter + 1,
+                               .change = w->to.site.change};
+
+    site_set_other(&next, w->sites->own_url);
+    return sites_spare(w->sites, w->outlook.production, &next, error);
+}
+
 static t4_status
 begin_yielding(struct switchover *w, struct error *error)
 {
@@ -188,7 +212,70 @@ begin_yielding(struct switchover *w, struct error *error)
         status = ask_standby(w, error);
     if (status == T4_OK)
         status = await_answer(w, error);
+    if (status == T4_OK && !w->has_outlook) /* it continues another command's work */
+        status = look_ahead(w, error);
+    if (status == T4_OK && w->outlook.has_branches)
+        status = spare_production(w, error);
     return status == T4_OK ? tell_primary(w, SITE_YIELDING, error) : status;
+}
+
+static t4_status
+close_branches(struct switchover *w, struct error *error)
+{
+    struct pass p = {.sites = w->sites,
+                     .hold = &w->from,
+                     .side = SIDE_OTHER,
+                     .visit = close_branch,
+                     .finished = &w->finished,
+                     .deadline_ns = deadline_of(w),
+                     .arg = &w->to};
+    t4_status status = pass_run(&p, error);
+    size_t before = SIZE_MAX;
+
+    /* Production can still be forked, and the first pass may have taken long. */
+    p.skips_tenants = true;
+    for (unsigned i = 0;
+         status == T4_OK && i < LATE_PASSES_MOST && w->finished.len != before; i++) {
+        before = w->finished.len;
+        status = pass_run(&p, error);
+    }
+    return status;
+}
+
+/* Closes the branches while production serves.  The next version of `site` begins its pause. */
+static t4_status
+settle_branches(struct switchover *w, struct error *error)
+{
+    const struct site_object before = w->from.site;
+    struct site_object now;
+    t4_status status = close_branches(w, error);
+
+    if (status == T4_OK)
+        status = tell_primary(w, SITE_YIELDING, error);
+    if (status == T4_OK || site_read(w->from.root, &now, &(struct error){0}) != T4_OK ||
+        now.role != SITE_YIELDING || now.change != before.change ||
+        now.counter == before.counter)
+        return status;
+    w->from.site = now; /* another run was faster, or our response was lost */
+    return T4_OK;
+}
+
+/* For a run that continues another's work.  It skips the tenants, because writes may pause. */
+static t4_status
+is_still_spared(struct switchover *w, bool *is_spared, struct error *error)
+{
+    t4_status status = pass_run(&(struct pass){.sites = w->sites,
+                                               .hold = &w->from,
+                                               .side = SIDE_OTHER,
+                                               .visit = find_production,
+                                               .skips_tenants = true,
+                                               .arg = &w->outlook},
+                                error);
+
+    return status == T4_OK
+               ? sites_is_spared(w->sites, w->sites->other, w->outlook.production,
+                                 &w->from.site, is_spared, error)
+               : status;
 }
 
 static t4_status
@@ -198,14 +285,22 @@ decide(struct switchover *w, struct error *error)
                      .hold = &w->from,
                      .side = SIDE_OTHER,
                      .visit = close_database,
+                     .finished = &w->finished,
                      .arg = &w->to};
     t4_status status = T4_OK;
+    bool has_branches_open = false;
 
     if (is_aborted(w) && w->from.site.role == SITE_OPENING)
         status = open_site(w->sites, SIDE_OTHER, &w->from, error);
-    if (status == T4_OK &&
-        (w->from.site.role != SITE_YIELDING || w->from.site.change != w->to.site.change))
+    if (status == T4_OK && (w->from.site.role != SITE_YIELDING ||
+                            w->from.site.change != w->to.site.change)) {
         status = begin_yielding(w, error);
+        has_branches_open = w->outlook.has_branches;
+    } else if (status == T4_OK) {
+        status = is_still_spared(w, &has_branches_open, error);
+    }
+    if (status == T4_OK && has_branches_open)
+        status = settle_branches(w, error);
     p.deadline_ns = deadline_of(w);
     if (status == T4_OK)
         status = pass_run(&p, error);
@@ -271,6 +366,7 @@ with_both(struct switchover *w, t4_status (*fn)(struct switchover *, struct erro
                      : fn(w, error);
     objectlog_close(w->from.root);
     objectlog_close(w->to.root);
+    buffer_free(&w->finished);
     return status;
 }
 

@@ -33,6 +33,7 @@ struct sites {
     /* Optional.  Says what a call is waiting for.  Any thread. */
     void (*waiting)(void *arg, const char *what);
     void *arg;
+    bool uses_threads; /* to work on several branches at once */
 };
 
 /* A handle for site_read().  Close it with objectlog_close(). */
@@ -40,8 +41,9 @@ struct objectlog *sites_handle(const struct sites *s, struct object_store *store
 
 /*
  * Makes the standby `own` the primary, and `other` its standby.  It needs a copier and a caller of
- * sites_tend() on `own`.  It waits for `patience_ns` for the copy, and as long again while writes
- * pause.  After a failure it aborts, if it can.  EXISTS: `own` already was the primary.
+ * sites_tend() on `own`.  It waits for `patience_ns` for the copy, as long again for the branches
+ * to close, and again while writes pause.  After a failure it aborts, if it can.  It returns EXISTS
+ * if `own` already was the primary, and INVALID if a branch is in the way.
  */
 t4_status switchover_run(const struct sites *s, uint64_t patience_ns,
                          struct error *error);
@@ -73,6 +75,14 @@ t4_status promotion_forget(const struct sites *s, struct error *error);
  */
 t4_status sites_tend(const struct sites *s, struct site_object *site, uint64_t age_ns,
                      struct error *error);
+
+/*
+ * Finds out whether the database in `folder` may still serve in this version of `site`, whose role
+ * is SITE_YIELDING.  That is so while the switchover closes the branches.
+ */
+t4_status sites_is_spared(const struct sites *s, struct object_store *main,
+                          struct branch_folder folder, const struct site_object *site,
+                          bool *is_spared, struct error *error);
 
 /* One file of entries that a promotion has lost, or a problem. */
 struct lost_writes {

@@ -30,6 +30,9 @@ struct pass {
     visit_fn *visit;
     /* Optional.  A damaged branch or tenant is then logged and counted, and the pass goes on. */
     _Atomic uint64_t *n_damaged;
+    /* Optional.  The ids of the branches to skip, to which the pass adds the final ones. */
+    struct buffer *finished;
+    bool skips_tenants;
     uint64_t deadline_ns;
     void *arg;
 };
@@ -38,8 +41,13 @@ struct pass {
 struct visit {
     const struct pass *pass;
     struct objectlog *own, *other;
+    const char *branch; /* its full name; NULL for main */
+    bool is_tenant;     /* it is a fleet's database, or a branch of one */
+    bool is_production; /* it is main, or has been promoted in main's place */
+    bool is_final;      /* set it if no later step needs this branch */
     const struct registry *children;       /* set it if you have read it last */
     uint64_t since_ns, noted, noted_index; /* for the step; they last across its calls */
+    unsigned n_claims;
 };
 
 /* --- pass.c --- */
@@ -79,7 +87,22 @@ t4_status find_chain_end(struct objectlog *c, struct slot_range *e, struct error
 t4_status fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out,
                      struct error *error);
 
-visit_fn await_recent_copy, close_database, await_exact_copy;
+/* What a pass learns about the primary. */
+struct outlook {
+    _Atomic bool has_branches;
+    struct branch_folder production; /* main, or the branch that has replaced it */
+};
+
+/* The pass's `arg` is an outlook. */
+visit_fn find_production, await_recent_copy;
+/* The pass's `arg` is the standby's hold. */
+visit_fn close_branch, close_database, await_exact_copy;
+
+/* --- sparing.c --- */
+
+/* Lets the primary's database in `folder` serve during that version of its `site`. */
+t4_status sites_spare(const struct sites *s, struct branch_folder folder,
+                      const struct site_object *version, struct error *error);
 
 /* --- opening.c --- */
 

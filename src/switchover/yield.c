@@ -9,10 +9,13 @@
 
 #include "base/hints.h"
 #include "log/leadership/recovery.h"
+#include "log/objectlog/hosted.h"
 #include "switchover/switchover_int.h"
 
 #define CLAIM_AFTER_NS (3 * SECOND) /* servers that watch `site` need no claim */
 #define SILENT_NS (15 * SECOND)     /* a leader reads its lock every ten seconds */
+#define STOPPING_NS (5 * SECOND)    /* and then needs a moment to release it */
+#define CLAIMS_MOST 5u /* a server that answers more of them does not see `site` */
 
 /* --- the end of a chain ------------------------------------------------------------- */
 
@@ -125,28 +128,94 @@ release_for_holder(struct visit *v, struct error *error)
     return status;
 }
 
+static bool
+is_side_branch(const struct visit *v)
+{
+    return v->branch != NULL && !v->is_production;
+}
+
+/* A repaired lock does not vouch for the end of the log. */
+static bool
+needs_holder(const struct lock_object *lock)
+{
+    return !lock->released || lock_is_repaired(lock);
+}
+
+/* True if every acknowledged write is in the chain, so that a fence loses none. */
+static bool
+can_be_seized(const struct lock_object *lock)
+{
+    return lock->rule == RULE_OBJECT && lock->n_members == 0;
+}
+
+static const char *
+holder_of(const struct lock_object *lock)
+{
+    return lock->address[0] != '\0' ? lock->address : "its last leader";
+}
+
+static t4_status
+advise_on_branch(const struct visit *v, struct error *error)
+{
+    return error_hint(error,
+                      lock_is_hosted(objectlog_lock(v->other))
+                          ? "read that server's log, or start it if it is down; or give "
+                            "the branch up with t4 branch unfork %s --force"
+                          : BRANCH_SERVER_HINT,
+                      v->branch);
+}
+
+static t4_status
+claim_lock(struct visit *v, struct error *error)
+{
+    struct lock_object next = *objectlog_lock(v->other);
+
+    next.claimant = HANDOVER_CLAIMANT;
+    return objectlog_write_lock(v->other, &next, error);
+}
+
 static t4_status
 ask_holder(struct visit *v, struct error *error)
 {
-    struct lock_object lock = *objectlog_lock(v->other);
+    const struct lock_object lock = *objectlog_lock(v->other);
     uint64_t now = env_now_ns(v->pass->sites->env), waited;
+    bool has_own_server = is_side_branch(v) && !lock_is_hosted(&lock);
     t4_status status = T4_OK;
 
     if (lock.counter != v->noted && lock.claimant != 0)
         v->since_ns = now;
     v->noted = lock.counter;
     waited = now - v->since_ns;
+    if (has_own_server && lock.released) {
+        error_set(error, T4_E_INVALID, "no server has opened it since its repair");
+        return advise_on_branch(v, error);
+    }
     if (lock.claimant != HANDOVER_CLAIMANT && !lock.released &&
-        waited >= CLAIM_AFTER_NS) {
-        lock.claimant = HANDOVER_CLAIMANT;
-        status = objectlog_write_lock(v->other, &lock, error);
+        (waited >= CLAIM_AFTER_NS || (has_own_server && v->n_claims == 0))) {
+        status = claim_lock(v, error);
+        v->n_claims += status == T4_OK;
         v->since_ns = now;
-    } else if (lock.claimant != 0 && lock.rule == RULE_OBJECT && lock.n_members == 0 &&
+    } else if (lock.claimant != 0 && can_be_seized(&lock) &&
                waited >= SILENT_NS + lock.lease_ms * MILLISECOND * 5 / 4) {
         status = release_for_holder(v, error);
+    } else if (has_own_server && !can_be_seized(&lock) &&
+               waited >= SILENT_NS + STOPPING_NS) {
+        error_set(error, T4_E_INVALID,
+                  "its server, %s, has not released it, and may have writes that the "
+                  "store lacks",
+                  holder_of(&lock));
+        return advise_on_branch(v, error);
     }
     if (status != T4_OK && status != T4_E_PRECONDITION)
         return status;
+    if (has_own_server && v->n_claims > CLAIMS_MOST) {
+        error_set(error, T4_E_INVALID, "its server, %s, keeps running", holder_of(&lock));
+        return advise_on_branch(v, error);
+    }
+    if (is_side_branch(v)) {
+        error_set(error, T4_E_BUSY, "%s has not released it", holder_of(&lock));
+        return advise_on_branch(v, error);
+    }
     error_set(error, T4_E_BUSY, "%s has not released the lock of %s",
               lock.address[0] != '\0' ? lock.address : "the last leader",
               url_of_log(v->other));
@@ -162,8 +231,7 @@ mark_lock(struct visit *v, struct error *error)
 
     if (objectlog_check_role(v->other, USE_WRITE, error) != T4_OK)
         return T4_E_INVALID;
-    /* A repaired lock does not vouch for the end of the log. */
-    if (!next.released || lock_is_repaired(&next))
+    if (needs_holder(&next))
         return ask_holder(v, error);
     next.move = MOVE_STANDBY;
     memcpy(next.moved, v->pass->hold->site.other, sizeof next.moved);
@@ -178,15 +246,32 @@ mark_lock(struct visit *v, struct error *error)
 }
 
 /* A fork registers and then reads the lock, so one of us sees the other. */
+static t4_status
+mark_and_drop_holds(struct visit *v, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(v->other);
+    t4_status status = lock->move != MOVE_STANDBY && !lock_is_retired(lock)
+                           ? mark_lock(v, error)
+                           : T4_OK;
+
+    return status == T4_OK ? drop_holds(v, v->other, false, error) : status;
+}
+
+/* Writes pause by now, so this waits for no server that a branch has got meanwhile. */
 t4_status
 close_database(struct visit *v, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(v->other);
     t4_status status = need_lock(v->other, error);
 
-    if (status == T4_OK && lock->move != MOVE_STANDBY && !lock_is_retired(lock))
-        status = mark_lock(v, error);
-    return status == T4_OK ? drop_holds(v, v->other, false, error) : status;
+    if (status != T4_OK)
+        return status;
+    if (!is_side_branch(v) || lock->move != MOVE_NONE || !needs_holder(lock) ||
+        lock_is_hosted(lock))
+        return mark_and_drop_holds(v, error);
+    error_set(error, T4_E_INVALID, "%s has opened it during the switchover",
+              holder_of(lock));
+    return error_hint(error, "repeat the command");
 }
 
 /* --- the copy ----------------------------------------------------------------------- */
@@ -194,8 +279,11 @@ close_database(struct visit *v, struct error *error)
 static t4_status
 not_copied(const struct visit *v, struct error *error)
 {
-    error_set(error, T4_E_BUSY, "%s has not caught up with %s", url_of_log(v->own),
-              url_of_log(v->other));
+    if (v->branch != NULL)
+        error_set(error, T4_E_BUSY, "the standby has not caught up with it");
+    else
+        error_set(error, T4_E_BUSY, "%s has not caught up with %s", url_of_log(v->own),
+                  url_of_log(v->other));
     return error_hint(error, "t4 standby status shows the lag; check the log of the "
                              "standby's servers, or raise --timeout");
 }
@@ -215,18 +303,31 @@ find_copied_end(struct visit *v, struct slot_range *e, struct error *error)
 }
 
 static t4_status
-check_can_yield(struct objectlog *c, bool is_tenant, struct error *error)
+check_can_yield(struct objectlog *c, bool can_be_hosted, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(c);
 
     if (lock->data_format >= DATA_FORMAT_STANDBY ||
-        ((is_tenant || object_folder(objectlog_options(c)->store).id != 0) &&
-         (lock->released || lock_is_hosted(lock))))
+        (can_be_hosted && (lock->released || lock_is_hosted(lock))))
         return objectlog_check_role(c, USE_WRITE, error);
     error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
               DATA_FORMAT_STANDBY, url_of_log(c), lock->data_format);
     return error_hint(error, "restart its servers with --data-format=%u",
                       DATA_FORMAT_STANDBY);
+}
+
+/* The last one counts.  Only one child can replace its parent, so no two threads write at once. */
+t4_status
+find_production(struct visit *v, struct error *error)
+{
+    struct outlook *outlook = v->pass->arg;
+
+    (void)error;
+    if (is_side_branch(v))
+        outlook->has_branches = true;
+    else if (!v->is_tenant)
+        outlook->production = object_folder(objectlog_options(v->other)->store);
+    return T4_OK;
 }
 
 /* Waits for what the primary had at the first call, so that writes pause only briefly. */
@@ -238,9 +339,8 @@ await_recent_copy(struct visit *v, struct error *error)
 
     if (status != T4_OK || lock_is_retired(objectlog_lock(v->other)))
         return status;
-    status = check_can_yield(
-        v->other, strcmp(url_of_log(v->other), object_url(v->pass->sites->other)) != 0,
-        error);
+    find_production(v, error);
+    status = check_can_yield(v->other, v->is_tenant || v->branch != NULL, error);
     if (status == T4_OK && v->noted == 0 &&
         (status = find_chain_end(v->other, &e, error)) == T4_OK) {
         v->noted = e.free;
@@ -318,4 +418,37 @@ await_exact_copy(struct visit *v, struct error *error)
         status = compare_registries(v, error);
     return status == T4_OK ? site_mirror_lock(standby->root, v->own, lock, true, error)
                            : status;
+}
+
+/* --- before writes pause ------------------------------------------------------------ */
+
+/* Servers that do not watch `site` yet must learn of it, so that they close the hosted branches. */
+static t4_status
+alert_servers(struct visit *v, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(v->other);
+
+    return lock->move == MOVE_NONE && !lock->released && lock->claimant == 0
+               ? claim_lock(v, error)
+               : T4_OK;
+}
+
+/* Does for a branch what the two passes in the pause would do, so that those can skip it. */
+t4_status
+close_branch(struct visit *v, struct error *error)
+{
+    t4_status status;
+
+    if (!is_side_branch(v) && v->is_tenant)
+        return T4_OK;
+    if ((status = need_lock(v->other, error)) != T4_OK)
+        return status;
+    if (!is_side_branch(v))
+        return alert_servers(v, error);
+    /* A sleeping tenant gets its last visit by the copier only once the catalog is closed. */
+    if ((status = mark_and_drop_holds(v, error)) != T4_OK || v->is_tenant)
+        return status;
+    status = await_exact_copy(v, error);
+    v->is_final = status == T4_OK && objectlog_lock(v->other)->move == MOVE_STANDBY;
+    return status;
 }
