@@ -315,6 +315,12 @@ def in_a_cluster():
         must(follower, "branch unfork live")
         TAP.ok(eventually(lambda: all(map(is_gone, (leader, follower), sockets))), "an unfork cleans up on every server")
         watcher.stop()
+        must(leader, "put lock held --lease=" + must(leader, "lease grant 3600").split()[1])
+        fresh = fork(follower, "fresh --leases=drop")
+        TAP.equal(must(follower, "get lock --branch=fresh"), "", "a cluster's fork drops leases")
+        must(follower, "branch set fresh --expires=1s")
+        TAP.ok(eventually(lambda: not any(directory(server, fresh).exists() for server in (leader, follower))
+                          and "fresh" not in listed(leader)), "and expires at a new time")
 
 
 def in_a_fleet():
@@ -326,13 +332,15 @@ def in_a_fleet():
                   ["blue"] * 2, "a fork of a fleet's database is live too")
         expiry = time.monotonic() + 3
         brief = fork(fleet, "brief --database=blue --expires=3s")
+        cut = fork(fleet, "cut --database=blue")
+        must(fleet, "branch set cut --database=blue --expires=3s")
         TAP.ok(value(fleet, "k", at(brief)) == "blue" or time.monotonic() > expiry, "so is a brief one, until it expires")
         refused(fleet, f"branch fork own --database=blue --listen=127.0.0.1:{t4test.free_port()}", "own root",
                 "a tenant may not choose an address")
         refused(fleet, "branch promote kept --database=blue", "detach", "nor retire its database")
         fleet.act("blue", "sleep")
         folders = lambda: [path for path in pathlib.Path(fleet.data_dir, "db").iterdir() if path.is_dir()]  # noqa: E731
-        TAP.ok(eventually(lambda: not listens(brief) and len(folders()) == 2) and listens(kept),
+        TAP.ok(eventually(lambda: not listens(brief) and not listens(cut) and len(folders()) == 2) and listens(kept),
                "a branch of a sleeping database expires", folders(), fleet.log_tail())
         must(fleet, "get k " + at(kept))
         for line in ("user add root:secret", "user grant-role root root", "auth enable"):
