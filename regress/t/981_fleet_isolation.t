@@ -37,7 +37,7 @@ SERVER_ROUTES = {"list_settings", "list_plugins", "remove_member", "promote_memb
 OWN_ROUTES = set("""
     whoami check_permission set_authentication list_users add_user get_user delete_user set_password grant_role revoke_role
     list_roles add_role get_role delete_role grant_permission revoke_permission list_branches create_branch get_branch
-    delete_branch get_branch_diff merge_branch reset_branch promote_branch get_contents list_events list_watches
+    change_branch delete_branch get_branch_diff merge_branch reset_branch promote_branch get_contents list_events list_watches
     list_slow_calls get_traffic get_status get_durability delete_keys get_key put_key delete_key list_leases grant_lease
     get_lease revoke_lease renew_lease list_keys list_members list_alarms disarm_alarms get_mirror promote_mirror
     list_operations get_operation get_history get_diff list_revisions get_activity get_moment list_quotas set_user_quota
