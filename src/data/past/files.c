@@ -21,7 +21,7 @@ past_check_cancelled(const struct past *p, struct error *error)
 {
     if (p->cancelled != NULL && *p->cancelled)
         return error_set(error, T4_E_CANCELLED, "the database is stopping");
-    return T4_OK;
+    return p->graft != NULL ? graft_check_time(p->graft, error) : T4_OK;
 }
 
 /* --- runs --------------------------------------------------------------------------- */
@@ -132,8 +132,8 @@ fetch_whole(struct past_file *f, struct error *error)
 
     if (status != T4_OK)
         return status;
-    status =
-        run_fetch_file(f->database.log, &f->run->index, f->which, true, &f->whole, error);
+    status = run_fetch_file(f->database.log, &f->run->index, f->which,
+                            !object_is_graft(f->database.store), &f->whole, error);
     f->past->bytes_read += f->whole.len;
     if (status != T4_OK)
         buffer_clear(&f->whole);
@@ -205,7 +205,10 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
     t4_status status;
 
     sst_key(key, name->info.sha256, name->term, name->index);
-    while (f != NULL && strcmp(f->key, key) != 0)
+    /* A graft's run may describe a file wrongly, or have other bytes under its name. */
+    while (f != NULL &&
+           (strcmp(f->key, key) != 0 ||
+            object_is_graft(f->database.store) != object_is_graft(v->database.store)))
         f = f->next;
     if (f == NULL) {
         f = mem_alloc(sizeof *f);
@@ -226,6 +229,9 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
     *out = f;
     if (f->sst != NULL)
         return T4_OK;
+    if (name->info.object_bytes > SST_OBJECT_MAX)
+        return error_set(error, T4_E_CORRUPT, "the size of %s is damaged in its run",
+                         key);
     if (!(whole && past_can_spare(f->past, size_of(f))) && open_tail(f, &name->info))
         return hold(f, 0, error);
     status = fetch_whole(f, error);

@@ -30,11 +30,22 @@ charge(struct past *p, uint64_t more)
 }
 
 t4_status
+past_refuse_graft(const char *what, struct error *error)
+{
+    error_set(error, T4_E_NOSPACE, "reading the outside branch needs too much %s", what);
+    return error_hint(error,
+                      "nothing was written; run t4 checkpoint against its server, or "
+                      "limit the request with --prefix");
+}
+
+t4_status
 past_hold(struct past *p, size_t *held, size_t bytes, struct error *error)
 {
     uint64_t total = p->held - *held + bytes;
     uint64_t wanted = (total + STEP_BYTES - 1) / STEP_BYTES * STEP_BYTES;
 
+    if (p->graft != NULL && bytes > *held && total > p->most_held)
+        return past_refuse_graft("memory", error);
     if (wanted > p->charged) {
         const struct usage_refusal *refusal = charge(p, wanted - p->charged);
 
@@ -55,6 +66,8 @@ past_hold(struct past *p, size_t *held, size_t bytes, struct error *error)
 bool
 past_can_spare(const struct past *p, uint64_t bytes)
 {
+    if (p->graft != NULL && p->held + bytes > p->most_held / 2)
+        return false;
     return usage_has_room(p->account, USAGE_WORK_MEMORY,
                           bytes + usage_capacity(p->account, USAGE_WORK_MEMORY) / 2);
 }

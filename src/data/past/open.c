@@ -7,6 +7,7 @@
 #include "data/past/past_int.h"
 
 #define CHANGES_MEMORY (8u << 20)
+#define GRAFT_SORTED_MAX (UINT64_C(2) << 30) /* in the temporary files of one view */
 
 struct history_options
 past_history_options(const struct past *p, const struct past_database *d)
@@ -54,6 +55,16 @@ hold_changes(struct past_view *v, struct error *error)
     return past_hold(v->past, &v->layer[0].held, sort_bytes(v->changes), error);
 }
 
+/* A few compressed bytes of a graft must not fill the disk. */
+static t4_status
+count_sorted(struct past_view *v, size_t bytes, struct error *error)
+{
+    v->sorted_bytes += bytes;
+    if (v->sorted_bytes > GRAFT_SORTED_MAX && object_is_graft(v->database.store))
+        return past_refuse_graft("temporary space", error);
+    return past_check_cancelled(v->past, error);
+}
+
 static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
@@ -62,7 +73,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
                                          .disk = v->changes,
                                          .lo = buffer_slice(&v->lo),
                                          .hi = buffer_slice(&v->hi)};
-    t4_status status = past_check_cancelled(v->past, error);
+    t4_status status = count_sorted(v, bytes.len, error);
 
     v->past->bytes_read += bytes.len;
     if (status == T4_OK)
@@ -160,6 +171,7 @@ add_system_records(struct past_view *v, const struct run_index *run, struct erro
     if (status == T4_OK)
         status = sst_cursor_seek(&cursor, buffer_slice(&from), &key, &value, error);
     while (status == T4_OK && slice_compare(key, buffer_slice(&to)) < 0 &&
+           (status = count_sorted(v, key.len + value.len, error)) == T4_OK &&
            (status = sort_add(v->changes, key, value, error)) == T4_OK)
         status = sst_cursor_next(&cursor, &key, &value, error);
     sst_cursor_free(&cursor);

@@ -27,6 +27,12 @@ struct past {
     /* It pays for the views' memory; may be NULL.  Any call may then fail with NOMEM. */
     struct usage_account *account;
     const struct usage_refusal **refusal; /* receives the reason */
+    /*
+     * If one of the views reads a graft (plugin/object/graft.h), these are that store and the
+     * most memory that all views may hold, even for root.  Otherwise they are zero.
+     */
+    const struct object_store *graft;
+    uint64_t most_held;
 
     uint64_t bytes_read;
     uint64_t held, charged, waited_ns;

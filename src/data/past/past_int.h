@@ -9,6 +9,7 @@
 #include "data/past/past.h"
 #include "data/sort/sort.h"
 #include "format/entry.h"
+#include "plugin/object/graft.h"
 
 struct past_run {
     struct past_run *next;
@@ -61,6 +62,7 @@ struct past_view {
     struct buffer lo, hi; /* internal keys; lo advances with the view */
     struct selection *selection;
     struct sort *changes;
+    uint64_t sorted_bytes;                       /* that went into it */
     struct sst_sorter scratch;                   /* for history_sort_entry() */
     struct layer layer[1 + CHECKPOINT_RUNS_MAX]; /* newest first */
     uint32_t n_layers;
@@ -73,6 +75,8 @@ struct past_view {
 
 /* memory.c.  Is there room for memory that only saves requests to the store? */
 bool past_can_spare(const struct past *p, uint64_t bytes);
+/* Refuses a graft that needs too much of something, such as "memory". */
+t4_status past_refuse_graft(const char *what, struct error *error);
 
 /* files.c */
 t4_status past_check_cancelled(const struct past *p, struct error *error);

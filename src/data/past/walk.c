@@ -79,6 +79,8 @@ advance(struct past_view *v, struct layer *l, struct t4_slice ikey, uint64_t sta
             record_key_encode(&v->encoded, ikey, stamp);
         }
         status = step(v, l, seek ? &v->encoded : NULL, error);
+        if (status == T4_OK && seek) /* one key may have any number of versions */
+            status = past_check_cancelled(v->past, error);
     }
     return status;
 }

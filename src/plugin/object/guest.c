@@ -248,7 +248,7 @@ has_dots(const char *location)
 }
 
 static t4_status
-check_url(const struct object_store *own, const char *url, bool has_key,
+check_url(const struct object_store *own, const char *url, bool has_key, const char *verb,
           struct error *error)
 {
     struct object_store given = {0};
@@ -270,8 +270,8 @@ check_url(const struct object_store *own, const char *url, bool has_key,
         why = "it is sealed, but neither it nor the server has a key";
     if (why == NULL)
         return T4_OK;
-    return error_set(error, T4_E_INVALID, "cannot serve %.*s: %s", (int)strcspn(url, "?"),
-                     url, why);
+    return error_set(error, T4_E_INVALID, "cannot %s %.*s: %s", verb,
+                     (int)strcspn(url, "?"), url, why);
 }
 
 /* Returns the layer that has the key file's plugin, or NULL. */
@@ -346,6 +346,34 @@ open_prefix(struct object_host *h, struct object_store *s, struct t4_slice locat
     return T4_OK;
 }
 
+/* Opens the outer `n` layers, from the inside out. */
+static t4_status
+open_handles(struct object_store *s, size_t n, struct t4_slice location,
+             const char *query, struct error *error)
+{
+    size_t last = s->n_layers - 1;
+    t4_status st = T4_OK;
+
+    for (size_t i = n; st == T4_OK && i-- > 0;) {
+        char *url = url_from(s, i == last ? i : i + 1, location, query);
+
+        st = open_handle(&s->layers[i], i == last ? NULL : &s->layers[i + 1], url,
+                         s->cancel, error);
+        mem_free(url);
+    }
+    return st;
+}
+
+static struct t4_slice
+trimmed_location(const char *url)
+{
+    struct t4_slice location = slice_str(location_of(url));
+
+    while (location.len > 1 && location.data[location.len - 1] == '/')
+        location.len--;
+    return location;
+}
+
 static t4_status
 open_layers(struct object_host *h, struct object_store *s, struct t4_slice location,
             struct error *error)
@@ -357,13 +385,32 @@ open_layers(struct object_host *h, struct object_store *s, struct t4_slice locat
                      strspn(text, PLAIN) >= location.len && strstr(text, "//") == NULL;
     t4_status st = is_prefix ? open_prefix(h, s, location, bucket, error) : T4_OK;
 
-    for (size_t i = s->n_layers - is_prefix; st == T4_OK && i-- > 0;) {
-        char *url = url_from(s, i == last ? i : i + 1, location, h->own->query);
+    return st == T4_OK
+               ? open_handles(s, s->n_layers - is_prefix, location, h->own->query, error)
+               : st;
+}
 
-        st = open_handle(&s->layers[i], i == last ? NULL : &s->layers[i + 1], url,
-                         s->cancel, error);
-        mem_free(url);
-    }
+t4_status
+guest_open_alike(struct object_store *beside, const char *url, struct object_store **out,
+                 struct error *error)
+{
+    const struct object_store *own = object_current(beside->owner);
+    t4_status st = check_url(own, url, false, "read", error);
+    struct object_store *s;
+
+    *out = NULL;
+    if (st != T4_OK)
+        return st;
+    s = object_new(own->env);
+    copy_layers(s, own, false);
+    s->url = url_from(s, 0, trimmed_location(url), "");
+    s->cancel = beside->cancel;
+    st = open_handles(s, s->n_layers, trimmed_location(url),
+                      own->query != NULL ? own->query : "", error);
+    if (st == T4_OK)
+        *out = s;
+    else
+        object_close(s);
     return st;
 }
 
@@ -376,7 +423,7 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
                                            .plugin_dir = h->plugin_dir,
                                            .settings = &key,
                                            .n_settings = 1};
-    t4_status st = check_url(h->own, url, key_file != NULL, error);
+    t4_status st = check_url(h->own, url, key_file != NULL, "serve", error);
     struct object_store *s;
     struct t4_slice location;
     struct layer *sealing;
@@ -386,9 +433,7 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
         return st;
     s = object_new(h->own->env);
     sealing = copy_layers(s, h->own, key_file != NULL);
-    for (location = slice_str(location_of(url));
-         location.len > 1 && location.data[location.len - 1] == '/';)
-        location.len--;
+    location = trimmed_location(url);
     s->url = url_from(s, 0, location, "");
     s->caps = h->own->caps;
     if (key_file != NULL)

@@ -27,6 +27,7 @@
 #include "base/env/env.h"
 #include "base/memory.h"
 #include "base/slice.h"
+#include "plugin/object/graft.h"
 #include "plugin/object/object_int.h"
 #include "plugin/store_requests.h"
 
@@ -79,8 +80,10 @@ static t4_status
 begin_call(struct object_store *s, struct t4_call *call, uint32_t kind,
            struct t4_slice key, uint64_t bytes, int *turn)
 {
-    t4_status st = guest_take_turn(s, call, kind, key, bytes, turn);
+    t4_status st = graft_check_time(s, call->error);
 
+    if (st == T4_OK)
+        st = guest_take_turn(s, call, kind, key, bytes, turn);
     if (st == T4_OK)
         ending_hold();
     return st;
@@ -450,6 +453,14 @@ read_once(struct object_store *s, const struct read *r, struct error *error)
 
     error_clear(error);
     st = check_key(key, false, error);
+    if (st == T4_OK && object_is_graft(s)) {
+        struct read limited = *r;
+
+        parent = graft_locate(s, key, &limited.limit);
+        return parent != NULL
+                   ? read_once(parent, r, error)
+                   : (r->out != NULL ? get_from : head_from)(s, s, key, &limited, error);
+    }
     if (st == T4_OK)
         st = view_locate(s, &key, room, error);
     if (st != T4_OK)

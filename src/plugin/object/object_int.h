@@ -42,6 +42,14 @@ struct ahead {
     _Atomic size_t last_bytes; /* of the last whole object that was read */
 };
 
+/* See graft.h.  Any other store has zeros. */
+struct graft {
+    struct object_store *registered;
+    uint64_t term; /* the highest of an inherited file */
+    size_t run_bytes;
+    uint64_t until_ns;
+};
+
 struct object_store {
     struct env *env;                        /* [const] */
     struct layer layers[OBJECT_MAX_LAYERS]; /* [const] the outermost wrapper first */
@@ -78,8 +86,9 @@ struct object_store {
     bool shares_disk;                 /* [const] see place.h */
 
     struct parent_link
-        *link;         /* [const] the owner's, if object_open() made it; parent.c */
-    bool is_read_only; /* [const] the owner's */
+        *link;          /* [const] the owner's, if object_open() made it; parent.c */
+    bool is_read_only;  /* [const] the owner's */
+    struct graft graft; /* [const] the owner's */
 
     struct object_store *_Atomic successor; /* set once; see redirect.h */
     struct layer detour;                    /* [const] the owner's, if it has a handle */
@@ -120,6 +129,13 @@ t4_status guest_take_turn(struct object_store *s, struct t4_call *call, uint32_t
                           struct t4_slice key, uint64_t bytes, int *turn);
 void guest_end_turn(struct object_store *s, int turn);
 void guest_free_host(struct object_host *h); /* accepts NULL */
+/* Opens a URL as object_open_guest() would, but with a client of its own, and without turns. */
+t4_status guest_open_alike(struct object_store *beside, const char *url,
+                           struct object_store **out, struct error *error);
+
+/* graft.c.  Returns the view that has an inherited object.  Otherwise it may lower *limit. */
+struct object_store *graft_locate(const struct object_store *s, struct t4_slice key,
+                                  size_t *limit);
 
 /* view.c.  Returns the length of main's URL within `url`. */
 size_t view_split_url(const char *url, struct branch_folder *folder);

@@ -12,6 +12,7 @@
 #include "base/hints.h"
 #include "base/memory.h"
 #include "format/sst/sst.h"
+#include "plugin/object/graft.h"
 #include "plugin/object/object_int.h"
 
 size_t
@@ -76,7 +77,10 @@ object_view(struct object_store *s, struct branch_folder folder)
     view->url = mem_strdup(s->url);
     object_limit_puts(view, s->room, s->room_arg);
     object_guard_puts(view, s->guard, s->guard_arg);
-    object_enter(view, folder);
+    if (object_is_graft(s))
+        view->folder = s->folder;
+    else
+        object_enter(view, folder);
     return view;
 }
 
