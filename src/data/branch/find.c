@@ -164,8 +164,9 @@ database_check_inside(const struct database *d, struct error *error)
     if (!d->is_outside)
         return T4_OK;
     error_set(error, T4_E_INVALID, "the branch %s lives in a store of its own", d->name);
-    error_hint(error, "use its own server, or give its store as --object-store, without "
-                      "--branch");
+    error_hint(error,
+               "use its own server, or give its store as --object-store, without "
+               "--branch; t4 branch merge and t4 branch diff read it with --from=URL");
     return T4_E_INVALID;
 }
 
