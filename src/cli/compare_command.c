@@ -97,7 +97,7 @@ travel_scripts_json(struct buffer *out, const t4_report *r)
 /* --- the commands ------------------------------------------------------------------- */
 
 struct compare_flags {
-    const char *prefix, *into;
+    const char *prefix, *into, *from;
     int64_t limit, strategy, if_revision;
     struct text_list ours, theirs;
     bool json, stat, dry_run, skip_routine;
@@ -114,6 +114,13 @@ read_side(struct invocation *v, const char *word, const char **name, t4_moment *
 
     *name = memcpy(pool_alloc(v->pool, n + 1), word, n);
     return word[n] == '@' ? travel_parse_moment(word + n + 1, at, mark, error) : T4_OK;
+}
+
+/* It is most likely an unset shell variable, and a two-step fork would seem to have no changes. */
+static int
+refuse_empty_from(struct invocation *v)
+{
+    return misused(v, "give the URL of the outside branch's store", "--from is empty");
 }
 
 struct listing {
@@ -154,13 +161,17 @@ diff(struct invocation *v)
     const struct compare_flags *f = v->flags;
     struct travel_request q = {.op = TRAVEL_DIFF,
                                .limit = f->limit,
+                               .from_store = f->from,
                                .count_only = f->stat,
                                .skip_routine = f->skip_routine};
     struct listing l = {.json = f->json || v->client.write_out == ANSWER_JSON};
-    struct travel_link link = {.v = v};
+    struct travel_link link = {
+        .v = v, .other_store = f->from, .server_opens_other = true};
     struct error error = {0};
     int status;
 
+    if (f->from != NULL && f->from[0] == '\0')
+        return refuse_empty_from(v);
     if (read_side(v, v->word[0], &q.other, &q.before, &q.before_mark, &error) != T4_OK ||
         read_side(v, v->word[1], &q.branch, &q.at, &q.at_mark, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
@@ -195,6 +206,7 @@ merge(struct invocation *v)
     struct decode_flags decode = f->decode;
     struct travel_request q = {.op = TRAVEL_MERGE,
                                .other = f->into,
+                               .from_store = f->from,
                                .limit = f->limit,
                                .max_bytes = TRAVEL_PAGE_MAX,
                                .strategy = f->strategy,
@@ -205,7 +217,10 @@ merge(struct invocation *v)
                                .n_theirs = f->theirs.n,
                                .dry_run = f->dry_run};
     bool json = f->json || v->client.write_out == ANSWER_JSON;
-    struct travel_link link = {.v = v, .may_use_both = true};
+    struct travel_link link = {.v = v,
+                               .other_store = f->from,
+                               .server_opens_other = true,
+                               .may_use_both = f->from == NULL};
     struct error error = {0};
     t4_report *r = NULL;
     int status;
@@ -218,6 +233,8 @@ merge(struct invocation *v)
     if (f->prefix != NULL &&
         f->prefix[0] == '\0') /* most likely an unset shell variable */
         return misused(v, "to merge all keys, leave out --prefix", "--prefix is empty");
+    if (f->from != NULL && f->from[0] == '\0')
+        return refuse_empty_from(v);
     if (read_side(v, v->word[0], &q.branch, &q.at, &q.at_mark, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     travel_set_prefix(v, &q, f->prefix);
@@ -265,6 +282,8 @@ merge(struct invocation *v)
 
 #define COMMON_FLAGS(limit_)                                                             \
     FLAG(compare_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"), \
+        FLAG(compare_flags, from, "from", TEXT, "URL",                                   \
+             "read an outside branch from this store"),                                  \
         FLAG(compare_flags, limit, "limit", NUMBER, "N", "list at most N keys; 0: all",  \
              .default_text = limit_, .not_with = "stat"),                                \
         DECODE_FLAGS(compare_flags, decode,                                              \

@@ -395,7 +395,7 @@ store_setting(const struct travel_link *l, const char *except)
         if (name_matches(except, name))
             continue;
         /* A fork through a server needs the other settings for its target. */
-        if (l->other_store != NULL &&
+        if (l->other_store != NULL && !l->server_opens_other &&
             !name_matches("object-store data-dir *-bucket branch branch-*", name))
             continue;
         if (!is_format_setting(name) ||

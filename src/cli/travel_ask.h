@@ -27,6 +27,7 @@ struct travel_link {
     struct invocation *v;
     bool needs_store;           /* never ask a server */
     const char *other_store;    /* as for given_settings() */
+    bool server_opens_other;    /* so our settings do not apply if we ask one */
     struct client *client;      /* NULL: work on the store */
     struct client_queue *queue; /* NULL: the client is the caller's */
     int64_t timeout_ns;         /* unless --command-timeout is given; 0: none */

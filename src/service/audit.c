@@ -336,6 +336,7 @@ add_subject(struct buffer *out, const struct service_request *r, size_t max)
         add_text(out, "action", travel_op_name(r->travel.request->op));
         add_text(out, "name", r->travel.request->branch);
         add_text(out, "other", r->travel.request->other);
+        add_store(out, r->travel.request->from_store, max);
         add_range(out, r->travel.request->key, r->travel.request->range_end, max);
         add_bytes(out, "object", r->travel.request->object, max);
         add_bytes(out, "namespace", r->travel.request->name_space, max);

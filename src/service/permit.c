@@ -399,7 +399,8 @@ need_for_travel(struct inquiry *q, const struct service_travel *t,
     struct t4_slice all = slice_of("", 1);
     enum etcd_error error;
 
-    if (travel_has_name(r->branch) || travel_has_name(r->other))
+    if (travel_has_name(r->branch) || travel_has_name(r->other) ||
+        travel_has_name(r->from_store))
         return need_admin(q);
     switch (travel_operations[r->op].right) {
     case OPEN_TO_ROOT: break;

@@ -439,6 +439,8 @@ travel_is(const struct service_request *r, enum operation_flag flag)
 {
     const struct travel_request *q = r->travel.request;
 
+    if (flag == OP_ALWAYS_AUDITED)
+        return travel_has_name(q->from_store);
     return travel_op_writes(q->op) ? flag == OP_NEEDS_CALLER && !q->dry_run
                                    : flag == OP_READ_ONLY;
 }

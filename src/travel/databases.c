@@ -40,7 +40,9 @@ travel_past(const struct travel_context *c)
                          .timeout_ns = c->timeout_ns,
                          .cancelled = c->cancelled,
                          .account = travel_account(c),
-                         .refusal = c->limit};
+                         .refusal = c->limit,
+                         .graft = c->outside != NULL ? c->outside->source.graft : NULL,
+                         .most_held = c->outside != NULL ? travel_outside_memory(c) : 0};
 }
 
 struct history_options
@@ -63,7 +65,8 @@ travel_moment(t4_moment m)
 bool
 travel_is_own(const struct travel_context *c, const struct object_store *store)
 {
-    return object_folder(store).id == object_folder(c->store).id;
+    return object_folder(store).id == object_folder(c->store).id &&
+           !object_is_graft(store);
 }
 
 bool
@@ -96,10 +99,14 @@ travel_open_store(const struct travel_context *c, const char *name,
                   struct object_store **out, struct error *error)
 {
     struct branch_options b = travel_branch_options(c);
+    struct object_store *store = c->store;
 
-    if (travel_has_name(name))
+    if (c->outside != NULL && travel_has_name(name) &&
+        strcmp(name, c->outside->name) == 0)
+        store = c->outside->source.graft;
+    else if (travel_has_name(name))
         return branch_open(&b, name, out, error);
-    *out = object_view(c->store, object_folder(c->store));
+    *out = object_view(store, object_folder(store));
     return T4_OK;
 }
 
@@ -110,8 +117,8 @@ flush_hosted(const struct travel_context *c, const char *name, struct past_datab
 {
     const struct lock_object *lock = objectlog_lock(d->log);
 
-    if (c->host == NULL || travel_is_own(c, d->store) || !lock_is_hosted(lock) ||
-        (lock->rule == RULE_OBJECT && lock->n_members == 0))
+    if (c->host == NULL || travel_is_own(c, d->store) || object_is_graft(d->store) ||
+        !lock_is_hosted(lock) || (lock->rule == RULE_OBJECT && lock->n_members == 0))
         return T4_OK;
     if (c->host->flush(c->host->branches.arg, name, error) != T4_OK)
         return error->status;
@@ -171,7 +178,7 @@ travel_stored_index(const struct travel_context *c, const char *name,
 
     if (travel_is_own(c, store))
         node = c->node;
-    else if (c->host != NULL)
+    else if (c->host != NULL && !object_is_graft(store))
         node = c->host->borrow(c->host->branches.arg, name, &loan);
     if (node != NULL &&
         object_folder(node_options_of(node)->store).id == object_folder(store).id)

@@ -155,8 +155,12 @@ merge_once(struct merge *m, struct error *error)
         status = error_set(error, T4_E_INVALID, "the moment to merge is before the fork");
     if (status == T4_OK)
         status = merge_side_read(m, &m->target, (t4_moment){0}, error);
+    if (status == T4_OK && c->outside != NULL)
+        status = merge_check_not_behind(m, error);
     if (status == T4_OK)
         status = merge_plan(m, error);
+    if (status == T4_OK && c->outside != NULL)
+        status = travel_check_outside_plan(&m->plan, error);
     if (status == T4_OK)
         status = object_ancestry(source->store, &ancestry, error);
     if (status != T4_OK)

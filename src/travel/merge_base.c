@@ -71,10 +71,14 @@ open_in(struct bases *b, struct reader *r, struct branch_folder folder, bool as_
     struct past_view_options o = travel_view_options(
         b->merge->request, (t4_moment){.revision = r->state.revision});
     struct branch_options branch = travel_branch_options(c);
+    struct object_store *store = c->store;
     struct checkpoint_name first;
     t4_status status;
 
-    branch.store = r->database.store = object_view(c->store, folder);
+    /* The parent's store has only the first checkpoint of an outside branch. */
+    if (!as_first && folder.id == object_folder(b->merge->source.database.store).id)
+        store = b->merge->source.database.store;
+    branch.store = r->database.store = object_view(store, folder);
     status = travel_open_log(c, &r->database, b->error);
     if (status == T4_OK && as_first) {
         status = branch_base(&branch, &first, b->error);

@@ -45,6 +45,8 @@ struct merge {
 /* Completes a side whose database is open.  Close it even after a failure. */
 t4_status merge_side_read(struct merge *m, struct merge_side *s, t4_moment at,
                           struct error *error);
+/* Refuses an outside branch that has lost writes that the target has merged. */
+t4_status merge_check_not_behind(const struct merge *m, struct error *error);
 void merge_side_close(struct merge_side *s);
 /* Returns the newest state of a timeline that the record has for this key, or NULL. */
 const struct merged_state *merge_newest(const struct merge_record *r,

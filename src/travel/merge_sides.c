@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "data/lease/lease.h"
 #include "data/script/record.h"
 #include "travel/merge_int.h"
@@ -12,6 +14,10 @@
  * revision, so that no other state covers it, and later merges pass it on.
  */
 #define GAP_TIMELINE (INT64_C(1) << 62)
+
+/* Limits of an outside branch.  Each restore takes a place in the target's record. */
+#define OUTSIDE_RESTORES_MAX 16u
+#define OUTSIDE_LEASES_MAX (4u << 20)
 
 /* --- reading ------------------------------------------------------------------------ */
 
@@ -42,6 +48,9 @@ read_system(struct merge *m, struct merge_side *s, struct history_moment moment,
         if (slice_equal(kv.key, merges))
             buffer_append_slice(&s->stored, kv.value);
         s->has_scripts = script_is_key(kv.key);
+        if (s->leases.len / 8 > OUTSIDE_LEASES_MAX && object_is_graft(s->database.store))
+            status =
+                error_set(error, T4_E_NOSPACE, "the outside branch has too many leases");
     }
     past_close(view);
     return status == T4_DONE ? T4_OK : status;
@@ -60,6 +69,129 @@ rewind_record(struct merge_side *s)
         s->can_record = false;
     }
 }
+
+/* --- the record of an outside branch ------------------------------------------------ */
+
+/* Replaces the side's record with the one that the parent's store has for the fork. */
+static t4_status
+read_record_of_fork(struct merge *m, struct merge_side *s, int64_t *revision,
+                    struct error *error)
+{
+    const struct travel_context *c = m->context;
+    struct branch_options b = travel_branch_options(c);
+    struct checkpoint_name first;
+    struct past_view_options o = {
+        .moment.kept = &first, .system = true, .key = slice_str(MERGES_KEY)};
+    struct past_view *view = NULL;
+    t4_status status;
+    t4_kv kv;
+
+    b.store = o.database.store = object_view(c->store, object_folder(s->database.store));
+    status = branch_base(&b, &first, error);
+    if (status == T4_OK)
+        status = travel_open_log(c, &o.database, error);
+    if (status == T4_OK)
+        status = past_open(&m->past, &o, &view, error);
+    if (status == T4_OK && (status = past_get(view, o.key, &kv, error)) == T4_OK) {
+        *revision = first.revision;
+        buffer_clear(&s->stored);
+        buffer_append_slice(&s->stored, kv.value);
+        if (!merge_record_decode(buffer_slice(&s->stored), &s->record))
+            status =
+                error_set(error, T4_E_CORRUPT, "the record of merges in %s is damaged",
+                          object_url(b.store));
+    }
+    past_close(view);
+    travel_close(&o.database);
+    return status;
+}
+
+/*
+ * Copies the branch's own restores, which it has recorded as those of a main.  Returns what is
+ * wrong with them, or NULL.  Each must go on from the timeline that the one before it began.
+ */
+static const char *
+copy_restores(struct merge_side *s, const struct merge_record *claimed, int64_t fork)
+{
+    struct merge_record *r = &s->record;
+    size_t inherited = r->n;
+
+    for (size_t i = 0; i < claimed->n; i++) {
+        const struct merged_state *c = &claimed->state[i];
+
+        if (c->how != MERGED_CONTINUED || c->since <= fork)
+            continue;
+        if (c->timeline != r->timeline || c->revision < fork ||
+            c->revision < c->timeline || c->since <= c->revision ||
+            c->since > s->at.revision)
+            return "its record of restores does not lead back to the fork";
+        if (r->n - inherited == OUTSIDE_RESTORES_MAX)
+            return "it builds on more than 16 restores";
+        merge_record_add(
+            r, &(struct merged_state){.database = object_folder(s->database.store),
+                                      .timeline = c->timeline,
+                                      .revision = c->revision,
+                                      .how = MERGED_CONTINUED,
+                                      .since = c->since});
+        r->timeline = c->since;
+    }
+    return claimed->n > 0 && claimed->timeline == r->timeline
+               ? NULL
+               : "its record of restores does not lead back to the fork";
+}
+
+/*
+ * Nothing is ever merged into an outside branch from its parent's store.  So whatever it claims, it
+ * contains only its fork and its own states, and no other state can reach the target's record.
+ */
+static t4_status
+distrust_record(struct merge *m, struct merge_side *s, struct error *error)
+{
+    struct merge_record claimed = s->record;
+    const char *problem = NULL;
+    t4_status status;
+    int64_t fork = 0;
+
+    s->record = (struct merge_record){0};
+    status = read_record_of_fork(m, s, &fork, error);
+    if (status == T4_OK)
+        problem = s->at.revision < fork            ? "that moment is before its fork"
+                  : s->at.revision >= GAP_TIMELINE ? "its revision is too high"
+                  : !s->can_record
+                      ? "its store no longer shows how it came to that moment"
+                      : copy_restores(s, &claimed, fork);
+    merge_record_free(&claimed);
+    if (problem == NULL)
+        return status;
+    error_set(error, T4_E_PRECONDITION, "the outside branch cannot be merged: %s",
+              problem);
+    return error_hint(error,
+                      "nothing was written; merge another moment of it, or copy what "
+                      "t4 branch diff shows");
+}
+
+t4_status
+merge_check_not_behind(const struct merge *m, struct error *error)
+{
+    const struct merge_record *r = &m->target.record;
+    const t4_moment *at = &m->request->at;
+
+    for (size_t i = 0; i < r->n && (at->revision | at->time_ms | at->checkpoint) == 0;
+         i++)
+        if (r->state[i].database.id == object_folder(m->source.database.store).id &&
+            r->state[i].revision > m->source.at.revision) {
+            error_set(error, T4_E_PRECONDITION,
+                      "the outside branch is at revision %" PRId64
+                      ", but the target has already merged its revision %" PRId64,
+                      m->source.at.revision, r->state[i].revision);
+            return error_hint(error,
+                              "its store is an older copy, or has begun again; copy "
+                              "what t4 branch diff shows, and fork a new branch");
+        }
+    return T4_OK;
+}
+
+/* --- a side ------------------------------------------------------------------------- */
 
 t4_status
 merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct error *error)
@@ -84,6 +216,8 @@ merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct erro
     s->can_record = format >= DATA_FORMAT_MERGES;
     if (lacks_log)
         rewind_record(s);
+    if (object_is_graft(s->database.store) && distrust_record(m, s, error) != T4_OK)
+        return error->status;
     s->moment =
         travel_moment(at.checkpoint != 0 ? at : (t4_moment){.revision = s->at.revision});
     merge_record_add(&s->record, &(struct merged_state){.database = folder,

@@ -78,7 +78,8 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
     g->began = revision;
     if (p->step == NULL)
         g->planned = p->report->count;
-    g->is_recorded = node_can_record_unfinished(e);
+    /* Only a caller may make a server read an outside branch, so the next leader cannot. */
+    g->is_recorded = c->outside == NULL && node_can_record_unfinished(e);
     buffer_clear(&g->record);
     buffer_append_counted(&g->record, slice_str(travel_op_name(q.op)));
     buffer_append_varint(&g->record, (uint64_t)revision);

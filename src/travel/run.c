@@ -82,6 +82,8 @@ check_options(const struct travel_request *q)
          "a restore of only the deleted keys needs a range or a list of keys"},
         {WITH_IF_REVISION, q->if_revision > 0,
          "only a merge or a restore of some keys can depend on a revision"},
+        {WITH_STORE, travel_has_name(q->from_store),
+         "only a merge or a diff can read another store"},
         {WITH_FILTERS, travel_filters_changes(q),
          "this operation cannot select by manager or label"},
     };
@@ -204,12 +206,13 @@ expand_name(const struct travel_context *c, const char **name, t4_report *report
 }
 
 static t4_status
-dispatch(const struct travel_context *c, const struct travel_request *q,
-         t4_report *report, struct error *error)
+dispatch(struct travel_context *c, const struct travel_request *q, t4_report *report,
+         struct error *error)
 {
     const char *problem = check(q);
     int64_t most = largest_page(c);
     struct travel_request limited = *q;
+    struct travel_outside outside = {0};
     t4_status status;
 
     if (problem != NULL)
@@ -224,6 +227,9 @@ dispatch(const struct travel_context *c, const struct travel_request *q,
         status = expand_name(c, &limited.branch, report, error);
     if (status == T4_OK)
         status = expand_name(c, &limited.other, report, error);
+    if (status == T4_OK && travel_has_name(q->from_store) &&
+        (status = travel_open_outside(c, &limited, &outside, error)) == T4_OK)
+        c->outside = &outside;
     if (status == T4_OK)
         status = travel_find_marks(c, &limited, error);
     c->progress->request = *q;
@@ -237,6 +243,8 @@ dispatch(const struct travel_context *c, const struct travel_request *q,
     if (status == T4_OK && q->op != TRAVEL_VERIFY)
         travel_check_times(c, q, report);
     report->selected = travel_selects(q);
+    c->outside = NULL;
+    branch_source_close(&outside.source);
     selection_free(limited.selection);
     return status;
 }

@@ -14,6 +14,7 @@
 #include "plugin/formats/formats.h"
 
 struct travel_host;
+struct travel_outside;
 struct travel_progress;
 
 struct travel_server {
@@ -71,7 +72,9 @@ struct travel_context {
     const struct usage_refusal *
         *limit; /* receives the reason if the account has no memory */
 
-    struct travel_progress *progress; /* travel_run() sets this */
+    /* travel_run() sets these. */
+    struct travel_progress *progress;
+    const struct travel_outside *outside; /* NULL unless the request has from_store */
 };
 
 /*

@@ -7,7 +7,7 @@
 #define TRAVEL_TRAVEL_INT_H
 
 #include "base/env/thread.h"
-#include "data/branch/branch.h"
+#include "data/branch/source.h"
 #include "data/past/past.h"
 #include "node/restore.h"
 #include "travel/host.h"
@@ -96,6 +96,20 @@ t4_status travel_find_deletion(const struct travel_context *c, struct travel_req
                                struct travel_series *series, t4_report *report,
                                struct error *error);
 bool travel_is_deleting(const struct formats *formats, const t4_kv *kv);
+
+/* outside.c.  The outside branch that a request reads. */
+struct travel_outside {
+    struct branch_source source;
+    const char *name; /* as the request spells it */
+};
+/* Opens q->from_store.  Close o->source even after a failure. */
+t4_status travel_open_outside(const struct travel_context *c,
+                              const struct travel_request *q, struct travel_outside *o,
+                              struct error *error);
+/* The memory that the views of such a request may hold. */
+uint64_t travel_outside_memory(const struct travel_context *c);
+/* Refuses a plan with a key or a value that no client could put. */
+t4_status travel_check_outside_plan(const struct plan *p, struct error *error);
 
 /* --- dependents.c ------------------------------------------------------------------- */
 

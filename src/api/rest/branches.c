@@ -162,6 +162,7 @@ merge_branch(struct rest_call *c)
     q.ours = report_slices(c, "keep_target", &q.n_ours);
     q.theirs = report_slices(c, "take_source", &q.n_theirs);
     q.if_revision = rest_int(c->in, "if_rev");
+    q.from_store = rest_text(c->in, "from_store");
     q.limit = rest_int(c->in, "limit");
     q.with_origins = c->dry_run;
     report_ask(c, q, report_show_plan);
@@ -211,6 +212,7 @@ static const struct rest_field branch_fields[] = {
 
 static const struct rest_field merge_fields[] = {
     OPTIONAL("into", TEXT, "The target. The default is the branch's parent.", .min = 1),
+    OPTIONAL("from_store", TEXT, "The URL of its store, if it is an outside branch. Only main's root may give it.", .min = 1),
     INCLUDE(report_source_fields), INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
     {0}};
 

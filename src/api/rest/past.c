@@ -149,6 +149,7 @@ get_diff(struct rest_call *c)
     struct travel_request q = {
         .op = TRAVEL_DIFF,
         .other = rest_text(c->in, two_branches ? "from_branch" : "branch"),
+        .from_store = rest_text(c->in, "from_store"),
         .before = rest_moment(c->in, "from"),
         .at = rest_moment(c->in, "to"),
         .before_mark = rest_label(c->in, "from"),
@@ -401,6 +402,8 @@ const struct rest_route rest_past_routes[] = {
               OPTIONAL("count_only", BOOL, "Count the whole range, and list nothing."),
               INCLUDE(report_branch_fields),
               OPTIONAL("from_branch", TEXT, "Take `from` in this branch. The items then have no authors."),
+              OPTIONAL("from_store", TEXT, "The URL of the side that is an outside branch. Only main's root may give it.",
+                       .min = 1),
               INCLUDE(rest_page_fields)),
           .response = FIELDS(
               REQUIRED("from", OBJECT, "The earlier side.", REPORT_MOMENT),

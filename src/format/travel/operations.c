@@ -11,7 +11,7 @@
 const struct travel_operation travel_operations[] = {
     [TRAVEL_READ] = {"Read", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS},
     [TRAVEL_HISTORY] = {"History", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS},
-    [TRAVEL_DIFF] = {"Diff", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS},
+    [TRAVEL_DIFF] = {"Diff", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS | WITH_STORE},
     [TRAVEL_REVISIONS] = {"Revisions", LANE_READS, OPEN_TO_READERS,
         .takes = WITH_KEYS | WITH_DELETED_ONLY | WITH_FILTERS},
     [TRAVEL_ACTIVITY] = {"Activity", LANE_READS, OPEN_TO_READERS, .takes = WITH_KEYS},
@@ -25,7 +25,7 @@ const struct travel_operation travel_operations[] = {
     [TRAVEL_UNDO] = {"Undo", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "undo",
         .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_FILTERS},
     [TRAVEL_MERGE] = {"Merge", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .origin = "merge",
-        .takes = CHANGES_KEYS | WITH_IF_REVISION},
+        .takes = CHANGES_KEYS | WITH_IF_REVISION | WITH_STORE},
     [TRAVEL_MARK] = {"Mark", LANE_CHANGES, OPEN_TO_USERS, .writes = true},
     [TRAVEL_UNMARK] = {"Unmark", LANE_CHANGES, OPEN_TO_USERS, .writes = true},
     [TRAVEL_FORK] = {"Fork", LANE_CHANGES, OPEN_TO_ROOT, .writes = true},

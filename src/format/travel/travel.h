@@ -61,7 +61,8 @@ enum {
     WITH_DRY_RUN = 1 << 1,
     WITH_DELETED_ONLY = 1 << 2,
     WITH_IF_REVISION = 1 << 3,
-    WITH_FILTERS = 1 << 4 /* manager and labels */
+    WITH_FILTERS = 1 << 4, /* manager and labels */
+    WITH_STORE = 1 << 5
 };
 
 struct travel_operation {
@@ -75,7 +76,7 @@ struct travel_operation {
 };
 extern const struct travel_operation travel_operations[]; /* by enum travel_op */
 
-/* Everything is borrowed, and zero is the default.  A request never names a store. */
+/* Everything is borrowed, and zero is the default. */
 struct travel_request {
     enum travel_op op;
     /* Names of branches.  NULL or empty: the database that receives the request. */
@@ -97,6 +98,7 @@ struct travel_request {
     int64_t leases;                  /* FORK: an enum branch_leases */
     struct t4_slice root_password;   /* FORK: replaces all users with this root */
     struct t4_slice source_proof;    /* MERGE: see travel_prove_access() */
+    const char *from_store;          /* MERGE, DIFF: the URL of an outside branch */
     bool keys_only, count_only, count_writes, skip_same;
     bool dry_run, with_users, keep_scripts;
     bool force, abort, keep_files;
