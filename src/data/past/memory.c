@@ -33,9 +33,7 @@ t4_status
 past_refuse_graft(const char *what, struct error *error)
 {
     error_set(error, T4_E_NOSPACE, "reading the outside branch needs too much %s", what);
-    return error_hint(error,
-                      "nothing was written; run t4 checkpoint against its server, or "
-                      "limit the request with --prefix");
+    return error_hint(error, "nothing was written; limit the request with --prefix");
 }
 
 t4_status
