@@ -8,12 +8,17 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import pathlib
+import re
+import shutil
+import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
 from clustertest import retry, wait_for
+from fleetsites import FleetSite, await_value
+from fleetsites import put as put_into
 from fleettest import PATIENT, Fleet
 from forktest import FORMATS, GIVEN_UP, MANIFEST, fork_sites, keys, refusal, rejoin, session, single
 from outagetest import MAJORITY, SHORT_LOG, SWITCHED, agree, empty_disk, outgrow_logs, put, voters
@@ -167,6 +172,41 @@ def switchover_to_forked_branch():
             TAP.ok(switchover.wait(120) == 0, "... until that folder is moved away", old.log_tail())
 
 
+def switchover_to_forked_sleeper():
+    with FleetSite("--standby-interval=100ms") as east, FleetSite("--standby-interval=100ms") as west, FleetSite() as again:
+        east.launch(1)
+        old, = east.servers
+        for name in ("blue", "green"):
+            old.create(name, no_auth=True)
+            put_into(old, name, "copied")
+        west.launch(1, east)
+        new, = west.servers
+        for name in ("blue", "green"):
+            await_value(new, name, "copied")
+        new.stop()
+        put_into(old, "blue", "lost")
+        for name in ("blue", "green"):
+            old.act(name, "sleep")
+        old.stop()
+        west.command("promote", "--force")
+        new.start()
+        east.command("rejoin", "--to=" + again.url, "--save-to=%s/lost" % old.directory)
+        shutil.rmtree(old.data_dir + "/catalog")  # it may have forked too
+        old.options += ["--object-store=" + again.url, "--standby-of=" + west.url, "--standby-interval=100ms"]
+        old.start()
+        words = [t4test.T4.binary, "standby", "switchover", "--object-store=" + again.url, "--timeout=10m"]
+        with subprocess.Popen(words, stdout=subprocess.DEVNULL) as switchover:
+            try:
+                wait_for("its answer", lambda: "cannot take over" in old.log() or switchover.poll() is not None)
+                TAP.ok(re.search("cannot take over.*database=blue", old.log()) and switchover.poll() is None,
+                       "nor does one with a forked tenant that no client has asked for", old.log_tail())
+                note, = (path for path in files(old, "db/*.open") if "blue" in path.read_text())
+                note.with_suffix("").rename(old.directory + "/aside")
+                TAP.ok(switchover.wait(120) == 0 and put_into(old, "blue", "last"), "... until that folder is moved away", old.log_tail())
+            finally:
+                switchover.kill()
+
+
 def killed_member_as_standby():
     def go_on_alone(site):
         site.first.start()
@@ -250,7 +290,7 @@ def empty_log():
 
 
 for case in (forked_voter, voter_of_other_reseed, backup_after_reseed, switchover_to_stuck_standby,
-             switchover_to_forked_branch, killed_member_as_standby, discard_after_promotion, empty_log):
+             switchover_to_forked_branch, switchover_to_forked_sleeper, killed_member_as_standby, discard_after_promotion, empty_log):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -184,6 +184,26 @@ cache_list(struct fleet *f, size_t *n)
     return list_cached(f, NOTE, n);
 }
 
+void
+cache_list_names(struct fleet *f, fleet_name_fn *fn, void *arg)
+{
+    static const char *const suffixes[] = {NOTE, OPEN_NOTE};
+
+    for (size_t k = 0; k < sizeof suffixes / sizeof *suffixes; k++) {
+        size_t n;
+        struct cached *all = list_cached(f, suffixes[k], &n);
+
+        for (size_t i = 0; i < n; i++) {
+            char name[FLEET_NAME_BYTES];
+
+            read_note(f, all[i].id, suffixes[k], name);
+            if (name[0] != '\0' && cache_has(f, all[i].id))
+                fn(arg, name);
+        }
+        mem_free(all);
+    }
+}
+
 bool
 cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES])
 {

@@ -150,7 +150,8 @@ const char *name_branch(const struct fleet *f, const char *name);
 t4_status mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error);
 bool mark_is_set(struct fleet *f, const char *name);
 void mark_clear(struct fleet *f, const char *name);
-void marks_list(struct fleet *f, void (*fn)(struct fleet *f, const char *name));
+typedef void fleet_name_fn(void *arg, const char *name);
+void marks_list(struct fleet *f, fleet_name_fn *fn, void *arg);
 
 /* --- instance.c: these block, and run without the lock on the entry's job ----------- */
 
@@ -285,6 +286,8 @@ struct cached {
 };
 /* Returns the sleepers' directories, oldest first.  Free them. */
 struct cached *cache_list(struct fleet *f, size_t *n);
+/* Calls fn for each directory that has a note with its name, also if it is open. */
+void cache_list_names(struct fleet *f, fleet_name_fn *fn, void *arg);
 /* False if that directory is open or gone. */
 bool cache_name(struct fleet *f, uint64_t id, char name[FLEET_NAME_BYTES]);
 /* As node_directory_oldest_ms(). */

@@ -98,7 +98,8 @@ mark_clear(struct fleet *f, const char *name)
 struct listing {
     struct fleet *fleet;
     const char *folder;
-    void (*fn)(struct fleet *f, const char *name);
+    fleet_name_fn *fn;
+    void *arg;
 };
 
 static void
@@ -118,7 +119,7 @@ read_mark(void *arg, const char *file)
     }
     file_name(name, expected);
     if (strcmp(file, expected) == 0)
-        l->fn(l->fleet, name);
+        l->fn(l->arg, name);
     else if (strlen(file) ==
              FILE_NAME_BYTES - 1) /* not the rest of an unfinished write */
         LOG_WARN("cannot read which database was awake; it opens at its next request",
@@ -127,10 +128,10 @@ read_mark(void *arg, const char *file)
 }
 
 void
-marks_list(struct fleet *f, void (*fn)(struct fleet *f, const char *name))
+marks_list(struct fleet *f, fleet_name_fn *fn, void *arg)
 {
     char *folder = folder_of(f);
-    struct listing l = {f, folder, fn};
+    struct listing l = {f, folder, fn, arg};
     struct error error = {0};
 
     f->env->list(f->env->state, folder, read_mark, &l, &error);

@@ -1187,6 +1187,12 @@ fleet_add_transport(struct fleet *f, const struct fleet_transport *t)
     f->transports[f->n_transports++] = *t;
 }
 
+static void
+wake_marked(void *fleet, const char *name)
+{
+    table_wake(fleet, name);
+}
+
 void
 fleet_start(struct fleet *f)
 {
@@ -1196,7 +1202,7 @@ fleet_start(struct fleet *f)
     branches_start(f);
     sleepers_start(f->sleepers);
     expirer_start(f->expirer);
-    marks_list(f, table_wake);
+    marks_list(f, wake_marked, f);
 }
 
 /* Releases the lock. */

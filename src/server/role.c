@@ -16,7 +16,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "catalog/catalog.h"
-#include "fleet/fleet.h"
+#include "fleet/forks.h"
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
 #include "plugin/object/redirect.h"
@@ -52,6 +52,7 @@ struct site_watch {
     struct site_object opened;    /* [lock] what role_settle() has returned */
     struct node *node;            /* [lock] or NULL */
     struct fleet *fleet;          /* [lock] or NULL */
+    struct fork_search *forks;    /* [lock] or NULL: no switchover has asked that fleet */
     bool must_reopen;             /* [lock] until role_settle() */
     struct error error;           /* [lock] of the last look */
     uint64_t n_begun, n_ended;    /* [lock] looks */
@@ -611,12 +612,15 @@ static bool
 can_serve_all(struct site_watch *w)
 {
     char name[FLEET_NAME_BYTES];
+    enum fork_verdict verdict;
 
     if (!w->is_open || w->fleet == NULL || !node_is_standby(w->node) ||
         !node_standby_follows(w->node))
         return false;
-    if (!fleet_find_forked(w->fleet, name))
-        return true;
+    if (w->forks == NULL)
+        w->forks = fork_search_new(w->fleet);
+    if ((verdict = fork_search_step(w->forks, name)) != FORKS_FOUND)
+        return verdict == FORKS_NONE;
     if (!w->has_complained)
         LOG_WARN("cannot take over: this disk has writes that the store lacks",
                  "database", name, "hint", RECOVER_HINT, NULL);
@@ -706,6 +710,7 @@ role_free(struct site_watch *w)
     mutex_unlock(&w->lock);
     lazy_destroy(&w->other_thread);
     lazy_destroy(&w->thread);
+    fork_search_free(w->forks);
     object_close(w->other);
     role_close_sites(&w->sites);
     condition_destroy(&w->looked);
@@ -794,6 +799,8 @@ role_watch(struct site_watch *w, struct node *node)
     mutex_lock(&w->lock);
     w->node = node;
     w->fleet = NULL;
+    fork_search_free(w->forks);
+    w->forks = NULL;
     w->is_open = node != NULL;
     mutex_unlock(&w->lock);
 }
