@@ -297,6 +297,24 @@ def sealed_remains(d):
 
 
 @case("lock")
+def abandoned_reseed(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    east.stop()
+    os.rename(path_of(east.store), away := d.world.new_name("away"))
+    d.world.t4("store", "reseed", "--data-dir=" + first.disk.path, "--to=" + (target := east.new_store()))
+    for key in ("leader-lock", "manifest+/latest"):  # as if it had been killed
+        Path(path_of(target), key).unlink()
+    shutil.rmtree(path_of(east.store), ignore_errors=True)
+    os.rename(away, path_of(east.store))
+    second.start()
+    third.start()
+    d.must("the others", lambda: serves(d, second))
+    d.operator.follow_plan()
+    yield serves(d, first), "an unfinished re-seed does not keep a disk away from the store that went on", first.last_log()
+
+
+@case("lock")
 def forced_repair(d):
     east = d.world.primary
 

@@ -156,6 +156,29 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
     start->losses.losses = (struct buffer){0};
 }
 
+/* A re-seed into another store has not finished, but would still lead the server there. */
+static void
+undo_redirection(struct recovery_plan *p, const struct found_copy *c, const char *url)
+{
+    const struct found_database *target =
+        own_database(inventory_store_at(p->inventory, c->address));
+
+    if (p->primary == NULL || url != p->primary->url ||
+        strcmp(c->moved_from, p->primary->address) != 0)
+        return;
+    step_add(p, ACTION_CLEAR, c,
+             "Delete the file " MOVED_FILE " in the data directory of %s. A re-seed has "
+             "left it there, and it leads to %s instead of the primary's store.",
+             c->name, c->address)
+        ->place =
+        inventory_text(p->inventory, "%s/" MOVED_FILE, c->path != NULL ? c->path : "");
+    if (target == NULL || target->state == STATE_SILENT)
+        plan_note_unseen(
+            p, inventory_text(p->inventory,
+                              "the store %s; if that re-seed has finished, wait for it",
+                              c->address));
+}
+
 static void
 start_site(struct recovery_plan *p, struct start *start, bool is_standby, const char *url)
 {
@@ -174,12 +197,14 @@ start_site(struct recovery_plan *p, struct start *start, bool is_standby, const 
     EACH_COPY (c, p->inventory) {
         bool starts = !has_enough && has_seat(p, c, is_standby) && !keeps_running(p, c);
 
-        if (starts)
+        if (starts) {
+            undo_redirection(p, c, url);
             add_start_flags(
                 p,
                 step_add(p, ACTION_START, c, "Start the %s's server on %s%s.", site,
                          c->path != NULL ? "" : "the data directory of ", c->name),
                 start, is_standby, url);
+        }
         n += starts || (is_of_site(p, c, is_standby) && keeps_running(p, c));
         has_abandoned |= c->kind == KIND_DIRECTORY && !copy_is_kept(c);
         if (is_of_site(p, c, is_standby) && c->n_servers > wanted)

@@ -14,7 +14,6 @@
 #include "format/text.h"
 #include "reseed/donor_int.h"
 
-#define FILE_NAME "store-moved"
 #define KIND "t4-store-moved"
 #define FORMAT 1
 
@@ -91,12 +90,12 @@ read_file(struct env *env, const char *data_dir, struct moved *m)
     static _Atomic bool has_warned; /* a server with another site looks every second */
     struct buffer text = {0};
     t4_status status =
-        env_read_file(env, data_dir, FILE_NAME, OBJECT_TEXT_MAX, &text, NULL);
+        env_read_file(env, data_dir, MOVED_FILE, OBJECT_TEXT_MAX, &text, NULL);
 
     if (status == T4_OK)
         status = moved_decode(buffer_slice(&text), m);
     if (status == T4_E_CORRUPT && !atomic_exchange(&has_warned, true))
-        LOG_WARN("ignoring the damaged file " FILE_NAME, "data_dir", data_dir, "hint",
+        LOG_WARN("ignoring the damaged file " MOVED_FILE, "data_dir", data_dir, "hint",
                  "check that --object-store names the new store, and delete it", NULL);
     buffer_free(&text);
     return status == T4_OK;
@@ -120,7 +119,7 @@ moved_record(const struct donor *d, struct error *error)
         memcpy(m.first, d->from, sizeof m.first);
     memcpy(m.from, d->from, sizeof m.from);
     memcpy(m.to, d->to, sizeof m.to);
-    return env_replace_file(d->env, d->options.data_dir, FILE_NAME, fill, &m, error);
+    return env_replace_file(d->env, d->options.data_dir, MOVED_FILE, fill, &m, error);
 }
 
 /* The old store has its marks, so there is none to watch. */
@@ -133,7 +132,7 @@ moved_record_online(const struct donor *d, struct error *error)
         url_address(d->options.set->place.object_store, false, m.first);
     url_address(d->options.stores->next_store, false, m.to);
     memcpy(m.from, m.to, sizeof m.from);
-    return env_replace_file(d->env, d->options.data_dir, FILE_NAME, fill, &m, error);
+    return env_replace_file(d->env, d->options.data_dir, MOVED_FILE, fill, &m, error);
 }
 
 bool

@@ -14,7 +14,8 @@
 #include "plugin/backends/backends.h"
 
 #define RESEED_MARK_PREFIX                                                               \
-    PROBE_PREFIX "reseed-" /* and the epoch that an attempt has begun */
+    PROBE_PREFIX "reseed-"       /* and the epoch that an attempt has begun */
+#define MOVED_FILE "store-moved" /* in a data directory */
 #define STEP(name) T4__V1__RESEED_REQUEST__STEP__##name
 
 struct donor;
