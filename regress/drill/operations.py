@@ -204,6 +204,13 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
             d.ledger.excuse("a store that is old without a sign of it", is_unseen, name)
             d.ledger.revisions_may_recur = True
 
+    def may_be_passed_over(write) -> bool:
+        """Its stopped witnesses refuse the store. A member that was down then goes on without them, after --member-wait (I4)."""
+        return not write.disks & {m.disk for m in site.running()} and any(disk.is_used for disk in present - write.disks)
+
+    if d.world.setup.shape == "lock" and site is d.world.primary:
+        d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over)
+
 
 @operation
 def set_back_bucket(d: "Drill") -> None:
