@@ -166,6 +166,55 @@ def forked_tenant_without_store(d):
     yield keep_older_tenant(d, True), "a re-seed does not take the history that was given up"
 
 
+@case("single", hosted="fleet")
+def tenant_forked_without_era(d):
+    east = d.world.primary
+    machine, old = east.machines[0], east.machines[0].disk
+    machine.stop()
+    copy_tree(path_of(east.store), earlier := d.world.new_name("earlier"))
+    d.store_snapshots[east] = (east.store, earlier)
+    machine.start()
+    d.must("two writes", lambda: serves(d, machine, "blue") and serves(d, machine, "blue"))
+    machine.stop()
+    machine.swap_disk()
+    set_store_back(d)
+    d.ledger.excuse("the old store")
+    d.ledger.revisions_may_recur = True
+    for _ in range(2):  # until its term and its index are higher
+        machine.start()
+        d.must("the other history", lambda: serves(d, machine, "blue") and serves(d, machine, "blue"))
+        machine.stop()
+    plan = look(d, old.path, machine.disk.path)
+    yield any(h["relation"] == "forked" for copy in plan["copies"] for h in copy["databases"]), \
+        "a tenant that went on after its store was set back has forked from its old directory", plan
+
+
+@case("asynchronous", hosted="fleet")
+def copy_ahead_and_behind(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--upload-max-age=1h")
+    d.must("a segment after its fence", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    d.must("a write that waits", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}) and serves(d, machine, "blue"))
+    with d.frozen():
+        copy_tree(machine.disk.path, copy := d.world.new_name("copy"))
+    d.must("a later one", lambda: serves(d, machine, "blue"))
+    machine.kill()
+    shutil.rmtree(machine.disk.path)
+    os.rename(copy, machine.disk.path)
+    step, = look(d, machine.disk.path)["steps"]
+    yield "--discard-divergent-tail" not in step["words"], "a copied disk can upload what it has beyond the store", step
+    for key in ("leader-lock", "manifest+/latest"):
+        Path(path_of(east.store), "catalog", key).unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    step, = look(d, machine.disk.path)["steps"]
+    d.operator.do(step)
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield machine.runs and any(machine.disk.path in loss["text"] for loss in step["gives_up"]), \
+        "but not behind the fence of a repair, so the plan names those writes, and starts without them", step, machine.last_log()
+
+
 @case("single", standby=True, seal=True, users=True)
 def standby(d):
     east, west = d.world.sites

@@ -198,6 +198,16 @@ has_only_stray_tail(const struct copy_comparison *c)
     return c->succession == COPY_BEHIND && (c->other_causes & ERAS_WITH_LOSS) == 0;
 }
 
+/* True if `other` is a store that contradicts `d`, or agrees with one and only seems to contain `d`. */
+static bool
+is_contradicted(const struct found_database *d, const struct found_database *other,
+                enum copy_relation relation)
+{
+    return (d->contradicting & UINT64_C(1) << other->copy->number) != 0 ||
+           ((d->contradicting & other->agreeing) != 0 &&
+            copy_contains(reversed(relation)));
+}
+
 struct kinship
 databases_compare(const struct found_database *d, const struct found_database *other)
 {
@@ -220,6 +230,10 @@ databases_compare(const struct found_database *d, const struct found_database *o
         k.relation = has_only_stray_tail(&c)      ? COPY_BEHIND
                      : has_only_stray_tail(&back) ? COPY_AHEAD
                                                   : COPY_FORKED;
+    if (is_contradicted(d, other, k.relation))
+        k = (struct kinship){COPY_FORKED, .common = d->contradicted_index - 1};
+    else if (is_contradicted(other, d, reversed(k.relation)))
+        k = (struct kinship){COPY_FORKED, .common = other->contradicted_index - 1};
     if (c.next != NULL)
         k.next = *c.next;
     if (c.other_next != NULL)

@@ -70,6 +70,9 @@ struct found_database {
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */
+    /* A bit for each store's number: its log contradicts this one, or is not known to. */
+    uint64_t contradicting, agreeing;
+    uint64_t contradicted_index; /* the first entry that has shown it */
 
     /* In a store */
     enum store_state state;
@@ -80,6 +83,7 @@ struct found_database {
     const char *key_file; /* of a tenant that has a seal key of its own */
     bool has_lost_fence;  /* that only hides the end of the log */
     bool has_free_slot;   /* before a segment; that need not be a loss */
+    bool ends_with_fence; /* of some server; only known if a directory may have more */
     bool has_cluster, has_reseed_mark;
     /* A server went on writing after the store was set back. */
     bool has_later_slots; /* their term is above the lock's */

@@ -312,6 +312,29 @@ give_up_damaged_folders(struct recovery_plan *p, const struct found_database *st
     }
 }
 
+/* Behind another server's fence, a start refuses the writes that the store lacks. */
+static void
+give_up_tails(struct recovery_plan *p, const struct found_database *stored,
+              struct start *start)
+{
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        if (!database_contains(d, stored) || d->revision <= stored->revision)
+            continue;
+        step_stop(p, c);
+        if (stored->name[0] != '\0') {
+            d->standing = STANDING_GIVEN_UP;
+            continue;
+        }
+        d->is_diverged = true;
+        step_loses_after(p, &start->losses, stored,
+                         inventory_text(p->inventory,
+                                        "that %s has, up to revision %" PRId64, c->name,
+                                        d->revision));
+    }
+}
+
 /* Returns false if the plan must re-seed instead. */
 static bool
 plan_lock(struct recovery_plan *p, const struct found_database *d, struct start *start)
@@ -351,6 +374,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         step_loses_after(p, &start->losses, best, "that only the other members have");
     if (v.need == NEEDS_TAKE_OVER && !is_own)
         give_up_damaged_folders(p, d);
+    if (v.need == NEEDS_TAKE_OVER && d->ends_with_fence)
+        give_up_tails(p, d, start);
     start->will_upload |= d->has_lost_end && !loses_end;
     start->take_over_now |= v.need == NEEDS_TAKE_OVER;
     if (is_own) {

@@ -239,6 +239,67 @@ compare_with_earlier(const struct inventory *i, struct objectlog *log,
     }
 }
 
+struct entry_check {
+    struct found_database *directory[COPIES_MAX];
+    size_t n;
+    uint64_t store_bit;
+};
+
+static t4_status
+check_entry(void *check, uint64_t index, struct t4_slice bytes,
+            const struct segment *segment, struct error *error)
+{
+    const struct entry_check *c = check;
+    struct byte_reader r = reader_of(bytes);
+    struct entry e;
+
+    (void)segment, (void)error;
+    CHECK(entry_decode_head(&r, &e)); /* the reader has checked it */
+    for (size_t k = 0; k < c->n; k++) {
+        struct found_database *d = c->directory[k];
+        const struct copy_summary *s = &d->summary;
+
+        if ((index <= s->committed && s->last_term != 0 && e.term > s->last_term) ||
+            (index == s->last_index && d->time_ms != 0 && e.time_ms != d->time_ms &&
+             (index == s->committed || (e.term != 0 && e.term == s->last_term)))) {
+            if (d->contradicting == 0)
+                d->contradicted_index = index;
+            d->contradicting |= c->store_bit;
+            d->agreeing &= ~c->store_bit;
+        }
+    }
+    return T4_OK;
+}
+
+/*
+ * A branch or a tenant begins no era when it wakes on another server (I18).  If its store was set
+ * back and has gone on, only the entries show that an old directory is not merely behind.
+ */
+static void
+compare_entries(const struct inventory *i, struct objectlog *log,
+                struct found_database *stored)
+{
+    const struct manifest_object *m = objectlog_manifest(log);
+    struct entry_check check = {.store_bit = UINT64_C(1) << stored->copy->number};
+    struct objectlog_tail tail;
+
+    EACH_COPY (c, i) {
+        struct found_database *d =
+            c->kind == KIND_DIRECTORY ? copy_find(c, stored->name) : NULL;
+
+        if (!database_contains(stored, d) && !database_contains(d, stored))
+            continue;
+        d->agreeing |= check.store_bit;
+        if (!d->leads && !d->follows && d->summary.last_index > m->newest.index)
+            check.directory[check.n++] = d;
+    }
+    if (check.n == 0)
+        return;
+    objectlog_begin_at(log, &m->newest.place);
+    if (objectlog_read(log, check_entry, &check, &tail, &(struct error){0}) == T4_OK)
+        stored->ends_with_fence = tail.foreign_fence;
+}
+
 static void
 take_end(struct objectlog *log, const struct recovery *r, struct found_database *d)
 {
@@ -331,6 +392,8 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         d->has_lost_history =
             d->is_dropped && objectlog_check_chain(log, error) == T4_E_CORRUPT;
         compare_with_earlier(i, log, d);
+        if (d->copy->kind == KIND_STORE)
+            compare_entries(i, log, d);
         status = T4_OK;
     }
     objectlog_close(log);
