@@ -16,7 +16,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "catalog/catalog.h"
-#include "fleet/fleet.h"
+#include "fleet/forks.h"
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
 #include "plugin/object/redirect.h"
@@ -55,6 +55,7 @@ struct site_watch {
     struct branch_folder folder;  /* [lock] of the last node; before it, main's */
     bool is_spared;               /* [lock] it may serve, although `site` is YIELDING */
     uint64_t yields_to;           /* [lock] no note spares it in this switchover */
+    struct fork_search *forks;    /* [lock] or NULL: no switchover has asked that fleet */
     bool must_reopen;             /* [lock] until role_settle() */
     struct error error;           /* [lock] of the last look */
     uint64_t n_begun, n_ended;    /* [lock] looks */
@@ -624,12 +625,15 @@ static bool
 can_serve_all(struct site_watch *w)
 {
     char name[FLEET_NAME_BYTES];
+    enum fork_verdict verdict;
 
     if (!w->is_open || w->fleet == NULL || !node_is_standby(w->node) ||
         !node_standby_follows(w->node))
         return false;
-    if (!fleet_find_forked(w->fleet, name))
-        return true;
+    if (w->forks == NULL)
+        w->forks = fork_search_new(w->fleet);
+    if ((verdict = fork_search_step(w->forks, name)) != FORKS_FOUND)
+        return verdict == FORKS_NONE;
     if (!w->has_complained)
         LOG_WARN("cannot take over: this disk has writes that the store lacks",
                  "database", name, "hint", RECOVER_HINT, NULL);
@@ -741,6 +745,7 @@ role_free(struct site_watch *w)
     mutex_unlock(&w->lock);
     lazy_destroy(&w->other_thread);
     lazy_destroy(&w->thread);
+    fork_search_free(w->forks);
     object_close(w->other);
     role_close_sites(&w->sites);
     condition_destroy(&w->looked);
@@ -831,6 +836,8 @@ role_watch(struct site_watch *w, struct node *node)
     if (node != NULL && has_store(w))
         w->folder = object_folder(node_options_of(node)->store);
     w->fleet = NULL;
+    fork_search_free(w->forks);
+    w->forks = NULL;
     w->is_open = node != NULL;
     mutex_unlock(&w->lock);
 }
