@@ -416,6 +416,19 @@ def repaired_without_disk(d):
         "after a repair, the start names the write that was never uploaded", step
 
 
+@case("asynchronous")
+def repaired_after_forget(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--upload-max-age=1h", "--scrub-interval=1h")
+    d.must("the forgetting", lambda: d.ledger.write(machine, "") and d.admin("forget", "--before=now", "--yes", "--wait=60s"))
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    Path(path_of(east.store), "leader-lock").unlink()
+    said = d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s").stdout
+    yield "only the last leader's" in said and serves(d, machine), "a repair knows the leader of a log that was forgotten", said
+
+
 @case("single")
 def restored_copy(d):
     d.world.primary.kill()

@@ -437,6 +437,19 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
     return status == T4_OK ? commit_lock(r, l, is_trusted, error) : status;
 }
 
+/* After t4 forget, only the fence with which its term began may name the last leader. */
+static t4_status
+find_last_writer(struct repair *r, struct survey *s, struct error *error)
+{
+    struct survey all = {0};
+    t4_status status = survey_make(r, 0, &all, error);
+
+    if (status == T4_OK && all.writer_term >= s->writer_term)
+        s->writer = all.writer;
+    survey_free(&all);
+    return status;
+}
+
 t4_status
 repair_roots(struct repair *r, bool *is_usable, struct error *error)
 {
@@ -459,6 +472,8 @@ repair_roots(struct repair *r, bool *is_usable, struct error *error)
         status = survey_make(r, slot > 0 ? slot - 1 : 0, &s, error);
         keeps_manifest = s.term <= next.term;
     }
+    if (status == T4_OK && keeps_manifest && s.writer == 0 && slot > 1)
+        status = find_last_writer(r, &s, error);
     if (status == T4_OK && !keeps_manifest)
         status = survey_make(r, 0, &s, error);
     if (status == T4_OK && s.term == 0 && !keeps_manifest) {
