@@ -282,6 +282,8 @@ def sealed_two_steps():
         point = must(stores.run("prod", "branch", "fork", "--branch-id=ci")).strip()
         job = stores.start("ci", "--branch-prefix=prod/", "--branch-checkpoint=" + point)
         put(job, first="job")
+        said = must(ask(main, "branch", "merge", "ci", "--into=main"))
+        TAP.ok("give its store with --from" in said, "a merge that forgets --from does not pass for one without changes", said)
         must(merge(stores, main, "ci"))
         TAP.equal(values(main), {"same": "fork", "first": "job"}, "a server merges a sealed fork of the two-step form")
         put(main, first="main")

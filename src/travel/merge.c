@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "data/branch/outside.h"
 #include "travel/merge_int.h"
 
 #define MERGE_ATTEMPTS 16u /* each failure means that another merge has succeeded */
@@ -131,6 +132,20 @@ require_whole_log(const struct travel_context *c, const char *name,
                                       : travel_stored_index(c, name, d->store);
 }
 
+/* The parent cannot know that the two-step form has started this branch in another store. */
+static void
+warn_if_never_served(const struct merge *m, const char *name)
+{
+    const struct lock_object *lock = objectlog_lock(m->source.database.log);
+
+    if (m->context->outside == NULL && lock->data_format >= DATA_FORMAT_OUTSIDE &&
+        object_folder(m->source.database.store).id != 0 && lock->holder == 0 &&
+        m->source.at.revision == m->fork.revision)
+        travel_warn(m->plan.report, slice_str(name),
+                    "this branch was never served from its parent's store; if it runs with "
+                    "--branch-prefix, give its store with --from");
+}
+
 static t4_status
 merge_once(struct merge *m, struct error *error)
 {
@@ -166,6 +181,7 @@ merge_once(struct merge *m, struct error *error)
     if (status != T4_OK)
         return status;
     m->plan.source = ancestry->name;
+    warn_if_never_served(m, ancestry->name);
     if (object_folder(source->store).id != object_folder(m->fork_database.store).parent)
         m->plan.source_leases = &m->source.leases;
     m->plan.report->at = m->source.at;
