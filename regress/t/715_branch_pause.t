@@ -6,6 +6,7 @@ Arguments select cases by name.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import contextlib
 import os
 import pathlib
@@ -17,6 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc
 import storetest
 import t4test
+from branchtest import begin, end
 from clustertest import Member, wait_for
 from etcdclient import api
 from fleetsites import FleetSite, put
@@ -109,6 +111,20 @@ def single_server():
                   "... and no branch has lost a write")
 
 
+def late_expiry():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        a.ask("branch", "fork", "x", "--expires=1h")
+        a.near.control("hold put branches/latest")
+        seen = len(a.near.requests())
+        change = begin("branch", "set", "x", "--expires=never", *a.near.options())
+        wait_for("its last look", lambda: a.near.requests()[seen:].count("get leader-lock OK") >= 2)
+        assert b.command("switchover", "--timeout=200s").returncode == 0
+        a.near.control()
+        status, said = end(change)
+        TAP.ok(status == 1, "a change of an expiry that a switchover has overtaken is not acknowledged", said)
+
+
 def stop():
     with Site(1, *LATE_UPLOADS) as a:
         a.launch().put(b"first")
@@ -133,14 +149,27 @@ def fleet():
             assert east.t4("branch", "fork", name, "--database=blue", *PATIENT)[0] == 0
         put(east, "blue/hosted", "kept")
         own_server(stack, "file://%s" % next(pathlib.Path(a.store.path).glob("db/blue.*")), "lost", *LATE_UPLOADS).kill()
+        east.create("red", no_auth=True)
+        prefix = "file://%s" % next(pathlib.Path(a.store.path).glob("db/red.*"))
+        for words in ("branch", "fork", "new", "--database=red"), ("database", "detach", "red"):
+            assert east.t4(*words, *PATIENT)[0] == 0
+        assert t4("branch", "promote", "new", "--object-store=" + prefix).returncode == 0
+        for words in ("attach", "red", "fault+" + prefix), ("set", "red", "--no-auth"):
+            assert east.t4("database", *words, *PATIENT)[0] == 0
+        put(east, "red/new", "production")
         b.launch(1, a)
-        text = b.command("switchover", "--timeout=200s", status=1)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            switchover = pool.submit(b.command, "switchover", "--timeout=200s", status=1)
+            wait_for("the branches to close", lambda: "server stopped" in east.t4("get", "a", "--database=blue/hosted")[1])
+            said = east.t4("put", "a", "v", "--database=red/new", *PATIENT)[1]
+            TAP.ok(said == "OK\n" and "closed database=red/new" not in east.log(), "a promoted branch serves while the others close", said)
+        text = switchover.result()
         TAP.ok("database blue: " in text and names(text, "lost") and PAUSES not in east.log(),
                "a fleet's switchover names a tenant's branch, and pauses no tenant", text)
         TAP.ok(put(east, "blue/hosted", "again"), "... and its other branch serves again")
 
 
-for case in single_server, stop, fleet:
+for case in single_server, late_expiry, stop, fleet:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -319,7 +319,14 @@ def beside():
     ask("database", "drop", "secret", ADMIN)
     TAP.equal(value("sealed"), "second", "dropping the copy leaves the original")
 
+    lease = ask("lease", "grant", "3600", "--database=trunk").split()[1]
+    ask("branch", "fork", "inside", "--database=trunk")
+    ask("branch", "fork", "outside", "--database=trunk", "--into=file://%s/outside" % HOME)
     number = int(save().split("Backup ")[1].split()[0])
+    TAP.ok("lacks its writes" in open_as("trunk/outside", "stale", status=1), "an outside branch's fork does not pass for its backup")
+    open_as("trunk/inside", "awake")
+    TAP.equal(["rests" in ask("lease", "timetolive", lease, "--database=" + name) for name in ("trunk/inside", "awake")], [True, False],
+              "the leases that rest in a branch run in its copy")
     TAP.ok({"blue", "old"} <= listed(URL, number).keys() and "is intact" in t4("backup", "verify", URL, KEYS), "the next backup has both")
     ask("database", "drop", "old", ADMIN)
     open_as("trunk", "old")

@@ -1082,6 +1082,8 @@ branches_open(struct fleet_database *d, struct object_store *database,
                         .name = d->name,
                         .folder = object_folder(*out),
                         .until_ms = line.state == BRANCH_READY ? line.until_ms : 0});
+    d->instance->replaces_main =
+        line.state == BRANCH_PROMOTED && object_folder(*out).parent == 0;
     d->instance->was_removed = branch_was_removed(&line);
     note_removal(b, line.id, d->instance->was_removed);
     return T4_OK;

@@ -39,6 +39,7 @@ struct instance {
     struct fleet_link *link; /* in a cluster */
     struct family_host host;
     _Atomic bool is_handing_over;
+    _Atomic bool replaces_main;   /* a promoted branch, which is production now */
     _Atomic bool was_removed;     /* a branch that is kept only for recovery */
     _Atomic bool parent_has_auth; /* for a branch of a fleet's database */
     bool is_stored;    /* it has stopped, and the store has all of its writes */

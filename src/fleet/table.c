@@ -142,7 +142,8 @@ set_listed(struct fleet_database *d, bool is_listed)
 static bool
 must_rest(const struct fleet_database *d)
 {
-    return d->fleet->branches_rest && name_branch(d->fleet, d->name) != NULL;
+    return d->fleet->branches_rest && name_branch(d->fleet, d->name) != NULL &&
+           (d->instance == NULL || !d->instance->replaces_main);
 }
 
 /* --- answers ------------------------------------------------------------------------ */

@@ -141,9 +141,10 @@ warn_if_never_served(const struct merge *m, const char *name)
     if (m->context->outside == NULL && lock->data_format >= DATA_FORMAT_OUTSIDE &&
         object_folder(m->source.database.store).id != 0 && lock->holder == 0 &&
         m->source.at.revision == m->fork.revision)
-        travel_warn(m->plan.report, slice_str(name),
-                    "this branch was never served from its parent's store; if it runs with "
-                    "--branch-prefix, give its store with --from");
+        travel_warn(
+            m->plan.report, slice_str(name),
+            "this branch was never served from its parent's store; if it runs with "
+            "--branch-prefix, give its store with --from");
 }
 
 static t4_status

@@ -183,17 +183,24 @@ refuse_too_late(const struct change *c, struct error *error)
 }
 
 static t4_status
+check_parent_role(struct change *c, struct error *error)
+{
+    enum move_state mark = MOVE_NONE;
+
+    branch_read_mark(c->parent.options, object_folder(c->parent.store), &mark,
+                     &(struct error){0});
+    return database_check_role(&c->parent, mark == MOVE_REMOVED ? USE_MAINTAIN : USE_FORK,
+                               error);
+}
+
+static t4_status
 set_end(void *arg, struct registry *r, struct error *error)
 {
     struct change *c = arg;
     struct branch_line *line = registry_find(r, c->line.id);
-    enum move_state mark = MOVE_NONE;
 
     /* At every attempt, because a swap that we have lost may have been a copier's. */
-    branch_read_mark(c->parent.options, object_folder(c->parent.store), &mark,
-                     &(struct error){0});
-    if (database_check_role(&c->parent, mark == MOVE_REMOVED ? USE_MAINTAIN : USE_FORK,
-                            error) != T4_OK)
+    if (check_parent_role(c, error) != T4_OK)
         return error->status;
     if (line == NULL || !branch_is_ready(line) || is_settled(line) ||
         branch_was_removed(line) || c->branch.all_were_removed)
@@ -251,6 +258,12 @@ branch_set_expiry(const struct branch_options *o, const char *name, uint64_t exp
         status = choose_end(&c, expires_ms, error);
     if (status == T4_OK)
         status = objectlog_edit_registry(c.parent.log, set_end, &c, error);
+    /* A switchover or a move marks the lock, and then copies the registry for the last time. */
+    if (status == T4_OK && check_parent_role(&c, error) != T4_OK) {
+        error_wrap(error, "the expiry of %s may or may not have changed", c.branch.name);
+        error_hint(error, "repeat the command where the database is served now");
+        status = error->status = T4_E_UNKNOWN;
+    }
     /*
      * The new end has a new age.  We credit it with the lifetime up to now, so exactly the
      * rest has to be measured, whatever the clock says.  If this fails, the branch goes late.

@@ -133,3 +133,9 @@ branch_first_users(struct system_records *s, struct env *env, struct t4_slice ro
     records_reset_users(s, root_hash);
     records_void_tokens(s, env, 0);
 }
+
+void
+branch_run_leases(struct system_records *s)
+{
+    records_set_leases(s, LEASES_RUN);
+}

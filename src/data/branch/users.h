@@ -1,5 +1,5 @@
 /*
- * users.h - the users of a database that is new, or a copy of another one.
+ * users.h - the users and leases of a database that is new, or a copy of another one.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,5 +12,7 @@
 /* Makes root the only user, and turns authentication on.  With no hash it has no password. */
 void branch_first_users(struct system_records *s, struct env *env,
                         struct t4_slice root_hash);
+/* Gives every lease its full time, also those that rest in a branch. */
+void branch_run_leases(struct system_records *s);
 
 #endif

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "data/branch/users.h"
 #include "data/checkpoint/copy.h"
 #include "data/script/request.h"
 #include "tools/backup/backup_int.h"
@@ -13,7 +14,7 @@
 /* Returns NULL if it has no such branch.  An empty word finds the one that was promoted. */
 static const struct database_image *
 find_child(const struct store_image *image, const struct database_image *parent,
-           struct t4_slice word, char name[BRANCH_WORD_BYTES])
+           struct t4_slice word, struct branch_line *found)
 {
     const struct database_image *child = NULL;
     struct registry registry = {0};
@@ -27,7 +28,7 @@ find_child(const struct store_image *image, const struct database_image *parent,
                 ? line->state == BRANCH_PROMOTED
                 : branch_is_ready(line) && slice_equal(word, slice_str(line->name))) {
             child = image_find(image, line->id);
-            memcpy(name, line->name, BRANCH_WORD_BYTES);
+            *found = *line;
         }
     }
     registry_free(&registry);
@@ -39,34 +40,44 @@ independent_choose(const struct backup_pair *p, const char *name,
                    const struct database_image **out, struct error *error)
 {
     const struct database_image *d = p->image.at[0];
-    char child[BRANCH_WORD_BYTES];
+    struct branch_line child = {.is_outside = false};
 
     for (const char *word = strchr(name, '/'); d != NULL && word != NULL;
          word = strchr(word + 1, '/')) {
         size_t n = strcspn(word + 1, "/");
 
-        d = n > 0 ? find_child(&p->image, d, slice_of(word + 1, n), child) : NULL;
+        d = n > 0 ? find_child(&p->image, d, slice_of(word + 1, n), &child) : NULL;
     }
     if (d == NULL)
         return error_set(error, T4_E_NOTFOUND, "backup %" PRIu64 " has no branch %.200s",
                          p->backup->index.number, name);
+    if (child.is_outside) {
+        error_set(error, T4_E_INVALID,
+                  "%.200s lives in a store of its own, so this backup lacks its writes",
+                  name);
+        return error_hint(error, "use a backup of that store");
+    }
     *out = d;
     if (!lock_is_retired(&d->lock))
         return T4_OK;
     error_set(error, T4_E_INVALID,
               "%.200s had been replaced or removed before this backup", name);
-    if (find_child(&p->image, d, slice_str(""), child) != NULL)
-        error_hint(error, "its promoted branch is --only=%.200s/%s", name, child);
+    if (find_child(&p->image, d, slice_str(""), &child) != NULL)
+        error_hint(error, "its promoted branch is --only=%.200s/%s", name, child.name);
     return T4_E_INVALID;
 }
 
-/* Requests to the new database are no repetitions of those to the old one. */
+/*
+ * Requests to the new database are no repetitions of those to the old one.  And it is no branch,
+ * so the leases that a branch has inherited run like all others.
+ */
 static void
-drop_receipts(void *arg, struct system_records *present, struct system_records *next)
+make_independent(void *arg, struct system_records *present, struct system_records *next)
 {
     (void)arg;
     (void)present;
     system_records_delete_prefix(next, RECEIPT_PREFIX);
+    branch_run_leases(next);
 }
 
 static t4_status
@@ -106,7 +117,7 @@ independent_write(struct backup_pair *p, const struct database_image *d,
         .mark = mark,
         .timeout_ns = saved.timeout_ns,
         .jump = {JUMP_TEMPLATE, .above = (int64_t)mark->holder},
-        .review = drop_receipts};
+        .review = make_independent};
     enum objectlog_found found;
     struct copy_result result;
     t4_status status =
