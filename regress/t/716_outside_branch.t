@@ -117,6 +117,35 @@ def life():
         refused(stores.run("ci", "branch", "detach"), "is not a branch", "it is an ordinary database")
 
 
+def family():
+    """Both stores have a main, which the record of merges must not confuse."""
+    with Prefixes() as stores:
+        main = stores.start("prod")
+        must(ask(main, "branch", "fork", "a"))
+        for number in range(10):
+            main.client.put(b"p%d" % number)
+        must(ask(main, "branch", "merge", "main", "--into=a"))
+        must(ask(main, "branch", "fork", "a/ci", "--into=" + stores.url("ci")))
+        refused(ask(main, "branch", "fork", "nested", "--into=" + stores.url("prod/ci")), "overlap", "a branch cannot begin inside its parent")
+        must(stores.run("prod", "verify"))
+        job = stores.start("ci")
+        must(ask(job, "branch", "fork", "child"))
+        job.client.put(b"z")
+        for key in "first", "second":
+            must(ask(job, "put", "--branch=child", key, "1"))
+            must(ask(job, "branch", "merge", "child", "--into=main"))
+        want = everything(job.client).keys()
+        TAP.ok({b"p0", b"z", b"first", b"second"} <= want, "merges within an outside branch keep both sides' keys", want)
+
+        must(ask(job, "branch", "merge", "main", "--into=child"))
+        job.stop()
+        must(stores.run("ci", "branch", "promote", "child"))
+        must(stores.run("ci", "branch", "detach"))
+        main.stop()
+        shutil.rmtree(stores.folder / "prod")
+        TAP.equal(everything(stores.start("ci", "--branch=child").client).keys(), want, "it can be detached after a promotion")
+
+
 def expiry():
     """The parent does not ask the branch, whose server then saves what it has."""
     with Prefixes() as stores:
@@ -164,6 +193,7 @@ def two_steps():
         does_not_start(stores.server("rest", *by_rest, "--branch-in-parent"), "store of its own", "a REST fork stays outside")
         TAP.equal(everything(stores.start("rest", *by_rest).client), forked, "and begins at its first start")
         TAP.ok(stores.files("prod") == before, "none of them has written to the parent")
+        refused(stores.run("prod", "branch", "promote", "ci"), "another store", "its stale fork does not replace production")
         TAP.ok(b"used" in everything(stores.start("used", *used).client), "a branch that has writes in its parent stays there")
 
         for number, first_missing in enumerate(WRITTEN_IN_ORDER):
@@ -183,7 +213,7 @@ def two_steps():
                "in an older format, the two-step form keeps the branch in its parent", stores.files("ci"))
 
 
-for part in (life, expiry, two_steps):
+for part in (life, family, expiry, two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -321,7 +321,9 @@ def beside():
 
     lease = ask("lease", "grant", "3600", "--database=trunk").split()[1]
     ask("branch", "fork", "inside", "--database=trunk")
-    ask("branch", "fork", "outside", "--database=trunk", "--into=file://%s/outside" % HOME)
+    fork = "branch", "fork", "outside", "--database=trunk", "--into=file://%s/outside" % HOME
+    TAP.ok(folder("trunk") not in ask(*fork, status=1), "a fork does not tell a tenant where its store is")
+    ask(*fork, "--parent-store=file://" + folder("trunk"))
     number = int(save().split("Backup ")[1].split()[0])
     TAP.ok("lacks its writes" in open_as("trunk/outside", "stale", status=1), "an outside branch's fork does not pass for its backup")
     open_as("trunk/inside", "awake")

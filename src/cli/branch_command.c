@@ -177,7 +177,7 @@ explain_access(const struct travel_link *link, const t4_branch *b,
 }
 
 static void
-explain_leases(int64_t choice, int64_t n)
+explain_leases(int64_t choice, bool is_outside, int64_t n)
 {
     static const char *const fate[] = {
         [LEASES_KEEP] =
@@ -186,7 +186,10 @@ explain_leases(int64_t choice, int64_t n)
         [LEASES_DROP] = "dropped with their keys"};
 
     if (n > 0)
-        printf("inherited leases: %" PRId64 ", %s\n", n, fate[choice]);
+        printf("inherited leases: %" PRId64 ", %s\n", n,
+               is_outside && choice == LEASES_DROP
+                   ? "ending with their keys in the first moments of its server"
+                   : fate[choice]);
 }
 
 static void
@@ -220,7 +223,7 @@ print_fork(const struct travel_link *link, const t4_report *r, const t4_branch *
         printf("forked %s from %s at revision %" PRId64 " (%s)\n", b->name, b->parent,
                b->fork_revision, time_or_dash(r->at.time_ms, when));
         explain_access(link, b, into);
-        explain_leases(f->leases, r->leases);
+        explain_leases(f->leases, into != NULL, r->leases);
     }
 }
 
@@ -300,7 +303,7 @@ print_consequences(struct travel_link *link, const struct travel_request *q, t4_
                 own.fork, own.newest);
     else
         fprintf(stderr, "This cannot be undone.%s\n",
-                own.fork > 0 ? " It had changed no key since its fork." : "");
+                own.fork > 0 ? " It had changed no key in this store." : "");
 }
 
 /* --- requests ----------------------------------------------------------------------- */

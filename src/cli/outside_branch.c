@@ -44,10 +44,16 @@ begin(struct travel_link *l, const t4_branch *b, struct object_store *store,
     const char *parent = travel_branch_of(b)->parent_store;
     struct branch_folder folder;
 
-    if (parent == NULL || parent[0] == '\0' ||
+    if (strcmp(b->state, BRANCH_STATE_OUTSIDE) != 0 ||
         !branch_folder_parse(slice_str(b->checkpoint), &folder) || folder.id == 0) {
         error_set(error, T4_E_UNSUPPORTED, "the server is too old for --into");
         return error_hint(error, "upgrade it to a release newer than 0.5.0");
+    }
+    if (given == NULL && (parent == NULL || parent[0] == '\0')) {
+        error_set(error, T4_E_INVALID,
+                  "the server tells only its own root where its store is");
+        return error_hint(error,
+                          "give the URL of this database's main with --parent-store");
     }
     return outside_begin(&(struct branch_options){.env = env_posix(), .store = store},
                          given != NULL ? given : parent, folder, error);

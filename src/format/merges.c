@@ -178,8 +178,24 @@ merge_record_free(struct merge_record *r)
 }
 
 void
+merge_record_drop_foreign(struct merge_record *r, uint64_t lineage)
+{
+    size_t n = 0;
+
+    /* The state of its own fork is the last foreign one. */
+    for (size_t i = 0; i < r->n && lineage != 0; i++)
+        if (r->state[i].fork == lineage)
+            n = i + 1;
+    if (n == 0)
+        return;
+    r->n -= n;
+    memmove(r->state, r->state + n, r->n * sizeof *r->state);
+    r->trimmed = r->forgotten = 0;
+}
+
+void
 merge_record_continue(struct buffer *out, const struct t4_slice *then,
-                      struct merged_state from)
+                      struct merged_state from, uint64_t lineage)
 {
     struct merge_record r = {0};
 
@@ -187,6 +203,8 @@ merge_record_continue(struct buffer *out, const struct t4_slice *then,
         merge_record_free(&r); /* damage must not prevent a restore */
         r.trimmed = r.forgotten = from.since;
     } else {
+        if (from.database.id == 0)
+            merge_record_drop_foreign(&r, lineage);
         from.timeline = r.timeline;
         from.how = MERGED_CONTINUED;
         merge_record_add(&r, &from);

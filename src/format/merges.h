@@ -56,10 +56,17 @@ bool merge_record_decode(struct t4_slice value, struct merge_record *r);
 void merge_record_free(struct merge_record *r);
 
 /*
+ * For a main with this lineage.  If it began as an outside branch, it has inherited states of
+ * another family, whose main would pass for itself.  This drops them.
+ */
+void merge_record_drop_foreign(struct merge_record *r, uint64_t lineage);
+
+/*
  * Encodes the record of a database that goes on from a state, whose own record is `then`
  * (NULL: none).  The caller sets from.database, .revision, .since and, for a fork, .fork.
+ * `lineage` is that of from.database.
  */
 void merge_record_continue(struct buffer *out, const struct t4_slice *then,
-                           struct merged_state from);
+                           struct merged_state from, uint64_t lineage);
 
 #endif

@@ -582,7 +582,8 @@ write_checkpoint(struct restore *r, struct evaluation *e, struct error *error)
             &next,
             &(struct merged_state){.database = object_folder(e->core->options.store),
                                    .revision = r->facts.revision,
-                                   .since = r->checkpoint.revision});
+                                   .since = r->checkpoint.revision},
+            r->checkpoint.lineage);
     if (status == T4_OK && r->request->review != NULL)
         r->request->review(r->request->review_arg, &present, &next);
     if (status == T4_OK && r->request->edit != NULL)

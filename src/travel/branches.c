@@ -282,7 +282,8 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
         status = c->node != NULL
                      ? branch_fork_served(&o, &fork, stored, add_branch, report, error)
                      : branch_fork(&o, &fork, add_branch, report, error);
-    if (status == T4_OK && q->is_outside)
+    /* Tenants and the users of a branch do not learn the URL of the server's store. */
+    if (status == T4_OK && q->is_outside && (c->host == NULL || !c->host->is_hosted))
         travel_branch_of(report->branches[0])->parent_store =
             (const char *)owned_copy(owned_of(report), object_place(c->store).main_url)
                 .data;

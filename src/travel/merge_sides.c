@@ -193,6 +193,13 @@ merge_check_not_behind(const struct merge *m, struct error *error)
 
 /* --- a side ------------------------------------------------------------------------- */
 
+static void
+drop_foreign(const struct merge_side *s, struct merge_record *r)
+{
+    if (object_folder(s->database.store).id == 0)
+        merge_record_drop_foreign(r, objectlog_manifest(s->database.log)->lineage);
+}
+
 t4_status
 merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct error *error)
 {
@@ -213,6 +220,7 @@ merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct erro
                   object_url(s->database.store));
         return error_hint(error, "restore that database to an earlier moment");
     }
+    drop_foreign(s, &s->record);
     s->can_record = format >= DATA_FORMAT_MERGES;
     if (lacks_log)
         rewind_record(s);
@@ -348,6 +356,7 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
         return false;
     if (stored.len > 0)
         merge_record_decode(stored, &next); /* merge_side_read() has checked it */
+    drop_foreign(&m->target, &next);
     had = next.n;
     gap.timeline = GAP_TIMELINE | gap.revision;
     gap.how = MERGED_OTHER;

@@ -42,10 +42,10 @@ set_branch(json_t *o, const t4_report *r, const t4_branch *b)
     }
     if (b->server[0] != '\0')
         rest_set_text(o, "server", b->server);
-    if (t->parent_store != NULL && t->parent_store[0] != '\0') {
+    if (t->parent_store != NULL && t->parent_store[0] != '\0')
         rest_set_text(o, "parent_store", t->parent_store);
+    if (b->checkpoint[0] != '\0' && strcmp(b->state, "outside") == 0)
         rest_set_text(o, "checkpoint", b->checkpoint);
-    }
     if (b->expires_ms > 0)
         rest_set_int(o, "expires", b->expires_ms);
 }
@@ -204,7 +204,7 @@ static const struct rest_field branch_fields[] = {
     OPTIONAL("server", TEXT, "The address of the server that uses it."),
     OPTIONAL("endpoints", TEXT, "The URLs at which this server serves it.", .list = true),
     OPTIONAL("certificate_names", TEXT, "The names of the client certificates that select it.", .list = true),
-    OPTIONAL("parent_store", TEXT, "After a fork with `outside`: the value for `t4 run --branch-prefix`."),
+    OPTIONAL("parent_store", TEXT, "After a fork with `outside`: the value for `t4 run --branch-prefix`. Tenants do not get it."),
     OPTIONAL("checkpoint", TEXT, "After a fork with `outside`: the value for `t4 run --branch-checkpoint`."),
     OPTIONAL("inherited_leases", INT, "Only after its creation: how many leases it has inherited."),
     OPTIONAL("warnings", TEXT, "What is unexpected about its expiry or its quota.", .list = true),

@@ -325,10 +325,12 @@ build(struct fork *f, struct error *error)
         return error->status;
     if (f->data_format >= DATA_FORMAT_MERGES)
         system_records_continue(
-            &f->system, &(struct merged_state){.database = object_folder(f->parent.store),
-                                               .revision = f->line.revision,
-                                               .fork = f->line.id,
-                                               .since = f->line.revision});
+            &f->system,
+            &(struct merged_state){.database = object_folder(f->parent.store),
+                                   .revision = f->line.revision,
+                                   .fork = f->line.id,
+                                   .since = f->line.revision},
+            objectlog_manifest(f->parent.log)->lineage);
     database_child(&f->parent, &f->line, &f->branch);
     status = write_runs(f, error);
     if (status == T4_OK)

@@ -187,12 +187,13 @@ carry_promotion(struct system_records *present, struct system_records *out)
 }
 
 void
-system_records_continue(struct system_records *s, const struct merged_state *from)
+system_records_continue(struct system_records *s, const struct merged_state *from,
+                        uint64_t lineage)
 {
     struct t4_slice key = slice_str(MERGES_KEY);
     struct buffer value = {0};
 
-    merge_record_continue(&value, system_records_get(s, key), *from);
+    merge_record_continue(&value, system_records_get(s, key), *from, lineage);
     system_records_put(s, key, &(struct t4_slice){value.data, value.len});
     buffer_free(&value);
 }

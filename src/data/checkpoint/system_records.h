@@ -45,7 +45,8 @@ t4_status system_records_carry_over(struct system_records *past,
                                     struct system_records *out, struct error *error);
 
 /* Notes the state that a fork or a restore goes on from; see merge_record_continue(). */
-void system_records_continue(struct system_records *s, const struct merged_state *from);
+void system_records_continue(struct system_records *s, const struct merged_state *from,
+                             uint64_t lineage);
 
 /* Replaces the record of the eras.  An empty list, of an older format, changes nothing. */
 void system_records_put_eras(struct system_records *s, const struct era_list *eras);
