@@ -19,6 +19,7 @@
 #define FORMAT 1u
 #define FORMAT_OUTSIDE 2u /* only for objects that concern an outside branch */
 #define OUTSIDE_STATE "outside"
+#define KEPT_OUTSIDE_STATE "kept-outside"
 #define LINE(form, name, type, member) TEXT_LINE(name, TEXT_##form, struct type, member)
 
 void
@@ -111,7 +112,16 @@ static const struct text_line branch_lines[] = {
 static bool
 is_outside(const struct branch_line *line)
 {
-    return line->is_outside && line->state == BRANCH_READY;
+    return line->is_outside &&
+           (line->state == BRANCH_READY || line->state == BRANCH_KEPT);
+}
+
+static const char *
+state_word(const struct branch_line *line)
+{
+    if (!is_outside(line))
+        return state_name[line->state];
+    return line->state == BRANCH_KEPT ? KEPT_OUTSIDE_STATE : OUTSIDE_STATE;
 }
 
 void
@@ -126,9 +136,7 @@ registry_encode(struct buffer *out, const struct registry *r)
     TEXT_LINES(out, registry_lines, r);
     text_u64(out, "lines", r->n);
     for (size_t i = 0; i < r->n; i++) {
-        text_string(out, "state",
-                    is_outside(&r->line[i]) ? OUTSIDE_STATE
-                                            : state_name[r->line[i].state]);
+        text_string(out, "state", state_word(&r->line[i]));
         TEXT_LINES(out, branch_lines, &r->line[i]);
     }
     text_end(out);
@@ -140,9 +148,12 @@ read_state(struct text_reader *reader, bool *outside)
     char word[16] = "";
 
     text_read_string(reader, "state", word, sizeof word);
-    *outside = strcmp(word, OUTSIDE_STATE) == 0;
-    if (*outside)
+    *outside = true;
+    if (strcmp(word, OUTSIDE_STATE) == 0)
         return BRANCH_READY;
+    if (strcmp(word, KEPT_OUTSIDE_STATE) == 0)
+        return BRANCH_KEPT;
+    *outside = false;
     for (enum branch_state s = BRANCH_MAKING; s <= BRANCH_KEPT; s++)
         if (strcmp(word, state_name[s]) == 0)
             return s;

@@ -206,6 +206,8 @@ write_runs(struct fork *f, struct error *error)
     c->place = (struct chain_floor){.term = c->term, .last_index = c->index};
     f->kept = (struct branch_line){.id = f->line.id,
                                    .state = BRANCH_KEPT,
+                                   /* for a repair of the parent's registry */
+                                   .is_outside = f->request->is_outside,
                                    .until_ms = KEPT_WITHIN_LIMITS,
                                    .revision = c->revision,
                                    .created_ms = f->line.created_ms,

@@ -159,6 +159,7 @@ read_fork(struct beginning *b, struct branch_folder folder, struct error *error)
     if (registry_kept_line(r) == NULL)
         return stays_inside(b, "it no longer has the state of its fork", error);
     b->kept = *registry_kept_line(r);
+    b->kept.is_outside = false;
     if (!line.is_outside)
         status = check_unused(b, error);
     if (status == T4_OK)
