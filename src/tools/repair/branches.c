@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "plugin/object/parent.h"
 #include "tools/repair/repair_int.h"
 
 struct parent {
@@ -95,14 +96,34 @@ state_of(const struct parent *p, const struct repair *child, const char *name)
                : BRANCH_READY;
 }
 
+/* The fork of an outside branch marks the folder too. */
+static t4_status
+is_marked_outside(struct repair *child, bool *is_outside, struct error *error)
+{
+    struct registry own = {0};
+    struct stored at;
+    t4_status status = repair_read(child, REGISTRY_KEY, BRANCH_OBJECT_MAX, &at, error);
+
+    *is_outside = registry_decode(buffer_slice(&child->text), &own) == T4_OK &&
+                  registry_kept_line(&own) != NULL &&
+                  registry_kept_line(&own)->is_outside;
+    registry_free(&own);
+    return status;
+}
+
 static t4_status
 add_line(struct parent *p, struct repair *child, const char *name, struct error *error)
 {
     struct branch_line line = {.id = object_folder(child->store).id}, *hold;
     struct found_checkpoint first;
     t4_status status = repair_read_roots(child, error);
-    bool is_served = child->lock.counter > 1 && child->lock.move != MOVE_REMOVED;
+    bool is_served = child->lock.counter > 1;
 
+    if (status == T4_OK)
+        status = is_marked_outside(child, &line.is_outside, error);
+    /* Its server leaves no trace here.  A hold means that its fork is still at work. */
+    is_served |= line.is_outside && registry_find(p->registry, line.id) == NULL;
+    is_served &= child->lock.move != MOVE_REMOVED;
     /* An unfinished fork or unfork leaves a folder too. */
     if (status != T4_OK || (p->is_trusted && !is_served))
         return status;
@@ -128,8 +149,8 @@ add_line(struct parent *p, struct repair *child, const char *name, struct error 
     registry_add(p->registry, &line);
     p->is_changed = true;
     if (branch_is_ready(&line))
-        repair_tell(p->r, REPAIR_NOTE, "found the branch %s; it will not expire",
-                    line.name);
+        repair_tell(p->r, REPAIR_NOTE, "found the %sbranch %s; it will not expire",
+                    line.is_outside ? "outside " : "", line.name);
     return T4_OK;
 }
 
@@ -198,6 +219,7 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
     struct parent p = {.r = r, .registry = out};
     uint64_t id = object_folder(r->store).id;
     struct env *env = r->options->env;
+    const struct object_parent *outside = NULL;
     const struct branch_folder *folder;
     struct stored at;
     t4_status status = repair_read(r, REGISTRY_KEY, BRANCH_OBJECT_MAX, &at, error);
@@ -211,8 +233,11 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
         registry_free(out);
     p.is_trusted = at.state == STORED_INTACT && !r->force;
     p.is_changed = !p.is_trusted && (at.state != STORED_MISSING || folders->len > 0);
-    if (status == T4_OK && id != 0 && at.state != STORED_INTACT)
-        status = keep_first(&p, id, error);
+    if (status == T4_OK && id == 0 && at.state != STORED_INTACT)
+        status = object_find_parent(r->store, NULL, &outside, error);
+    if (status == T4_OK && (id != 0 || outside != NULL) && at.state != STORED_INTACT)
+        status =
+            keep_first(&p, outside != NULL ? ancestry_id(&outside->ancestry) : id, error);
     EACH (folder, *folders)
         if (status == T4_OK && folder->parent == id)
             status = check_child(&p, *folder, error);

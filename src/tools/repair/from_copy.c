@@ -8,6 +8,8 @@
 #include "data/copier/copier.h"
 #include "format/archive.h"
 #include "format/branch_limits.h"
+#include "format/sst/sst.h"
+#include "plugin/object/parent.h"
 #include "tools/repair/repair_int.h"
 
 #define PASSES 8u /* a checkpoint that is back may show that its runs are lost too */
@@ -48,6 +50,13 @@ put_back(struct pair *p, const char *key, struct error *error)
         own.state = STORED_DAMAGED;
     status = repair_write(p->own, &own, buffer_slice(&p->copy->text),
                           "taken from the copy", error);
+    /* The damaged object may be the parent's.  Readers prefer a copy in our own prefix. */
+    if ((status == T4_E_PRECONDITION || status == T4_E_NOTFOUND) &&
+        own.state == STORED_DAMAGED && object_known_parent(p->own->store) != NULL) {
+        own.state = STORED_MISSING;
+        status = repair_write(p->own, &own, buffer_slice(&p->copy->text),
+                              "taken from the copy", error);
+    }
     return status == T4_E_PRECONDITION ? T4_OK : status; /* a leader was faster */
 }
 
@@ -142,13 +151,39 @@ static const char *const kinds[] = {"sst/", "run/", "checkpoint/",
                                     "log/", "wal/", INHERITS_KEY};
 #define N_KINDS (sizeof kinds / sizeof kinds[0])
 
+/* Readers look for an inherited file only in the folder of the ancestor that wrote it. */
+static t4_status
+put_back_fault(struct pair *p, struct fault *f, struct error *error)
+{
+    struct branch_folder owner = object_folder(p->own->store);
+    uint64_t term, index, changes = p->own->run->result->changes;
+    uint8_t hash[SHA256_BYTES];
+    const struct ancestry *a;
+    struct pair above = *p;
+    t4_status status;
+
+    if (owner.id != 0 && (sst_key_parse(slice_str(f->key), hash, &term, &index) ||
+                          run_key_parse(slice_str(f->key), hash, &term, &index))) {
+        if ((status = object_ancestry(p->own->store, &a, error)) != T4_OK)
+            return status;
+        owner = ancestry_owner(a, term);
+    }
+    if (owner.id == object_folder(p->own->store).id)
+        return put_back(p, f->key, error);
+    above.own = repair_new(p->own->run, p->own->store, owner);
+    status = put_back(&above, f->key, error);
+    f->is_mended |= p->own->run->result->changes > changes;
+    repair_free(above.own);
+    return status;
+}
+
 static t4_status
 put_back_faults(struct pair *p, struct error *error)
 {
     struct repair *r = p->own;
     uint64_t changes = UINT64_MAX;
     t4_status status = T4_OK;
-    const struct fault *f;
+    struct fault *f;
 
     /* Without it, none of a branch's files can be read, not even to put one back. */
     if (object_folder(r->store).id != 0)
@@ -161,7 +196,7 @@ put_back_faults(struct pair *p, struct error *error)
         EACH (f, r->faults)
             for (size_t k = 0; k < N_KINDS && status == T4_OK; k++)
                 if (slice_has_prefix(slice_str(f->key), slice_str(kinds[k])))
-                    status = put_back(p, f->key, error);
+                    status = put_back_fault(p, f, error);
     }
     EACH (f, r->faults)
         if (!f->is_mended && r->lock.move == MOVE_STANDBY) /* no later step would */

@@ -5,6 +5,7 @@
  */
 #include "base/hints.h"
 #include "data/checkpoint/list.h"
+#include "plugin/object/parent.h"
 #include "tools/repair/repair_int.h"
 
 static const struct checkpoint_name *
@@ -80,9 +81,10 @@ static bool
 has_first_entry(const struct repair *r, const struct survey *s)
 {
     return s->start.next_slot == 0 && s->start.last_index == 0 && s->end.next_slot > 0 &&
-           (s->rule != 0 || (s->end.last_index == 0 && r->lock.released_index == 0 &&
-                             r->manifest.n_checkpoints == 0 && s->known_index == 0 &&
-                             object_folder(r->store).id == 0));
+           (s->rule != 0 ||
+            (s->end.last_index == 0 && r->lock.released_index == 0 &&
+             r->manifest.n_checkpoints == 0 && s->known_index == 0 &&
+             object_folder(r->store).id == 0 && object_known_parent(r->store) == NULL));
 }
 
 t4_status

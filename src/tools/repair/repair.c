@@ -24,6 +24,7 @@ struct family {
     const char *claim;                 /* what the object `fleet` must say, or NULL */
     struct server_list servers;        /* that host the branches */
     struct buffer folders, queue;      /* struct branch_folder */
+    struct registry outside;           /* the lines of its outside branches */
 };
 
 /* --- objects that servers write again ----------------------------------------------- */
@@ -104,7 +105,8 @@ static t4_status
 repair_once(struct family *f, struct repair *r, struct registry *children,
             struct error *error)
 {
-    bool is_main = object_folder(r->store).id == 0, is_usable = false;
+    bool is_main = object_folder(r->store).id == 0, is_usable = false,
+         lacks_parent = false;
     struct stored servers;
     t4_status status = repair_read_roots(r, error);
     bool has_claim = is_main && f->claim != NULL, had_roots = r->ids.cluster_id != 0;
@@ -124,6 +126,12 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     }
     if (status == T4_OK && has_claim && had_roots)
         status = check_claim(r, f->claim, error);
+    if (status == T4_OK && is_main && f->fleet == NULL && r->ids.lineage != 0)
+        status = repair_outside(r, &lacks_parent, error);
+    if (status == T4_OK && lacks_parent) {
+        repair_tell(r, REPAIR_NOTE, "the rest cannot be checked without that object");
+        return T4_OK;
+    }
     if (status == T4_OK)
         status = find_servers(f, r, &servers, error);
     if (status == T4_OK && r->lock.move != MOVE_REMOVED)
@@ -170,6 +178,12 @@ repair_database(struct family *f, struct repair *r)
         error_hint(&error, "a server keeps changing the store; run the command again");
     if (status != T4_OK)
         repair_tell_error(r, &error);
+    if (r->has_losses && registry_find(&f->outside, id) != NULL)
+        repair_tell(
+            r, REPAIR_NOTE,
+            "the outside branch %s reads these files; --from-copy takes them from a "
+            "standby, and t4 store reseed saves that branch from its own disks",
+            registry_find(&f->outside, id)->name);
     for (size_t i = 0; i < children.n; i++) {
         struct branch_folder child = {id, children.line[i].id};
         const struct branch_folder *other;
@@ -180,6 +194,8 @@ repair_database(struct family *f, struct repair *r)
                 children.line[i].state == BRANCH_REMOVING && other->parent == child.id;
         if (is_needed)
             buffer_append(&f->queue, &child, sizeof child);
+        if (is_needed && children.line[i].is_outside)
+            registry_add(&f->outside, &children.line[i]);
     }
     registry_free(&children);
 }
@@ -230,6 +246,7 @@ repair_family(struct family *f)
     }
     buffer_free(&f->folders);
     buffer_free(&f->queue);
+    registry_free(&f->outside);
 }
 
 /* --- a fleet ------------------------------------------------------------------------ */

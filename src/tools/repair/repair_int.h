@@ -147,6 +147,9 @@ void repair_from_copy(struct repair_run *run, struct object_store *store,
                       struct object_store *copy, struct branch_folder folder);
 t4_status repair_files(struct repair *r, struct error *error);
 
+/* outside.c: repairs main's `inherits`, if it needs one.  A dry run may leave it missing. */
+t4_status repair_outside(struct repair *r, bool *is_missing, struct error *error);
+
 /* Repairs the registry and the children's `inherits`.  `folders`: struct branch_folder. */
 t4_status repair_registry(struct repair *r, const struct buffer *folders,
                           struct registry *out, struct error *error);
