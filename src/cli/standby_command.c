@@ -15,6 +15,7 @@
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
+#include "cli/outside_notes.h"
 #include "plugin/object/seal.h"
 #include "server/fleet_start.h"
 #include "server/progress.h"
@@ -238,11 +239,14 @@ mention_recovery(struct error *error)
 
 /* The commands change only the stores, and the servers notice that a little later. */
 static void
-advise_clients(void)
+advise_clients(const struct site_job *j)
 {
     if (for_people())
         puts("point clients at this site; its servers need a few seconds to accept "
              "writes");
+    warn_of_outside_branches(j->v,
+                             find_outside_branches(j->sites.own, j->sites.timeout_ns),
+                             object_url(j->sites.own));
 }
 
 static t4_status
@@ -277,7 +281,7 @@ switch_over(struct site_job *j)
         printf("%s is now the primary, and %s its standby\nno write was lost\n", own,
                j->site.other);
     if (status == T4_OK && !j->flags->abort)
-        advise_clients();
+        advise_clients(j);
     return T4_OK;
 }
 
@@ -352,7 +356,7 @@ print_jump(const struct site_job *j)
         objectlog_lock(root)->promoted_index != 0)
         printf("revisions continue at %" PRId64 "; watchers must list again\n",
                objectlog_lock(root)->released_revision);
-    advise_clients();
+    advise_clients(j);
     fflush(stdout);
     objectlog_close(root);
 }

@@ -24,6 +24,7 @@
 #include "cli/given_store.h"
 #include "cli/named_branch.h"
 #include "cli/output.h"
+#include "cli/outside_notes.h"
 #include "cli/server_task.h"
 #include "cli/unused.h"
 #include "cli/words.h"
@@ -257,6 +258,10 @@ move_between(struct move *m, struct object_store *source, struct object_store *t
         progress_end();
         if (status == T4_OK)
             print_moved(m, &result);
+        if (status == T4_OK)
+            warn_of_outside_branches(m->v,
+                                     find_outside_branches(target, options.timeout_ns),
+                                     object_url(target));
     }
     if (status == T4_OK)
         PRINT_FACTS(
@@ -305,8 +310,11 @@ move_with_options(struct move *m)
 }
 
 static void
-print_moved_online(const T4__V1__ReseedResponse *r)
+print_moved_online(const struct invocation *v, const T4__V1__ReseedResponse *r)
 {
+    struct name_list outside = {0};
+    bool has_tenants = false;
+
     printf("%s %s\n", r->is_stored ? "this server already uses" : "all servers now use",
            r->target);
     puts("make it their --object-store, and remove --next-object-store; only then delete "
@@ -314,6 +322,16 @@ print_moved_online(const T4__V1__ReseedResponse *r)
     if (r->detached > 0)
         printf("detached databases that have stayed in the old store: %" PRIu32 "\n",
                r->detached);
+    for (size_t i = 0; i < r->n_databases; i++) {
+        const T4__V1__ReseedDatabase *b = r->databases[i];
+
+        has_tenants |= b->name[0] != '\0';
+        name_list_add(&outside, b->name[0] == '\0' ? b->branch
+                                                   : pool_printf(v->pool, "%s of %s",
+                                                                 b->branch, b->name));
+    }
+    warn_of_outside_branches(
+        v, outside, has_tenants ? "URL, which t4 database show prints" : r->target);
 }
 
 /* A server does the work, because it has the credentials and the keys of both stores. */
@@ -354,7 +372,7 @@ ask_for_move(struct client_session *s)
         printf("the servers keep their store; the objects in %s can be deleted\n",
                r->target);
     else
-        print_moved_online(r);
+        print_moved_online(s->v, r);
     client_free_answer(r);
     return EXIT_OK;
 }

@@ -440,7 +440,10 @@ online_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
                                            : T4_OK;
     r.target = to;
     r.is_stored = next == NULL;
-    if (status == T4_OK)
+    if (status == T4_OK) {
         append_response(out, &r);
+        buffer_append_slice(out, buffer_slice(&o.outside));
+    }
+    buffer_free(&o.outside);
     return status;
 }

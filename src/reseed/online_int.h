@@ -20,6 +20,7 @@ struct online {
     struct shipment *root; /* main, or the catalog */
     struct buffer tenants; /* pointers to their shipments */
     T4__V1__ReseedResponse *response;
+    struct buffer outside; /* encoded responses that name the outside branches */
 };
 
 /* A database with its branches.  They change their store at one moment. */

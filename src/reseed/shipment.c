@@ -18,6 +18,7 @@
 #define PASSES_MAX 8u
 #define FEW_CHANGES 8u
 #define TRIES 30u
+#define OUTSIDE_BYTES_MAX (256u << 10) /* for their names in the response */
 #define RETRY_NS (100 * MILLISECOND)
 /* `moving` would stop the creation of a tenant. */
 #define TENANT_CLAIM_KEY TRANSIT_KEY "-source"
@@ -234,6 +235,33 @@ mark_one_lock(struct shipment *s, struct t4_slice key, enum move_state mark,
     return status == T4_E_NOTFOUND ? (error->status = T4_E_BUSY) : status;
 }
 
+/* Nothing tells outside branches of the move, so the operator must.  Failures do not matter. */
+static void
+name_outside_branches(struct shipment *s, struct t4_slice key)
+{
+    struct buffer text = {0}, *out = &s->online->outside;
+    struct registry r = {0};
+
+    if (copier_get(s->copier, s->source, key, BRANCH_OBJECT_MAX, &text,
+                   &(struct error){0}) != T4_OK ||
+        registry_decode(buffer_slice(&text), &r) != T4_OK)
+        registry_free(&r);
+    for (size_t i = 0; i < r.n && out->len < OUTSIDE_BYTES_MAX; i++) {
+        T4__V1__ReseedDatabase branch = T4__V1__RESEED_DATABASE__INIT, *one = &branch;
+        T4__V1__ReseedResponse response = T4__V1__RESEED_RESPONSE__INIT;
+
+        if (!r.line[i].is_outside || !branch_is_ready(&r.line[i]))
+            continue;
+        branch.name = s->place.name;
+        branch.branch = r.line[i].name;
+        response.n_databases = 1;
+        response.databases = &one;
+        append_response(out, &response);
+    }
+    registry_free(&r);
+    buffer_free(&text);
+}
+
 t4_status
 shipment_mark(struct shipment *s, enum move_state mark, struct error *error)
 {
@@ -246,6 +274,10 @@ shipment_mark(struct shipment *s, enum move_state mark, struct error *error)
            (status = copier_list_next(s->copier, &l, error)) == T4_OK && !l.has_ended)
         if (transit_is_lock(buffer_slice(&l.key)))
             status = mark_one_lock(s, buffer_slice(&l.key), mark, error);
+        else if (mark == MOVE_DONE &&
+                 slice_equal(branch_relative_key(buffer_slice(&l.key)),
+                             slice_str(REGISTRY_KEY)))
+            name_outside_branches(s, buffer_slice(&l.key));
     object_cursor_free(&l);
     return status;
 }

@@ -109,6 +109,7 @@ is_known(struct t4_slice key)
            slice_equal(key, slice_str(ADDRESSES_KEY)) ||
            slice_equal(key, slice_str(ADOPTED_KEY)) ||
            slice_equal(key, slice_str(ENDPOINTS_KEY)) ||
+           slice_equal(key, slice_str(INHERITS_KEY)) ||
            slice_equal(key, slice_str(MANIFEST_KEY));
 }
 

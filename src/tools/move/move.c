@@ -171,17 +171,26 @@ check_at_rest(const struct move *m, struct error *error)
 /*
  * Branches have leaders of their own, so they cannot move along.  A fork registers and then
  * reads the lock.  We check again after our mark, so one of the two sees the other.
+ * Nobody serves the folder of an outside branch, so that is copied like any other object.
  */
 static t4_status
 check_no_branches(const struct move *m, struct error *error)
 {
     const struct registry *r;
+    struct registry inside = {0};
     char names[300];
     t4_status status = objectlog_read_registry(m->chain, &r, error);
+    size_t n_lines, n_names;
 
-    if (status != T4_OK || r->n == 0)
+    for (size_t i = 0; status == T4_OK && i < r->n; i++)
+        if (!r->line[i].is_outside && r->line[i].state != BRANCH_KEPT)
+            registry_add(&inside, &r->line[i]);
+    n_lines = inside.n;
+    n_names = registry_names(&inside, names, sizeof names);
+    registry_free(&inside);
+    if (n_lines == 0)
         return status;
-    if (registry_names(r, names, sizeof names) > 0) {
+    if (n_names > 0) {
         error_set(error, T4_E_INVALID, "the store %s has branches: %s", source_url(m),
                   names);
         return error_hint(
