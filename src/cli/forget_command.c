@@ -101,6 +101,7 @@ print_outcome(const t4_report *r)
         "  a standby           follows by itself; check with t4 forget --status there\n"
         "  backups, snapshots  make a new backup with --full, and delete the older ones\n"
         "  a versioned bucket  delete the noncurrent versions, at both sites\n"
+        "  outside branches    delete their stores and disks, even after an unfork\n"
         "  old disks           erase those of servers that were removed or replaced");
 }
 

@@ -282,6 +282,15 @@ print_remarks(struct keys_job *j)
             "t4 store keys: a lock or manifest still has an old key, and only its server "
             "may rewrite it\n  run the command again later, or restart that server\n",
             stderr);
+    if (j->census[OWN_SITE].outside.n > 0)
+        fprintf(stderr,
+                "t4 store keys: outside branches (%s) need these keys too, a new one "
+                "before --reseal; the list does not cover their own stores\n",
+                name_list_closed(j->census[OWN_SITE].outside).text);
+    if (j->census[OWN_SITE].has_parent)
+        fputs("t4 store keys: this outside branch also needs the keys of its parent's "
+              "store, which the list does not cover\n",
+              stderr);
     /* A store has no record of those who read it. */
     if (j->census[OWN_SITE].has_several_keys && j->name[OTHER_SITE] == NULL)
         fputs("t4 store keys: the list covers no standby; if there is one, add "
@@ -305,6 +314,7 @@ count(struct keys_job *j, const char *url)
 
     for (int place = 0; place < N_PLACES; place++)
         j->census[place] = (struct key_census){.reseal = f->reseal && place != OTHER_SITE,
+                                               .finds_outside = place == OWN_SITE,
                                                .progress = show_progress};
     progress_begin(
         "store keys",

@@ -199,6 +199,25 @@ is_scratch(const char *name)
            has_prefix(name, PROBE_PREFIX "member-");
 }
 
+/* Without the registry's key we miss them, but the count then shows that key. */
+static void
+note_outside_branches(struct walk *w, const char *key)
+{
+    char name[sizeof w->census->outside.text];
+    struct registry r = {0};
+
+    if (fetch(w, "", key, NULL) != T4_OK ||
+        registry_decode(buffer_slice(&w->body), &r) != T4_OK)
+        registry_free(&r);
+    for (size_t i = 0; i < r.n; i++) {
+        if (!r.line[i].is_outside || !branch_is_ready(&r.line[i]))
+            continue;
+        snprintf(name, sizeof name, "%s of %s", r.line[i].name, w->name);
+        name_list_add(&w->census->outside, name);
+    }
+    registry_free(&r);
+}
+
 static t4_status
 visit(struct walk *w, const char *name, uint64_t bytes)
 {
@@ -219,6 +238,9 @@ visit(struct walk *w, const char *name, uint64_t bytes)
         return T4_OK;
     if (status != T4_OK)
         return status == T4_E_NOTFOUND ? T4_OK : status; /* deleted meanwhile */
+    if (w->census->finds_outside && has_prefix(name, REGISTRY_KEY))
+        note_outside_branches(w, name);
+    w->census->has_parent |= strcmp(name, INHERITS_KEY) == 0;
     return count_object(w, name, bytes, id);
 }
 

@@ -32,6 +32,7 @@ struct key_use {
 /* Start with zeros after `progress`. */
 struct key_census {
     bool reseal; /* first rewrite old objects with the current key of their store */
+    bool finds_outside; /* fill `outside`, which takes a request for each registry */
     void (*progress)(const struct key_census *); /* optional */
 
     struct key_use current; /* of the first store; tenants may have others */
@@ -41,6 +42,8 @@ struct key_census {
         has_several_keys; /* at hand for any of the stores, so a rotation may be under way */
     uint64_t examined, resealed;
     uint64_t left_to_servers; /* old locks and manifests that a server owns */
+    struct name_list outside; /* branches that read these stores from their own */
+    bool has_parent;          /* a store is that of an outside branch */
     struct name_list unknown; /* stores that could not be examined */
     struct error failure;     /* of the first of them */
 };

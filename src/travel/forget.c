@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "data/checkpoint/forget.h"
 #include "format/site.h"
+#include "plugin/object/parent.h"
 #include "travel/travel_int.h"
 
 #define STORE_WAIT_NS (60 * SECOND)
@@ -37,6 +38,26 @@ add_holder(t4_report *r, const char *kind, const char *name, bool is_at_work,
 }
 
 static t4_status
+add_origin(struct objectlog *log, t4_report *r, struct error *error)
+{
+    struct object_store *store = objectlog_options(log)->store;
+    const struct object_parent *parent = NULL;
+    t4_status status = object_folder(store).id == 0
+                           ? object_find_parent(store, NULL, &parent, error)
+                           : T4_OK;
+
+    if (parent != NULL)
+        add_holder(r, "parent", parent->url, false,
+                   "it keeps the values that this branch has inherited; run t4 branch "
+                   "detach here, unfork the branch there, then run t4 forget in both");
+    else if (status == T4_OK)
+        add_holder(r, "origin", "", false,
+                   "this database began as a branch, and keeps the state of its "
+                   "fork; copy it with t4 restore --into, and remove it");
+    return status;
+}
+
+static t4_status
 add_branches(struct objectlog *log, const struct forgetting *f, t4_report *r,
              struct error *error)
 {
@@ -50,9 +71,12 @@ add_branches(struct objectlog *log, const struct forgetting *f, t4_report *r,
         if (examined++ < BRANCHES_MAX && forget_pin_is_clean(log, f, line))
             continue;
         if (line->state == BRANCH_KEPT)
-            add_holder(r, "origin", "", false,
-                       "this database began as a branch, and keeps the state of its "
-                       "fork; copy it with t4 restore --into, and remove it");
+            status = add_origin(log, r, error);
+        else if (line->is_outside && r->warned < TRAVEL_LIST_MAX)
+            add_holder(
+                r, "outside branch", line->name, false,
+                "its own store and disks have copies that this server cannot reach; "
+                "delete them, unfork it, then run t4 forget again");
         else if (line->state != BRANCH_MAKING && r->warned < TRAVEL_LIST_MAX)
             add_holder(r, "branch", line->name, false,
                        "remove it with t4 branch unfork, then run t4 forget again");

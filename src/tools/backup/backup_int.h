@@ -54,6 +54,8 @@ t4_status pair_load(struct backup_pair *p, const struct backup_entry *e,
 /* Opens the copy, and passes its image to `live`, or only checks it if that is NULL. */
 t4_status pair_replay(struct backup_pair *p, const struct backup_entry *e,
                       struct error *error);
+/* Returns the outside branches that its image lists. */
+struct name_list pair_outside_branches(const struct backup_pair *p);
 void pair_close(struct backup_pair *p);
 /* Objects that are named after their hashes. */
 t4_status backup_put_state(struct copier *c, struct t4_slice body,

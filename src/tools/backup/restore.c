@@ -193,6 +193,22 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
     return status;
 }
 
+static void
+warn_of_new_parent(const struct backup_pair *p, const char *database)
+{
+    const struct name_list names = pair_outside_branches(p);
+    struct error note = {0};
+
+    if (names.n == 0)
+        return;
+    error_set(
+        &note, T4_E_INVALID,
+        "its outside branches (%s) find their inherited files with --parent-store=%s",
+        names.text, object_url(p->live));
+    note.status = T4_OK;
+    backup_tell(p->backup, database, &note);
+}
+
 static t4_status
 fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_entry *e,
             struct error *error)
@@ -207,9 +223,11 @@ fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_en
         status =
             copier_create(p->copier, slice_str(FLEET_KEY),
                           catalog_claim(b->options.fleet_url, p->live), false, error);
-    return status == T4_OK
-               ? backup_revive(p, &z->mark, e->id == 0 ? &b->records : NULL, error)
-               : status;
+    if (status == T4_OK)
+        status = backup_revive(p, &z->mark, e->id == 0 ? &b->records : NULL, error);
+    if (status == T4_OK)
+        warn_of_new_parent(p, e->name);
+    return status;
 }
 
 /* Once the prefix has its lock, a mark that stays does no harm. */

@@ -175,6 +175,22 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
     return status;
 }
 
+static void
+warn_of_outside_data(const struct backup_pair *p, const char *database)
+{
+    const struct name_list names = pair_outside_branches(p);
+    struct error note = {0};
+
+    if (names.n == 0)
+        return;
+    error_set(&note, T4_E_INVALID,
+              "the backup has what its outside branches (%s) inherit, but not their own "
+              "data",
+              names.text);
+    note.status = T4_OK;
+    backup_tell(p->backup, database, &note);
+}
+
 static t4_status
 save_entry(void *saving, struct backup_entry *entry, struct error *error)
 {
@@ -188,6 +204,8 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
 
     if (status == T4_OK)
         status = save_pair(&p, &e, error);
+    if (status == T4_OK)
+        warn_of_outside_data(&p, e.name);
     pair_close(&p);
     if (status != T4_OK && (status == T4_E_CORRUPT || object_lacks_folder(error)) &&
         member_bool(r->json, "forced"))

@@ -149,6 +149,23 @@ pair_set_direction(struct backup_pair *p, struct object_store *from,
                                  .arg = b});
 }
 
+struct name_list
+pair_outside_branches(const struct backup_pair *p)
+{
+    struct name_list names = {0};
+    struct registry r = {0};
+
+    for (size_t i = 0; i < p->image.n; i++) {
+        if (registry_decode(buffer_slice(&p->image.at[i]->registry), &r) != T4_OK)
+            continue;
+        for (size_t k = 0; k < r.n; k++)
+            if (r.line[k].is_outside && branch_is_ready(&r.line[k]))
+                name_list_add(&names, r.line[k].name);
+    }
+    registry_free(&r);
+    return name_list_closed(names);
+}
+
 void
 pair_close(struct backup_pair *p)
 {
