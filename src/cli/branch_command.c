@@ -426,6 +426,7 @@ fork_branch(struct invocation *v)
                        "--print-endpoint and --json are mutually exclusive");
     q.needs_endpoint = f->print_endpoint;
     q.is_outside = f->into != NULL;
+    q.is_two_step = v->n == 0 && f->id != NULL;
     q.listen = split_list(v, f->listen, &q.n_listen);
     q.certificate_names = split_list(v, f->certificate_names, &q.n_certificate_names);
     if (f->password_file != NULL && !f->reset_users)

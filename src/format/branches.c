@@ -19,6 +19,7 @@
 #define FORMAT 1u
 #define FORMAT_OUTSIDE 2u /* only for objects that concern an outside branch */
 #define OUTSIDE_STATE "outside"
+#define TWO_STEP_STATE "two-step"
 #define KEPT_OUTSIDE_STATE "kept-outside"
 #define LINE(form, name, type, member) TEXT_LINE(name, TEXT_##form, struct type, member)
 
@@ -116,9 +117,17 @@ is_outside(const struct branch_line *line)
            (line->state == BRANCH_READY || line->state == BRANCH_KEPT);
 }
 
+static bool
+is_two_step(const struct branch_line *line)
+{
+    return line->may_be_outside && line->state == BRANCH_READY;
+}
+
 static const char *
 state_word(const struct branch_line *line)
 {
+    if (is_two_step(line))
+        return TWO_STEP_STATE;
     if (!is_outside(line))
         return state_name[line->state];
     return line->state == BRANCH_KEPT ? KEPT_OUTSIDE_STATE : OUTSIDE_STATE;
@@ -130,7 +139,7 @@ registry_encode(struct buffer *out, const struct registry *r)
     unsigned format = FORMAT;
 
     for (size_t i = 0; i < r->n; i++)
-        if (is_outside(&r->line[i]))
+        if (is_outside(&r->line[i]) || is_two_step(&r->line[i]))
             format = FORMAT_OUTSIDE;
     text_begin(out, "t4-branches", format);
     TEXT_LINES(out, registry_lines, r);
@@ -142,23 +151,19 @@ registry_encode(struct buffer *out, const struct registry *r)
     text_end(out);
 }
 
-static enum branch_state
-read_state(struct text_reader *reader, bool *outside)
+static void
+read_state(struct text_reader *reader, struct branch_line *line)
 {
     char word[16] = "";
 
     text_read_string(reader, "state", word, sizeof word);
-    *outside = true;
-    if (strcmp(word, OUTSIDE_STATE) == 0)
-        return BRANCH_READY;
-    if (strcmp(word, KEPT_OUTSIDE_STATE) == 0)
-        return BRANCH_KEPT;
-    *outside = false;
-    for (enum branch_state s = BRANCH_MAKING; s <= BRANCH_KEPT; s++)
-        if (strcmp(word, state_name[s]) == 0)
-            return s;
-    reader->bad = true;
-    return BRANCH_MAKING;
+    for (line->state = BRANCH_MAKING; line->state <= BRANCH_KEPT; line->state++)
+        if (strcmp(word, state_name[line->state]) == 0)
+            return;
+    line->state = strcmp(word, KEPT_OUTSIDE_STATE) == 0 ? BRANCH_KEPT : BRANCH_READY;
+    line->is_outside = line->state == BRANCH_KEPT || strcmp(word, OUTSIDE_STATE) == 0;
+    line->may_be_outside = strcmp(word, TWO_STEP_STATE) == 0;
+    reader->bad |= !line->is_outside && !line->may_be_outside;
 }
 
 t4_status
@@ -173,7 +178,7 @@ registry_decode(struct t4_slice text, struct registry *r)
     for (uint64_t n = text_read_u64(&reader, "lines"); n > 0 && !reader.bad; n--) {
         struct branch_line line = {.id = 0};
 
-        line.state = read_state(&reader, &line.is_outside);
+        read_state(&reader, &line);
         TEXT_READ_LINES(&reader, branch_lines, &line);
         reader.bad |= line.id == 0; /* that would be main */
         registry_add(r, &line);

@@ -55,8 +55,10 @@ struct branch_line {
     char name[BRANCH_WORD_BYTES]; /* empty for MAKING and KEPT */
     uint64_t id;
     enum branch_state state;
-    bool is_outside;  /* if READY: it only keeps the files of a branch in another store */
-    int64_t revision; /* of the fork */
+    /* If READY or KEPT: it only keeps the files of a branch in another store. */
+    bool is_outside;
+    bool may_be_outside;               /* if READY: the two-step form has forked it */
+    int64_t revision;                  /* of the fork */
     uint64_t created_ms, until_ms;     /* until 0: forever */
     struct checkpoint_name checkpoint; /* whose files it needs; index 0: none */
 };

@@ -266,6 +266,7 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                                .wal_dir = c->wal_dir,
                                .data_format = travel_directory_format(c),
                                .is_outside = q->is_outside,
+                               .is_two_step = q->is_two_step,
                                .root_hash = c->root_hash,
                                .leases = (enum branch_leases)q->leases};
     uint64_t stored = 0;
@@ -290,7 +291,7 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
     if (status == T4_OK && c->host != NULL)
         status = c->host->forked(c->host->branches.arg, q, report, error);
     if (status == T4_OK && fork.leases == LEASES_DROP && report->leases > 0 &&
-        !q->is_outside)
+        !q->is_outside && !q->is_two_step)
         drop_leases(c, report->branches[0]->name, report);
     mem_free(name);
     return status;

@@ -138,6 +138,7 @@ struct branch_fork {
     const char *wal_dir;          /* main's local log: see history_options */
     uint32_t data_format;         /* of the directory with that log, or 0 */
     bool is_outside;              /* only keep the files for outside_begin() */
+    bool is_two_step;             /* a later start may or may not take it outside */
     /* If not empty, root becomes the only user, with this password hash. */
     struct t4_slice root_hash;
     enum branch_leases leases;

@@ -171,7 +171,7 @@ detach(struct detach *d, struct error *error)
     t4_status status = database_read(&d->own, error);
 
     if (status == T4_OK)
-        status = objectlog_check_role(d->own.log, USE_WRITE, error);
+        status = objectlog_check_role(d->own.log, USE_MAINTAIN, error);
     if (status == T4_OK)
         status = objectlog_read_registry(d->own.log, &r, error);
     if (status == T4_OK)

@@ -319,6 +319,8 @@ build(struct fork *f, struct error *error)
     if (status != T4_OK)
         return status;
     f->line.id = f->hold->id;
+    f->line.may_be_outside = f->request->is_two_step && !f->request->is_outside &&
+                             f->data_format >= DATA_FORMAT_OUTSIDE;
     f->line.is_outside = f->request->is_outside;
     f->line.state = BRANCH_READY;
     f->line.revision = f->moment.point.revision;

@@ -14,6 +14,7 @@
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
 #include "plugin/object/parent.h"
+#include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
 
 struct beginning {
@@ -251,6 +252,19 @@ write_database(struct beginning *b, struct error *error)
     return unless_overtaken(b, status, error);
 }
 
+/* The listings of the outer store would show the objects of the inner one. */
+static bool
+lies_in(const char *inner, const char *outer)
+{
+    size_t n;
+
+    inner = object_url_inner(inner);
+    outer = object_url_inner(outer);
+    for (n = strcspn(outer, "?"); n > 0 && outer[n - 1] == '/';)
+        n--;
+    return strncmp(inner, outer, n) == 0 && inner[n] == '/';
+}
+
 t4_status
 outside_begin(const struct branch_options *o, const char *parent_url,
               struct branch_folder folder, struct error *error)
@@ -267,6 +281,9 @@ outside_begin(const struct branch_options *o, const char *parent_url,
     if (status == T4_E_DENIED)
         error_hint(error, "this branch must be allowed to read its parent's store; "
                           "--parent-plugin-option gives it other credentials");
+    if (status == T4_OK && (lies_in(object_url(o->store), parent_url) ||
+                            lies_in(parent_url, object_url(o->store))))
+        status = stays_inside(b, "the two prefixes overlap", error);
     if (status == T4_OK && seal_covers(parent_url) &&
         !seal_covers(object_url(o->store))) {
         error_set(error, T4_E_INVALID, "the parent is sealed, but %s is not",

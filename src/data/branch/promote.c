@@ -8,6 +8,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/branch/branch_int.h"
+#include "data/history/history.h"
 #include "data/script/record.h"
 #include "format/entry.h"
 #include "format/jump.h"
@@ -167,6 +168,29 @@ check_expiry(struct promotion *p, struct error *error)
     return error_hint(error, "send the request to main, or use --object-store");
 }
 
+/* The caller has led the branch, so only its revision shows that nobody else has. */
+static t4_status
+check_not_stale(struct promotion *p, struct error *error)
+{
+    struct history_point newest;
+    t4_status status;
+
+    if (!p->line.may_be_outside || p->request->force)
+        return T4_OK;
+    status = history_find(
+        &(struct history_options){.env = p->parent.options->env, .log = p->branch.log},
+        &(struct history_moment){0}, &newest, error);
+    if (status != T4_OK || newest.revision != p->line.revision)
+        return status;
+    error_set(error, T4_E_PRECONDITION,
+              "%s has no writes here, and the two-step form may have put them in another "
+              "store",
+              p->branch.name);
+    return error_hint(error,
+                      "to keep those, merge them with --from; to promote the state of "
+                      "the fork, add --force");
+}
+
 /* Another command may have been waiting for the same stop. */
 static t4_status
 await_parent(struct promotion *p, struct error *error)
@@ -198,6 +222,8 @@ promote(struct promotion *p, struct error *error)
         status = database_check_idle(&p->parent, error);
     if (status == T4_OK)
         status = database_read(&p->branch, error);
+    if (status == T4_OK)
+        status = check_not_stale(p, error);
     if (status == T4_OK) /* a rehearsal, so that a refusal leaves the parent running */
         status = plan(p, error);
     if (status == T4_OK)
