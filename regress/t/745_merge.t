@@ -17,6 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import authtest
 import t4test
 from branchtest import Family, ask, must, start
+from outsidetest import Prefixes
 from pasttest import call, refusal, sides, values, wait_for_checkpoint, write
 from resttest import Rest
 
@@ -49,6 +50,14 @@ trigger{name = "items", after = "put", prefix = "o/item/", call = function()
   kv.put("o/order", address .. " " .. items + 1)
 end}
 trigger{name = "newest", after = "put", prefix = "o/item/", call = function(ev) kv.put("o/newest", ev.key) end}
+"""
+EXPIRY = b"""#!t4 lua name=expiry
+trigger{name = "gone", after = "expire", prefix = "e/node/", call = function(ev)
+  kv.delete("e/route/" .. ev.key:sub(8))
+  kv.put("e/down/" .. ev.key:sub(8), "1")
+end}
+trigger{name = "keep", before = "expire", prefix = "e/lock", call = function() fail("it stays") end}
+trigger{name = "mark", after = "expire", prefix = "e/job", call = function(ev) kv.put(ev.key, "lost") end}
 """
 LIBRARY = b"""#!t4 lua name=library
 require("unique").enforce {name = "mail", prefix = "l/user/", index = "l/mail/", field = "mail"}
@@ -365,6 +374,64 @@ def library(main, a):
     TAP.equal(below(main.client, b"l/"), before, "a restore of the whole database runs no trigger")
 
 
+def expiries(main):
+    """A lease ends in a branch, while its owner still holds it in main."""
+    def state():
+        return {kv.key: (kv.value, kv.lease) for kv in main.client.prefix(b"e/").kvs}
+
+    def merge(prefix=b"e/", **fields):
+        return call(main.client, "Merge", branch="dropped", key=prefix, range_end=prefix + b"\xff", **fields)
+
+    def warned(report):
+        return [w.key for w in report.warnings]
+
+    main.client.call("Script/Load", authtest.request("Script/Load", sources=[EXPIRY]))
+    main.client.lease_grant(3600, 88)
+    for key in (b"e/node/1", b"e/node/2", b"e/lock", b"e/job", b"e/taken", b"q/in/held/0"):
+        main.client.put(key, b"up", lease=88)
+    write(main.client, {b"e/route/1": b"here", b"e/route/2": b"there"})
+    before = state()
+    must(ask(main, "branch", "fork", "dropped", "--leases=drop"))
+    must(ask(main, "put", "--branch=dropped", "e/taken", "by a client"))
+    TAP.equal(sides(merge(b"e/route/1", dry_run=True).changes), [],
+              "a merge leaves out what a trigger wrote for the expiry of a key outside its range")
+    report = merge(b"e/lock")
+    TAP.equal((report.skipped, state()), (1, before), "a key whose expiry a trigger has refused keeps its lease")
+    report = merge()
+    TAP.equal((state(), warned(report)),
+              (before | {b"e/taken": (b"by a client", 0)}, [b"e/down/1", b"e/down/2", b"e/job", b"e/route/1", b"e/route/2"]),
+              "a merge brings a client's write, but nothing that triggers wrote for an expiry, and names those keys")
+    for key in ("q/in/held/1", "q/in/held/2"):
+        must(ask(main, "put", "--branch=dropped", key, "new"))
+    TAP.equal((merge(b"q/").conflicting, json.loads(below(main.client, b"q/used/")[b"q/used/held/"])["keys"]), (0, 3),
+              "a counter keeps the key that has expired, and counts the merged ones")
+
+    must(ask(main, "branch", "unfork", "dropped", "--force"))
+    must(ask(main, "branch", "fork", "dropped", "--leases=drop"))
+    must(ask(main, "put", "--branch=dropped", "e/route/2", "elsewhere"))
+    merge(b"e/node/")
+    report = merge(dry_run=True)
+    TAP.equal(([d.key for d in report.conflicts], sides(report.changes)), ([b"e/route/2"], []),
+              "the same holds after a merge of the expired keys alone, and a key that a client has written too is a conflict")
+    main.client.delete(b"e/node/1")
+    TAP.ok(b"e/node/1" in warned(merge(dry_run=True)), "a merge warns if the target lacks the key that has expired")
+    must(ask(main, "branch", "unfork", "dropped", "--force"))
+
+    with Prefixes() as stores:
+        prod = stores.start("prod", PATIENT)
+        prod.client.call("Script/Load", authtest.request("Script/Load", sources=[EXPIRY]))
+        prod.client.lease_grant(3600, 88)
+        for key in (b"e/node/1", b"e/lock"):
+            prod.client.put(key, b"up", lease=88)
+        prod.client.put(b"e/route/1", b"here")
+        must(ask(prod, "branch", "fork", "ci", "--into=" + stores.url("ci")))
+        job = stores.start("ci", PATIENT)
+        job.client.lease_revoke(88)
+        job.client.put(b"e/new", b"job")
+        out = must(ask(prod, "branch", "merge", "ci", "--into=main", "--from=" + stores.url("ci"), "--json"))
+        TAP.equal([row["key"] for row in lines(out) if "type" in row], ["e/new"], "an outside branch's expiry stays behind too")
+
+
 def idle(family, main, a):
     a.client.put(b"t/3", b"idle")
     main.stop()
@@ -414,6 +481,7 @@ def run():
             counters(main, a)
             shared_keys(main, a)
             library(main, a)
+            expiries(main)
         else:
             TAP.skip("the Lua plugin was not built")
         idle(family, main, a)

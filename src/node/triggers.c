@@ -53,6 +53,19 @@ node_evaluated_has_trigger(const struct evaluation *e, struct t4_slice key)
     return are_enabled(e, NULL) && catalog_covers(e->catalog, key);
 }
 
+bool
+node_evaluated_has_expiry_trigger(const struct evaluation *e, struct t4_slice key)
+{
+    for (size_t i = 0; are_enabled(e, NULL) && i < e->catalog->n_triggers; i++) {
+        const struct declaration *trigger = &e->catalog->triggers[i]->is;
+
+        if ((trigger->events & T4_ON_EXPIRE) && trigger->mode != TRIGGER_LOG_ONLY &&
+            (key.len == 0 || trigger_covers(trigger, key)))
+            return true;
+    }
+    return false;
+}
+
 void
 node_evaluated_observe(struct evaluation *e, node_observer_fn *fn, void *arg)
 {

@@ -10,6 +10,8 @@
 
 /* True if a write to this key may fire a trigger. */
 bool node_evaluated_has_trigger(const struct evaluation *e, struct t4_slice key);
+/* True if a trigger runs when this key expires.  An empty key stands for any key. */
+bool node_evaluated_has_expiry_trigger(const struct evaluation *e, struct t4_slice key);
 
 /* [commit role] A missing key has version 0.  The bytes last only for the call. */
 typedef void node_observer_fn(void *arg, const struct key_value *before,

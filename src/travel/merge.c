@@ -141,9 +141,27 @@ warn_if_never_served(const struct merge *m, const char *name)
     if (m->context->outside == NULL && lock->data_format >= DATA_FORMAT_OUTSIDE &&
         object_folder(m->source.database.store).id != 0 && lock->holder == 0 &&
         m->source.at.revision == m->fork.revision)
-        travel_warn(m->plan.report, slice_str(name),
-                    "this branch was never served from its parent's store; if it runs with "
-                    "--branch-prefix, give its store with --from");
+        travel_warn(
+            m->plan.report, slice_str(name),
+            "this branch was never served from its parent's store; if it runs with "
+            "--branch-prefix, give its store with --from");
+}
+
+/* A lease that ends in an ancestor has really ended, so only that expiry is merged. */
+static t4_status
+find_expiries(struct merge *m, struct error *error)
+{
+    struct past_view_options fork = {.database = m->fork_database,
+                                     .moment.kept = &m->fork};
+    struct past_view_options source = {.database = m->source.database,
+                                       .moment = m->source.moment};
+
+    if (object_folder(source.database.store).id ==
+        object_folder(fork.database.store).parent)
+        return T4_OK;
+    m->plan.source_leases = &m->source.leases;
+    return plan_find_expiries(&m->plan, &m->past, &fork, &source, m->source.has_scripts,
+                              error);
 }
 
 static t4_status
@@ -177,13 +195,13 @@ merge_once(struct merge *m, struct error *error)
     if (status == T4_OK && c->outside != NULL)
         status = travel_check_outside_plan(&m->plan, error);
     if (status == T4_OK)
+        status = find_expiries(m, error);
+    if (status == T4_OK)
         status = object_ancestry(source->store, &ancestry, error);
     if (status != T4_OK)
         return status;
     m->plan.source = ancestry->name;
     warn_if_never_served(m, ancestry->name);
-    if (object_folder(source->store).id != object_folder(m->fork_database.store).parent)
-        m->plan.source_leases = &m->source.leases;
     m->plan.report->at = m->source.at;
     m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
     /* The record has ranges, so a merge of some objects cannot move the base. */

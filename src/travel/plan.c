@@ -65,6 +65,8 @@ plan_free(struct plan *p)
     buffer_free(&p->operations);
     buffer_free(&p->turns);
     buffer_free(&p->triggers.writes);
+    buffer_free(&p->expiry.keys);
+    buffer_free(&p->expiry.due);
     buffer_free(&p->record);
     buffer_free(&p->ended_leases);
     owned_free(p->root);
@@ -76,7 +78,8 @@ void
 plan_hold(struct plan *p, unsigned copies)
 {
     usage_hold(&p->held, travel_account(p->context), USAGE_WORK_MEMORY,
-               copies * p->bytes + p->base_bytes + p->triggers.write_bytes);
+               copies * p->bytes + p->base_bytes + p->triggers.write_bytes +
+                   (p->expiry.bytes < p->max_bytes ? p->expiry.bytes : p->max_bytes));
 }
 
 /* Objects take several transactions, so only memory limits them. */
@@ -212,39 +215,11 @@ plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
     return engine_status(status, error);
 }
 
-static int
-compare_ids(const void *a, const void *b)
-{
-    return memcmp(a, b, 8);
-}
-
-static bool
-lists_lease(const struct buffer *leases, int64_t id)
-{
-    uint8_t bytes[8];
-
-    put_u64be(bytes, (uint64_t)id);
-    return leases->len > 0 &&
-           bsearch(bytes, leases->data, leases->len / 8, 8, compare_ids) != NULL;
-}
-
 static bool
 target_has_lease(const struct target *t, int64_t id)
 {
     return t->view == NULL ? node_evaluated_has_lease(t->evaluation, id)
-                           : lists_lease(&t->leases, id);
-}
-
-/*
- * An inherited lease ends in a branch because its owner talks to the parent.  That owner still
- * holds its locks there, so a merge must not delete them.
- */
-static bool
-went_with_lease(const struct plan *p, const struct item *item)
-{
-    return p->source_leases != NULL && past_existing(&item->wanted) == NULL &&
-           item->base.lease != 0 && !item->is_doubtful &&
-           !lists_lease(p->source_leases, item->base.lease);
+                           : plan_lists_lease(&t->leases, id);
 }
 
 uint64_t
@@ -528,7 +503,7 @@ settle(struct plan *p, struct target *t, struct error *error)
         if (p->triggers.writes_withheld) {
             item[i].lease = 0;
         } else if ((lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) ||
-                   went_with_lease(p, &item[i])) {
+                   expiry_explains(p, &item[i])) {
             item[i].is_withheld = true;
             r->skipped++;
             continue;
@@ -738,6 +713,8 @@ admit(struct node_request *r, struct evaluation *e)
     if (refusal != ETCD_OK)
         return refusal;
     r->record = NULL;
+    r->as_expiry = p->expiry.n_tried > 0;
+    ASSERT(r->dry_run || !r->as_expiry);
     /* A dry run would show what triggers read and write with their own rights. */
     r->no_triggers = p->triggers.are_skipped =
         r->dry_run && !p->triggers.is_probing && travel_is_limited(p->context);
@@ -747,6 +724,8 @@ admit(struct node_request *r, struct evaluation *e)
         status = catch_up(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
+    if (status == T4_OK && !p->triggers.is_probing)
+        status = expiry_compare(p, &t, &p->failure);
     p->triggers.needs_probes = status == T4_OK && plan_needs_probes(p);
     if (p->triggers.needs_probes)
         buffer_clear(&p->operations);
@@ -804,13 +783,16 @@ submit_once(struct plan *p, struct buffer *response, struct error *error)
 {
     const struct travel_request *q = p->request;
     struct node_request *r = &p->write.request;
-    size_t n;
+    size_t n, n_expired;
     const struct item *item = items(p, &n);
-    struct compare *compare = mem_zalloc((n + 1) * sizeof *compare);
+    const struct t4_slice *expired = slices_in(&p->expiry.keys, &n_expired);
+    struct compare *compare = mem_zalloc((n + n_expired + 1) * sizeof *compare);
     t4_status status;
 
     for (size_t i = 0; i < n; i++)
         compare[i].key = item[i].wanted.key;
+    for (size_t i = 0; i < n_expired; i++)
+        compare[n++].key = expired[i];
     compare[n].key = restores_range(p) ? q->key : slice_of("", 1);
     compare[n].range_end = restores_range(p) ? q->range_end : slice_of("\0", 2);
     *r = plan_request(p);
@@ -908,6 +890,7 @@ transact(struct plan *p, struct error *error)
     if (status == T4_OK) {
         stored_list(p);
         plan_warn_of_triggers(p);
+        expiry_warn(p);
     }
     if (status == T4_OK && p->turns.len > 0 && p->write_record != NULL) {
         buffer_clear(&p->operations);

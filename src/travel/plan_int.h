@@ -1,5 +1,5 @@
 /*
- * plan_int.h - what plan.c, parts.c, stored.c and triggers.c share.
+ * plan_int.h - what plan.c, expiry.c, parts.c, stored.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -47,6 +47,8 @@ struct item {
     bool is_altered;        /* written by the plan, but it ended up with another value */
     bool is_missed;         /* the triggers alone do not give it the wanted value */
     bool is_disputed;       /* a client may have written it too, so it is a conflict */
+    bool follows_expiry;    /* triggers write it when a key of p->expiry expires */
+    bool is_explained;      /* and that alone gives it the wanted value */
     struct t4_slice effect; /* in the last probe's response; empty if it has none */
 };
 
@@ -117,6 +119,23 @@ int64_t plan_take_response(struct node_request *r, struct buffer *copy);
 /* A dry run that the caller does not see. */
 t4_status plan_submit_unseen(struct plan *p, struct buffer *response,
                              struct error *error);
+
+/* --- expiry.c ----------------------------------------------------------------------- */
+
+/* `leases` has ids, big endian and sorted. */
+bool plan_lists_lease(const struct buffer *leases, int64_t id);
+/* True if the source's only change to this key is that its lease has ended. */
+bool expiry_explains(const struct plan *p, const struct item *item);
+/* [commit role] Finds the keys whose expiry would fire a trigger in the target. */
+t4_status expiry_compare(struct plan *p, struct target *t, struct error *error);
+void expiry_warn(const struct plan *p);
+
+static inline const struct t4_slice *
+slices_in(const struct buffer *array, size_t *n)
+{
+    *n = array->len / sizeof(struct t4_slice);
+    return (const struct t4_slice *)(const void *)array->data;
+}
 
 /* --- triggers.c --------------------------------------------------------------------- */
 

@@ -384,6 +384,17 @@ struct plan {
         uint64_t write_bytes; /* of those */
         bool is_cut;          /* there were too many to keep */
     } triggers;
+    /* Of a merge: the keys whose lease has ended in the source.  See expiry.c. */
+    struct {
+        struct buffer keys; /* an array of slices, in order; also outside the range */
+        uint64_t bytes;     /* of those, including what was too much to keep */
+        struct buffer due;  /* those that the target has, and that fire a trigger there */
+        struct t4_slice missing;      /* one that would, but the target lacks it */
+        const struct t4_slice *tried; /* what the present probe lets expire */
+        size_t n_tried;
+        bool is_cut;    /* the target has such triggers, and `keys` is incomplete */
+        bool is_unsure; /* the probes may have missed a write */
+    } expiry;
     plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */
     struct buffer record;
@@ -402,6 +413,11 @@ uint64_t plan_bytes(const t4_difference *d);
 uint64_t plan_max_bytes(const struct travel_context *c);
 /* Adds a key that is in conflict unless the target already has the wanted value. */
 void plan_add_conflict(struct plan *p, const t4_difference *d);
+/* Lists a merge's keys whose lease has ended in the source.  Call it once the plan is made. */
+t4_status plan_find_expiries(struct plan *p, struct past *past,
+                             const struct past_view_options *fork,
+                             const struct past_view_options *source, bool has_scripts,
+                             struct error *error);
 /* Returns the planned keys, which belong to the report. */
 const struct t4_slice *plan_keys(const struct plan *p, size_t *n);
 /* Returns the request's list of keys in order. */

@@ -9,13 +9,18 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
 #include "base/memory.h"
 #include "format/wire/fields.h"
 #include "travel/plan_int.h"
 
 #define PROBE_ROUNDS_MAX 8u
 #define SEARCHES_MAX 3u /* for one plan; clients may add keys to a restore for ever */
-#define SINGLE_PROBES_MAX 8u /* in a round; other writes wait for each */
+#define SINGLE_PROBES_MAX 8u    /* in a round; other writes wait for each */
+#define EXPIRIES_PER_PROBE 100u /* so that the response has room for their steps */
+#define EXPIRY_PROBES_MAX 100u
+#define STEPS_LISTED 1000u /* in a response */
 
 struct probes {
     struct plan *plan;
@@ -48,6 +53,16 @@ has_wanted_effect(const struct item *item)
            slice_equal(item->wanted.value, field_of(item->effect, PB_EFFECT_VALUE).bytes);
 }
 
+/* A key that expires is deleted or kept in any case.  That says nothing about a later write to it. */
+static bool
+is_own_expiry(const struct plan *p, const struct item *item)
+{
+    return bsearch(&item->wanted.key, p->expiry.tried, p->expiry.n_tried,
+                   sizeof *p->expiry.tried, slice_order) != NULL &&
+           (field_of(item->effect, PB_EFFECT_DELETED).v != 0 ||
+            slice_equal(item->base.value, field_of(item->effect, PB_EFFECT_VALUE).bytes));
+}
+
 static void
 note_effect(struct probes *s, struct t4_slice effect)
 {
@@ -56,6 +71,12 @@ note_effect(struct probes *s, struct t4_slice effect)
     if (item == NULL)
         return;
     item->effect = effect;
+    if (s->plan->expiry.n_tried > 0) {
+        if (is_own_expiry(s->plan, item))
+            return;
+        item->follows_expiry = true;
+        item->is_explained |= has_wanted_effect(item);
+    }
     item->is_altered = item->is_written && !has_wanted_effect(item);
     if (item->stand_in == AS_DELETION &&
         (item->wanted.version == 0 || !has_wanted_effect(item)))
@@ -80,6 +101,9 @@ plan_shape_probe(struct plan *p)
     struct item *item = items(p, &n);
 
     buffer_clear(&p->operations);
+    for (size_t i = 0; i < p->expiry.n_tried; i++)
+        plan_add_operation(&p->operations,
+                           &(struct item){.wanted.key = p->expiry.tried[i]});
     for (size_t i = 0; i < n; i++) {
         item[i].is_written &= stand_in_of(&item[i]) == AS_PLANNED;
         if (stand_in_of(&item[i]) == AS_DELETION)
@@ -325,6 +349,54 @@ probe_withheld(struct probes *s, struct error *error)
     return probe_with_withheld(s, error);
 }
 
+/* No failure stops an expiry, so only the steps show that a trigger has not done its work. */
+static bool
+may_lack_effects(const struct probes *s)
+{
+    struct byte_reader r = reader_of(buffer_slice(&s->response));
+    struct wire_field f;
+    size_t steps = 0;
+
+    while (wire_next_field(&r, &f))
+        if (f.number == PB_CALL_RESPONSE_STEPS &&
+            (++steps == STEPS_LISTED ||
+             (field_of(f.bytes, PB_STEP_LOG_ONLY).v == 0 &&
+              slice_has_prefix(field_of(f.bytes, PB_STEP_EVENT).bytes,
+                               slice_str("after")) &&
+              slice_equal(field_of(f.bytes, PB_STEP_OUTCOME).bytes,
+                          slice_str("refused")))))
+            return true;
+    return s->is_refused;
+}
+
+/* Leaves out what the triggers write when the keys of expiry.c expire, and nothing else happens. */
+static t4_status
+probe_expiries(struct probes *s, struct error *error)
+{
+    struct plan *p = s->plan;
+    size_t n, n_due, done = 0;
+    struct item *item = items(p, &n);
+    const struct t4_slice *due = slices_in(&p->expiry.due, &n_due);
+    t4_status status = T4_OK;
+
+    s->is_checking = false;
+    for (unsigned k = 0; k < EXPIRY_PROBES_MAX && done < n_due && status == T4_OK; k++) {
+        for (size_t i = 0; i < n; i++)
+            item[i].is_held_back = true;
+        p->expiry.tried = due + done;
+        p->expiry.n_tried =
+            n_due - done < EXPIRIES_PER_PROBE ? n_due - done : EXPIRIES_PER_PROBE;
+        status = probe(s, error);
+        p->expiry.is_unsure |= may_lack_effects(s);
+        done += p->expiry.n_tried;
+    }
+    p->expiry.n_tried = 0;
+    p->expiry.is_unsure |= done < n_due;
+    for (size_t i = 0; i < n; i++)
+        item[i].is_missed |= item[i].follows_expiry && item[i].differs;
+    return status;
+}
+
 /*
  * Writes the suspects, and takes back those that the triggers then leave alone, such as a key
  * that only gets a default.  A deletion proves nothing: a counter at zero is deleted again.
@@ -341,6 +413,9 @@ probe_suspects(struct probes *s, const struct suspect *suspect, size_t n,
     for (size_t i = 0; i < n && status == T4_OK && !s->is_refused; i++) {
         struct item *item = suspect[i].item;
 
+        /* These probes fire no expiry, so they cannot clear a key that one has written. */
+        if (item->follows_expiry)
+            continue;
         if (!has_effect(item) ||
             (item->is_written && !item->is_altered &&
              (item->wanted.version > 0 || suspect[i].effect.len == 0))) {
@@ -384,7 +459,7 @@ check_round(struct probes *s, struct error *error)
     s->response = (struct buffer){0};
     suspect = mem_alloc(n * sizeof *suspect);
     for (size_t i = 0; i < n; i++)
-        if (item[i].is_missed && !has_wanted_effect(&item[i])) {
+        if (item[i].is_missed && !item[i].is_explained && !has_wanted_effect(&item[i])) {
             suspect[m++] = (struct suspect){&item[i], item[i].effect};
             /* A counter that both sides have changed rightly ends up with a third value. */
             item[i].is_disputed =
@@ -432,6 +507,8 @@ search(struct probes *s, struct error *error)
         status = probe_hidden(s, error);
     if (status == T4_OK)
         status = probe_withheld(s, error);
+    if (status == T4_OK)
+        status = probe_expiries(s, error);
     return status == T4_OK ? check_left_out(s, error) : status;
 }
 
@@ -509,7 +586,7 @@ search_samples(struct probes *s, struct error *error)
         next = choose_sample(s->plan, next);
         status = search_sample(s, error);
     }
-    return status;
+    return status == T4_OK ? probe_expiries(s, error) : status;
 }
 
 /* --- for the plan ------------------------------------------------------------------- */
@@ -523,11 +600,12 @@ plan_leave_to_triggers(struct plan *p, struct error *error)
     t4_status status;
 
     p->triggers.searches++;
-    p->triggers.is_unsure = false;
+    p->triggers.is_unsure = p->expiry.is_unsure = false;
     for (size_t i = 0; i < n; i++) {
         item[i].is_probed = true;
         item[i].is_left_out = item[i].is_held_back = false;
         item[i].is_missed = item[i].is_disputed = false;
+        item[i].follows_expiry = item[i].is_explained = false;
     }
     status = plan_is_too_large_to_try(p) ? search_samples(&s, error) : search(&s, error);
     buffer_free(&s.response);
@@ -555,7 +633,17 @@ plan_warn_of_triggers(const struct plan *p)
                     "keys that triggers maintain could not all be told from the others, "
                     "so a counter may count this change twice; check such keys");
     for (size_t i = 0; i < n; i++)
-        if (item[i].is_disputed)
+        if (item[i].follows_expiry && item[i].is_disputed)
+            travel_warn(
+                p->report, item[i].wanted.key,
+                "a lease has ended in the source, and triggers write this key on its "
+                "expiry; take the source's value only if a client wrote it");
+        else if (item[i].follows_expiry && item[i].is_missed)
+            travel_warn(
+                p->report, item[i].wanted.key,
+                "it is left to the triggers, which write it for a lease that has ended "
+                "in the source; if a client has changed it too, repeat that change");
+        else if (item[i].is_disputed)
             travel_warn(
                 p->report, item[i].wanted.key,
                 "triggers write it too, and do not arrive at the source's value; "
@@ -577,7 +665,8 @@ plan_needs_probes(struct plan *p)
     const struct item *item = items(p, &n);
     bool has_new = false, may_be_maintained = false, has_left_out = false;
 
-    if (!p->triggers.may_fire || p->triggers.is_probing || n < 2)
+    if (p->triggers.is_probing ||
+        (p->expiry.due.len == 0 && (!p->triggers.may_fire || n < 2)))
         return false;
     for (size_t i = 0; i < n; i++) {
         has_new |= !item[i].is_probed;
