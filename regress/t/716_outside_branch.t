@@ -70,7 +70,7 @@ def life():
         refused(stores.run("prod", "branch", "promote", "ci", "--force"), "store of its own", "it cannot replace its parent")
         does_not_start(stores.server("prod", "--branch=ci"), "store of its own", "nor be served from the parent's store")
         refused(ask(main, "branch", "fork", "again", "--into=" + stores.url("ci")), "not empty", "a second fork needs its own prefix")
-        refused(ask(main, "branch", "fork", "again", "--into=" + stores.url("prod")), "not empty", "which is not the parent's")
+        refused(ask(main, "branch", "fork", "again", "--into=" + stores.url("prod")), "overlaps", "which is not the parent's")
         refused(fork(stores, main, "again", "--parent-store=" + stores.url("none")), "could not begin", "a fork may fail half-way")
         TAP.equal(list(branches(main)), ["main", "ci"], "and leaves no branch behind")
         main.stop()

@@ -20,43 +20,41 @@
 
 /* --- fork --into -------------------------------------------------------------------- */
 
-static t4_status
-open_target(struct travel_link *l, const char *url, struct object_store **out,
-            struct error *error)
+static bool
+url_has_user(const char *url)
 {
-    struct object_options options = backends_object_options(&l->options.backends);
-    t4_status status;
+    const char *host = strstr(url, "://") + 3;
 
-    if (l->backends.store != NULL)
-        url = given_copy_url(l->v, &l->options, object_url(l->backends.store), url);
-    status = object_open(url, &options, out, error);
-    return status == T4_OK
-               ? outside_check_empty(
-                     &(struct branch_options){.env = options.env, .store = *out}, error)
-               : status;
+    return memchr(host, '@', strcspn(host, "/")) != NULL;
 }
 
 static t4_status
-begin(struct travel_link *l, const t4_branch *b, struct object_store *store,
+begin(struct travel_link *l, const t4_branch *b, const char *url, struct object_store **store,
       struct error *error)
 {
-    const char *given = l->options.backends.place.parent_store;
-    const char *parent = travel_branch_of(b)->parent_store;
+    struct object_options options = backends_object_options(&l->options.backends);
+    const char *parent = options.parent_url != NULL ? options.parent_url
+                                                    : travel_branch_of(b)->parent_store;
     struct branch_folder folder;
 
     if (strcmp(b->state, BRANCH_STATE_OUTSIDE) != 0 ||
-        !branch_folder_parse(slice_str(b->checkpoint), &folder) || folder.id == 0) {
-        error_set(error, T4_E_UNSUPPORTED, "the server is too old for --into");
-        return error_hint(error, "upgrade it to a release newer than 0.5.0");
+        !branch_folder_parse(slice_str(b->checkpoint), &folder) || folder.id == 0)
+        return error_set(error, T4_E_INTERNAL, "the server sent a malformed response");
+    if (parent == NULL || parent[0] == '\0') {
+        error_set(error, T4_E_INVALID, "the server tells only its own root where its store is");
+        return error_hint(error, "give the URL of this database's main with --parent-store");
     }
-    if (given == NULL && (parent == NULL || parent[0] == '\0')) {
-        error_set(error, T4_E_INVALID,
-                  "the server tells only its own root where its store is");
-        return error_hint(error,
-                          "give the URL of this database's main with --parent-store");
+    /* Merely opening a directory would create it inside the parent's. */
+    if (stores_overlap(parent, url) || object_url_is_branch(url)) {
+        error_set(error, T4_E_INVALID, "it overlaps the prefix of another database");
+        return error_hint(error, "use a new prefix beside the parent's, or another bucket");
     }
-    return outside_begin(&(struct branch_options){.env = env_posix(), .store = store},
-                         given != NULL ? given : parent, folder, error);
+    if (l->backends.store != NULL)
+        url = given_copy_url(l->v, &l->options, parent, url);
+    if (object_open(url, &options, store, error) != T4_OK)
+        return error->status;
+    return outside_begin(&(struct branch_options){.env = options.env, .store = *store}, parent,
+                         folder, error);
 }
 
 /* Nobody has been told of the branch yet, and it would keep its parent's files. */
@@ -80,16 +78,18 @@ outside_fork(struct travel_link *l, const struct travel_request *q, const char *
     struct error error = {0};
     int status;
 
-    if (open_target(l, url, store, &error) != T4_OK)
-        return complain(l->v, &error, EXIT_FAILED);
+    /* An error must not repeat a password. */
+    if (!backends_is_url(url) || url_has_user(url))
+        return misused(l->v, "write it like --object-store, without a user or a password",
+                       "--into is not the URL of a store");
     status = travel_ask_over(l, q, out);
     if (status != EXIT_OK || (*out)->n_branches == 0 ||
-        begin(l, (*out)->branches[0], *store, &error) == T4_OK)
+        begin(l, (*out)->branches[0], url, store, &error) == T4_OK)
         return status;
     take_back(l, (*out)->branches[0]->name);
     owned_free(*out);
     *out = NULL;
-    error_wrap(&error, "the branch could not begin in %s", object_url(*store));
+    error_wrap(&error, "the branch could not begin in %.*s", (int)strcspn(url, "?"), url);
     return complain(l->v, &error, EXIT_FAILED);
 }
 

@@ -58,23 +58,6 @@ check_empty(struct database *own, struct error *error)
     return status == T4_OK && is_used ? refuse_used(own, error) : status;
 }
 
-t4_status
-outside_check_empty(const struct branch_options *o, struct error *error)
-{
-    struct database own;
-    t4_status status;
-
-    if (object_folder(o->store).id != 0) {
-        error_set(error, T4_E_INVALID, "%s is the folder of a branch",
-                  object_url(o->store));
-        return error_hint(error, "use a new prefix");
-    }
-    database_at(o, object_folder(o->store), &own);
-    status = check_empty(&own, error);
-    database_close(&own);
-    return status;
-}
-
 /* --- reading the fork --------------------------------------------------------------- */
 
 static t4_status

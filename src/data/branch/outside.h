@@ -18,8 +18,6 @@
 /* The data format that the parent needs. */
 #define DATA_FORMAT_OUTSIDE DATA_FORMAT_ERAS
 
-/* Returns INVALID unless o->store is a main's prefix without objects. */
-t4_status outside_check_empty(const struct branch_options *o, struct error *error);
 /*
  * Makes o->store a database that begins with the fork in this folder of the store at `parent_url`.
  * It continues an interrupted call, and several callers may do it at once.  Returns UNSUPPORTED,
