@@ -459,9 +459,7 @@ read_once(struct object_store *s, const struct read *r, struct error *error)
         (st = parent_locate(s, &key, room, r->timeout_ns, &parent, error)) != T4_OK)
         return st;
     st = (r->out != NULL ? get_from : head_from)(s, parent, key, r, error);
-    if (st != T4_OK)
-        parent_explain(s, st, error);
-    return st;
+    return st == T4_OK ? st : parent_explain(s, st, r->timeout_ns, error);
 }
 
 t4_status

@@ -143,8 +143,9 @@ size_t parent_link_free(struct parent_link *link); /* as object_close() */
 t4_status parent_locate(struct object_store *s, struct t4_slice *key,
                         char room[VIEW_KEY_BYTES], uint64_t timeout_ns,
                         struct object_store **from, struct error *error);
-/* Says that it was the parent's store whose read has failed. */
-void parent_explain(struct object_store *s, t4_status status, struct error *error);
+/* fate.c: says why a read of the parent's store has failed, and returns the status to report. */
+t4_status parent_explain(struct object_store *s, t4_status status, uint64_t timeout_ns,
+                         struct error *error);
 
 /* One try of object_get(), without ahead.c. */
 t4_status object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,

@@ -11,21 +11,9 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/log.h"
 #include "base/memory.h"
 #include "format/sst/sst.h"
-#include "plugin/object/object_int.h"
-
-struct parent_link {
-    struct object_options options; /* [const] its strings are in `strings` */
-    struct buffer strings;         /* [const] */
-    const char *given_url;         /* [const] replaces the stored one; or NULL */
-
-    struct mutex lock;                  /* leaf, and not held during a request */
-    struct object_parent parent;        /* [lock] until `is_known` */
-    _Atomic bool is_known, has_warned;  /* each is set once */
-    struct object_store *_Atomic store; /* set once */
-};
+#include "plugin/object/parent_int.h"
 
 /* --- the settings ------------------------------------------------------------------- */
 
@@ -93,13 +81,6 @@ parent_link_free(struct parent_link *link)
 }
 
 /* --- finding the parent ------------------------------------------------------------- */
-
-/* Guests and parents have no link: only the operator's own store may send us elsewhere. */
-static struct parent_link *
-link_of(const struct object_store *s)
-{
-    return s->owner->link;
-}
 
 const struct object_parent *
 object_known_parent(const struct object_store *s)
@@ -250,23 +231,4 @@ parent_locate(struct object_store *s, struct t4_slice *key, char room[VIEW_KEY_B
     if (prefix[0] != '\0')
         *key = view_key(prefix, slice_of(file, key->len), room);
     return T4_OK;
-}
-
-void
-parent_explain(struct object_store *s, t4_status status, struct error *error)
-{
-    struct parent_link *link = link_of(s);
-
-    if (status == T4_E_NOTFOUND && !atomic_exchange(&link->has_warned, true))
-        LOG_WARN("the parent's store lacks a file that this branch has inherited",
-                 "parent", link->parent.url, "branch", link->parent.ancestry.name, "hint",
-                 "the branch has probably expired there, or was unforked; if the parent "
-                 "has moved, give its new URL with --parent-store",
-                 NULL);
-    if (error == NULL)
-        return;
-    error_wrap(error, "the parent's store %s", link->parent.url);
-    if (status == T4_E_DENIED)
-        error_hint(error, "this branch must be allowed to read that store; "
-                          "--parent-plugin-option gives it other credentials");
 }
