@@ -290,6 +290,7 @@ struct collector {
     /* If a branch's checkpoint cannot be read, keep everything up to its index, and go on. */
     bool passes_lost_pins;
     uint64_t lost_pin_index;
+    uint64_t spared_term; /* the runs and files up to this term stay; 0: none */
 
     struct known_run *known;
     struct known_pin *pins;

@@ -22,6 +22,7 @@
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "log/objectlog/damage.h"
+#include "plugin/object/fate.h"
 
 #define REMOVE_KEYS 500u /* per request */
 #define ROUNDS_MAX 10u
@@ -129,6 +130,21 @@ find_known(const struct collector *g, const struct checkpoint_run *run)
     return k;
 }
 
+/*
+ * An inherited run names only inherited files.  We keep all our copies of those instead of reading
+ * it, so removal does not depend on the parent of an outside branch.
+ */
+static bool
+spares_inherited(struct collector *g, const struct checkpoint_run *run)
+{
+    const struct object_store *store = objectlog_options(g->log)->store;
+
+    if (!object_is_inherited(store, run->term))
+        return false;
+    g->spared_term = object_known_parent(store)->term;
+    return true;
+}
+
 static t4_status
 need_run(struct collector *g, const struct checkpoint_run *run, struct error *error)
 {
@@ -136,10 +152,12 @@ need_run(struct collector *g, const struct checkpoint_run *run, struct error *er
     struct run_index index;
     t4_status status;
 
+    if (spares_inherited(g, run))
+        return T4_OK;
     if (k == NULL) {
         status = run_fetch(g->log, run, &index, error);
-        if (status != T4_OK)
-            return status;
+        if (status != T4_OK) /* that request may have been the first to find the parent */
+            return spares_inherited(g, run) ? T4_OK : status;
         k = mem_zalloc(sizeof *k);
         memcpy(k->name.sha256, run->sha256, SHA256_BYTES);
         k->name.term = run->term;
@@ -218,11 +236,17 @@ static t4_status
 find_needed(struct collector *g, const struct manifest_object *m,
             const struct registry *registry, struct needed *needed, struct error *error)
 {
+    struct object_store *store = objectlog_options(g->log)->store;
     struct known_run **link = &g->known, *k;
     t4_status status = T4_OK;
 
     for (k = g->known; k != NULL; k = k->next)
         k->needed = false;
+    g->spared_term = 0;
+    /* So that no request waits for a parent that hangs.  need_run() copes with a failure. */
+    if (object_folder(store).id == 0 && registry_kept_line(registry) != NULL)
+        object_find_parent(store, OBJECT_ONCE(objectlog_options(g->log)->timeout_ns),
+                           &(const struct object_parent *){0}, &(struct error){0});
     for (uint32_t i = 0; status == T4_OK && i < m->n_checkpoints; i++)
         status = need_checkpoint(g, &m->checkpoint[i], error);
     g->lost_pin_index = 0;
@@ -299,7 +323,8 @@ is_spared(const struct collector *g, const struct manifest_object *m, uint64_t t
         spared |= index == g->spared[i];
     for (uint32_t i = 0; g->spares_any_fold && i < m->newest.n_runs; i++)
         spared |= index > m->newest.run[i].index;
-    return (spared && term == m->term) || index <= g->lost_pin_index;
+    return (spared && term == m->term) || index <= g->lost_pin_index ||
+           (g->spared_term != 0 && term <= g->spared_term);
 }
 
 static bool

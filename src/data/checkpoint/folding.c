@@ -19,10 +19,12 @@
 #include "base/memory.h"
 #include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
+#include "plugin/object/fate.h"
 #include "plugin/object/guest.h"
 
 #define FREE_RUNS_LEAST 8u /* folding fewer gains too little room for its cost */
 #define LOOK_NS (SECOND / 10)
+#define AWAY_LOOK_NS (10 * SECOND)
 #define FILE_NS scaled(25 * MILLISECOND) /* 120 MiB a second */
 #define RUNS_HURRY 52u
 
@@ -104,11 +106,25 @@ find_inputs(const struct fold *f, const struct checkpoint_run *run, uint32_t n)
     return at;
 }
 
-/* [lock] How many of the newest runs no fold has taken. */
+/* How many of the newest runs do not need a parent that is away.  A base may name its files. */
+static uint32_t
+readable_runs(const struct checkpointer *c, const struct checkpoint_run *run, uint32_t n)
+{
+    uint32_t own = 0;
+
+    if (!object_parent_is_away(c->options.store))
+        return n;
+    while (own < n && !run[own].is_base &&
+           !object_is_inherited(c->options.store, run[own].term))
+        own++;
+    return own;
+}
+
+/* [lock] How many of the newest runs no fold has taken, and a new one could read. */
 static uint32_t
 free_runs(const struct checkpointer *c, const struct checkpoint_run *run, uint32_t n)
 {
-    uint32_t least = n;
+    uint32_t least = readable_runs(c, run, n);
 
     for (const struct fold *f = c->folds; f != NULL; f = f->next) {
         uint32_t at = find_inputs(f, run, n);
@@ -187,7 +203,9 @@ folding_await_room(void *arg, struct run_list *list, uint32_t *available,
         if (list->n < RUNS_HIGH || *available >= FREE_RUNS_LEAST || c->stop || c->paused)
             break;
         if (!folding_is_under_way(c)) { /* the folds that took the runs have failed */
-            *available = list->n;
+            *available = readable_runs(c, list->run, list->n);
+            if (*available < FREE_RUNS_LEAST)
+                *available = list->n;
             break;
         }
         c->awaits_fold = true;
@@ -311,6 +329,12 @@ plan_purge(struct checkpointer *c, uint32_t *span, struct error *error)
     mutex_unlock(&c->lock);
     if (!is_due)
         return T4_OK;
+    if (object_parent_is_away(c->options.store)) {
+        mutex_lock(&c->lock);
+        c->purge_ns = checkpointer_now(c) + AWAY_LOOK_NS;
+        mutex_unlock(&c->lock);
+        return T4_OK;
+    }
     status = folding_find_garbage(c, is_settling, span, &wait_ms, error);
     if (status == T4_OK && *span == 0) {
         c->purged = objectlog_manifest(c->log)->newest.compacted;
@@ -407,7 +431,10 @@ folding_step(struct checkpointer *c, struct error *error)
     failed = find_failed(c);
     mutex_unlock(&c->lock);
     if (failed != NULL) {
-        status = failed->status;
+        /* The next fold does without the parent, so checkpoints need not pause. */
+        status = readable_runs(c, failed->before.run, failed->span) < failed->span
+                     ? T4_OK
+                     : failed->status;
         *error = failed->error;
         drop(c, failed);
     } else if ((status = fold_find_shared(c->log, &c->shared, error)) == T4_OK) {

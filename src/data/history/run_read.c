@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/record.h"
+#include "plugin/object/fate.h"
 
 #define FILES_AHEAD 8u
 
@@ -166,8 +167,12 @@ run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *chec
         bytes += checkpoint->run[i].bytes;
     task_step(task_current(), "checking a checkpoint's files", TASK_BYTES, bytes);
     for (uint32_t i = 0; i < checkpoint->n_runs && status == T4_OK; i++) {
+        uint64_t term = checkpoint->run[i].term;
         struct run_index run;
 
+        if (term <= after_term &&
+            object_is_inherited(objectlog_options(log)->store, term))
+            continue; /* its index lies in another store */
         status = run_fetch(log, &checkpoint->run[i], &run, error);
         if (status != T4_OK)
             break;

@@ -15,7 +15,7 @@
 #include "format/servers.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/newest.h"
-#include "plugin/object/parent.h"
+#include "plugin/object/fate.h"
 #include "plugin/object/seal.h"
 
 #define RAW_SLOTS_MAX 100000u /* there are 64 or so, unless archives fail */
@@ -114,13 +114,30 @@ scrub_get_hint(const struct scrub_options *o, struct branch_folder folder,
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
+/* The parent of an outside branch may be away for long.  That is no damage, and stops no check. */
+static bool
+is_out_of_reach(const struct inventory *v, const char *key)
+{
+    uint8_t sha256[SHA256_BYTES];
+    uint64_t term, index;
+
+    return object_parent_is_away(v->options->store) &&
+           (sst_key_parse(slice_str(key), sha256, &term, &index) ||
+            run_key_parse(slice_str(key), sha256, &term, &index)) &&
+           object_is_inherited(v->options->store, term);
+}
+
 /* A store may miss an object for minutes, so a listing must agree (I8). */
 static bool
 fetch(struct inventory *v, struct objectlog *log, const struct store_damage *d,
       size_t limit)
 {
-    t4_status status = goes_on(v) ? get(v, log, d->key, limit) : T4_E_CANCELLED;
+    t4_status status = goes_on(v) && !is_out_of_reach(v, d->key)
+                           ? get(v, log, d->key, limit)
+                           : T4_E_CANCELLED;
 
+    if (status != T4_OK && is_out_of_reach(v, d->key))
+        return false;
     /* Bad credentials would hit the manifest too, and have not just been renewed. */
     if (is_refusal(status) && strcmp(d->key, MANIFEST_KEY) != 0) {
         if (get(v, v->log, MANIFEST_KEY, OBJECT_TEXT_MAX) != T4_OK)
@@ -356,6 +373,26 @@ read_descent(struct inventory *v)
     return is_known;
 }
 
+/*
+ * An outside branch has `inherits` for as long as it has a KEPT line.  A detach removes the line
+ * first.  If a recovery needs the parent, its files show that.
+ */
+static void
+read_parentage(struct inventory *v)
+{
+    const struct store_damage d = {.key = INHERITS_KEY};
+    uint32_t before = v->n_faults;
+    struct ancestry a = {0};
+    bool is_lost = !fetch(v, v->log, &d, BRANCH_OBJECT_MAX) ||
+                   !judge(v, &d, ancestry_decode(buffer_slice(&v->object), &a));
+    uint32_t after = v->n_faults;
+
+    ancestry_free(&a);
+    read_registry(v, v->log, false);
+    if (is_lost && v->n_faults == after && registry_kept_line(&v->registry) == NULL)
+        v->n_faults = before;
+}
+
 /* These two serve the whole family.  False: no file can be found. */
 static bool
 read_shared(struct inventory *v)
@@ -392,7 +429,9 @@ read_records(struct inventory *v)
     if (is_branch && !read_descent(v))
         return false;
     /* Main has a registry from its first fork on. */
-    if (goes_on(v) && (is_branch || lists_any(v, v->log, BRANCHES_PREFIX "0")))
+    if (!is_branch && object_is_outside(v->options->store))
+        read_parentage(v);
+    else if (goes_on(v) && (is_branch || lists_any(v, v->log, BRANCHES_PREFIX "0")))
         read_registry(v, v->log, false);
     return read_shared(v);
 }
@@ -479,7 +518,7 @@ examine_inherited(struct inventory *v)
         uint8_t sha256[SHA256_BYTES];
         uint64_t term, index;
 
-        if (item->is_listed ||
+        if (item->is_listed || is_out_of_reach(v, item->key) ||
             !sst_key_parse(slice_str(item->key), sha256, &term, &index) ||
             term > parent->term)
             continue;
