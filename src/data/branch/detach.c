@@ -25,6 +25,7 @@ struct detach {
     struct checkpoint_object checkpoint;
     struct buffer object;
     struct outside_detached *result;
+    bool keeps_parent;
 };
 
 static t4_status
@@ -124,7 +125,9 @@ copy_checkpoint(struct detach *d, const struct checkpoint_name *name, struct err
     for (uint32_t i = 0; i < n; i++) {
         struct error why = {0};
 
-        if (!goes_on(&status, copy_run(d, &d->checkpoint.run[i], &why), &why, error))
+        /* A server writes a new base in place of a broken checkpoint, so it stops early. */
+        if (!goes_on(&status, copy_run(d, &d->checkpoint.run[i], &why), &why, error) ||
+            (d->keeps_parent && status != T4_OK))
             break;
     }
     return status;
@@ -187,20 +190,23 @@ detach(struct detach *d, struct error *error)
     if (status == T4_E_CORRUPT)
         status = copy_what_is_left(d, r, error);
     d->result->lost = d->lost.n;
+    if (d->keeps_parent)
+        return status;
     if (status == T4_OK && registry_kept_line(r) != NULL)
         status = objectlog_edit_registry(d->own.log, drop_kept_line, NULL, error);
     return status == T4_OK ? objectlog_remove(d->own.log, &inherits, 1, error) : status;
 }
 
-t4_status
-outside_detach(const struct branch_options *o, struct outside_detached *out,
-               struct error *error)
+static t4_status
+run(const struct branch_options *o, bool keeps_parent, struct outside_detached *out,
+    struct error *error)
 {
     struct detach *d = mem_zalloc(sizeof *d);
     t4_status status = object_find_parent(o->store, NULL, &d->parent, error);
 
     *out = (struct outside_detached){0};
     d->result = out;
+    d->keeps_parent = keeps_parent;
     database_at(o, (struct branch_folder){0, 0}, &d->own);
     if (status == T4_OK && (d->parent == NULL || object_folder(o->store).id != 0)) {
         error_set(error, T4_E_INVALID, "%s is not a branch in a prefix of its own",
@@ -217,4 +223,17 @@ outside_detach(const struct branch_options *o, struct outside_detached *out,
     buffer_free(&d->object);
     mem_free(d);
     return status;
+}
+
+t4_status
+outside_detach(const struct branch_options *o, struct outside_detached *out,
+               struct error *error)
+{
+    return run(o, false, out, error);
+}
+
+t4_status
+outside_save(const struct branch_options *o, struct error *error)
+{
+    return run(o, true, &(struct outside_detached){0}, error);
 }

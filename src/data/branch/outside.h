@@ -35,5 +35,7 @@ struct outside_detached {
 /* Copies what o->store has inherited, and then forgets its parent.  Its server may run. */
 t4_status outside_detach(const struct branch_options *o, struct outside_detached *out,
                          struct error *error);
+/* Copies the same files, but leaves it a branch.  Returns CORRUPT if a needed one is gone. */
+t4_status outside_save(const struct branch_options *o, struct error *error);
 
 #endif
