@@ -308,6 +308,7 @@ examine_database(struct exam *e)
     if (json_array_size(e->findings) == 0 && h.why[0] != '\0' && !h.blames_clock)
         advise(e, finding_add(e, FOUND_DEGRADED, h.why, "This server is degraded."),
                &disk);
+    examine_parent(e);
     examine_risks(e, &h, &disk);
     examine_history(e);
     examine_members(e);

@@ -103,6 +103,7 @@ degrades(const json_t *f)
 
     return id != FOUND_OPEN_ACCESS && id != FOUND_MEMBER_UNREACHABLE &&
            id != FOUND_MEMBER_UNHEALTHY && id != FOUND_CREDENTIAL_EXPIRED &&
+           id != FOUND_BRANCH_EXPIRING &&
            (health_checks[id].alarm != NULL ||
             strcmp(member_text(f, "severity"), "critical") == 0);
 }

@@ -68,6 +68,7 @@ int64_t series_value(struct t4_slice metrics, const char *prefix, const char *na
 void examine_expiry(struct exam *e, const struct doctor_options *o,
                     struct t4_slice metrics);
 void examine_background(struct exam *e, struct fleet *fleet);
+void examine_parent(struct exam *e);
 void examine_history(struct exam *e);
 void examine_hosted_history(struct exam *e, struct fleet *fleet);
 /* Each check lists the worst `limit` databases. */

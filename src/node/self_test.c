@@ -143,12 +143,14 @@ sample_log(struct self_test *t, uint64_t slot, struct buffer *text, struct error
 static t4_status
 sample_recovery(struct self_test *t, struct buffer *text, struct error *error)
 {
+    /* That has a finding of its own, and must not end the test of our store. */
+    bool lacks_parent = parent_watch_refresh(&t->parent) == PARENT_UNREADABLE;
     struct manifest_object *m = mem_alloc(sizeof *m);
     t4_status status = get(t, MANIFEST_KEY, T4_TO_THE_END, OBJECT_TEXT_MAX, text, error);
 
     if (status == T4_OK && manifest_decode(buffer_slice(text), m) != T4_OK)
         status = undecodable(MANIFEST_KEY, error);
-    if (status == T4_OK && m->n_checkpoints > 0 && m->newest.n_runs > 0)
+    if (status == T4_OK && m->n_checkpoints > 0 && m->newest.n_runs > 0 && !lacks_parent)
         status = sample_checkpoint(t, &m->newest, text, error);
     if (status == T4_OK)
         status = sample_log(t, m->n_checkpoints > 0 ? m->newest.place.next_slot : 0, text,
@@ -294,6 +296,11 @@ self_test_init(struct self_test *t)
     lazy_init(&t->thread);
     lazy_start(&t->thread, "t4-self-test", take_turn, t);
     timer_init(&t->delay, on_first_turn);
+    t->parent = (struct parent_watch){.core = t->core,
+                                      .store = t->store,
+                                      .suspect_loss = t->suspect_loss,
+                                      .arg = t->arg};
+    parent_watch_init(&t->parent);
 }
 
 void
@@ -307,6 +314,7 @@ node_self_test_begin(struct node *n)
     t->overdue_ns = core_now(t->core) + OVERDUE_NS;
     mutex_unlock(&t->lock);
     timer_set(&t->delay, interval_of(t));
+    parent_watch_begin(&t->parent);
 }
 
 void
@@ -316,6 +324,7 @@ self_test_stop(struct self_test *t)
         return;
     object_cancel(t->store);
     lazy_stop(&t->thread);
+    parent_watch_stop(&t->parent);
 }
 
 void
@@ -325,6 +334,7 @@ self_test_free(struct self_test *t)
         return;
     timer_destroy(&t->delay);
     lazy_destroy(&t->thread);
+    parent_watch_free(&t->parent);
     object_close(t->store);
     condition_destroy(&t->ended);
     mutex_destroy(&t->lock);

@@ -8,6 +8,7 @@
 
 #include "format/scrub_record.h"
 #include "node/core_int.h"
+#include "node/parent_watch_int.h"
 #include "node/self_test.h"
 
 struct self_test {
@@ -17,6 +18,7 @@ struct self_test {
     struct object_store *store; /* a view with its own object_cancel(); NULL: no test */
     struct lazy_thread thread;
     struct timer delay;
+    struct parent_watch parent;
     _Atomic uint64_t n_runs; /* that have begun */
     _Atomic bool is_at_disk; /* the store has passed, and the disk has not */
 
