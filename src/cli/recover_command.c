@@ -18,6 +18,7 @@
 #include "cli/target.h"
 #include "cli/words.h"
 #include "log/leadership/recovery.h"
+#include "plugin/object/fate.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -85,6 +86,16 @@ print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
              "only survivors have damaged logs, or add --accept-loss if none survives");
 }
 
+/* The log of an outside branch may be whole, although its inherited files are not. */
+static bool
+doubts_parent(struct object_store *store)
+{
+    struct parent_report r;
+
+    return object_look_at_parent(store, NULL, &r, &(struct error){0}) == T4_OK &&
+           r.fate > PARENT_KEEPS;
+}
+
 static int
 recover_store(const struct invocation *v, const struct run_options *o,
               struct object_store *store)
@@ -125,7 +136,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "
              "--take-over-now");
-    else
+    else if (!doubts_parent(store))
         puts("nothing to recover: the store has every acknowledged write");
     return EXIT_OK;
 }

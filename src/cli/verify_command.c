@@ -163,7 +163,12 @@ print_summary(const struct printing *p, const char *url, bool deep,
                  "%" PRIu64
                  " problems: see the BAD lines above; delete nothing, " RECOVER_HINT,
                  x->bad);
-    report_line(&r, x->bad == 0 ? "no problems found" : text);
+    else
+        snprintf(text, sizeof text, "%s",
+                 x->doubts_parent ? "the data is intact, but this branch cannot rely on "
+                                    "its parent: see the notes above"
+                                  : "no problems found");
+    report_line(&r, text);
     output_report(&r);
     report_free(&r);
 }

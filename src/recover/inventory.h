@@ -15,6 +15,7 @@
 #include "format/servers.h"
 #include "format/site.h"
 #include "log/objectlog/store_role.h"
+#include "plugin/object/fate.h"
 #include "reseed/reseed.h"
 
 #define COPIES_MAX 64u
@@ -134,6 +135,8 @@ struct found_copy {
     bool is_read, was_named_within; /* by the URL of its catalog, or of a tenant */
     struct found_copy *other_site, *successor; /* as it names them; or NULL */
     struct store_check check, check_with_standby;
+    const struct parent_report *parent; /* NULL unless it is an outside branch */
+    bool lacks_inherited;               /* a file of its newest checkpoint is gone */
 
     uint64_t backup_number; /* of a fleet's newest backup */
     uint64_t modified_ms;   /* of a snapshot's file, which has no time of its own */

@@ -308,7 +308,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 
     ask_for_writable(p);
     stop_abandoned(p);
-    if (finish_move(p) || finish_switchover(p))
+    if (finish_move(p) || finish_switchover(p) ||
+        ((keep == NULL || copy_is_live(keep)) && plan_outside(p)))
         return;
     is_sound = !refill_primary(p, keep) && !refill_hosted(p);
     if (is_sound && !plan_locks(p, &start)) {

@@ -114,6 +114,9 @@ void refill_by_leader(struct recovery_plan *p);
 void refill_from_directories(struct recovery_plan *p,
                              const struct found_database *stored);
 
+/* outside.c: returns true if it has added steps, which the others must wait for. */
+bool plan_outside(struct recovery_plan *p);
+
 /* abandon.c */
 void stop_abandoned(struct recovery_plan *p);
 /* Fences the site that a promotion has replaced, and saves its writes. */

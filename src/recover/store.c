@@ -13,6 +13,7 @@
 #include "base/usage/workers.h"
 #include "catalog/catalog.h"
 #include "catalog/stored.h"
+#include "data/history/history.h"
 #include "data/snapshot/restore.h"
 #include "format/epoch.h"
 #include "log/leadership/recovery.h"
@@ -489,6 +490,58 @@ read_tenants(struct inventory *i, struct found_copy *c, struct object_store *cat
     stored_records_free(&records);
 }
 
+static bool
+lacks_inherited(struct objectlog *log)
+{
+    const struct objectlog_options *o = objectlog_options(log);
+    const struct checkpoint_object *newest = &objectlog_manifest(log)->newest;
+    struct error error = {0};
+    t4_status status = T4_OK;
+
+    for (uint32_t k = 0; k < newest->n_runs && status == T4_OK; k++) {
+        struct run_index run = {0};
+        char key[SST_KEY_BYTES];
+
+        status = run_fetch(log, &newest->run[k], &run, &error);
+        if (status == T4_E_CORRUPT && !object_is_inherited(o->store, newest->run[k].term))
+            status = T4_OK; /* the usual steps repair that */
+        for (const struct run_sst *f = run.sst; status == T4_OK && f < run.sst + run.n;
+             f++) {
+            sst_key(key, f->info.sha256, f->term, f->index);
+            if (object_is_inherited(o->store, f->term))
+                status = object_head(o->store, slice_str(key),
+                                     OBJECT_RETRY(o->timeout_ns), NULL, &error);
+        }
+        run_index_free(&run);
+    }
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND;
+}
+
+static void
+read_parent(struct inventory *i, struct found_copy *c, struct object_store *store)
+{
+    const struct objectlog_options options = reader_options(i, store);
+    struct parent_report *r = inventory_alloc(i, sizeof *r);
+    struct error error = {0};
+    struct objectlog *log;
+
+    if (object_look_at_parent(store, OBJECT_RETRY(options.timeout_ns), r, &error) !=
+            T4_OK ||
+        r->fate == PARENT_NONE)
+        return;
+    c->parent = r;
+    if ((r->fate == PARENT_KEEPS || r->fate == PARENT_RELEASED) &&
+        objectlog_open(&options, &log, &(enum objectlog_found){0}, &error) == T4_OK) {
+        c->lacks_inherited = lacks_inherited(log);
+        objectlog_close(log);
+    }
+    if ((c->lacks_inherited || r->fate == PARENT_UNKNOWN) &&
+        own_database(c)->problem == NULL)
+        own_database(c)->problem = r->fate != PARENT_KEEPS
+                                       ? r->why.message
+                                       : "its parent has lost inherited files";
+}
+
 void
 store_read_databases(struct inventory *i, struct found_copy *c)
 {
@@ -505,6 +558,8 @@ store_read_databases(struct inventory *i, struct found_copy *c)
         return;
     read_database(i, store, own, true);
     if (own->has_state) {
+        if (!c->is_fleet)
+            read_parent(i, c, store);
         read_branches(i, c, store, c->is_fleet ? FLEET_CATALOG : "", NULL);
         if (c->is_fleet)
             read_tenants(i, c, store);

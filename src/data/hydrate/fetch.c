@@ -17,6 +17,7 @@
 #include "data/hydrate/hydrate_int.h"
 #include "format/entry.h"
 #include "format/record.h"
+#include "plugin/object/fate.h"
 
 #define HOPELESS_NS UINT64_C(60000000000)
 
@@ -27,7 +28,10 @@ gone(const char *key, struct hydration *h, struct error *error)
 {
     error_set(error, T4_E_CORRUPT, "the object %s of %s is missing", key,
               object_url(h->options.store));
-    return error_hint(error, LOST_OBJECT_HINT);
+    error_hint(error, LOST_OBJECT_HINT);
+    object_explain_loss(h->options.store, slice_str(key),
+                        OBJECT_ONCE(h->options.timeout_ns), error);
+    return T4_E_CORRUPT;
 }
 
 static t4_status

@@ -16,6 +16,7 @@
 
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
+#include "plugin/object/fate.h"
 
 #define CLUSTER_KEY "cluster"
 #define LOCK_KEY "leader-lock"
@@ -414,6 +415,24 @@ check_everything(struct verify *v, struct error *error)
     return status;
 }
 
+/* Says why inherited files may be missing, before they are reported. */
+static t4_status
+check_parent(struct verify *v, struct error *error)
+{
+    struct parent_report r;
+    t4_status status = object_look_at_parent(
+        v->options->store, OBJECT_RETRY(v->options->timeout_ns), &r, error);
+
+    if (status == T4_OK && r.lacks_inherits)
+        verify_bad(v, INHERITS_KEY, "is missing or damaged");
+    if (status == T4_OK && r.fate > PARENT_KEEPS) {
+        verify_note(v, "%s", r.why.message);
+        verify_note(v, "%s", r.why.hint);
+        v->result->doubts_parent = true;
+    }
+    return status;
+}
+
 static t4_status
 check_registry(struct verify *v, struct error *error)
 {
@@ -429,6 +448,9 @@ check_registry(struct verify *v, struct error *error)
         status = judge_small(v, REGISTRY_KEY, registry_decode(buffer_slice(&object), &r));
     if (status == T4_OK && registry_names(&r, names, sizeof names) > 0)
         verify_note(v, "use --branch to verify its branches: %s", names);
+    if (status == T4_OK && object_folder(v->options->store).id == 0 &&
+        registry_kept_line(&r) != NULL)
+        status = check_parent(v, error);
     registry_free(&r);
     buffer_free(&object);
     return is_told(status) ? T4_OK : status;

@@ -60,6 +60,7 @@ struct verify_result {
     uint64_t orphans, orphan_bytes; /* nothing refers to them: for garbage collection */
     uint64_t unfinished, unfinished_bytes; /* ... newer than the newest checkpoint */
     uint64_t unknown;                      /* keys that t4 does not make */
+    bool doubts_parent;                    /* of an outside branch; a note says why */
     /* deep */
     uint64_t replayed; /* checkpoints that the replay confirmed */
     uint64_t compared; /* records */
