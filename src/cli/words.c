@@ -256,7 +256,7 @@ command_reads_setting(const struct command *c, const char *name)
 {
     static const char store[] =
         "data-dir object-store object-store-timeout object-store-encryption-* plugin-* "
-        "branch branch-* s3-* gcs-* next-* config";
+        "branch branch-* parent-* s3-* gcs-* next-* config";
     static const char database[] =
         "storage-engine segment-* wal-* upload-* leadership-lease object-store-unsafe "
         "data-format max-request-bytes max-txn-ops commit-delay no-triggers "
