@@ -164,6 +164,22 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
         lock_has_votes(lock) ? " with --elections=lock" : "");
 }
 
+/* A hosted database reads no other store, because its owner could name any. */
+static t4_status
+check_no_parent(struct work *w, const struct family *f)
+{
+    struct buffer text = {0};
+    t4_status status =
+        objectlog_fetch(f->at[0].log, INHERITS_KEY, BRANCH_OBJECT_MAX, &text, &w->error);
+
+    buffer_free(&text);
+    if (status != T4_OK && status != T4_E_CORRUPT)
+        return status == T4_E_NOTFOUND ? T4_OK : status;
+    error_set(&w->error, T4_E_PRECONDITION,
+              "it is an outside branch, and a fleet does not read its parent's store");
+    return error_hint(&w->error, "run t4 branch detach with its store first");
+}
+
 /* *claim: the result of place_check_claim(). */
 static t4_status
 check_database(struct work *w, const struct record *r, struct family *f, t4_status *claim)
@@ -179,6 +195,8 @@ check_database(struct work *w, const struct record *r, struct family *f, t4_stat
                          "the URL does not hold a database");
     if (status == T4_OK)
         status = family_open(w->catalog, r, false, f, &w->error);
+    if (status == T4_OK)
+        status = check_no_parent(w, f);
     if (status != T4_OK)
         return status;
     /* After a promotion, its branches are still worth serving. */

@@ -197,6 +197,29 @@ copy_from(struct seeding *s, struct place *source, struct object_store *store)
     return status;
 }
 
+struct outside_search {
+    const char *name;
+    bool is_found;
+};
+
+static void
+note_outside(void *search, const struct branch_info *info)
+{
+    struct outside_search *s = search;
+
+    s->is_found |= strcmp(info->name, s->name) == 0 &&
+                   strcmp(info->state, BRANCH_STATE_OUTSIDE) == 0;
+}
+
+static bool
+is_outside(const struct branch_options *o, const char *name)
+{
+    struct outside_search s = {name, false};
+
+    branch_list(o, note_outside, &s, &(struct error){0});
+    return s.is_found;
+}
+
 static t4_status
 seed_copy(struct seeding *s)
 {
@@ -218,6 +241,9 @@ seed_copy(struct seeding *s)
         struct branch_options o = {.env = w->catalog->env, .store = source.store};
 
         status = branch_open(&o, name + n + 1, &branch, &w->error);
+        if (status == T4_E_INVALID && is_outside(&o, name + n + 1))
+            error_hint(&w->error, "run t4 branch detach with its store, attach that "
+                                  "store as a database, and use that as the template");
     }
     if (status == T4_OK)
         status =
