@@ -122,13 +122,14 @@ function show() {
 }
 
 // Nobody may mistake a branch for production. Another server may answer at this address later.
-function showBranch(name) {
-  const isBranch = name !== "main";
+function showBranch({ branch, outside_branch: outside, parent_store: parent }) {
+  const name = outside && branch === "main" ? outside : branch;
+  const isBranch = name !== "main" || Boolean(outside);
   const title = document.title.slice(titlePrefix.length);
   titlePrefix = isBranch ? `[${plain(name)}] ` : "";
   document.title = titlePrefix + title;
   document.documentElement.toggleAttribute("data-branch", isBranch);
-  fill($("#branch"), isBranch && `branch ${plain(name)}`);
+  fill($("#branch"), isBranch && [`branch ${plain(name)}`, outside && h("small", {}, ` of ${plain(parent)}`)]);
 }
 
 function verdict({ alarms: [alarm], members: { reachable, total } }) {
@@ -147,13 +148,13 @@ async function showStatus() {
     );
   try {
     const status = await get("/status", {}, AbortSignal.timeout(20000));
-    Object.assign(server, status);
+    Object.assign(server, { outside_branch: null }, status);
     setClock(status.time);
     fill($("#cluster"), status.database ?? status.name);
     // In a fleet, only a few routes reach the catalog without its name.
     auth.database = isCatalog() ? status.database : null;
     auth.isStandby = Boolean(status.standby);
-    showBranch(status.branch);
+    showBranch(status);
     lines(
       status.alarms.length || isCritical ? "bad" : "good",
       ...verdict(status).filter(Boolean),

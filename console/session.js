@@ -13,7 +13,8 @@ let pendingLogin = null;
 // The last response of /status. Whatever destroys or rolls back data says where().
 export const server = {};
 export function where() {
-  const { name, database, branch } = server;
+  const { name, database } = server;
+  const branch = server.branch === "main" ? (server.outside_branch ?? "main") : server.branch;
   const what = branch === "main" ? (database ?? branch) : `branch ${branch}${database ? ` of ${database}` : ""}`;
   return name ? plain(`${what} on ${name}`) : location.host;
 }

@@ -21,8 +21,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import kubevalues
 import storetest
 import t4test
+from branchtest import ask, must
 from consoletest import LIGHT_CHROMIUM, TAP, Console, chromium, expect
 from fleettest import PATIENT, Fleet
+from outsidetest import Prefixes
 from resttest import Reply, Rest, key_path
 from sitetest import t4
 
@@ -325,6 +327,15 @@ def lost_object(browser):
             ui.shows("Up to everything. No server can start from the bucket.")
 
 
+def outside_branch(browser):
+    with Prefixes() as stores:
+        must(ask(stores.start("prod"), "branch", "fork", "ci", "--into=" + stores.url("ci")))
+        ui = Console(browser, stores.start("ci"))
+        with ui.test("the header of an outside branch names it and its parent"):
+            ui.open("overview")
+            ui.shows("branch ci of " + stores.url("prod"), "#name")
+
+
 def fleet(browser):
     with Fleet("--bcrypt-cost=4") as server:
         ui = Console(browser, server)
@@ -373,6 +384,7 @@ def main():
                 if not TAP.failed:
                     part(ui, root)
             lost_object(browser)
+            outside_branch(browser)
             fleet(browser)
     TAP.done()
 

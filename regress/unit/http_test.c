@@ -92,6 +92,13 @@ node_restore_look(struct node *n, struct node_restore_view *out)
     *out = (struct node_restore_view){0};
 }
 
+void
+node_database_id(const struct node *n, char out[NODE_DATABASE_ID_BYTES])
+{
+    (void)n;
+    out[0] = '\0';
+}
+
 bool
 node_is_clustered(const struct node *n)
 {

@@ -5,6 +5,8 @@
  */
 #include "cli/named_branch.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cli/client_command.h"
@@ -70,12 +72,27 @@ wants_main(const struct invocation *v)
     return strcmp(shown_name(v), BRANCH_MAIN) == 0;
 }
 
+/* The two-step form makes the main of a store of its own, whose lineage is the branch's id. */
+static bool
+selects_lineage(const struct invocation *v, uint64_t lineage)
+{
+    const char *checkpoint = setting_word(v, "branch-checkpoint");
+    struct branch_folder folder;
+
+    return named_branch(v) == NULL && checkpoint != NULL && lineage != 0 &&
+           branch_folder_parse(slice_str(checkpoint), &folder) && folder.id == lineage;
+}
+
 t4_status
 named_branch_check(const struct invocation *v, const char *endpoint, const char *served,
-                   struct error *error)
+                   const char *database_id, struct error *error)
 {
     const char *name = named_branch(v);
+    uint64_t lineage;
 
+    if (sscanf(database_id, "%*16[0-9a-f]%16" SCNx64, &lineage) == 1 &&
+        selects_lineage(v, lineage))
+        return T4_OK;
     /* A checkpoint does not tell the branch's name, only that it is not main. */
     if (!named_branch_needs_check(v) ||
         (name != NULL ? strcmp(name, served) == 0 : strcmp(served, BRANCH_MAIN) != 0))
@@ -116,7 +133,8 @@ check_older_server(const struct invocation *v, struct client *client, struct err
     *error = (struct error){0};
     status = named_branch_check(
         v, client_endpoint(client),
-        code == 0 && list->n_branches > 0 ? list->branches[0]->name : BRANCH_MAIN, error);
+        code == 0 && list->n_branches > 0 ? list->branches[0]->name : BRANCH_MAIN, "",
+        error);
     client_free_answer(list);
     return status;
 }
@@ -139,7 +157,8 @@ named_branch_check_server(const struct invocation *v, struct client *client,
                    : check_older_server(v, client, error);
     if (code != 0)
         return error->status;
-    status = named_branch_check(v, client_endpoint(client), about->branch, error);
+    status = named_branch_check(v, client_endpoint(client), about->branch,
+                                about->database_id, error);
     client_free_answer(about);
     return status;
 }
@@ -148,12 +167,14 @@ t4_status
 named_branch_check_directory(const struct invocation *v, const char *data_dir,
                              struct error *error)
 {
-    struct node_directory_view directory;
+    struct node_directory_view directory = {0};
     bool is_main;
 
     if (!named_branch_needs_check(v))
         return T4_OK;
     node_directory_look(env_posix(), data_dir, &directory, &(struct error){0});
+    if (selects_lineage(v, directory.lineage))
+        return T4_OK;
     is_main = !object_url_is_branch(directory.memory.url);
     if (is_main != wants_main(v)) {
         error_set(error, T4_E_PRECONDITION,

@@ -24,7 +24,8 @@ bool named_branch_needs_check(const struct invocation *v);
 
 /* These return PRECONDITION if the server or the directory holds another branch. */
 t4_status named_branch_check(const struct invocation *v, const char *endpoint,
-                             const char *served, struct error *error);
+                             const char *served, const char *database_id,
+                             struct error *error);
 t4_status named_branch_check_server(const struct invocation *v, struct client *client,
                                     struct error *error);
 /* Returns PRECONDITION, for a server that has ignored the header t4-database. */

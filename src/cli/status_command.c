@@ -28,6 +28,7 @@
 #include "format/codec/codec.h"
 #include "format/entry.h"
 #include "plugin/backends/built_in_store.h"
+#include "plugin/object/fate.h"
 #include "plugin/object/object.h"
 #include "server/progress.h"
 #include "server/run.h"
@@ -324,6 +325,23 @@ report_newest(struct report *r, const struct lock_object *l, const struct newest
         report_line(r, "every write that the leader has acknowledged is in this store");
 }
 
+static void
+report_parent(struct report *r, struct object_store *s)
+{
+    const struct object_parent *parent;
+    struct parent_report found;
+
+    if (object_look_at_parent(s, OBJECT_RETRY(TIMEOUT_NS), &found, &(struct error){0}) !=
+        T4_OK)
+        return;
+    if ((parent = object_present_parent(s)) != NULL) {
+        report_text(r, "outside_branch", "outside branch", parent->ancestry.name);
+        report_text(r, "parent_store", "parent's store", parent->url);
+    }
+    if (found.fate > PARENT_KEEPS)
+        report_text(r, "parent_problem", "but", found.why.message);
+}
+
 static t4_status
 look(struct object_store *s, struct report *r, struct error *error)
 {
@@ -359,6 +377,7 @@ look(struct object_store *s, struct report *r, struct error *error)
         status = find_newest(s, &l, &manifest, &newest, error);
     if (status == T4_OK) {
         report_text(r, "object_store", "object store", object_url(s));
+        report_parent(r, s);
         report_lock(r, &lock);
         report_u64(r, "generation", "generation", manifest.generation);
         report_u64(r, "slots", "slots in the chain", l.slots);
@@ -379,17 +398,19 @@ check_branch(const struct invocation *v, const char *endpoints,
              const struct client_options *options, struct error *error)
 {
     struct buffer page = {0};
-    char branch[1024];
+    char branch[1024], id[64];
     t4_status status =
         endpoints_get(endpoints, v->environment, options, "/status", &page, error);
 
     if (endpoints == NULL)
         endpoints = v->client.endpoints;
+    if (status == T4_OK)
+        status_page_field(&page, "database_id", id, sizeof id);
     if (status == T4_OK && v->client.database != NULL &&
         !status_page_field(&page, "database", branch, sizeof branch))
         status = named_database_ignored(v, endpoints, error);
     else if (status == T4_OK && status_page_field(&page, "branch", branch, sizeof branch))
-        status = named_branch_check(v, endpoints, branch, error);
+        status = named_branch_check(v, endpoints, branch, id, error);
     else if (status == T4_OK)
         command_warn(v, "the server does not say which branch it serves");
     buffer_free(&page);

@@ -14,6 +14,7 @@
 #include "cli/context_file.h"
 #include "cli/named_branch.h"
 #include "cli/words.h"
+#include "plugin/object/parent.h"
 #include "plugin/object/place.h"
 #include "server/options.h"
 
@@ -205,6 +206,14 @@ target_restore_command(const struct target *t, const char *branch, const char *f
 
 /* --- names -------------------------------------------------------------------------- */
 
+/* An outside branch is called main, but nobody may take it for production. */
+static void
+add_parent(struct buffer *text, const char *name, const char *url)
+{
+    if (name != NULL && name[0] != '\0')
+        buffer_printf(text, " (the outside branch %s of %s)", name, url);
+}
+
 struct target
 target_of_server(const struct invocation *v, struct client *client)
 {
@@ -220,11 +229,14 @@ target_of_server(const struct invocation *v, struct client *client)
         /* An address or a certificate may have selected it. */
         if (v->client.database == NULL && answer->database[0] != '\0')
             buffer_printf(&text, "of %s ", answer->database);
-        client_free_answer(answer);
     }
     if (v->client.database != NULL)
         buffer_printf(&text, "of %s ", v->client.database);
     buffer_printf(&text, "at %s", client_endpoint(client));
+    if (code == 0) {
+        add_parent(&text, answer->outside_branch, answer->parent_store);
+        client_free_answer(answer);
+    }
     t.place = keep(v, &text);
     return t;
 }
@@ -239,12 +251,16 @@ target_of_store(const struct invocation *v, struct object_store *store,
     const char *url;
 
     object_find_place(store, NULL);
+    if (data_dir == NULL)
+        object_find_parent(store, OBJECT_ONCE(DESCRIBE_NS),
+                           &(const struct object_parent *){0}, &(struct error){0});
     place = object_place(store);
     buffer_printf(&text, "%s", place.branch);
     t.branch = keep(v, &text);
     buffer_append_slice(&text, place.main_url);
     url = keep(v, &text);
     buffer_printf(&text, "in %s", data_dir != NULL ? data_dir : url);
+    add_parent(&text, place.outside_name, place.parent_url);
     t.place = keep(v, &text);
     t.flags = store_flags_text(v, url, data_dir);
     return t;

@@ -165,6 +165,7 @@ service_describe(struct service_request *r)
     struct chain *out = &r->node.response;
     struct response_header header;
     struct cluster_health cluster;
+    char id[NODE_DATABASE_ID_BYTES];
 
     service_cluster_health(r->service, &cluster);
     service_begin_answer(r, &header);
@@ -180,5 +181,13 @@ service_describe(struct service_request *r)
     write_tasks(out, r->service->node);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_DATABASE, r->service->options.tenant);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_ETCD_PREFIX, formats_prefix(o->formats));
+    if (place.outside_name != NULL && !r->service->options.is_guest) {
+        wire_bytes_field(out, PB_DESCRIBE_RESPONSE_OUTSIDE_BRANCH,
+                         slice_str(place.outside_name));
+        wire_bytes_field(out, PB_DESCRIBE_RESPONSE_PARENT_STORE,
+                         slice_str(place.parent_url));
+    }
+    node_database_id(r->service->node, id);
+    wire_bytes_field(out, PB_DESCRIBE_RESPONSE_DATABASE_ID, slice_str(id));
     service_answer(r, ETCD_OK);
 }

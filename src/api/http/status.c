@@ -308,6 +308,7 @@ status_render(struct service *service, const char *database,
     struct report r = {0};
     struct node_status s;
     struct stakes stakes;
+    char id[NODE_DATABASE_ID_BYTES];
     const char *rule;
 
     node_status(node, &s);
@@ -320,6 +321,12 @@ status_render(struct service *service, const char *database,
     if (database[0] != '\0')
         report_text(&r, "database", "database", database);
     report_text(&r, "branch", "branch", place.branch);
+    if (place.outside_name != NULL && !service_limits(service)->is_guest) {
+        report_text(&r, "outside_branch", "outside branch", place.outside_name);
+        report_text(&r, "parent_store", "parent's store", place.parent_url);
+    }
+    node_database_id(node, id);
+    report_text(&r, "database_id", NULL, id);
     report_hex(&r, "cluster_id", "cluster", s.cluster_id);
     report_hex(&r, "member_id", "member", s.member_id);
     if (node_is_clustered(node))

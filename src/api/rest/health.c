@@ -87,6 +87,10 @@ get_status(struct rest_call *c)
     if (fleet_has_catalog(c->rest->options.fleet))
         rest_set_bytes(c->out, "database", fleet_tenant_name(c->use.database));
     rest_set_text(c->out, "branch", h.place.branch);
+    if (h.place.outside_name != NULL && c->use.database == NULL) {
+        rest_set_text(c->out, "outside_branch", h.place.outside_name);
+        rest_set_text(c->out, "parent_store", h.place.parent_url);
+    }
     rest_set_bool(c->out, "hosted", c->use.database != NULL);
     rest_set_bytes(c->out, "store", h.place.main_url);
     rest_set_text(c->out, "version", T4_VERSION);
@@ -220,7 +224,7 @@ get_durability(struct rest_call *c)
 static const struct rest_field alarm_fields[] = {
     REQUIRED("name", TEXT,
              "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT, CLOCK, AUDIT, "
-             "STANDBY or MEMBERS."),
+             "STANDBY, PARENT or MEMBERS."),
     REQUIRED("text", TEXT, "What is wrong."),
     REQUIRED("advice", TEXT, "What to do."),
     OPTIONAL("reason", TEXT, "The error behind it."),
@@ -278,6 +282,9 @@ static const struct rest_field standby_fields[] = {
 static const struct rest_field status_fields[] = {
     REQUIRED("name", TEXT, "The server's `--node-id`."),
     REQUIRED("branch", TEXT, "The branch that it serves: `main`, or a full name."),
+    OPTIONAL("outside_branch", TEXT,
+             "If this is an outside branch: its name in its parent."),
+    OPTIONAL("parent_store", TEXT, "The URL of that parent's store."),
     OPTIONAL("database", TEXT, "In a fleet: the database's name, or `catalog`."),
     REQUIRED("hosted", BOOL,
              "This is a tenant or a live branch, so it does not show the server's "

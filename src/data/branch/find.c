@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "format/branch_limits.h"
+#include "plugin/object/fate.h"
 
 #define WORD_CHARACTERS                                                                  \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
@@ -465,12 +466,36 @@ registry_has_child_after(const struct registry *r, uint64_t ms)
     return false;
 }
 
+/* The expiry of an outside branch is in its parent's store.  A server looks there by itself. */
+static void
+report_outside(const struct database *d, struct branch_info *info, char *text,
+               size_t size)
+{
+    const struct object_parent *parent;
+    struct parent_report r;
+
+    object_recall_parent(d->store, &r);
+    if (r.fate == PARENT_NONE)
+        object_look_at_parent(d->store, OBJECT_ONCE(d->options->timeout_ns), &r,
+                              &(struct error){0});
+    if ((parent = object_present_parent(d->store)) == NULL)
+        return;
+    snprintf(text, size, "is the outside branch %s of %s%s", parent->ancestry.name,
+             parent->url,
+             r.fate == PARENT_RELEASED ? ", and has expired there or was unforked"
+             : r.fate != PARENT_KEEPS  ? ", where its expiry cannot be read"
+                                       : "");
+    info->warning = text;
+    info->expires_ms = r.until_ms;
+}
+
 void
 database_report(const struct database *d, const struct branch_line *line,
                 const struct registry *own, branch_info_fn *fn, void *arg)
 {
     const struct lock_object *lock = objectlog_lock(d->log);
     char *parent = branch_parent_name(d->name), host[ADDRESS_BYTES];
+    char outside[2 * LOCATION_BYTES];
     struct branch_info info = {
         .name = d->name,
         .parent = parent != NULL ? parent : "",
@@ -501,6 +526,8 @@ database_report(const struct database *d, const struct branch_line *line,
         info.expires_ms = 0;
         info.warning = "was removed, and is kept only for recovery";
     }
+    if (info.id == 0 && own != NULL && registry_kept_line(own) != NULL)
+        report_outside(d, &info, outside, sizeof outside);
     fn(arg, &info);
     mem_free(parent);
 }

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/units.h"
+#include "plugin/object/fate.h"
 #include "plugin/object/object_int.h"
 
 /* A server starts without its store, so the name of its branch must not hold it up. */
@@ -79,6 +80,7 @@ struct object_place
 object_place(const struct object_store *s)
 {
     struct object_place p = {.branch = BRANCH_MAIN, .main_url = slice_str("")};
+    const struct object_parent *parent;
     struct branch_folder folder;
 
     if (s == NULL)
@@ -89,5 +91,9 @@ object_place(const struct object_store *s)
     p.is_branch = s->folder.id != 0;
     if (p.is_branch)
         p.branch = s->branch != NULL ? s->branch : s->prefix;
+    if ((parent = object_present_parent(s)) != NULL) {
+        p.outside_name = parent->ancestry.name;
+        p.parent_url = parent->url;
+    }
     return p;
 }

@@ -14,7 +14,9 @@ struct object_place {
     const char *branch;
     bool is_branch;           /* false for main */
     struct t4_slice main_url; /* without secrets */
-    bool shares_disk;         /* it is a directory on the data directory's file system */
+    /* Of an outside branch, once some request has found that out; otherwise NULL. */
+    const char *outside_name, *parent_url;
+    bool shares_disk; /* it is a directory on the data directory's file system */
 };
 
 /* Looks the facts up, before other threads use the store.  It may make one request. */
