@@ -209,7 +209,8 @@ def backups():
         wait_for("the fleet", lambda: "INFO ready" in fleet.log())
         must(ask(fleet, "database", "create", "blue", "--no-auth"))
         must(ask(fleet, "put", "--database=blue", "inherited", "1"))
-        must(ask(fleet, "branch", "fork", "ci", "--database=blue", "--into=" + stores.url("ci")))
+        blue, = stores.folder.glob("fleet/db/blue.*")
+        must(ask(fleet, "branch", "fork", "ci", "--database=blue", "--into=" + stores.url("ci"), f"--parent-store=file://{blue}"))
         fleet.stop()
         says(stores.run("fleet", "backup", "save", stores.url("backups")), "not their own data",
              "a backup says what it does not cover")
