@@ -40,6 +40,7 @@ class Book:
         self.promised = set()  # every server that accepts writes must have these
         self.undone = set()  # by a restore in place
         self.meaning = {}
+        self.cluster_id = None  # of its last acknowledgement
 
 
 class Ledger:
@@ -95,8 +96,12 @@ class Ledger:
             book.doubtful.add(key)
             return None
         if not answer.get("succeeded"):
-            self.met_new_database = True
+            if answer["header"]["cluster_id"] == book.cluster_id and not book.promised:  # an allowed loss has taken its first key too
+                machine.ask(database, "/v3/kv/put", {"key": encoded("/founded")}, seconds, True)
+            else:
+                self.met_new_database = True
             return None
+        book.cluster_id = answer["header"]["cluster_id"]
         state, revision = self.keys_of(book, answer["responses"][1]["response_range"]), int(answer["header"]["revision"])
         self.world.say(f"  {machine.name} acknowledges {database} {key} as revision {revision}")
         self.check_state(machine, database, state - {key})
