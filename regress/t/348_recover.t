@@ -664,6 +664,24 @@ def lost_restore(d):
     yield commands(plan) == [("run", "store", "reseed")], "no log gives that restore back to an older store", plan
 
 
+@case("lock")
+def lost_restore_after_repair(d):
+    east = d.world.primary
+    lock = Path(path_of(east.store), "leader-lock")
+    restore_in_place(d)
+    d.must("a later write", lambda: all(d.ledger.write(machine, "") for machine in east.machines))
+    east.kill()
+    set_store_back(d)
+    lock.unlink()
+    zero(sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-1])
+    d.world.t4("store", "repair", "--object-store=" + east.store)
+    east.start()
+    d.must("a candidate", lambda: b"address http" in lock.read_bytes())
+    east.kill()
+    plan = look(d, *(machine.disk.path for machine in east.machines))
+    yield commands(plan) == [("run", "store", "reseed")], "that also holds once a repair has raised the store's counters", plan
+
+
 @case("single")
 def trimmed_log(d):
     east = d.world.primary

@@ -579,6 +579,15 @@ is_fenced_off(struct recovery_plan *p, const struct found_database *stored)
     return stored->is_forked_from_other_site;
 }
 
+/* A restore in place begins with a checkpoint in the store, so no log can upload it again. */
+static bool
+lacks_restore(const struct found_database *stored, const struct found_database *directory)
+{
+    return database_contains(directory, stored) &&
+           directory->summary.generation > stored->summary.generation &&
+           (databases_compare(directory, stored).causes & ERA_BIT(ERA_RESTORE)) != 0;
+}
+
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
 static bool
 refill_set_back(struct recovery_plan *p, struct found_database *stored)
@@ -603,7 +612,7 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                          remembered_end(p, stored) > stored->summary.last_index;
 
     if (find_witness(p, stored) == NULL && !is_lost_twice && !stored->has_later_slots &&
-        stored->stray_slot == 0)
+        stored->stray_slot == 0 && !lacks_restore(stored, directory))
         return false;
     stored->problem = "it was set back to an earlier state";
     p->is_set_back = stored->name[0] == '\0';
@@ -620,7 +629,8 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
         repair(p, p->primary, p->standby, true,
                "Bring the store up to date from the standby.");
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
-              stored->stray_slot == 0 && unlisted_branch(p) == NULL) ||
+              stored->stray_slot == 0 && unlisted_branch(p) == NULL &&
+              !lacks_restore(stored, directory)) ||
              directory == NULL || best_directory(p, "") == NULL)
         name_unseen_writes(
             p,
