@@ -156,6 +156,8 @@ read_fork(struct beginning *b, struct branch_folder folder, struct error *error)
     b->data_format = objectlog_lock(b->fork.log)->data_format;
     if (b->data_format < DATA_FORMAT_OUTSIDE)
         return stays_inside(b, "it was forked in an older data format", error);
+    if (r->counter == 0) /* one 404 must not make the job write to its parent (I8) */
+        return branch_registry_lost(&b->fork, error);
     if (registry_kept_line(r) == NULL)
         return stays_inside(b, "it no longer has the state of its fork", error);
     b->kept = *registry_kept_line(r);
