@@ -10,6 +10,7 @@
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "data/branch/fork.h"
+#include "data/branch/outside.h"
 #include "node/settle.h"
 #include "plugin/object/place.h"
 #include "travel/travel_int.h"
@@ -352,6 +353,7 @@ travel_reset(const struct travel_context *c, const struct travel_request *q,
 {
     struct branch_options o = travel_branch_options(c);
     struct checkpoint_name first;
+    struct branch_hold *hold = NULL;
     struct travel_scripts scripts = {report, q->keep_scripts};
     struct node_restore_request request = {.moment.kept = &first,
                                            .with_users = q->with_users,
@@ -362,9 +364,10 @@ travel_reset(const struct travel_context *c, const struct travel_request *q,
 
     o.store = leader.store;
     if (status == T4_OK)
-        status = branch_base(&o, &first, error);
+        status = outside_begin_reset(&o, &first, &hold, error);
     if (status == T4_OK)
         status = travel_restore_node(c, &leader, &request, report, error);
+    outside_end_reset(hold, status);
     /* The first checkpoint still has the keys of the leases that the fork dropped. */
     if (status == T4_OK && node_has_ending_lease(leader.node) &&
         await_dropped_leases(c, &leader, &(struct error){0}) != T4_OK)

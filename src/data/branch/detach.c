@@ -24,6 +24,7 @@ struct detach {
     struct text_set present, lost; /* keys */
     struct checkpoint_object checkpoint;
     struct buffer object;
+    bool may_lose; /* history, because the parent no longer keeps its files */
     struct outside_detached *result;
 };
 
@@ -130,6 +131,40 @@ copy_checkpoint(struct detach *d, const struct checkpoint_name *name, struct err
     return status;
 }
 
+/* Returns true if the parent's store says that it still keeps the files of the fork. */
+static bool
+is_registered(struct detach *d)
+{
+    const struct ancestry *a = &d->parent->ancestry;
+    struct branch_options there = {.env = d->own.options->env,
+                                   .timeout_ns = d->own.options->timeout_ns};
+    struct database parent = {0}, fork = {0};
+    struct error ignored = {0};
+    struct branch_line line;
+    bool is_found =
+        object_view_parent(d->own.store, &there.store, &ignored) == T4_OK &&
+        database_find_pair(&there, a->name, &parent, &line, &fork, &ignored) == T4_OK;
+
+    database_close(&fork);
+    database_close(&parent);
+    object_close(there.store);
+    return is_found && line.id == ancestry_id(a) && branch_is_ready(&line);
+}
+
+/* One 404 must not cost any history (I8), so the parent's registry has to agree with it. */
+static t4_status
+accept_loss(struct detach *d, struct error *error)
+{
+    d->may_lose = d->may_lose || !is_registered(d);
+    if (d->may_lose)
+        return T4_OK;
+    error_hint(error,
+               "the branch was not detached, so try again; to give up the history that "
+               "needs this object, first unfork %s in its parent",
+               d->parent->ancestry.name);
+    return T4_E_CORRUPT;
+}
+
 /* Once the parent has given files up, only the present and the children must be whole. */
 static t4_status
 copy_what_is_left(struct detach *d, const struct registry *r, struct error *error)
@@ -139,8 +174,8 @@ copy_what_is_left(struct detach *d, const struct registry *r, struct error *erro
 
     for (uint32_t i = 0; i < m->n_checkpoints && status == T4_OK; i++) {
         status = copy_checkpoint(d, &m->checkpoint[i], error);
-        if (status == T4_E_CORRUPT && i > 0)
-            status = T4_OK;
+        if (status == T4_E_CORRUPT && i > 0 && (status = accept_loss(d, error)) != T4_OK)
+            return status;
     }
     for (size_t i = 0; i < r->n && status == T4_OK; i++)
         if (r->line[i].name[0] != '\0' && r->line[i].checkpoint.index != 0)
@@ -174,6 +209,8 @@ detach(struct detach *d, struct error *error)
         status = objectlog_check_role(d->own.log, USE_WRITE, error);
     if (status == T4_OK)
         status = objectlog_read_registry(d->own.log, &r, error);
+    if (status == T4_OK && r->counter == 0) /* it may have the KEPT line (I8) */
+        return branch_registry_lost(&d->own, error);
     if (status == T4_OK)
         status = objectlog_walk(d->own.log, "run/", "", note_present, &d->present, error);
     if (status == T4_OK)
@@ -181,10 +218,10 @@ detach(struct detach *d, struct error *error)
     if (status != T4_OK)
         return status;
     task_step(task_current(), "copying inherited files", TASK_BYTES, 0);
-    status = registry_kept_line(r) != NULL
-                 ? copy_checkpoint(d, &registry_kept_line(r)->checkpoint, error)
-                 : T4_E_CORRUPT;
-    if (status == T4_E_CORRUPT)
+    if (registry_kept_line(r) != NULL)
+        status = copy_checkpoint(d, &registry_kept_line(r)->checkpoint, error);
+    if (registry_kept_line(r) == NULL ||
+        (status == T4_E_CORRUPT && accept_loss(d, error) == T4_OK))
         status = copy_what_is_left(d, r, error);
     d->result->lost = d->lost.n;
     if (status == T4_OK && registry_kept_line(r) != NULL)
@@ -217,4 +254,28 @@ outside_detach(const struct branch_options *o, struct outside_detached *out,
     buffer_free(&d->object);
     mem_free(d);
     return status;
+}
+
+/* --- resets that race with it ------------------------------------------------------- */
+
+t4_status
+outside_begin_reset(const struct branch_options *o, struct checkpoint_name *first,
+                    struct branch_hold **hold, struct error *error)
+{
+    t4_status status = branch_base(o, first, error);
+
+    *hold = NULL;
+    if (status != T4_OK || object_folder(o->store).id != 0)
+        return status;
+    status = hold_begin(o, NULL, hold, error);
+    return status == T4_OK ? branch_base(o, first, error) : status;
+}
+
+void
+outside_end_reset(struct branch_hold *hold, t4_status status)
+{
+    if (hold != NULL && status == T4_E_UNKNOWN)
+        hold_free(hold); /* the reset may still land, so the hold has to lapse */
+    else
+        hold_release(hold);
 }

@@ -36,4 +36,15 @@ struct outside_detached {
 t4_status outside_detach(const struct branch_options *o, struct outside_detached *out,
                          struct error *error);
 
+/*
+ * Does the work of branch_base() for a reset.  A detach lets the files of a main's first
+ * checkpoint go, so this also holds them (contrib/models/outside.pml).  Even after an error,
+ * call outside_end_reset() with *hold and the reset's outcome.
+ */
+struct branch_hold;
+t4_status outside_begin_reset(const struct branch_options *o,
+                              struct checkpoint_name *first, struct branch_hold **hold,
+                              struct error *error);
+void outside_end_reset(struct branch_hold *hold, t4_status status);
+
 #endif

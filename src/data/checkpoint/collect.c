@@ -35,6 +35,7 @@ struct doomed {
     struct buffer keys; /* each ends with a NUL */
     uint64_t *bytes;
     size_t n, capacity;
+    uint64_t generation; /* of the manifest that does not reach them; 0: any */
 };
 
 static void
@@ -81,6 +82,13 @@ remove_all(struct collector *g, struct objectlog *log, const struct doomed *d,
          */
         if (!g->dry_run && g->log != NULL)
             status = objectlog_check_term(g->log, g->term, error);
+        /* A reset and then a detach may lie between our reads (outside.pml). */
+        if (status == T4_OK && d->generation != 0 &&
+            d->generation != objectlog_manifest(g->log)->generation) {
+            error_set(error, T4_E_PRECONDITION,
+                      "the database was restored or reset during the collection");
+            status = error_hint(error, "run t4 gc again");
+        }
         if (status == T4_OK && g->may_remove != NULL)
             status = g->may_remove(g->arg, error);
         if (status == T4_OK && !g->dry_run)
@@ -625,6 +633,7 @@ collect(struct collector *g, bool all_slots, struct error *error)
     if (status != T4_OK)
         return status;
     m = *(g->assumed != NULL ? g->assumed : objectlog_manifest(g->log));
+    s.doomed.generation = g->assumed == NULL ? m.generation : 0;
     status = pins_read(g, all_slots, &registry, error); /* after the manifest: fork.pml */
     if (status != T4_OK || g->result.paused != GC_RUNS)
         return status;
