@@ -20,6 +20,7 @@
 #include "format/ages.h"
 #include "format/archive.h"
 #include "format/branch_limits.h"
+#include "format/branches.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
 #include "format/forgotten.h"
@@ -109,6 +110,55 @@ archives(struct t4_slice object)
     buffer_free(&again);
 }
 
+/* A registry of format 2 without an outside branch is written again as format 1. */
+static void
+registries(struct t4_slice object)
+{
+    struct registry r = {0}, second = {0};
+    struct buffer again = {0};
+
+    if (registry_decode(object, &r) == T4_OK) {
+        registry_encode(&again, &r);
+        if (registry_decode(buffer_slice(&again), &second) != T4_OK || second.n != r.n)
+            stop_at("an accepted registry cannot be written again");
+        for (size_t i = 0; i < r.n; i++) {
+            if (second.line[i].is_outside != r.line[i].is_outside ||
+                second.line[i].state != r.line[i].state)
+                stop_at("a line of a registry changes its state");
+            if (r.line[i].is_outside &&
+                !slice_has_prefix(buffer_slice(&again), slice_str("t4-branches 2\n")))
+                stop_at("an older release would accept an outside branch");
+        }
+    }
+    registry_free(&r);
+    registry_free(&second);
+    buffer_free(&again);
+}
+
+/* A job writes its own `inherits`, and trusted commands read it. */
+static void
+ancestries(struct t4_slice object)
+{
+    struct buffer again = {0};
+    struct ancestry a, second = {0};
+
+    if (ancestry_decode(object, &a) == T4_OK) {
+        if (a.parent_url != NULL && strchr(a.parent_url, '?') != NULL)
+            stop_at("the URL of a parent has parameters");
+        if (a.parent_url != NULL)
+            ancestry_encode_outside(&again, &a);
+        else
+            ancestry_encode(&again, &(struct ancestry){a.step, .n = a.n - 1},
+                            &a.step[a.n - 1]);
+        if (ancestry_decode(buffer_slice(&again), &second) != T4_OK || second.n != a.n ||
+            (second.parent_url == NULL) != (a.parent_url == NULL))
+            stop_at("an accepted `inherits` cannot be written again");
+    }
+    ancestry_free(&a);
+    ancestry_free(&second);
+    buffer_free(&again);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
@@ -152,6 +202,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         stop_at("a segment is refused in another way");
     }
     archives(object);
+    registries(object);
+    ancestries(object);
     buffer_clear(&again);
     if (merge_record_decode(object, &merges)) {
         merge_record_encode(&again, &merges);
@@ -388,6 +440,39 @@ make_limits(struct buffer *out)
     damage_lines(out);
 }
 
+static void
+make_registry(struct buffer *out)
+{
+    struct registry r = {.counter = chance(99) + 1};
+
+    for (uint64_t n = chance(4); n > 0; n--) {
+        struct branch_line line = {.name = "ci", .id = chance(99) + 1};
+
+        line.state = (enum branch_state)chance(BRANCH_KEPT + 1);
+        line.is_outside = chance(2) > 0;
+        line.until_ms = chance(999);
+        registry_add(&r, &line);
+    }
+    registry_encode(out, &r);
+    registry_free(&r);
+    damage_lines(out);
+}
+
+static void
+make_ancestry(struct buffer *out)
+{
+    struct ancestry_step steps[] = {{"a", 7, 1}, {"b", 8, 3}, {"ci", 9, chance(9)}};
+    char url[] = "s3://bucket/prefix?endpoint=elsewhere";
+    struct ancestry a = {steps, .n = chance(3) + 1, .parent_url = url};
+
+    url[chance(sizeof url)] = '\0';
+    if (chance(3) > 0)
+        ancestry_encode_outside(out, &a);
+    else
+        ancestry_encode(out, &(struct ancestry){steps, .n = a.n - 1}, &steps[a.n - 1]);
+    damage_lines(out);
+}
+
 /* Now and then it has too many states, and must still decode. */
 static void
 make_merges(struct buffer *out)
@@ -468,7 +553,9 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(21)) {
+    switch (chance(23)) {
+    case 22: make_ancestry(out); break;
+    case 21: make_registry(out); break;
     case 20:
         forgotten_encode(out, &(struct forgotten_report){.number = chance(9),
                                                          .name = "a",
