@@ -27,7 +27,8 @@ static const char usage[] =
     "       simulation [--first=N] [--count=N] [--seconds=N] [--hours=N] [--jobs=N]\n"
     "                  [--keep-going] [--list] [--messages=FILE] [WISHES]\n"
     "WISHES: [--servers=N] [--rate=N] [--guests=1] [--fleet=1] [--losses=PERCENT]\n"
-    "        [--majority=1] [--standby=1] [--promise=1] [--only=NAME,NAME...]\n";
+    "        [--majority=1] [--standby=1] [--promise=1] [--outside=1]\n"
+    "        [--only=NAME,NAME...]\n";
 
 static struct {
     uint64_t first, count, seconds, hours, jobs;
@@ -244,7 +245,8 @@ parse(int argc, char **argv)
         {"guests", 1, NULL, 'G'},   {"fleet", 1, NULL, 'F'},
         {"losses", 1, NULL, 'L'},   {"messages", 1, NULL, 'm'},
         {"majority", 1, NULL, 'M'}, {"standby", 1, NULL, 'S'},
-        {"promise", 1, NULL, 'P'},  {NULL, 0, NULL, 0}};
+        {"promise", 1, NULL, 'P'},  {"outside", 1, NULL, 'B'},
+        {NULL, 0, NULL, 0}};
 
     opterr = 0;
     for (int c, i; (c = getopt_long(argc, argv, "", known, &i)) != -1;) {
@@ -275,6 +277,7 @@ parse(int argc, char **argv)
         case 'M': wishes.majority = number(1, 1); break;
         case 'S': wishes.standby = number(1, 1); break;
         case 'P': wishes.promise = number(1, 1); break;
+        case 'B': wishes.outside = number(1, 1); break;
         case 'L': wishes.losses = (unsigned)number(0, 100); break;
         case 'O': wishes.only = names(); break;
         default: refuse(argv[optind - 1]);

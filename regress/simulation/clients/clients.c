@@ -8,6 +8,7 @@
 
 #include "base/memory.h"
 #include "clients/clients.h"
+#include "clients/jobs.h"
 #include "os/disk.h"
 
 #define DESCRIPTORS_MOST 100 /* of a server, with the clients' idle connections */
@@ -113,7 +114,7 @@ check_term(const struct server *s, const char *line)
 void
 clients_see_log(const struct server *s, const char *line)
 {
-    if (is_false_alarm(s, line))
+    if (is_false_alarm(s, line) && !job_may_miss_objects(s))
         sim_fail("false-alarm", "%s: %s", s->machine->name, line);
     if (strstr(line, " INFO leading ") != NULL)
         check_term(s, line);
@@ -218,6 +219,7 @@ clients_begin(void)
     start_clients();
     if (world.has_standby)
         standby_set_up();
+    jobs_set_up();
 }
 
 /* --- the end ------------------------------------------------------------------------- */
@@ -292,6 +294,7 @@ clients_end(void)
         sim_wait(&stopped, SIM_NEVER);
     if (world.tests_promise)
         promise_check();
+    jobs_wait();
     leases_check_end();
     times_check_end();
     if (world.is_fleet)
@@ -306,6 +309,7 @@ clients_end(void)
     stop_servers();
     collect_garbage();
     verify_deeply(NULL);
+    jobs_check_end();
     copies_check();
     if (catalog_restore_saved()) {
         stop_servers();

@@ -66,6 +66,7 @@ static size_t n_objects;
 static struct store_fault *faults;
 static unsigned cuts[SIM_MACHINES];
 static uint64_t disturbed_until[SIM_MACHINES];
+static const char *confined_to[SIM_MACHINES]; /* a prefix of keys, or NULL */
 
 /* --- objects ------------------------------------------------------------------------ */
 
@@ -367,6 +368,23 @@ store_cut_off(const struct machine *m, bool is_cut)
         cuts[m->index]--;
 }
 
+void
+store_confine(const struct machine *m, const char *url)
+{
+    confined_to[m->index] = key_of(url);
+}
+
+static void
+check_confinement(const struct request *r)
+{
+    const char *own = confined_to[r->machine->index];
+
+    if ((r->kind == T4_REQUEST_PUT || r->kind == T4_REQUEST_DELETE) && own != NULL &&
+        strncmp(r->key, own, strlen(own)) != 0)
+        sim_fail("foreign-write", "%s changes %s, which is not below %s",
+                 r->machine->name, r->key, own);
+}
+
 static bool
 is_reader_at_gate(const struct machine *m)
 {
@@ -500,6 +518,7 @@ begin(struct request *r, const struct t4_store *s, struct t4_call *call, uint32_
 
     *r = (struct request){s->host, call, kind, .machine = sim_self()->machine};
     full_key(s, key, r->key);
+    check_confinement(r);
     f = fault_of(r);
     most = (store_settings.latency_ns + f.latency_ns) / 2;
     r->half_ns = is_reader_at_gate(r->machine) ? 0 : sim_between(most / 3, most);

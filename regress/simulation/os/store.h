@@ -48,6 +48,8 @@ void store_add_fault(struct store_fault *f);
 void store_remove_fault(const struct store_fault *f);
 /* For partitions: the machine's requests hang.  Calls nest. */
 void store_cut_off(const struct machine *m, bool is_cut);
+/* The run fails if that machine sends a put or a deletion that is not below this URL. */
+void store_confine(const struct machine *m, const char *url);
 /* True if no fault affects that machine now. */
 bool store_is_well(const struct machine *m);
 /* The most that faults now add to the time of one request. */

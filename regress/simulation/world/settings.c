@@ -225,7 +225,7 @@ settings_choose(void)
     world.has_losses =
         wishes.only != NULL ? faults_name_losses() : sim_percent(wishes.losses);
     world.has_bucket = world.is_cluster || world.has_losses || world.is_fleet ||
-                       world.has_standby || sim_percent(70);
+                       world.has_standby || wishes.outside || sim_percent(70);
     world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
     world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
     n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
