@@ -10,6 +10,7 @@
 #include "data/branch/outside.h"
 
 #include "base/assert.h"
+#include "base/env/thread.h"
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
@@ -24,6 +25,8 @@ struct beginning {
     struct checkpoint_object first;
     struct buffer inherits;
     uint32_t data_format;
+    t4_status emptiness; /* what check_empty() has said about `own` */
+    struct error not_empty;
 };
 
 static t4_status
@@ -126,6 +129,8 @@ read_fork(struct beginning *b, struct branch_folder folder, struct error *error)
     t4_status status;
 
     database_at(&b->there, folder, &b->fork);
+    objectlog_prefetch(b->fork.log, LOCK_KEY, OBJECT_TEXT_MAX);
+    objectlog_prefetch(b->fork.log, REGISTRY_KEY, BRANCH_OBJECT_MAX);
     status = object_ancestry(b->fork.store, &a, error);
     if (status != T4_OK)
         return status;
@@ -146,7 +151,7 @@ read_fork(struct beginning *b, struct branch_folder folder, struct error *error)
     b->kept.is_outside = false;
     if (!line.is_outside)
         status = check_unused(b, error);
-    if (status == T4_OK)
+    if (status == T4_OK && !line.is_outside) /* otherwise the fork has checked that */
         status = check_not_outside(b, error);
     if (status == T4_OK)
         status = objectlog_fetch_checkpoint(b->fork.log, &b->kept.checkpoint, &b->first,
@@ -157,6 +162,28 @@ read_fork(struct beginning *b, struct branch_folder folder, struct error *error)
     return status;
 }
 
+static void *
+check_empty_main(void *beginning)
+{
+    struct beginning *b = beginning;
+
+    b->emptiness = check_empty(&b->own, &b->not_empty);
+    return NULL;
+}
+
+/* A job waits for every round trip, so the two stores are read at the same time. */
+static t4_status
+read_both(struct beginning *b, struct branch_folder folder, struct error *error)
+{
+    struct thread thread;
+    t4_status status;
+
+    thread_start_or_run(&thread, "t4-fork", check_empty_main, b);
+    status = read_fork(b, folder, error);
+    thread_join(&thread);
+    return status;
+}
+
 /* --- writing the database ----------------------------------------------------------- */
 
 /* `inherits` claims the prefix.  Another caller's may spell the parent's URL differently. */
@@ -164,14 +191,13 @@ static t4_status
 claim(struct beginning *b, struct error *error)
 {
     const struct object_parent *parent;
-    struct error not_empty = {0};
-    t4_status status = check_empty(&b->own, &not_empty);
+    t4_status status = b->emptiness;
 
     if (status == T4_OK)
         status =
             objectlog_create(b->own.log, INHERITS_KEY, buffer_slice(&b->inherits), error);
     else if (status != T4_E_INVALID)
-        *error = not_empty;
+        *error = b->not_empty;
     if (status != T4_E_INVALID && status != T4_E_EXISTS)
         return status;
     status = object_find_parent(b->own.store, NULL, &parent, error);
@@ -260,7 +286,7 @@ outside_begin(const struct branch_options *o, const char *parent_url,
     database_at(o, object_folder(o->store), &b->own);
     status = object_open_parent(o->store, parent_url, &b->there.store, error);
     if (status == T4_OK)
-        status = read_fork(b, folder, error);
+        status = read_both(b, folder, error);
     if (status == T4_E_DENIED)
         error_hint(error, "this branch must be allowed to read its parent's store; "
                           "--parent-plugin-option gives it other credentials");
