@@ -29,8 +29,8 @@ url_has_user(const char *url)
 }
 
 static t4_status
-begin(struct travel_link *l, const t4_branch *b, const char *url, struct object_store **store,
-      struct error *error)
+begin(struct travel_link *l, const t4_branch *b, const char *url,
+      struct object_store **store, struct error *error)
 {
     struct object_options options = backends_object_options(&l->options.backends);
     const char *parent = options.parent_url != NULL ? options.parent_url
@@ -41,20 +41,23 @@ begin(struct travel_link *l, const t4_branch *b, const char *url, struct object_
         !branch_folder_parse(slice_str(b->checkpoint), &folder) || folder.id == 0)
         return error_set(error, T4_E_INTERNAL, "the server sent a malformed response");
     if (parent == NULL || parent[0] == '\0') {
-        error_set(error, T4_E_INVALID, "the server tells only its own root where its store is");
-        return error_hint(error, "give the URL of this database's main with --parent-store");
+        error_set(error, T4_E_INVALID,
+                  "the server tells only its own root where its store is");
+        return error_hint(error,
+                          "give the URL of this database's main with --parent-store");
     }
     /* Merely opening a directory would create it inside the parent's. */
     if (stores_overlap(parent, url) || object_url_is_branch(url)) {
         error_set(error, T4_E_INVALID, "it overlaps the prefix of another database");
-        return error_hint(error, "use a new prefix beside the parent's, or another bucket");
+        return error_hint(error,
+                          "use a new prefix beside the parent's, or another bucket");
     }
     if (l->backends.store != NULL)
         url = given_copy_url(l->v, &l->options, parent, url);
     if (object_open(url, &options, store, error) != T4_OK)
         return error->status;
-    return outside_begin(&(struct branch_options){.env = options.env, .store = *store}, parent,
-                         folder, error);
+    return outside_begin(&(struct branch_options){.env = options.env, .store = *store},
+                         parent, folder, error);
 }
 
 /* Nobody has been told of the branch yet, and it would keep its parent's files. */
