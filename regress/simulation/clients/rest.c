@@ -183,6 +183,11 @@ operate(struct call *c, const char *path, const char *body, struct response *r)
             strstr((const char *)c->process->output.data + logged,
                    "switched to the copy") != NULL)
             return NULL;
+        /* A deposed server restarts within its process. */
+        if (r->status == 404 && logged < c->process->output.len &&
+            strstr((const char *)c->process->output.data + logged,
+                   "restarting to take over") != NULL)
+            return NULL;
         if (r->status == 404 || sim_now() > c->began + OPERATION_NS)
             sim_fail("lost-operation", "%s of %s: %s", c->name, path, poll.message);
     } while (r->status != 200 || shows_running(r->json));
