@@ -5,6 +5,7 @@
  */
 #include "node/reseed.h"
 
+#include "base/hints.h"
 #include "base/units.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
@@ -93,8 +94,10 @@ node_pause_uploads(struct node *n, struct paused_leader *out, struct error *erro
         out->lock = m->known.body;
         mutex_unlock(&m->lock);
     }
-    return leads ? T4_OK
-                 : error_set(error, T4_E_UNAVAILABLE, "this server has stopped leading");
+    if (leads)
+        return T4_OK;
+    error_set(error, T4_E_UNAVAILABLE, "this server has stopped leading");
+    return error_hint(error, "try again; if this lasts, stop the servers, " RECOVER_HINT);
 }
 
 /* A handover that has waited for the lock ends as soon as the re-seed has written one. */

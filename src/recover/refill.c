@@ -139,6 +139,26 @@ all_donors_know_of_loss(const struct recovery_plan *p)
     return true;
 }
 
+/*
+ * Without the store, a leader that no running member follows commits nothing.  Its re-seed would
+ * wait in vain for an entry that it has uploaded, and a stop costs no write.
+ */
+static bool
+has_lone_leader(const struct recovery_plan *p)
+{
+    size_t n_running = 0, n_leaders = 0;
+
+    EACH_COPY (c, p->inventory) {
+        if (!is_primary_directory(p, c) || !c->is_running)
+            continue;
+        if (own_database(c)->follows || c->path == NULL)
+            return false;
+        n_running++;
+        n_leaders += own_database(c)->leads;
+    }
+    return n_leaders > 0 && n_running > n_leaders;
+}
+
 /* A running server fills only a store that is lost, and a single one only while it leads. */
 static bool
 stop_donors(struct recovery_plan *p, bool stops_all)
@@ -199,7 +219,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
-    if (!stop_donors(p, !is_lost || above > 0 ||
+    if (!stop_donors(p, !is_lost || above > 0 || has_lone_leader(p) ||
                             (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
     set_aside_rivals(p);
