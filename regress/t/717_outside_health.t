@@ -238,7 +238,7 @@ def fleet():
         host.create("db", no_auth=True)
         host.rest("db").put("/keys/key", b"value")
         url = "fault+file://" + host.store.path + "/ci"
-        must(host.t4("branch", "fork", "ci", "--database=db", "--into=" + url))
+        must(host.t4("branch", "fork", "ci", "--database=db", "--into=" + url, "--parent-store=" + host.show("db")["url"]))
         says(host.t4("database", "attach", "job", url), "t4 branch detach", "a fleet refuses to attach an outside branch", fails=True)
         says(host.t4("database", "create", "job", "--template=db/ci"), "t4 branch detach", "or to copy one", fails=True)
         must(t4("branch", "detach", "--object-store=" + url))

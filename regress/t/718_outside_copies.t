@@ -113,10 +113,9 @@ def production_changes_its_place():
         main.stop()
         job.stop()
         shutil.rmtree(stores.folder / "third")
-        says(t4("store", "reseed", "--data-dir=" + main.data_dir, "--to=" + stores.url("fourth")), "re-seed each of them",
-             "a re-seed says that it does not save outside branches")
+        must(t4("store", "reseed", "--data-dir=" + main.data_dir, "--to=" + stores.url("fourth")))
         must(t4("store", "reseed", "--data-dir=" + job.data_dir, "--to=" + stores.url("saved"), "--accept-loss"))
-        serves(stores, "saved", want, "whose own re-seed needs no parent")
+        serves(stores, "saved", want, "its own re-seed needs no parent")
 
 
 def repairs():

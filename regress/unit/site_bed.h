@@ -667,8 +667,8 @@ db_fork(struct db *parent, struct db *d, struct branch_folder folder, const char
 {
     const struct checkpoint_object *c = &parent->m.newest;
     struct branch_line line = {.id = folder.id,
-                               BRANCH_READY,
-                               c->revision,
+                               .state = BRANCH_READY,
+                               .revision = c->revision,
                                .checkpoint = parent->m.checkpoint[0]};
     struct ancestry_step step = {.id = folder.id, .term = parent->m.term};
     struct ancestry above = {0};

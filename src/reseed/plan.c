@@ -798,9 +798,6 @@ conclude(const struct plan *p, const report *fenced)
     else
         say(p, "re-seeded %s; earlier checkpoints and compacted history are not in it",
             target);
-    if (p->n_saved > 0) /* only the lost store knew them */
-        say(p, "if it had outside branches, the files that they inherit are not in it "
-               "either; re-seed each of them from its own disks");
     if (p->own_branch != NULL && p->database->has_copy && !p->database->is_promoted)
         say(p,
             "the parent of %s needs a command of its own; if %s had replaced it, repeat "

@@ -164,8 +164,9 @@ put_back_fault(struct pair *p, struct fault *f, struct error *error)
 
     if (owner.id != 0 && (sst_key_parse(slice_str(f->key), hash, &term, &index) ||
                           run_key_parse(slice_str(f->key), hash, &term, &index))) {
-        if ((status = object_ancestry(p->own->store, &a, error)) != T4_OK)
-            return status;
+        status = object_ancestry(p->own->store, &a, error);
+        if (status != T4_OK) /* a later step makes a lost `inherits` anew */
+            return status == T4_E_CORRUPT || status == T4_E_NOTFOUND ? T4_OK : status;
         owner = ancestry_owner(a, term);
     }
     if (owner.id == object_folder(p->own->store).id)
