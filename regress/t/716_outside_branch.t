@@ -20,6 +20,7 @@ TAP = t4test.Tap()
 if not os.path.exists(t4test.T4.binary):
     TAP.skip_all("t4 was not built")
 
+import authtest  # noqa: E402
 from branchtest import EAGER, ask, checkpoint, everything, fill, must, outgrow, start  # noqa: E402
 from outsidetest import Prefixes  # noqa: E402
 from resttest import Rest  # noqa: E402
@@ -146,6 +147,23 @@ def family():
         TAP.equal(everything(stores.start("ci", "--branch=child").client).keys(), want, "it can be detached after a promotion")
 
 
+def secrets():
+    with Prefixes(scheme="seal+file") as stores:
+        keys = stores.folder / "keys"
+        keys.touch(0o600)
+        keys.write_text("one:" + "1a" * 32)
+        stores.options.append(f"--object-store-encryption-key-file={keys}")
+        main, forked = production(stores)
+        TAP.ok("tokens" not in must(fork(stores, main)), "a fork of a database without users has no warning")
+        authtest.enable(main)
+        main.stop()
+        said = must(stores.run("prod", "branch", "fork", "users", "--into=" + stores.url("users")))
+        TAP.ok("keep it away from the parent's client port" in said, "with users, it warns that the job could forge a token", said)
+        os.rename(stores.folder / "prod", stores.folder / "moved")
+        job = stores.start("ci", f"--parent-store=file://{stores.folder}/moved")
+        TAP.equal(everything(job.client), forked, "the new URL of a sealed parent needs no seal+")
+
+
 def expiry():
     """The parent does not ask the branch, whose server then saves what it has."""
     with Prefixes() as stores:
@@ -213,7 +231,7 @@ def two_steps():
                "in an older format, the two-step form keeps the branch in its parent", stores.files("ci"))
 
 
-for part in (life, family, expiry, two_steps):
+for part in (life, family, secrets, expiry, two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

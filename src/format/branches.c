@@ -454,6 +454,8 @@ ancestry_decode(struct t4_slice text, struct ancestry *a)
         text_read_string(&reader, "parent-store", a->parent_url, LOCATION_BYTES);
         /* Only the operator may give a plugin parameters, such as another host. */
         reader.bad |= strchr(a->parent_url, '?') != NULL;
+        for (const char *c = a->parent_url; *c != '\0'; c++) /* commands print it */
+            reader.bad |= (unsigned char)*c < ' ' || *c == 0x7f;
     }
     for (uint64_t n = text_read_u64(&reader, "forks"); n > 0 && !reader.bad; n--) {
         struct ancestry_step step = {.id = 0};

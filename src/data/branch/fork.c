@@ -114,6 +114,7 @@ read_moment(struct fork *f, struct error *error)
         .wal_dir = object_folder(f->parent.store).id == 0 ? f->request->wal_dir : NULL};
     bool is_past = when->index != 0 || when->revision != 0 || when->time_ms != 0;
     struct moment present = {0};
+    struct auth_state auth;
     t4_status status = moment_open(&f->moment, &source, when, error);
 
     for (uint32_t i = 0; i < listed.n_checkpoints; i++)
@@ -134,6 +135,10 @@ read_moment(struct fork *f, struct error *error)
                                            is_past ? &present.system : &f->moment.system,
                                            false, &f->system, error);
     moment_close(&present);
+    if (f->request->is_outside && records_auth_state(&f->system, &auth) && auth.enabled)
+        f->warning =
+            "can read the key that signs its parent's simple tokens; keep it away "
+            "from the parent's client port, unless the parent uses JWT";
     if (f->request->root_hash.len > 0)
         records_reset_users(&f->system, f->request->root_hash);
     records_void_tokens(&f->system, f->options->env, 0);

@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "format/sst/sst.h"
 #include "plugin/object/parent_int.h"
+#include "plugin/object/seal.h"
 
 /* --- the settings ------------------------------------------------------------------- */
 
@@ -104,9 +105,11 @@ learn(struct object_store *root, struct t4_slice text, struct error *error)
     if (link->is_known) {
         ancestry_free(&a);
     } else {
-        if (link->given_url != NULL) {
+        if (link->given_url != NULL) { /* a sealed store moves with its seal */
+            char *given = seal_copy_url(a.parent_url, link->given_url, false);
+
             mem_free(a.parent_url);
-            a.parent_url = mem_strdup(link->given_url);
+            a.parent_url = given;
             a.parent_url[strcspn(a.parent_url, "?")] = '\0';
         }
         /* The fork has written its own runs one term above its parent. */
@@ -165,10 +168,12 @@ open_once(struct object_store *s, struct object_store **out, struct error *error
 
     CHECK(link->is_known);
     if (link->store == NULL) {
-        t4_status status = object_open_parent(
-            s, link->given_url != NULL ? link->given_url : link->parent.url, &opened,
-            error);
+        char *url = seal_copy_url(
+            link->parent.url,
+            link->given_url != NULL ? link->given_url : link->parent.url, false);
+        t4_status status = object_open_parent(s, url, &opened, error);
 
+        mem_free(url);
         if (status != T4_OK) {
             error_wrap(error, "the parent's store %s", link->parent.url);
             /* Callers would take NOTFOUND for the loss of the file that they want. */
