@@ -32,7 +32,8 @@ function health([s, diagnosis]) {
   return [
     h("p.big", {}, verdict),
     s.branch !== "main" && h("p", {}, "This server serves the branch ", code(s.branch), ", not main."),
-    s.outside_branch && h("p", {}, "This is the outside branch ", code(s.outside_branch), " of ", code(s.parent_store), "."),
+    s.outside_branch &&
+      h("p", {}, "This is the outside branch ", code(s.outside_branch), " of ", code(s.parent_store), "."),
     diagnosis && findingList(diagnosis),
     !worst && s.alarms.map(a => h("p", {}, a.advice, a.reason && [" ", h("code", {}, plain(a.reason))])),
     h(
