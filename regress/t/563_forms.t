@@ -135,6 +135,9 @@ def no_server(data_dir):
     styles("status " + here, "newest entry, time +" + TIME, r"newest entry, unix ms \d{13}\n")
     styles("verify " + here, r"size read +[\d.]+ KiB", r"bytes read +\d+\n")
     styles("gc --dry-run " + here, r"left \d+ objects, [\d.]+ .?i?B", r"left \d+ objects, \d+ bytes")
+    outside = "file://%s/outside" % os.getcwd()
+    walk(f"""branch fork d --into={outside} {here} => "state": "outside"
+        branch detach --object-store={outside} => "lost_files": 0""")
     walk("""verify; gc => "kept_objects"; recover => "needed": false; wal export --format=text; store repair => "problems": 0
         auth reset-root --new-user-password-file=password; branch promote c""", here)
     sealed = "--object-store=seal+file://%s/sealed --plugin-option=seal.key_file=key" % os.getcwd()
