@@ -28,7 +28,7 @@ CI_JOB = "branches.md", "## A copy of production for a CI job"
 
 
 def policy(place, **names):
-    """Returns the statements of the first policy below a heading of the guide, with its placeholders filled in."""
+    """Returns the statements of the first policy below a heading of the guide, with the names of buckets and prefixes filled in."""
     page, heading = place
     text = pathlib.Path(t4test.SRC_DIR, "sql-like-docs", "guide", page).read_text().partition(f"\n{heading}\n")[2]
     block = re.search(r"^\{$.*?^\}$", text.partition("\n## ")[0], re.M | re.S)[0]
