@@ -80,7 +80,7 @@ look(struct parent_watch *w, struct parent_report *r)
     before = w->shown.fate;
     mutex_unlock(&w->lock);
     status = object_look_at_parent(w->store, OBJECT_ONCE(timeout_ns), r, &error);
-    /* One failure is no reason for an alarm. */
+    /* Ask again, so that a single failed request does not raise an alarm. */
     if (status == T4_OK && r->fate != before && r->fate > PARENT_KEEPS)
         status = object_look_at_parent(w->store, OBJECT_RETRY(timeout_ns), r, &error);
     if (status == T4_OK && !w->core->stopping)

@@ -29,7 +29,7 @@ static struct job {
     const char *name, *url, *store_flag;
     const char *first_flags[2]; /* of the two-step form; NULL after --into */
     uint64_t began;
-    int64_t fork_revision; /* 0: there is no branch to check */
+    int64_t fork_revision; /* zero while the job has no branch */
     int64_t revision;      /* the newest that its client has seen */
     bool has_served, has_missed, is_unforked, is_detached;
     bool has_lost_files; /* perhaps, because it was unforked before it was detached */

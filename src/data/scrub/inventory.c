@@ -114,7 +114,7 @@ scrub_get_hint(const struct scrub_options *o, struct branch_folder folder,
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
-/* The parent of an outside branch may be away for long.  That is no damage, and stops no check. */
+/* An unreachable parent does not mean that a file is damaged, so the scrub skips its files. */
 static bool
 is_out_of_reach(const struct inventory *v, const char *key)
 {

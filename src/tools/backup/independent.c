@@ -68,8 +68,8 @@ independent_choose(const struct backup_pair *p, const char *name,
 }
 
 /*
- * Requests to the new database are no repetitions of those to the old one.  And it is no branch,
- * so the leases that a branch has inherited run like all others.
+ * The copy is a new database.  Its requests must not match the old one's receipts, and leases that
+ * were resting in a branch must start to run.
  */
 static void
 make_independent(void *arg, struct system_records *present, struct system_records *next)
