@@ -358,7 +358,7 @@ def abandoned_reseed(d):
     os.rename(away, path_of(east.store))
     second.start()
     third.start()
-    d.must("the others", lambda: serves(d, second))
+    d.must("the others", lambda: serves(d, second) and serves(d, third))  # the plan would stop one that does not listen yet
     d.operator.follow_plan()
     yield serves(d, first), "an unfinished re-seed does not keep a disk away from the store that went on", first.last_log()
 
