@@ -98,7 +98,7 @@ struct node_cluster_view {
     /* On the leader: the servers that must sync a write. None: the store commits it. */
     uint64_t member[NODE_SERVERS_MAX];
     uint32_t n_members;
-    uint32_t n_joining; /* followers that keep up, and will be members in a moment */
+    uint32_t n_joining; /* followers that are expected to be members in a moment */
     bool never_syncs;   /* on any server: --follower-wait-mode=none */
     /* On any server: a majority of these elects and commits. They are the leader's members. */
     bool by_majority;

@@ -19,6 +19,7 @@
 #define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
 #define UNMET_NS (15 * SECOND)
+#define JOIN_US 10000000u /* a healthy follower is in the sync set well before this */
 
 /* --- the view ----------------------------------------------------------------------- */
 
@@ -133,15 +134,23 @@ explain(const struct member *m, const struct disk_view *disk, char *out, size_t 
     }
 }
 
-/* It proves itself for a second, and then the lock must change.  One that was dropped waits longer. */
+/*
+ * A follower must answer, catch up and prove its speed, and then the lock must change.  So after a
+ * start or an election, even a healthy one is outside the sync set for a while.
+ */
 static bool
-is_joining(const struct cluster *c, uint32_t i)
+is_joining(const struct member *m, uint32_t i)
 {
-    const struct cluster_peer *p = &c->peer[i];
+    const struct cluster *c = &m->machine;
+    uint64_t now = core_now(m->core) / 1000;
 
-    return c->role == CLUSTER_LEADER && i != SELF && c->set.inc[i] == 0 &&
-           p->kept_since != 0 && c->now >= p->again && !cluster_is_slow(c, i) &&
-           (c->now - p->kept_since < c->o.settle || c->wanted.inc[i] != 0);
+    if (c->role != CLUSTER_LEADER || i == SELF || c->set.inc[i] != 0 ||
+        !m->peer[i].is_up || cluster_is_slow(c, i))
+        return false;
+    if (c->peer[i].abstains && !c->o.may_vote[i]) /* a replica never joins */
+        return false;
+    return c->wanted.inc[i] != 0 || now < m->peer[i].up_at + JOIN_US ||
+           now < c->promised_at + JOIN_US;
 }
 
 static void
@@ -164,7 +173,7 @@ look(struct member *m, struct node_cluster_view *out)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
             out->member[out->n_members++] = m->peer[i].id;
     for (uint32_t i = 0; i < c->o.nodes; i++)
-        out->n_joining += is_joining(c, i);
+        out->n_joining += is_joining(m, i);
     out->by_majority = cluster_has_votes(c) && c->voters.is_open;
     for (uint32_t i = 0; i < c->o.nodes && out->n_voters < NODE_SERVERS_MAX; i++)
         if (out->by_majority && c->voters.set.inc[i] != 0)
@@ -539,8 +548,10 @@ node_peer_up(struct node *n, uint64_t peer)
         others += m->peer[k].is_up && m->peer[k].id != peer;
     if (m->is_running && others + 1 < NODE_SERVERS_MAX && peer != m->peer[SELF].id)
         i = member_add(m, peer, &none);
-    if (i < CLUSTER_MAX)
+    if (i < CLUSTER_MAX) {
         m->peer[i].is_up = true;
+        m->peer[i].up_at = core_now(m->core) / 1000;
+    }
     mutex_unlock(&m->lock);
     return i < CLUSTER_MAX;
 }

@@ -43,6 +43,7 @@
 
 struct member_peer {
     uint64_t id;
+    uint64_t up_at; /* when it last connected, in the state machine's time */
     bool is_up, is_filling;
     bool is_dropped; /* it is leaving the sync set, and we have logged that */
     uint64_t watch_rate, era_tag; /* as in its last message */
