@@ -546,6 +546,25 @@ def standby_loses_slot(d):
     yield done.returncode == 0 and serves(d, west.machines[0], "blue"), "a switchover waits for that", done
 
 
+@case("single", standby=True)
+def switchover_before_reseed(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=1h")
+    d.must("the question", lambda: b"asked" in Path(path_of(west.store), "site").read_bytes())
+    switchover.kill()
+    d.world.finish(switchover)
+    east.kill()
+    empty(path_of(east.store))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    east.start()
+    d.must("the primary", lambda: serves(d, east.machines[0]))
+    d.operator.follow_plan()
+    yield d.operator.is_well(30) is None, "a switchover that was killed before a re-seed does not keep the standby from copying"
+
+
 @case("single", standby=True, hosted="fleet")
 def standby_set_back(d):
     east, west = d.world.sites

@@ -277,6 +277,27 @@ must_copy_anew(struct recovery_plan *p)
     return own->has_cluster;
 }
 
+/*
+ * The standby records its primary's new store only when no switchover is under way.  Its servers
+ * would abort that after its timeout, but each restart begins the wait anew.
+ */
+static void
+abort_old_switchover(struct recovery_plan *p)
+{
+    struct plan_step *s;
+
+    if (!site_follows(&p->standby->site) || p->standby->site.role == SITE_STANDBY ||
+        p->primary == NULL || p->store_url != p->primary->url ||
+        own_database(p->primary)->state != STATE_SOUND)
+        return;
+    s = step_command(
+        p, ACTION_RUN, p->standby, "standby switchover",
+        "Abort the switchover that began before the primary got its new store.");
+    step_word(p, s, "--abort");
+    step_word(p, s, "--object-store=%s", p->standby->url);
+    step_word(p, s, "--standby-of=%s", p->store_url);
+}
+
 void
 start_standby(struct recovery_plan *p)
 {
@@ -302,6 +323,7 @@ start_standby(struct recovery_plan *p)
         step_clear(p, own, "so that the standby's servers copy everything again");
     } else if (store->site.counter == 0 ||
                (store->other_site != NULL && store->other_site->url != p->store_url)) {
+        abort_old_switchover(p);
         stop_standby(p);
     }
     start_site(p, &(struct start){.has_leader = true}, true, store->url);
