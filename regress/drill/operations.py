@@ -178,6 +178,9 @@ def empty_store(d: "Drill", site: Site) -> None:
         with d.frozen():
             empty(path_of(site.store))
         note_hurt_store(d, site)
+        present = {machine.disk for machine in site.machines}
+        for name in filter(None, d.ledger.books) if site is d.world.primary else ():  # a new disk may never have opened it
+            d.ledger.excuse("the loss of its disks and its store", lambda write: not write.disks & present, name)
 
 
 @operation
