@@ -562,7 +562,8 @@ def switchover_before_reseed(d):
     east.start()
     d.must("the primary", lambda: serves(d, east.machines[0]))
     d.operator.follow_plan()
-    yield d.operator.is_well(30) is None, "a switchover that was killed before a re-seed does not keep the standby from copying"
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    yield any(not d.operator.follow_plan() for _ in range(3)), "the advice ends, although a switchover was killed before a re-seed"
 
 
 @case("single", standby=True, hosted="fleet")
