@@ -4,11 +4,16 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import os
 import pathlib
 import re
+import select
 import shutil
+import socket
+import socketserver
 import sys
+import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -209,6 +214,52 @@ def static_cluster(cluster):
               "the probes of a first start cause no warning")
 
 
+class Proxy(socketserver.ThreadingTCPServer):
+    """Stands before a machine's peer port. If that is closed, it hangs up, or stays silent as the proxy of etcd's tests does."""
+
+    daemon_threads = allow_reuse_address = True
+
+    def __init__(self, machine):
+        super().__init__(("127.0.0.1", t4test.free_port()), None)
+        self.target, self.hangs_up = machine.peer.split(":"), True
+        machine.options.append("--listen-peer-urls=" + machine.peer_url)
+        machine.peer_url = "https://%s:%d" % self.server_address
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _):
+        with contextlib.suppress(OSError), socket.socket() as target:
+            if target.connect_ex((self.target[0], int(self.target[1]))) != 0:
+                while not self.hangs_up and request.recv(65536):
+                    pass
+                return
+            while data := (source := select.select([request, target], [], [])[0][0]).recv(65536):
+                (target if source is request else request).sendall(data)
+
+
+def behind_proxies(cluster):
+    a, b = (cluster.add(kind=Machine) for _ in range(2))
+    before_a, before_b = Proxy(a), Proxy(b)
+    a.others, b.others, before_b.hangs_up = [b], [a], False
+    a.start(wait=False)
+    wait_for("its decision", lambda: "the same --object-store" in a.log() or a.is_ready())
+    tap.ok(a.is_ready(), "a proxy with nothing behind it is not taken for a running member", a.log_tail())
+    upload(a, b"/a")
+    tap.ok(wait_for("the line", lambda: "ready to serve client requests" in a.log()), "the log has the line that etcd's users wait for")
+    a.stop()
+    before_a.hangs_up = False
+    b.options += ADOPT
+    refuses(b, "is running", "a silent listener may be a frozen member, so the store is not adopted")
+    del b.options[-2:]
+    tap.ok(b.start(wait=False).waits_for("another member"), "a member of the static list waits for it instead")
+    before_a.hangs_up = True
+    a.start(wait=False)
+    tap.equal(keys(b), ["/a"], "and joins through the proxies")
+    a.reset().options += ADOPT
+    b.kill()
+    before_b.hangs_up = True
+    tap.equal(keys(a.start()), ["/a"], "proxies that hang up do not prevent an adoption")
+
+
 def quiet_cluster(cluster):
     def is_quiet(name):
         endpoints = ",".join(server.url for server in cluster.running())
@@ -259,8 +310,8 @@ def without_bucket(cluster):
     for form in ("simple", "table", "json", "fields"):
         tap.equal(*(pki.run(program, "--write-out=" + form, "snapshot", "status", "snapshot").stdout
                     for program in (ETCDUTL, os.path.join(t4test.ETCD_DIR, "etcdutl"))), "etcdutl snapshot status, as " + form)
-    socket = re.search("unix://(\\S+)", client(a, "branch", "fork", "trial", program=a.binary))[1]
-    tap.ok(pathlib.Path(socket).is_socket() and not any(path.is_socket() for path in pathlib.Path(a.data_dir).rglob("*")),
+    address = re.search("unix://(\\S+)", client(a, "branch", "fork", "trial", program=a.binary))[1]
+    tap.ok(pathlib.Path(address).is_socket() and not any(path.is_socket() for path in pathlib.Path(a.data_dir).rglob("*")),
            "a branch's socket is outside the directory that an upgrade copies")
     client(a, "branch", "unfork", "trial", program=a.binary)
     a.stop()
@@ -340,8 +391,8 @@ def promoted_mirror(cluster):
     refuses(a.reset(), "remove --mirror", "with that flag and an empty directory, it leaves the cluster's store alone")
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, quiet_cluster, different_stores, without_bucket, young_database,
-             reset_while_running, promoted_mirror):
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, behind_proxies, quiet_cluster, different_stores, without_bucket,
+             young_database, reset_while_running, promoted_mirror):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

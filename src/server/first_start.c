@@ -139,8 +139,16 @@ find_database(const struct first_start *f, struct error *error)
     return st;
 }
 
+/* Tells whether peers_probe() has heard from a server, and not only reached a proxy. */
+static bool
+is_answer(t4_status probed)
+{
+    return probed == T4_OK || probed == T4_E_DENIED;
+}
+
 struct sighting {
     const struct listed_server *listener; /* something listens at its address */
+    bool has_answer;                      /* and does not stay silent */
     bool has_member;                      /* and that is a peer of ours */
     bool has_initial_member;              /* which --initial-cluster lists */
 };
@@ -153,8 +161,9 @@ look_for_servers(const struct first_start *f, const struct server_list *list)
     for (const struct listed_server *s = list->server; s < list->server + list->n; s++) {
         t4_status st = peers_probe(f->peers, s);
 
-        if (st != T4_E_UNAVAILABLE)
+        if (is_answer(st) || (st == T4_E_TIMEOUT && !seen.has_answer))
             seen.listener = s;
+        seen.has_answer |= is_answer(st);
         seen.has_member |= st == T4_OK;
         seen.has_initial_member |=
             st == T4_OK && etcd_flags_list(f->options->etcd, s->name);
@@ -204,7 +213,10 @@ admit_data_without_store(const struct run_options *o, struct error *error)
     return error_hint(error, "%s", remedy);
 }
 
-/* A running member would have created the database, so it must be using another store. */
+/*
+ * A running member would have created the database, so it must be using another store.  One that
+ * is too slow to answer is found later, while the cluster forms (initial_members.c).
+ */
 static t4_status
 check_initial_members(const struct first_start *f, struct error *error)
 {
@@ -212,7 +224,7 @@ check_initial_members(const struct first_start *f, struct error *error)
     struct listed_server other;
 
     while (initial_members_next(f->options, &rest, &other))
-        if (peers_probe(f->peers, &other) != T4_E_UNAVAILABLE)
+        if (is_answer(peers_probe(f->peers, &other)))
             return error_set(
                 error, T4_E_BUSY,
                 "the member %.64s (%.100s port %s) is running, but %s has no "
@@ -259,6 +271,10 @@ admit_to_database(const struct first_start *f, struct server_list *list,
     const struct etcd_flags *e = f->options->etcd;
     bool is_announced = peers_self_is_announced(f->peers, list);
     bool is_expected = is_announced || peers_self_is_listed(f->peers, list);
+    bool adopts = e->adopt_word != NULL && !e->is_joining;
+    /* The members of a static list may all be starting for the first time. */
+    bool may_wait =
+        e->is_joining || etcd_flags_list_others(e, f->options->set.clients.node_id);
     struct sighting seen;
     t4_status st;
 
@@ -272,16 +288,16 @@ admit_to_database(const struct first_start *f, struct server_list *list,
     seen = look_for_servers(f, list);
     if (seen.has_initial_member || (is_expected && seen.has_member))
         return T4_OK;
-    if (seen.listener != NULL)
+    /* A silent listener may be a frozen member, whose store must not be adopted. */
+    if (seen.has_answer || (seen.listener != NULL && (adopts || !may_wait)))
         return refuse_running(f, &seen, error);
-    if (e->adopt_word != NULL && !e->is_joining) {
+    if (adopts) {
         st = adopt_store(f, error);
         if (st == T4_OK)
             st = note_store(f, error);
         return st == T4_OK ? adopt_use_up_word(f, error) : st;
     }
-    /* The members of a static list may all be starting for the first time. */
-    if (e->is_joining || etcd_flags_list_others(e, f->options->set.clients.node_id))
+    if (may_wait)
         return error_set(
             error, T4_E_BUSY,
             "%s holds a database; waiting for another member. If all data directories "

@@ -32,6 +32,7 @@ peer_connection_new(struct network *n, int fd)
     c->fd = fd;
     c->dialed = fd < 0;
     c->frame_max = HELLO_MAX;
+    c->handshake_ms = HANDSHAKE_MS;
     c->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     mutex_init(&c->lock);
     if (c->wake >= 0)
@@ -376,7 +377,7 @@ peer_connection_secure(struct peer_connection *c, struct error *error)
     t4_status st;
 
     set_socket_options(c);
-    c->deadline_ms = network_now_ms() + HANDSHAKE_MS;
+    c->deadline_ms = network_now_ms() + c->handshake_ms;
     c->session = mutual_session(c->network->options.tls, !c->dialed, &c->wire);
     if (c->session == NULL)
         return error_set(error, T4_E_NOMEM, "out of memory");

@@ -948,8 +948,13 @@ probe_listener(struct peer_connection *c)
 {
     struct frame f;
 
-    if (peer_connection_secure(c, &(struct error){0}) != T4_OK)
-        return T4_E_DENIED;
+    c->handshake_ms = LOOK_ACCEPTED_MS;
+    if (peer_connection_secure(c, &(struct error){0}) != T4_OK) {
+        if (network_now_ms() >= c->deadline_ms)
+            return T4_E_TIMEOUT;
+        /* A TCP proxy accepts a connection before it finds that nothing is behind it. */
+        return c->count[COUNT_RECEIVED] > 0 ? T4_E_DENIED : T4_E_UNAVAILABLE;
+    }
     hello_send_anonymous(c);
     return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
                                                                   : T4_OK;
@@ -968,7 +973,7 @@ network_probe(struct mutual_tls *tls, const struct listed_server *server)
     if (c != NULL) {
         c->to = *server;
         st = peer_connection_dial(c, &ignored);
-        if (st == T4_OK && mutual_has_ca(tls))
+        if (st == T4_OK)
             st = probe_listener(c);
         peer_connection_free(c);
     }

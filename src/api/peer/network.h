@@ -137,9 +137,10 @@ void network_stop(struct network *n);
 void network_free(struct network *n);
 
 /*
- * Does this server run?  UNAVAILABLE: nothing listens at its address, or only an empty disk.
- * DENIED: something listens, but has not shown a certificate from our CA.  Without a CA,
- * listening is enough.
+ * Returns OK if a server answers in TLS at this one's address, with a certificate from our CA if
+ * we have one.  Returns DENIED after any other answer, and UNAVAILABLE if the connection is refused
+ * or closed without a byte, or if the server has an empty disk.  Returns TIMEOUT if the connection
+ * stays silent, which can mean a frozen server or a proxy with nothing behind it.
  */
 t4_status network_probe(struct mutual_tls *tls, const struct listed_server *server);
 

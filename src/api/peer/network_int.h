@@ -67,6 +67,7 @@ struct peer_connection {
     enum route route;
     bool is_probe; /* it looks for a twin of this server, or is a test; it never opens */
     bool is_test;  /* of the way to a peer that is connected */
+    uint32_t handshake_ms;     /* the time limit for TLS and the hello */
     _Atomic bool was_accepted; /* something listens at the dialed address */
     int fd, wake;              /* a socket and an eventfd */
     _Atomic bool cancelled;
