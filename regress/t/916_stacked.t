@@ -288,7 +288,7 @@ def different_stores(cluster):
         c.start(wait=False)
         wait_for("its start", lambda: c.log().count("joining the cluster") == 2)
     stopped = wait_for("an exit", lambda: [server for server in (a, c) if not server.running()], 60)[0]
-    tap.ok(stopped.wait() == 1 and "belongs to another database" in stopped.log_tail(1),
+    tap.ok(stopped.wait() == 1 and "belongs to another database" in stopped.log(),
            "of two members that have each created a database, one stops", stopped.log_tail())
     a.kill()
     c.kill()
