@@ -240,6 +240,8 @@ def behind_proxies(cluster):
     a, b = (cluster.add(kind=Machine) for _ in range(2))
     before_a, before_b = Proxy(a), Proxy(b)
     a.others, b.others, before_b.hangs_up = [b], [a], False
+    for server in (a, b):  # without a CA, an empty directory has no key for its probes
+        server.command = re.sub(r" --peer-\S+", "", server.command)
     a.start(wait=False)
     wait_for("its decision", lambda: "the same --object-store" in a.log() or a.is_ready())
     tap.ok(a.is_ready(), "a proxy with nothing behind it is not taken for a running member", a.log_tail())
@@ -254,6 +256,7 @@ def behind_proxies(cluster):
     before_a.hangs_up = True
     a.start(wait=False)
     tap.equal(keys(b), ["/a"], "and joins through the proxies")
+    tap.equal(re.findall("WARN refused.*", a.log()), [], "without a CA too, its probes cause no warning")
     a.reset().options += ADOPT
     b.kill()
     before_b.hangs_up = True

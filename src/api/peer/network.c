@@ -947,14 +947,17 @@ static t4_status
 probe_listener(struct peer_connection *c)
 {
     struct frame f;
+    t4_status st;
 
     c->handshake_ms = LOOK_ACCEPTED_MS;
-    if (peer_connection_secure(c, &(struct error){0}) != T4_OK) {
-        if (network_now_ms() >= c->deadline_ms)
-            return T4_E_TIMEOUT;
-        /* A TCP proxy accepts a connection before it finds that nothing is behind it. */
-        return c->count[COUNT_RECEIVED] > 0 ? T4_E_DENIED : T4_E_UNAVAILABLE;
-    }
+    st = peer_connection_secure(c, &(struct error){0});
+    if (st == T4_E_UNAVAILABLE && network_now_ms() >= c->deadline_ms)
+        return T4_E_TIMEOUT;
+    /* A TCP proxy accepts a connection before it finds that nothing is behind it. */
+    if (st == T4_E_UNAVAILABLE && c->count[COUNT_RECEIVED] == 0)
+        return T4_E_UNAVAILABLE;
+    if (st != T4_OK)
+        return T4_E_DENIED;
     hello_send_anonymous(c);
     return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
                                                                   : T4_OK;

@@ -253,6 +253,24 @@ mutual_use_own_key(struct mutual_tls *m, const char *dir,
     return st;
 }
 
+/* [lock] A first start probes its peers before it may write a key to its directory. */
+static void
+use_temporary_key(struct mutual_tls *m)
+{
+    struct material pair = {.key = EVP_EC_gen("P-256"),
+                            .certificates = sk_X509_new_null()};
+    X509 *certificate = X509_new();
+
+    ASSERT(!mutual_has_ca(m));
+    if (pair.key != NULL && certificate != NULL &&
+        sign_own_certificate(certificate, pair.key) &&
+        sk_X509_push(pair.certificates, certificate) > 0)
+        build_context(m, &pair, KEY_FILE, NULL, &(struct error){0});
+    else
+        X509_free(certificate);
+    material_free(&pair);
+}
+
 /* --- the change from keys to a CA --------------------------------------------------- */
 
 /* The file decides, not the list: whoever can write the store must not undo the change. */
@@ -314,6 +332,8 @@ mutual_session(struct mutual_tls *m, bool accepts, struct tls_wire *w)
 
     mutex_lock(&m->lock);
     reload_files(m, RELOAD_MS);
+    if (m->ssl == NULL)
+        use_temporary_key(m);
     s = session_new(m->ssl, w);
     mutex_unlock(&m->lock);
     if (s != NULL && accepts)
