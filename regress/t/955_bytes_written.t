@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 import glob
 import os
 import sys
+import time
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -17,7 +18,7 @@ if not os.path.exists(t4test.T4.binary):
     TAP.skip_all("t4 was not built")
 
 from diskfault import wait_for_reserve  # noqa: E402
-from etcdclient import Client  # noqa: E402
+from etcdclient import Client, api  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 MIB = 1 << 20
@@ -68,6 +69,28 @@ def folds():
         TAP.ok(until(lambda: checkpoint() > 0), "it folds them once there are many")
 
 
+def compactions():
+    with t4test.T4(["--checkpoint-interval=1s", "--wal-sync-upload=false", "--upload-max-age=1h"]) as server:
+        server.options.append("--object-store=file://%s/store" % server.directory)
+        client = Client(server.start().address)
+
+        def write(**options):
+            revision = client.call("KV/Put", api.PutRequest(key=b"key", value=os.urandom(1000)), **options).header.revision
+            client.compact(revision)
+            return revision
+
+        for _ in range(2):
+            write()
+            revision = write(metadata=[("t4-durability", "object")])
+            assert until(lambda revision=revision: write() and metric(server, "t4_checkpoint_revision") >= revision)
+        began, before = time.monotonic(), metric(server, "t4_checkpoints_total")
+        for _ in range(300):
+            write()
+        made = metric(server, "t4_checkpoints_total") - before
+        TAP.ok(made <= 3 + 2 * (time.monotonic() - began), "compactions of a small database cause no flood of checkpoints", made)
+
+
 log()
 folds()
+compactions()
 TAP.done()

@@ -440,6 +440,12 @@ folding_step(struct checkpointer *c, struct error *error)
     } else if ((status = fold_find_shared(c->log, &c->shared, error)) == T4_OK) {
         mutex_lock(&c->lock);
         span = due_span(c);
+        /*
+         * Without a pending checkpoint, naming this fold forces one.  In a small database
+         * that makes the next fold due, so the two would alternate without a pause.
+         */
+        if (span > 0 && c->first_ns == 0)
+            c->purge_ns = checkpointer_now(c) + c->options.least_interval_ns;
         mutex_unlock(&c->lock);
         if (span == 0)
             status = plan_purge(c, &span, error);
