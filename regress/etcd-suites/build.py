@@ -44,10 +44,9 @@ def make_room(theirs: str, ours: str) -> str:
     return theirs
 
 
-def build(out: Path) -> None:
-    """Writes the sources to out/tests, and the programs to out/bin. Go's cache makes a second run quick."""
-    tests, programs = out / "tests", out / "bin"
-    programs.mkdir(parents=True, exist_ok=True)
+def download(out: Path) -> Path:
+    """Writes the sources to out/tests, as a module that builds by itself."""
+    tests = out / "tests"
     original = json.loads(go(out, "mod", "download", "-json", f"{MODULE}@{VERSION}"))["Dir"]
     shutil.rmtree(tests, ignore_errors=True)
     subprocess.check_call(["cp", "-r", "--no-preserve=mode", original, tests])
@@ -57,7 +56,14 @@ def build(out: Path) -> None:
     # etcd's experimental module "cache" was not available at this version.
     go(out, "mod", "edit", "-droprequire=go.etcd.io/etcd/cache/v3", "tests/go.mod")
     (tests / "integration/cache_test.go").unlink()
+    return tests
 
+
+def build(out: Path) -> None:
+    """Writes the sources to out/tests, and the programs to out/bin. Go's cache makes a second run quick."""
+    programs = out / "bin"
+    programs.mkdir(parents=True, exist_ok=True)
+    tests = download(out)
     framework, ours = tests / "framework/integration/cluster.go", (HERE / "member.go").read_text()
     framework.write_text(make_room(framework.read_text(), ours))
     framework.with_name("t4.go").write_text(ours)
