@@ -18,6 +18,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import TextIO
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "etcd-suites"))
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "soak"))
@@ -70,15 +71,18 @@ def freeze(t4: Path, test: Path) -> Path:
     return folder
 
 
+def start(folder: Path, test: str, evidence: Path, *flags: str, log: TextIO | None = None) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(
+        [*ISOLATED, folder / "bin/robustness.test", "-test.v", f"-test.run=^{test}$", f"-bin-dir={folder}/bin", f"-out={evidence}", *flags],
+        # The caller's variables could configure t4 or a proxy.
+        env={"PATH": os.environ["PATH"], "TMPDIR": "/dev/shm", "GOMAXPROCS": "1", "GOGC": "400"},
+        cwd=evidence, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+
 def execute(folder: Path, run: Run) -> Run:
     evidence, began = Path(tempfile.mkdtemp(prefix=f"{run.fault}-{run.elections}-", dir=folder)), time.monotonic()
     with (evidence / "test.log").open("w") as log:
-        process = subprocess.Popen(
-            [*ISOLATED, folder / "bin/robustness.test", "-test.v", "-test.run=^TestT4$", f"-bin-dir={folder}/bin", f"-out={evidence}",
-             f"-fault={run.fault}", f"-elections={run.elections}", f"-traffic={run.traffic}"],
-            # The caller's variables could configure t4 or a proxy.
-            env={"PATH": os.environ["PATH"], "TMPDIR": "/dev/shm", "GOMAXPROCS": "1", "GOGC": "400"},
-            cwd=evidence, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        process = start(folder, "TestT4", evidence, f"-fault={run.fault}", f"-elections={run.elections}", f"-traffic={run.traffic}", log=log)
         _, process.returncode, usage = os.wait4(process.pid, 0)
     if (evidence / "verdict").exists():
         run = Run(run.fault, run.elections, run.traffic, **json.loads((evidence / "verdict").read_text()))
@@ -145,6 +149,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=10, help="valid runs of each fault with each kind of elections")
     parser.add_argument("--jobs", type=int, default=2 * len(os.sched_getaffinity(0)), help="runs at once")
     parser.add_argument("--variants", action="store_true", help="also try the wrong variants; this needs the variables that make sets")
+    parser.add_argument("--again", type=Path, help="only validate the history in this folder of evidence once more")
     parser.add_argument("faults", nargs="*", help="run only these: " + " ".join(FAULTS))
     options = parser.parse_args()
     if unknown := set(options.faults) - set(FAULTS):
@@ -154,6 +159,8 @@ def main() -> None:
     options.out.mkdir(parents=True, exist_ok=True)
     test = compile_test(options.out.resolve())
     folder, faults = freeze(options.t4.resolve(), test), options.faults or FAULTS
+    if options.again:
+        sys.exit(start(folder, "TestT4Again", options.again.resolve()).wait())
     plans = missing(folder, faults, options.rounds)
     print(f"{len(plans)} runs are missing in {folder}", flush=True)
     with ThreadPoolExecutor(options.jobs) as pool:

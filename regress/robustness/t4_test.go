@@ -16,6 +16,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"io/fs"
 	"math/rand"
 	"net"
 	"net/http"
@@ -157,16 +159,23 @@ var storeVariables = map[string]string{
 	"T4_S3_ACCESS_KEY_ID": "test", "T4_S3_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true",
 }
 
-// Each member gets a network namespace. All its packets pass through the test's own namespace.
-func newCluster(t *testing.T, lg *zap.Logger) *cluster {
+func serveBucket(t *testing.T, requests io.Writer) *store {
 	_, err := shell("mount -t tmpfs tmpfs /run; ip link set lo up; ip address add " + hubIP + " dev lo; echo 1 >/proc/sys/net/ipv4/ip_forward")
 	require.NoError(t, err)
 	listener, err := net.Listen("tcp", hubIP+":"+bucketPort)
 	require.NoError(t, err)
+	bucket := &store{obj: map[string]*object{}, log: requests}
+	server := &http.Server{Handler: bucket}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+	return bucket
+}
+
+// Each member gets a network namespace. All its packets pass through the test's own namespace.
+func newCluster(t *testing.T, lg *zap.Logger) *cluster {
 	requests, err := os.Create(filepath.Join(*outFolder, "bucket.log"))
 	require.NoError(t, err)
-	c := &cluster{bucket: &store{obj: map[string]*object{}, log: requests}}
-	go http.Serve(listener, c.bucket)
+	c := &cluster{bucket: serveBucket(t, requests)}
 
 	config := e2e.NewConfig(e2e.WithWatchProcessNotifyInterval(100 * time.Millisecond))
 	config.Logger = lg
@@ -447,6 +456,19 @@ func requestOf(entry []change, granted map[int64]bool) *model.EtcdRequest {
 	return &model.EtcdRequest{Type: model.Txn, Txn: &model.TxnRequest{OperationsOnSuccess: operations}}
 }
 
+func requestsOf(stored map[int64][]change) (requests []model.EtcdRequest, err error) {
+	granted := map[int64]bool{}
+	for index := int64(1); index <= int64(len(stored)); index++ {
+		if stored[index] == nil || stored[index][0].Kind == "reset" {
+			return nil, fmt.Errorf("the bucket's entry %d is missing, or makes the revisions jump", index)
+		}
+		if request := requestOf(stored[index], granted); request != nil {
+			requests = append(requests, *request)
+		}
+	}
+	return requests, nil
+}
+
 // Reads the history from the bucket, and checks that each member's own log agrees with it.
 func (c *cluster) storedRequests(ctx context.Context) (requests []model.EtcdRequest, err error) {
 	uploaded := c.leader.call(ctx, time.Minute, func(ctx context.Context, c *clientv3.Client) error {
@@ -457,15 +479,7 @@ func (c *cluster) storedRequests(ctx context.Context) (requests []model.EtcdRequ
 	if err = errors.Join(uploaded, err); err != nil {
 		return nil, err
 	}
-	granted := map[int64]bool{}
-	for index := int64(1); index <= int64(len(stored)); index++ {
-		if stored[index] == nil || stored[index][0].Kind == "reset" {
-			return nil, fmt.Errorf("the bucket's entry %d is missing, or makes the revisions jump", index)
-		}
-		if request := requestOf(stored[index], granted); request != nil {
-			requests = append(requests, *request)
-		}
-	}
+	requests, err = requestsOf(stored)
 	for i, m := range c.members {
 		own, failure := export("--data-dir=" + m.Config().DataDirPath)
 		for index, entry := range own {
@@ -571,4 +585,50 @@ func TestT4(t *testing.T) {
 	if result.Linearization.Status == validate.Failure {
 		require.NoError(t, porcupine.VisualizePath(result.Linearization.Model, result.Linearization.Info, filepath.Join(*outFolder, "history.html")))
 	}
+}
+
+// etcd keeps an unanswered transaction if anybody has deleted a key that it deletes, and then tries it at every
+// later point. A few of those can make the search endless. Values are unique, so a put that is not stored rules one out.
+func dropUnapplied(reports []report.ClientReport, stored []model.EtcdRequest) {
+	isStored := map[model.PutOptions]bool{}
+	for _, request := range stored {
+		if request.Type == model.Txn {
+			for _, operation := range request.Txn.OperationsOnSuccess {
+				isStored[operation.Put] = true
+			}
+		}
+	}
+	for i := range reports {
+		reports[i].KeyValue = slices.DeleteFunc(reports[i].KeyValue, func(call porcupine.Operation) bool {
+			txn := call.Input.(model.EtcdRequest).Txn
+			return call.Output.(model.MaybeEtcdResponse).Error != "" && txn != nil && len(txn.Conditions) == 0 &&
+				slices.ContainsFunc(txn.OperationsOnSuccess, func(operation model.EtcdOperation) bool {
+					return operation.Type == model.PutOperation && !isStored[operation.Put]
+				})
+		})
+	}
+}
+
+// Validates the history that a run has left in -out once more, with a shorter search and a longer time limit.
+func TestT4Again(t *testing.T) {
+	bucket, saved := serveBucket(t, io.Discard), os.DirFS(filepath.Join(*outFolder, "bucket"))
+	require.NoError(t, fs.WalkDir(saved, ".", func(key string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(saved, key)
+		bucket.do("test", "PUT", key, nil, nil, data)
+		return err
+	}))
+	stored, err := export("--object-store=" + storeURL)
+	require.NoError(t, err)
+	requests, err := requestsOf(stored)
+	require.NoError(t, err)
+	reports, err := report.LoadClientReports(filepath.Join(*outFolder, "report"))
+	require.NoError(t, err)
+	detail, err := report.LoadTrafficDetail(filepath.Join(*outFolder, "report"))
+	require.NoError(t, err)
+	dropUnapplied(reports, requests)
+	config := validate.Config{ExpectRevisionUnique: detail.ExpectUniqueRevision}
+	require.NoError(t, validate.ValidateAndReturnVisualize(zaptest.NewLogger(t), config, reports, requests, runLimit).Error())
 }
