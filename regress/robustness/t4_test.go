@@ -531,7 +531,8 @@ func (c *cluster) weighTraffic(reports []report.ClientReport) verdict {
 			}
 		}
 	}
-	v.Reason = fmt.Sprintf("%d writes before the fault and %d after it, when %d members answered", before, after, len(answered))
+	v.Reason = fmt.Sprintf("%d writes, %.0f s of fault and recovery, %d writes, answers from %d members",
+		before, (c.ended - c.began).Seconds(), after, len(answered))
 	if min(before, after) < leastWrites || len(answered) < len(c.members) {
 		v.Outcome = "weak"
 	}
