@@ -947,8 +947,16 @@ static t4_status
 probe_listener(struct peer_connection *c)
 {
     struct frame f;
+    t4_status st;
 
-    if (peer_connection_secure(c, &(struct error){0}) != T4_OK)
+    c->handshake_ms = LOOK_ACCEPTED_MS;
+    st = peer_connection_secure(c, &(struct error){0});
+    if (st == T4_E_UNAVAILABLE && network_now_ms() >= c->deadline_ms)
+        return T4_E_TIMEOUT;
+    /* A TCP proxy accepts a connection before it finds that nothing is behind it. */
+    if (st == T4_E_UNAVAILABLE && c->count[COUNT_RECEIVED] == 0)
+        return T4_E_UNAVAILABLE;
+    if (st != T4_OK)
         return T4_E_DENIED;
     hello_send_anonymous(c);
     return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
@@ -968,7 +976,7 @@ network_probe(struct mutual_tls *tls, const struct listed_server *server)
     if (c != NULL) {
         c->to = *server;
         st = peer_connection_dial(c, &ignored);
-        if (st == T4_OK && mutual_has_ca(tls))
+        if (st == T4_OK)
             st = probe_listener(c);
         peer_connection_free(c);
     }
