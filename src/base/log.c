@@ -28,6 +28,7 @@
 #include <time.h>
 
 #include "base/encode.h"
+#include "base/flag_names.h"
 #include "base/log_recent.h"
 #include "base/log_writer.h"
 
@@ -272,6 +273,19 @@ finish(struct line *l, bool json, enum log_level level)
     log_writer_put(l->data, l->len);
 }
 
+/* These values are sentences.  Others may be a client's data, and stay as they are. */
+static bool
+is_prose(const char *key)
+{
+    static const char *const keys[] = {"advice", "error",  "hint",       "problem",
+                                       "reason", "remedy", "waiting_for"};
+
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
+        if (strcmp(key, keys[i]) == 0)
+            return true;
+    return false;
+}
+
 static void
 put_pairs(struct line *l, bool json, va_list ap)
 {
@@ -279,7 +293,10 @@ put_pairs(struct line *l, bool json, va_list ap)
 
     while ((key = va_arg(ap, const char *)) != NULL) {
         const char *value = va_arg(ap, const char *);
+        struct renamed_text room;
 
+        if (value != NULL && is_prose(key))
+            value = flag_names_apply(value, &room);
         put_pair(l, json, key, value != NULL ? value : "");
     }
 }
@@ -302,11 +319,13 @@ log_write(enum log_level level, const char *message, ...)
 {
     bool json = writes_json();
     int saved = errno;
+    struct renamed_text room;
     struct line l;
     va_list ap;
 
     if (!log_enabled(level))
         return;
+    message = flag_names_apply(message, &room);
     va_start(ap, message);
     remember(level, message, ap);
     va_end(ap);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/encode.h"
+#include "base/flag_names.h"
 #include "base/hints.h"
 #include "base/memory.h"
 #include "doctor/doctor_int.h"
@@ -66,6 +67,7 @@ finding_add(struct exam *e, enum check_id id, const char *reason, const char *fo
     const struct health_check *check = &health_checks[id];
     bool is_guest = e->service != NULL && service_limits(e->service)->is_guest;
     char text[TEXT_BYTES];
+    struct renamed_text room;
     va_list args;
     json_t *f;
 
@@ -76,10 +78,11 @@ finding_add(struct exam *e, enum check_id id, const char *reason, const char *fo
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
     f = json_pack("{ss ss ss so s[o]}", "check", check->name, "severity", check->severity,
-                  "advice", check->advice, "text", doctor_string(slice_str(text)),
-                  "servers", doctor_string(slice_str(e->status.name)));
+                  "advice", flag_names_apply(check->advice, &room), "text",
+                  doctor_string(slice_str(text)), "servers",
+                  doctor_string(slice_str(e->status.name)));
     CHECK(json_array_append_new(e->findings, f) == 0);
-    snprintf(text, sizeof text, "%s", reason);
+    snprintf(text, sizeof text, "%s", flag_names_apply(reason, &room));
     if (e->service != NULL)
         service_conceal(e->service, text);
     if (text[0] != '\0')

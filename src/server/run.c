@@ -51,6 +51,7 @@
 #include "auth/jwt.h"
 #include "base/env/ending.h"
 #include "base/env/env.h"
+#include "base/flag_names.h"
 #include "base/log.h"
 #include "base/log_writer.h"
 #include "base/scale.h"
@@ -502,8 +503,11 @@ vacant(void *arg)
 static void
 set_state(struct server *s, enum http_state state, const char *reason)
 {
+    struct renamed_text room;
     char status[300];
 
+    if (reason != NULL)
+        reason = flag_names_apply(reason, &room);
     if (state != HTTP_READY) {
         atomic_store(&s->serves, false);
         s->awaits = AWAITS_NOTHING;
@@ -562,8 +566,8 @@ warn_of_exposure(const struct run_options *o, bool has_users)
                         "everything, "
                         "and the traffic is not encrypted",
             "remedy",
-            "make certificates with t4 cert and give them to --client-tls-cert, -key and "
-            "-ca; or listen on 127.0.0.1 or unix:/path",
+            "make certificates with t4 cert and give them to --client-tls-cert, "
+            "--client-tls-key and --client-tls-ca; or listen on 127.0.0.1 or unix:/path",
             NULL);
     }
 }
@@ -645,7 +649,8 @@ open_addresses(struct server *s, enum listen_for which, const struct address *ad
                                          addresses[i].https && !addresses[i].http,
                                          addresses[i].http_only};
 
-        st = listen_open(s->listen, which, &a, flag, error);
+        st = listen_open(s->listen, which, &a,
+                         a.http_only ? "listen-client-http-urls" : flag, error);
     }
     return st;
 }
