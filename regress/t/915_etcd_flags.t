@@ -21,7 +21,7 @@ tap = t4test.Tap()
 FLAGS = dict(line.split() for line in (RECORDS / "etcd-flags.txt").read_text().splitlines())
 STORE = "--object-store=file:///bucket"
 # t4 must not drop these: each would weaken security, or misplace or replace data.
-REFUSED = """force-new-cluster wal-dir auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file discovery
+REFUSED = """force-new-cluster wal-dir peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file discovery
     discovery-srv discovery-endpoints discovery-token enable-v2 experimental-enable-v2v3 proxy""".split()
 VALUES = {"auto-compaction-mode": "revision", "auto-compaction-retention": "77", "log-level": "warn", "log-format": "json",
           "metrics": "extensive", "tls-min-version": "TLS1.2", "tls-max-version": "TLS1.3", "max-learners": "3",

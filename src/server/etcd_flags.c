@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "server/auto_tls.h"
 #include "server/etcd_config.h"
 #include "server/options_int.h"
 
@@ -29,7 +30,7 @@ static const struct row {
 } rows[] = {
     {IS_READ_HERE,
      "initial-cluster initial-cluster-state listen-client-http-urls adopt-store "
-     "config-file",
+     "config-file auto-tls",
      NULL},
 #define SAME(names) {IS_SAME, names, NULL},
 #define IGNORED(names, reason) {IS_IGNORED, names, reason},
@@ -462,6 +463,25 @@ settle_mirror(struct translation *t)
             setting_or_default(t, files[i].name, setting_text(t, files[i].value));
 }
 
+/* As in etcd, a given certificate wins. */
+static void
+settle_auto_tls(struct translation *t)
+{
+    const char *dir;
+
+    if (is_off(pair_value(t, "auto-tls")))
+        return;
+    if (setting_text(t, "client-tls-cert") != NULL ||
+        setting_text(t, "client-tls-key") != NULL) {
+        ignore_flag(t->out, "auto-tls", "a certificate is given");
+        return;
+    }
+    dir = kept_text(t, "%s/" AUTO_TLS_FOLDER, setting_text(t, "data-dir"));
+    t->out->auto_tls_dir = dir;
+    add_setting(t->out, "client-tls-cert", kept_text(t, "%s/" AUTO_TLS_NAME ".pem", dir));
+    add_setting(t->out, "client-tls-key", kept_text(t, "%s/" AUTO_TLS_NAME ".key", dir));
+}
+
 static void
 add_defaults(struct translation *t)
 {
@@ -477,6 +497,7 @@ add_defaults(struct translation *t)
     setting_or_default(t, "metrics-addr", "off");
     settle_peers(t);
     settle_mirror(t);
+    settle_auto_tls(t);
 }
 
 /* --- the interface ------------------------------------------------------------------ */

@@ -20,7 +20,8 @@ struct etcd_flags {
     bool is_joining;             /* --initial-cluster-state=existing */
     const char *adopt_word;      /* --adopt-store, or NULL */
     const char *peer_url;        /* as advertised, even by a server without peers */
-    const char *http_urls; /* --listen-client-http-urls, also in --listen; or NULL */
+    const char *http_urls;    /* --listen-client-http-urls, also in --listen; or NULL */
+    const char *auto_tls_dir; /* for the files of --auto-tls, or NULL */
     bool wants_help, wants_version, is_dry_run;
 
     struct buffer ignored;  /* "--flag --flag" */

@@ -29,6 +29,7 @@
 #include "server/run.h"
 #include "base/env/coarse.h"
 #include "base/usage/usage.h"
+#include "server/auto_tls.h"
 #include "server/crash.h"
 
 #include <inttypes.h>
@@ -755,7 +756,9 @@ start_http(struct server *s, struct error *error)
     http_add_metrics(s->http, listen_render_metrics, s->listen);
     http_add_metrics(s->http, store_requests_render, NULL);
     listen_serve_http(s->listen, take_http, s);
-    st = start_tls(s, error);
+    st = auto_tls_issue(o, error);
+    if (st == T4_OK)
+        st = start_tls(s, error);
     if (st == T4_OK)
         st = open_addresses(s, LISTEN_FOR_PROBES, o->metrics, o->n_metrics,
                             "metrics-addr", error);
