@@ -15,13 +15,28 @@ static const char *const seeds[] = {
     "{\"socket-options\": {\"reuse-port\": true}, \"discovery-config\": null}",
     "---\ncors: |\n  a\nb: &b [*b]\n...\n---\n",
     "&a {name: a, <<: *a}",
+    "a: &a {name: a, b: [{c: *a}]}\nb: &b {<<: [*a, *a], name: b}\n<<: [*b, {}, *a]\n",
+    "<<: &l [{<<: *l}, {socket-options: {<<: *l}}]",
+    "a: 8_589_934_592\nb: -8e9\nc: 0x1_F\nd: +0o17\ne: 0b101\nf: .5e1\ng: !!int '019'\n",
+    "a: 18446744073709551615\nb: 9.9e18\nc: 1e-999\nd: 0x\ne: !!binary YQ==\n",
 };
 
-static void
-count_flag(void *count, const char *name, const char *value)
+static t4_status
+count_flag(void *count, const char *name, const struct config_entry *e,
+           struct error *error)
 {
-    MUST(strlen(name) < 100 && strlen(value) <= ETCD_CONFIG_MAX);
+    (void)error;
+    MUST(strlen(name) < 100 && strlen(e->value) <= ETCD_CONFIG_MAX);
+    MUST(!e->is_nested || (e->value[0] == '\0' && e->number == NULL));
+    if (e->number != NULL) {
+        const char *digits = e->number + (e->number[0] == '-');
+        char again[24];
+
+        snprintf(again, sizeof again, "%llu", strtoull(digits, NULL, 10));
+        MUST(strcmp(again, digits) == 0 && !e->is_list);
+    }
     MUST(++*(unsigned *)count <= 512);
+    return T4_OK;
 }
 
 int

@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 import json
 import os
 import re
+import subprocess
 import sys
 
 import yaml
@@ -19,6 +20,7 @@ from stackedtest import COMMANDS, ETCD, RECORDS
 
 tap = t4test.Tap()
 FLAGS = dict(line.split() for line in (RECORDS / "etcd-flags.txt").read_text().splitlines())
+OUR_NAMES = {row[4].lstrip("-"): row[0][2:] for row in (line.split("\t") for line in pki.t4("help", "--table", "run").stdout.splitlines())}
 STORE = "--object-store=file:///bucket"
 # t4 must not drop these: each would weaken security, or misplace or replace data.
 REFUSED = """force-new-cluster wal-dir peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file discovery
@@ -51,6 +53,19 @@ peer-transport-security:
   key-file: /peer.key
   allowed-cn:
 """
+# Each of etcd's settings here shows in its log.  The first of several merged mappings wins.
+YAML_FORMS = """
+x-first: &first {name: first, max-learners: 0b11, max-concurrent-streams: 1}
+x-second: &second
+  name: second
+  max-request-bytes: 0x20_0000
+  client-transport-security: {cert-file: /absent}
+  deeper: [{a: [b]}]
+<<: [*first, *second]
+client-transport-security: {}
+max-concurrent-streams: 0100
+quota-backend-bytes: 8_589_934_592
+"""
 
 
 def dry_run(*words, **variables):
@@ -60,6 +75,11 @@ def dry_run(*words, **variables):
 def settings(*words, **variables):
     text = pki.must(dry_run(*words, **variables))
     return dict(re.findall(r" --([\w-]+)=(\S*)", " ".join(re.findall("^(?:settings|first start):.*", text, re.M))))
+
+
+def t4_only_names(text):
+    """Returns t4's own flags in a message, where etcd has one with the same meaning."""
+    return set(re.findall(r"--[\w-]+", text)) & {"--" + ours for theirs, ours in OUR_NAMES.items() if theirs}
 
 
 def value_of(flag):
@@ -77,8 +97,7 @@ def words_of(flag):
 def each_flag():
     built = pki.run(os.path.join(t4test.ETCD_DIR, "etcd"), "--help").stdout
     tap.equal(set(re.findall(r"^  --([\w-]+)", built, re.M)) - set(FLAGS), set(), "the record has all flags of the real etcd")
-    ours = {row[4].lstrip("-"): row[0][2:] for row in (line.split("\t") for line in pki.t4("help", "--table", "run").stdout.splitlines())}
-    ours["listen-client-http-urls"] = "listen"
+    ours = {**OUR_NAMES, "listen-client-http-urls": "listen"}
     accepted = [flag for flag in FLAGS if flag not in [*REFUSED, "version", "config-file"]]
     for is_old in (False, True):
         flags = [flag for flag in accepted if flag.startswith("experimental-") == is_old]
@@ -126,6 +145,82 @@ def rules():
            "t4 etcd is the same command, and t4 run stays strict")
 
 
+def names_in_messages():
+    busy = "http://127.0.0.1:%d" % t4test.free_port()
+    start = ["--data-dir=names", "--listen-client-urls=unix://names.sock"]
+    for words, said in (
+            ("--dry-run --trusted-ca-file=ca", '--trusted-ca-file: "ca" needs --cert-file as well'),
+            ("--key-file=k", '--key-file: "k" needs --cert-file as well'),
+            ("--client-crl-file=c", "needs --trusted-ca-file"),
+            ("--listen-client-urls=https://a:1", '--listen-client-urls: "https://a:1" has https://, which needs --cert-file'),
+            ("--listen-client-http-urls=https://a:1", "--listen-client-http-urls has https://, which needs --cert-file"),
+            ("--listen-client-http-urls=ftp://a:1", "--listen-client-http-urls "),
+            ("--listen-metrics-urls=ftp://a:1", "--listen-metrics-urls: "),
+            ("--name=é", "--name: "),
+            (STORE + " --peer-cert-file=c", '--peer-cert-file: "c" needs --peer-trusted-ca-file'),
+            (STORE + " --initial-advertise-peer-urls=http://0.0.0.0:1", "--initial-advertise-peer-urls: "),
+            ("--replica", "needs --object-store"),
+            ("--dry-run --name=a --name=b", "--name is given more than once"),
+            ("--dry-run --tls-min-version=TLS1.3", "on clients without --cert-file"),
+            # These fail later in the start, and so in the log.
+            ("--cert-file=absent", "--cert-file: cannot read absent"),
+            ("--listen-metrics-urls=unix://absent/m", "with --listen-metrics-urls"),
+            ("--listen-client-http-urls=%s --listen-metrics-urls=%s --log-format=json" % (busy, busy), "with --listen-client-http-urls")):
+        text = re.sub(r'^settings:.*|settings(=|":)".*', "", pki.run(ETCD, *start, *words.split()).stdout, flags=re.M)
+        tap.ok(said in text and not t4_only_names(text) and ":3379" not in text, "%s: %s" % (words, said), text)
+    tap.ok('--client-tls-ca: "--listen" needs --cert-file' in dry_run("--client-tls-ca=--listen").stdout,
+           "a flag that was given by t4's name keeps it, and a value is not a flag")
+    tap.ok("--client-tls-ca" in pki.t4("run", "--trusted-ca-file=ca").stdout, "t4 run keeps its own names")
+
+
+def auto_tls():
+    url = "https://127.0.0.2:%d" % t4test.free_port()
+    words = ["--auto-tls", "--data-dir=auto", "--segment-size=1MiB", "--listen-client-urls=" + url]
+
+    def trusts(ca):
+        with subprocess.Popen([ETCD, *words], cwd=pki.FOLDER, env=dict(pki.ENVIRONMENT, T4_PLUGIN_DIR=os.environ["T4_PLUGIN_DIR"]),
+                              stderr=subprocess.PIPE, text=True) as server:
+            any("ready to serve" in line for line in server.stderr)
+            done = pki.t4("get", "key", "--endpoints=" + url, "--cacert=" + ca, "--dial-timeout=50s", "--command-timeout=50s")
+            server.kill()
+        return done.returncode == 0
+
+    os.makedirs(pki.path("auto/auto-tls"))
+    pki.write("auto/auto-tls/ca.key", b"")
+    tap.ok(trusts("auto/auto-tls/ca.pem"), "--auto-tls makes a certificate for its address, even after an interrupted first start")
+    pki.write("first.pem", pki.read("auto/auto-tls/ca.pem"))
+    pki.write("auto/auto-tls/server.key", b"")
+    tap.ok(trusts("first.pem"), "a restart replaces the certificate, and keeps the CA")
+    tap.equal(settings("--auto-tls", "--cert-file=mine")["client-tls-cert"], "mine", "a given certificate wins")
+    os.makedirs(pki.path("theirs/member/wal"))
+    done = pki.run(ETCD, *words, "--data-dir=theirs")
+    tap.ok("holds etcd's data" in done.stdout and os.listdir(pki.path("theirs")) == ["member"], "etcd's directory stays unchanged", done.stdout)
+
+
+def read_by_etcd(text):
+    """Returns the settings that the real etcd logs for this file."""
+    pki.write("real", (text + "listen-client-urls: unix://c:0\nadvertise-client-urls: unix://c:0\nlisten-peer-urls: unix://p:0\n").encode())
+    with subprocess.Popen([os.path.join(t4test.ETCD_DIR, "etcd"), "--config-file=real"], cwd=pki.FOLDER, stderr=subprocess.PIPE, text=True) as etcd:
+        line = next((line for line in etcd.stderr if "starting an etcd server" in line), "{}")
+        etcd.kill()
+    return json.loads(line)
+
+
+def yaml_forms():
+    pki.write("config", YAML_FORMS.encode())
+    ours, theirs = settings("--config-file=config"), read_by_etcd(YAML_FORMS)
+    names = "name max-learners max-request-bytes max-concurrent-streams quota-backend-bytes".split()
+    tap.equal([ours.get(OUR_NAMES.get(name, name)) for name in names], [str(theirs.get(name)) for name in names],
+              "merges and numbers mean what they mean to etcd")
+    tap.ok("client-tls-cert" not in ours, "a section replaces a merged one as a whole")
+    tap.equal(re.findall(r"WARN (\S+)", dry_run("--config-file=config").stdout), ['"x-first"', '"x-second"', '"deeper"'],
+              "only the unknown keys get a warning, whatever their values")
+    for text, number in (("8e9", 8 * 10**9), ("+1_0.5E1", 105), ("0o17", 15), ("019", 19), ("-0x1", -1), ("!!int '0x10'", 16)):
+        pki.write("config", b"name: 007\nquota-backend-bytes: " + text.encode())
+        found = settings("--config-file=config")
+        tap.equal([found["quota-backend-bytes"], found["node-id"]], [str(number), "007"], "%s is %d, and a name is not a number" % (text, number))
+
+
 def config_file():
     want = settings(STORE, *"""--name=one --data-dir=/data --watch-progress-notify-interval=5000000000ns --cipher-suites=A,B
         --listen-client-urls=https://10.0.0.1:2379 --listen-peer-urls=https://10.0.0.1:2380 --cert-file=/server.crt --client-cert-auth
@@ -136,13 +231,21 @@ def config_file():
     tap.equal(settings(STORE, "--name=two", ETCD_CONFIG_FILE="config", ETCD_MAX_TXN_OPS="5"), want, "it replaces etcd's flags and variables")
     for content, status, said in (("", 2, "no settings"), ("name: a\n\tb: c", 2, "line 2"), ("name: a\n---\nname: b", 2, "second document"),
                                   ("&a {<<: *a}", 2, "too many"), ("ETCD_NAME=a", 2, "name: value"), ("datadir: a", 0, "mean data-dir"),
+                                  ("<<: &l [{<<: *l}]", 2, "too many"), ("<<: [%s]" % ("{}," * 600), 2, "too many"),
+                                  ("x: &x [*x]", 0, "not known"), ("<<: [a]", 2, "name: value"), ("name: {a: b}", 2, "line 1: expected a value"),
+                                  ("max-txn-ops: 15e-1", 2, "--max-txn-ops"), ("max-txn-ops: '1_0'", 2, "--max-txn-ops"),
+                                  ("quota-backend-bytes: 1e30", 2, "--quota"), ("name: !!binary YQ==", 2, "expected a value"),
+                                  ("client-transport-securty: {cert-file: a}", 0, "mean client-transport-security"),
                                   ("peer-transport-security: {allowed-cn: [a]}", 2, "--peer-cert-allowed-cn")):
         pki.write("config", content.encode())
         done = dry_run("--config-file=config")
-        tap.ok(done.returncode == status and said in done.stdout, "%r: %s" % (content, said), done.stdout)
+        tap.ok(done.returncode == status and said in done.stdout, "%.60r: %s" % (content, said), done.stdout)
 
 
 each_flag()
 rules()
+names_in_messages()
+auto_tls()
 config_file()
+yaml_forms()
 tap.done()

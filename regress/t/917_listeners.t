@@ -216,7 +216,7 @@ def compare(setup):
     title = ", ".join("%s: %s" % pair for pair in setup._asdict().items())
     with Server([t4test.T4.binary, "etcd"], setup) as t4:
         if not t4.serves():
-            tap.ok(t4.process.returncode == 2 and re.search("does not support --|needs --peer-tls-ca", t4.log()),
+            tap.ok(t4.process.returncode == 2 and re.search("does not support --|needs --peer-trusted-ca-file", t4.log()),
                    title + ": t4 refuses the flags", t4.log())
             return
         our_sockets, ours = t4.survey()

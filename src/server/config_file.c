@@ -1,7 +1,8 @@
 /*
  * config_file.c - see config_file.h.
  *
- * libyaml resolves aliases, so a document may have cycles.  We count what we pass on.
+ * libyaml resolves aliases, so a document may have cycles.  We count the keys and merges
+ * that we follow, and never enter a mapping that is not a section.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -13,6 +14,10 @@
 #include <yaml.h>
 
 #include "base/memory.h"
+
+#define BINARY_TAG "tag:yaml.org,2002:binary"
+#define EXPECTED_VALUE "expected a value or a list of values; check the indentation"
+#define NUMBER_BYTES 80 /* 64 binary digits fit */
 
 struct config_reader {
     yaml_document_t document;
@@ -56,11 +61,63 @@ is_whole_float(const char *text)
 }
 
 static bool
+has_tag(const yaml_node_t *node, const char *tag)
+{
+    return strcmp((const char *)node->tag, tag) == 0;
+}
+
+/* Reads digits in YAML's bases: 10, 0x10, 0o10, 010 and 0b10. */
+static bool
+parse_integer(const char *text, unsigned long long *out)
+{
+    int mark = text[0] == '0' ? tolower((unsigned char)text[1]) : '\0';
+    int base = mark == '\0' ? 10 : mark == 'x' ? 16 : mark == 'b' ? 2 : 8;
+    const char *digits = isalpha(mark) && strchr("xob", mark) != NULL ? text + 2 : text;
+    char *end;
+
+    errno = 0;
+    *out = strtoull(digits, &end, base);
+    return digits[0] != '\0' && *end == '\0' && errno == 0 &&
+           digits[strspn(digits, "0123456789abcdefABCDEF")] == '\0';
+}
+
+/* Returns the decimal form of a whole number such as 8_000, 0x1f40 or 8e3, or else NULL. */
+static const char *
+decimal_form(const yaml_node_t *node, char out[NUMBER_BYTES])
+{
+    const char *text = scalar_text(node);
+    unsigned long long whole;
+    size_t n = 0, sign;
+
+    if (text == NULL || text[0] == '_' ||
+        (node->data.scalar.style != YAML_PLAIN_SCALAR_STYLE &&
+         !has_tag(node, YAML_INT_TAG) && !has_tag(node, YAML_FLOAT_TAG)))
+        return NULL;
+    for (; *text != '\0' && n < NUMBER_BYTES - 1; text++)
+        if (*text != '_')
+            out[n++] = *text;
+    out[n] = '\0';
+    sign = out[0] == '+' || out[0] == '-';
+    if (*text != '\0' || (!isdigit((unsigned char)out[sign]) && out[sign] != '.'))
+        return NULL;
+    if (!parse_integer(out + sign, &whole)) {
+        char *end;
+        double number = strtod(out + sign, &end);
+
+        if (*end != '\0' || strspn(out, "+-.eE0123456789") < n || number >= 1e19 ||
+            (double)(whole = (unsigned long long)number) < number)
+            return NULL;
+    }
+    snprintf(out, NUMBER_BYTES, "%s%llu", out[0] == '-' && whole > 0 ? "-" : "", whole);
+    return out;
+}
+
+static bool
 append_item(const struct config_reader *r, struct buffer *out, const yaml_node_t *node)
 {
     const char *text = scalar_text(node);
 
-    if (text == NULL)
+    if (text == NULL || has_tag(node, BINARY_TAG))
         return false;
     if (r->format->like_etcd && node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
         is_whole_float(text))
@@ -81,13 +138,31 @@ pass_entry(struct config_reader *r, const struct config_entry *e)
                : error_wrap(r->error, "line %zu", e->line);
 }
 
+static bool
+is_nested(struct config_reader *r, const yaml_node_t *node)
+{
+    if (node->type == YAML_SEQUENCE_NODE)
+        for (const yaml_node_item_t *item = node->data.sequence.items.start;
+             item < node->data.sequence.items.top; item++)
+            if (yaml_document_get_node(&r->document, *item)->type != YAML_SCALAR_NODE)
+                return true;
+    return node->type == YAML_MAPPING_NODE;
+}
+
 static t4_status
 pass_value(struct config_reader *r, struct config_entry e, const yaml_node_t *node)
 {
     struct buffer items = {0}, joined = {0};
+    char number[NUMBER_BYTES];
     bool is_valid = true;
     t4_status st;
 
+    if (r->format->like_etcd && is_nested(r, node)) {
+        e.is_nested = true;
+        e.value = "";
+        return pass_entry(r, &e);
+    }
+    e.number = r->format->like_etcd ? decimal_form(node, number) : NULL;
     e.is_list = node->type == YAML_SEQUENCE_NODE;
     e.n_items =
         e.is_list
@@ -104,13 +179,18 @@ pass_value(struct config_reader *r, struct config_entry e, const yaml_node_t *no
     buffer_append_u8(&joined, '\0');
     e.items = (const char *)items.data;
     e.value = (const char *)joined.data;
-    st = is_valid
-             ? pass_entry(r, &e)
-             : refuse_at(r, node,
-                         "expected a value or a list of values; check the indentation");
+    st = is_valid ? pass_entry(r, &e) : refuse_at(r, node, EXPECTED_VALUE);
     buffer_free(&items);
     buffer_free(&joined);
     return st;
+}
+
+static t4_status
+count_key(struct config_reader *r, const yaml_node_t *node)
+{
+    return ++r->n_keys > r->format->max_entries
+               ? refuse_at(r, node, "there are too many settings")
+               : T4_OK;
 }
 
 static t4_status
@@ -118,8 +198,8 @@ read_name(struct config_reader *r, const yaml_node_t *key, char name[CONFIG_NAME
 {
     const char *text = scalar_text(key);
 
-    if (++r->n_keys > r->format->max_entries)
-        return refuse_at(r, key, "there are too many settings");
+    if (count_key(r, key) != T4_OK)
+        return T4_E_INVALID;
     if (text == NULL || strlen(text) > CONFIG_NAME_MAX)
         return refuse_at(r, key, "expected the name of a setting");
     for (char *c = strcpy(name, text); *c != '\0'; c++) {
@@ -133,34 +213,91 @@ read_name(struct config_reader *r, const yaml_node_t *key, char name[CONFIG_NAME
     return T4_OK;
 }
 
+/* A pair of a mapping, or of one that was merged into it. */
+struct named_node {
+    char name[CONFIG_NAME_MAX + 1];
+    size_t line;
+    const yaml_node_t *value;
+    size_t source; /* is the same for the pairs that were written in one mapping */
+};
+
+static t4_status gather_pairs(struct config_reader *r, const yaml_node_t *node,
+                              struct buffer *pairs);
+
+/* Of several mappings the first one wins, so it goes last. */
 static t4_status
-read_mapping(struct config_reader *r, const yaml_node_t *node,
-             const struct config_entry *section)
+gather_merged(struct config_reader *r, const yaml_node_t *node, struct buffer *pairs)
 {
     t4_status st = T4_OK;
 
-    if (section != NULL && scalar_text(node) != NULL && scalar_text(node)[0] == '\0')
+    if (node->type != YAML_SEQUENCE_NODE)
+        return gather_pairs(r, node, pairs);
+    for (const yaml_node_item_t *item = node->data.sequence.items.top;
+         st == T4_OK && item > node->data.sequence.items.start;)
+        if ((st = count_key(r, node)) == T4_OK)
+            st = gather_pairs(r, yaml_document_get_node(&r->document, *--item), pairs);
+    return st;
+}
+
+/* Appends a struct named_node for each pair.  As in etcd, a merge counts where it stands. */
+static t4_status
+gather_pairs(struct config_reader *r, const yaml_node_t *node, struct buffer *pairs)
+{
+    size_t source = r->n_keys;
+    t4_status st = T4_OK;
+
+    if (source > 0 && scalar_text(node) != NULL && scalar_text(node)[0] == '\0')
         return T4_OK;
     if (node->type != YAML_MAPPING_NODE)
         return refuse_at(r, node, "expected lines of the form \"name: value\"");
     for (const yaml_node_pair_t *p = node->data.mapping.pairs.start;
          st == T4_OK && p < node->data.mapping.pairs.top; p++) {
         const yaml_node_t *key = yaml_document_get_node(&r->document, p->key);
-        const yaml_node_t *value = yaml_document_get_node(&r->document, p->value);
-        char name[CONFIG_NAME_MAX + 1] = "";
-        struct config_entry e = {
-            .section = section, .name = name, .line = key->start_mark.line + 1};
+        struct named_node pair = {.line = key->start_mark.line + 1,
+                                  .value = yaml_document_get_node(&r->document, p->value),
+                                  .source = source};
 
-        if ((st = read_name(r, key, name)) != T4_OK)
+        if ((st = read_name(r, key, pair.name)) != T4_OK)
             break;
-        e.is_section = r->format->is_section != NULL && r->format->is_section(&e);
-        if (r->format->like_etcd && strcmp(name, "<<") == 0)
-            st = read_mapping(r, value, section);
-        else if (!e.is_section)
-            st = pass_value(r, e, value);
-        else if ((st = pass_entry(r, &e)) == T4_OK)
-            st = read_mapping(r, value, &e);
+        if (r->format->like_etcd && strcmp(pair.name, "<<") == 0)
+            st = gather_merged(r, pair.value, pairs);
+        else
+            buffer_append(pairs, &pair, sizeof pair);
     }
+    return st;
+}
+
+/* A name that is repeated within one mapping is left to take(), which may object. */
+static bool
+is_overridden(const struct named_node *pair, size_t n_later)
+{
+    for (size_t i = 1; i <= n_later; i++)
+        if (pair[i].source != pair->source && strcmp(pair[i].name, pair->name) == 0)
+            return true;
+    return false;
+}
+
+static t4_status
+read_mapping(struct config_reader *r, const yaml_node_t *node,
+             const struct config_entry *section)
+{
+    struct buffer pairs = {0};
+    t4_status st = gather_pairs(r, node, &pairs);
+    size_t n = pairs.len / sizeof(struct named_node);
+
+    for (size_t i = 0; st == T4_OK && i < n; i++) {
+        const struct named_node *p = (const struct named_node *)(void *)pairs.data + i;
+        struct config_entry e = {.section = section, .name = p->name, .line = p->line};
+
+        if (r->format->like_etcd && is_overridden(p, n - i - 1))
+            continue;
+        e.is_section = r->format->is_section != NULL && r->format->is_section(&e);
+        if (!e.is_section)
+            st = pass_value(r, e, p->value);
+        else if ((st = pass_entry(r, &e)) == T4_OK)
+            st = read_mapping(r, p->value, &e);
+    }
+    buffer_free(&pairs);
     return st;
 }
 
@@ -242,6 +379,12 @@ config_read(const char *path, const struct config_format *format, void *arg,
         fclose(file);
     mem_free(text);
     return st;
+}
+
+t4_status
+config_refuse_nested(struct error *error)
+{
+    return error_set(error, T4_E_INVALID, EXPECTED_VALUE);
 }
 
 t4_status

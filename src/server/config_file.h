@@ -23,6 +23,9 @@ struct config_entry {
     bool is_list;
     const char *items; /* of a list, or the one value; each ends in NUL */
     size_t n_items;
+    /* These two are set only with like_etcd. */
+    const char *number; /* the value in decimal, if YAML reads it as a whole number */
+    bool is_nested;     /* the value is or contains a mapping or a list; `value` is "" */
 };
 
 struct config_format {
@@ -42,6 +45,8 @@ t4_status config_parse(struct t4_slice text, const struct config_format *format,
 t4_status config_read(const char *path, const struct config_format *format, void *arg,
                       struct error *error);
 
+/* For take(): returns INVALID for a nested value. */
+t4_status config_refuse_nested(struct error *error);
 /* For take(): returns INVALID for a name that is not a `kind`.  `meant` may be NULL. */
 t4_status config_refuse_name(const struct config_entry *e, const char *kind,
                              const char *meant, struct error *error);

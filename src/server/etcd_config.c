@@ -8,8 +8,6 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "server/config_file.h"
-
 /* The flag for a key in a section has this prefix.  The first row that matches counts. */
 static const struct {
     const char *section, *key_start, *prefix;
@@ -49,12 +47,9 @@ pass_flag(void *arg, const struct config_entry *e, struct error *error)
     const struct flag_taker *t = arg;
     char name[2 * CONFIG_NAME_MAX];
 
-    (void)error;
     snprintf(name, sizeof name, "%s%s",
              e->section != NULL ? prefix_in(e->section->name, e->name) : "", e->name);
-    if (!e->is_section)
-        t->take(t->arg, name, e->value);
-    return T4_OK;
+    return e->is_section ? T4_OK : t->take(t->arg, name, e, error);
 }
 
 static const struct config_format etcd_format = {.max_bytes = ETCD_CONFIG_MAX,
@@ -68,6 +63,13 @@ etcd_config_parse(struct t4_slice text, etcd_config_fn *take, void *arg,
                   struct error *error)
 {
     return config_parse(text, &etcd_format, &(struct flag_taker){take, arg}, error);
+}
+
+void
+etcd_config_offer(struct nearest *near)
+{
+    for (size_t i = 0; i < sizeof sections / sizeof sections[0]; i++)
+        nearest_offer(near, sections[i].section);
 }
 
 t4_status

@@ -13,6 +13,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/flag_names.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "server/auto_tls.h"
@@ -113,6 +114,8 @@ suggestion(struct translation *t, const char *name, const char *dashes)
     struct nearest near = {.word = name};
 
     settings_offer(SETTINGS_SERVER, &near);
+    if (dashes[0] == '\0') /* it is a key of the file */
+        etcd_config_offer(&near);
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
         for (char *rest = kept_text(t, "%s", rows[i].names); rest != NULL;)
             nearest_offer(&near, strsep(&rest, " "));
@@ -232,16 +235,26 @@ collect_variable(struct translation *t, const char *entry)
         add_pair(t, name, entry + length + 1);
 }
 
-static void
-collect_key(void *arg, const char *key, const char *value)
+/* A name such as 007 or 8e9 only looks like a number. */
+static bool
+takes_number(const struct setting *s)
+{
+    return s != NULL && s->type >= SETTING_NUMBER && s->type <= SETTING_MINUTES;
+}
+
+static t4_status
+collect_key(void *arg, const char *key, const struct config_entry *e, struct error *error)
 {
     struct translation *t = arg;
     const char *name = stable_name(kept_text(t, "%s", key));
     const struct setting *s = options_named(name);
+    const char *value = e->number != NULL && takes_number(s) ? e->number : e->value;
     /* In etcd's file, a duration is a number of nanoseconds. */
     bool lacks_unit = s != NULL && s->type == SETTING_DURATION && row_of(name) != NULL &&
                       !is_off(value) && value[strspn(value, "0123456789")] == '\0';
 
+    if (e->is_nested && (s != NULL || row_of(name) != NULL))
+        return config_refuse_nested(error);
     if (s != NULL && s->type == SETTING_LIST)
         for (char *rest = kept_text(t, "%s", value); rest != NULL;)
             add_pair(t, name, strsep(&rest, ","));
@@ -250,6 +263,7 @@ collect_key(void *arg, const char *key, const char *value)
     else
         WARN_LATER(t, "\"%s\" in the configuration file is not known and has no effect%s",
                    name, suggestion(t, name, ""));
+    return T4_OK;
 }
 
 /* t4's own flags still apply, so that a file can stay as it was written for etcd. */
@@ -500,6 +514,19 @@ add_defaults(struct translation *t)
     settle_auto_tls(t);
 }
 
+/* Messages use etcd's name for a flag, unless the user has chosen t4's. */
+static void
+use_etcd_names(const struct translation *t)
+{
+    for (const struct setting *s = settings_table; s < settings_table + settings_count;
+         s++) {
+        const char *alias = setting_alias(SETTINGS_SERVER, s);
+
+        if (alias != NULL && pair_value(t, s->name)[0] == '\0')
+            flag_names_add(s->name, alias);
+    }
+}
+
 /* --- the interface ------------------------------------------------------------------ */
 
 static t4_status
@@ -519,6 +546,7 @@ translate_all(struct translation *t)
         return st;
     check_gates(t);
     add_defaults(t);
+    use_etcd_names(t);
     buffer_append_u8(&t->out->ignored, '\0');
     buffer_append_u8(&t->out->reasons, '\0');
     return read_first_start(t);

@@ -31,7 +31,10 @@ struct etcd_flags {
     size_t n_texts;
 };
 
-/* The arguments must outlive *out.  Call etcd_flags_free() even after a failure. */
+/*
+ * The arguments must outlive *out.  Call etcd_flags_free() even after a failure.  Call this only
+ * once: from then on, the process's messages use etcd's names for flags.
+ */
 t4_status etcd_flags_read(int argc, const char *const *argv, char *const *environment,
                           struct etcd_flags *out, struct error *error);
 void etcd_flags_log(const struct etcd_flags *e);

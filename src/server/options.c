@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "base/env/file.h"
+#include "base/flag_names.h"
 #include "base/memory.h"
 
 /* --- helpers ------------------------------------------------------------------------ */
@@ -251,6 +252,12 @@ refuse_value(struct options_reader *r, const struct setting *s, const char *why)
 {
     const struct found *f = options_found(r, s);
     const char *text = f->text != NULL ? f->text : s->default_text;
+    /* t4 etcd has etcd's defaults for these. */
+    const char *usual =
+        r->out->etcd != NULL &&
+                name_matches("data-dir listen metrics-addr elections", s->name)
+            ? NULL
+            : s->default_text;
     char where[SETTING_NAME_BYTES + 4], valid[160];
     struct buffer shown = {0};
 
@@ -269,9 +276,8 @@ refuse_value(struct options_reader *r, const struct setting *s, const char *why)
     if (f->source == FROM_FILE)
         error_wrap(r->error, "%s: line %zu", r->file->path,
                    r->file->setting[s - settings_table].line);
-    return error_hint(r->error, "valid: %s%s%s", valid,
-                      s->default_text != NULL ? "; default " : "",
-                      s->default_text != NULL ? s->default_text : "");
+    return error_hint(r->error, "valid: %s%s%s", valid, usual != NULL ? "; default " : "",
+                      usual != NULL ? usual : "");
 }
 
 t4_status
@@ -297,6 +303,18 @@ read_values(struct options_reader *r)
     return T4_OK;
 }
 
+/* A refusal is printed, so the log does not do this for it. */
+static void
+rename_flags(struct error *error)
+{
+    const struct error old = *error;
+    struct renamed_text room;
+
+    snprintf(error->message, sizeof error->message, "%.511s",
+             flag_names_apply(old.message, &room));
+    error_hint(error, "%s", flag_names_apply(old.hint, &room));
+}
+
 t4_status
 run_options_make(const struct given_settings *given, char *const *environment,
                  struct run_options *out, struct error *error)
@@ -320,6 +338,8 @@ run_options_make(const struct given_settings *given, char *const *environment,
             options_refuse(&r, "config", "is only for t4 run; t4 etcd has --config-file");
     if (st == T4_OK)
         st = options_make(&r);
+    if (st != T4_OK)
+        rename_flags(error);
     return st;
 }
 

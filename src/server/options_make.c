@@ -8,7 +8,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/buffer.h"
 #include "base/env/file.h"
 #include "base/log.h"
@@ -159,18 +158,36 @@ make_listen(struct options_reader *r)
     return why != NULL ? options_refuse(r, "metrics-addr", why) : T4_OK;
 }
 
-/* They are among the clients' addresses, so they have been checked. */
+/* They are among the clients' addresses too, but an error must name their own flag. */
 static t4_status
-mark_http_addresses(struct options_reader *r)
+read_http_addresses(struct options_reader *r, struct address *http, size_t *n)
+{
+    const struct etcd_flags *e = r->out->etcd;
+    const char *why =
+        e != NULL && e->http_urls != NULL ? make_addresses(e->http_urls, http, n) : NULL;
+
+    for (size_t i = 0; why == NULL && i < *n; i++)
+        if (http[i].https && r->out->set.tls.cert_file == NULL)
+            why = "has https://, which needs --client-tls-cert";
+    if (why == NULL)
+        return T4_OK;
+    error_set(r->error, T4_E_INVALID, "--listen-client-http-urls %s", why);
+    return error_hint(r->error, "write it like --listen-client-urls, with other ports");
+}
+
+static t4_status
+make_listen_and_http(struct options_reader *r)
 {
     struct run_options *o = r->out;
     bool has_grpc = false;
     struct address http[MAX_LISTEN];
     size_t n = 0;
+    t4_status st = read_http_addresses(r, http, &n);
 
-    if (o->etcd == NULL || o->etcd->http_urls == NULL)
-        return T4_OK;
-    CHECK(make_addresses(o->etcd->http_urls, http, &n) == NULL);
+    if (st == T4_OK)
+        st = make_listen(r);
+    if (st != T4_OK || n == 0)
+        return st;
     for (struct address *a = o->listen; a < o->listen + o->n_listen; a++)
         for (size_t i = 0; i < n; i++)
             a->http_only |=
@@ -275,7 +292,8 @@ make_peers(struct options_reader *r)
                               set->replica             ? "replica"
                               : set->advertise != NULL ? "advertise-peer"
                                                        : "peer-tls-cert",
-                              "needs --peer-listen as well");
+                              o->etcd != NULL ? "needs --object-store as well"
+                                              : "needs --peer-listen as well");
     if (set->listen == NULL)
         return T4_OK;
     if (o->set.place.object_store == NULL)
@@ -640,9 +658,7 @@ options_make(struct options_reader *r)
     if (st == T4_OK)
         st = check_mirror(r);
     if (st == T4_OK)
-        st = make_listen(r);
-    if (st == T4_OK)
-        st = mark_http_addresses(r);
+        st = make_listen_and_http(r);
     if (st == T4_OK)
         st = check_tls(r);
     if (st == T4_OK)

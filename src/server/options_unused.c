@@ -84,7 +84,8 @@ check_features(struct options_reader *r)
     warn_unless(r, s->peers.listen != NULL,
                 "elections follower-wait-mode election-timeout member-wait "
                 "peer-check-interval peer-tls-*",
-                "without --peer-listen");
+                r->out->etcd != NULL ? "without --object-store"
+                                     : "without --peer-listen");
     warn_unless(r,
                 s->tracing.enabled || has_variable(r, "OTEL_EXPORTER_OTLP_*ENDPOINT=?*"),
                 "distributed-tracing-*", "without --enable-distributed-tracing");
