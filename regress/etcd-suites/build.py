@@ -61,9 +61,13 @@ def build(out: Path) -> None:
     framework, ours = tests / "framework/integration/cluster.go", (HERE / "member.go").read_text()
     framework.write_text(make_room(framework.read_text(), ours))
     framework.with_name("t4.go").write_text(ours)
+    (tests / "framework/t4store").mkdir()
+    shutil.copy(HERE / "store.go", tests / "framework/t4store")
+    spawn = tests / "framework/e2e/etcd_spawn.go"
+    text = replace_once(r"expect\.NewExpectWithEnv", "t4store.Expect", spawn.read_text())
+    spawn.write_text(replace_once(r"^import \($", rf'\g<0> "{MODULE}/framework/t4store"', text))
     # No goroutine is t4's, and on a busy machine the search for leaked ones skips subtests.
     options = framework.with_name("testing.go")
     options.write_text(replace_once(r"(LeakDetection:) true", r"\1 false", options.read_text()))
     go(tests, "test", "-c", "-mod=mod", "-vet=off", "-tags=t4,integration", "-o", f"{programs}/",
        *("./" + package for package in PACKAGES))
-    go(tests, "build", "-tags=t4", "-o", f"{programs}/etcd", str(HERE / "launcher.go"))

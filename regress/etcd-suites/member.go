@@ -36,6 +36,7 @@ import (
 	"go.etcd.io/etcd/server/v3/config"
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
+	"go.etcd.io/etcd/tests/v3/framework/t4store"
 )
 
 const pollInterval = 50 * time.Millisecond
@@ -48,7 +49,7 @@ type t4Server struct {
 
 	member         *Member
 	id             types.ID
-	bucket         string
+	store          string
 	peerPort       int // also the process's group id, by which the firewall knows its packets
 	process        *os.Process
 	relay          Bridge
@@ -56,10 +57,9 @@ type t4Server struct {
 }
 
 var (
-	t4Servers  sync.Map // the latest *t4Server of each id
-	cutBuckets sync.Map // the buckets of the clusters that have had a partition
-	portsUsed  atomic.Int32
-	idMetric   = regexp.MustCompile(`etcd_server_id\{server_id="(\w+)"`)
+	t4Servers sync.Map // the latest *t4Server of each id
+	portsUsed atomic.Int32
+	idMetric  = regexp.MustCompile(`etcd_server_id\{server_id="(\w+)"`)
 )
 
 // --- addresses: TCP instead of Unix sockets ---
@@ -112,6 +112,9 @@ func (m *Member) commandLine() (args []string) {
 		"listen-peer-urls":               m.PeerURLs,
 		"initial-advertise-peer-urls":    m.PeerURLs,
 		"initial-cluster":                m.InitialPeerURLsMap,
+		"initial-cluster-token":          m.InitialClusterToken,
+		"initial-cluster-state":          map[bool]string{true: "new", false: "existing"}[m.NewCluster],
+		"listen-metrics-urls":            "unix://" + m.metricsSocket(),
 		"force-new-cluster":              m.ForceNewCluster,
 		"quota-backend-bytes":            m.QuotaBackendBytes,
 		"max-txn-ops":                    m.MaxTxnOps,
@@ -130,8 +133,9 @@ func (m *Member) commandLine() (args []string) {
 		flags["watch-progress-notify-interval"] = v3rpc.GetProgressReportInterval().Truncate(time.Second)
 	}
 	for prefix, info := range map[string]*transport.TLSInfo{"": m.ClientTLSInfo, "peer-": m.PeerTLSInfo} {
-		// Without a CA, peers use keys of their own.
-		if info != nil && (prefix == "" || info.TrustedCAFile != "") {
+		if prefix == "peer-" && info != nil && info.TrustedCAFile == "" {
+			flags["peer-auto-tls"] = true // the framework expresses this flag as a self-signed certificate
+		} else if info != nil {
 			flags[prefix+"cert-file"], flags[prefix+"key-file"] = info.CertFile, info.KeyFile
 			flags[prefix+"trusted-ca-file"] = info.TrustedCAFile
 			flags[prefix+"client-cert-auth"] = info.ClientCertAuth
@@ -157,26 +161,38 @@ func (m *Member) commandLine() (args []string) {
 func (s *t4Server) start() error {
 	command := exec.Command(filepath.Dir(os.Args[0])+"/etcd", s.member.commandLine()...)
 	command.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Gid: uint32(s.peerPort)}}
-	output, err := command.StdoutPipe()
-	if err == nil {
-		err = command.Start()
-	}
+	output, err := command.StderrPipe()
 	if err != nil {
 		return err
 	}
-	s.process = command.Process
-	go func() {
-		if bufio.NewScanner(output).Scan() {
-			close(s.ready)
+	started, err := t4store.Start(command.Args, func(_ *t4store.Server, variables []string) (int, error) {
+		command.Env = variables
+		if err := command.Start(); err != nil {
+			return 0, err
 		}
+		return command.Process.Pid, nil
+	})
+	if err != nil {
+		return err
+	}
+	s.process, s.store = command.Process, started.Store
+	go func() {
+		log := io.TeeReader(output, started.Log)
+		for lines := bufio.NewScanner(log); lines.Scan(); {
+			if strings.Contains(lines.Text(), "ready to serve client requests") {
+				close(s.ready)
+				break
+			}
+		}
+		io.Copy(io.Discard, log)
 		command.Wait()
+		started.EndedBy(command.ProcessState.Sys().(syscall.WaitStatus).Signal())
 		close(s.stopped)
 	}()
 	return nil
 }
 
 func (m *Member) Launch() (err error) {
-	m.PeerURLs[0].Scheme = "https"
 	s := &t4Server{Cfg: m.ServerConfig, member: m, ready: make(chan struct{}), stopped: make(chan struct{})}
 	s.Cfg.TickMs = uint(1000 / s.Cfg.ElectionTicks) // t4's default election timeout
 	fmt.Sscan(m.PeerURLs[0].Port(), &s.peerPort)
@@ -200,7 +216,6 @@ func (m *Member) Launch() (err error) {
 	if s.id == 0 {
 		return errors.New("t4 did not start; its log is below")
 	}
-	s.bucket, _ = os.Readlink(m.DataDir + "/bucket")
 	t4Servers.Store(s.id, s)
 	// The tests dial a socket that the framework has opened. Its bytes pass unchanged.
 	s.relay = newBridge(dialer{"tcp", m.ClientURLs[0].Host}, m.GRPCListener)
@@ -232,12 +247,15 @@ func (m *Member) Close() {
 
 // --- what tests ask a server ---
 
+func (m *Member) metricsSocket() string {
+	return fmt.Sprintf("%s/%d.sock", t4store.State, m.UniqNumber)
+}
+
 // Unlike Status, the metrics need neither a login nor a valid certificate.
 func (s *t4Server) metrics() string {
-	socket := fmt.Sprintf("/dev/shm/state/%d.sock", s.process.Pid)
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true,
-		Dial: func(_, _ string) (net.Conn, error) { return net.Dial("unix", socket) },
+		Dial: func(_, _ string) (net.Conn, error) { return net.Dial("unix", s.member.metricsSocket()) },
 	}}
 	response, err := client.Get("http://localhost/metrics")
 	if err != nil {
@@ -250,7 +268,7 @@ func (s *t4Server) metrics() string {
 
 func (s *t4Server) cluster() (servers []*t4Server) {
 	for _, value := range t4Servers.Range {
-		if other := value.(*t4Server); other.bucket == s.bucket {
+		if other := value.(*t4Server); other.store == s.store {
 			servers = append(servers, other)
 		}
 	}
@@ -298,25 +316,7 @@ func (s *t4Server) filter(id types.ID, verbs ...string) {
 	}
 }
 
-// A follower can take over only once it is in the sync set, a second after its start. The tests expect that at once.
-func (s *t4Server) awaitSyncSet() {
-	voters := slices.DeleteFunc(s.cluster(), func(other *t4Server) bool { return other.member.Closed || other.member.IsLearner })
-	complete := regexp.MustCompile(fmt.Sprintf(`\nt4_cluster_sync_members [%d-9]`, min(len(voters), 3)))
-	leadsThem := func(other *t4Server) bool {
-		page := other.metrics()
-		return strings.Contains(page, "\netcd_server_is_leader 1") && complete.MatchString(page)
-	}
-	for len(voters) > 1 && !slices.ContainsFunc(voters, leadsThem) {
-		time.Sleep(pollInterval)
-	}
-}
-
-func (s *t4Server) CutPeer(id types.ID) {
-	if _, wasCut := cutBuckets.LoadOrStore(s.bucket, true); !wasCut {
-		s.awaitSyncSet()
-	}
-	s.filter(id, "add")
-}
+func (s *t4Server) CutPeer(id types.ID) { s.filter(id, "add") }
 
 // nft deletes only what exists.
 func (s *t4Server) MendPeer(id types.ID) { s.filter(id, "add", "delete") }

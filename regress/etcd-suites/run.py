@@ -143,10 +143,9 @@ def main() -> int:
     options = parser.parse_args()
     if os.geteuid() != 0 or not all(map(shutil.which, ("go", "ip", "nft", "curl"))):
         sys.exit("etcd's suites need root, go, ip, nft and curl")
-    out, etcd = options.out.resolve(), options.etcd.resolve()
+    out, t4, etcd = options.out.resolve(), options.t4.resolve(), options.etcd.resolve()
     build(out)
-    for program, target in (("t4", options.t4.resolve()), ("real-etcd", etcd / "etcd"),
-                            ("etcdctl", etcd / "etcdctl"), ("etcdutl", etcd / "etcdutl")):
+    for program, target in (("etcd", t4), ("etcdctl", etcd / "etcdctl"), ("etcdutl", etcd / "etcdutl")):
         (out / "bin" / program).unlink(missing_ok=True)
         (out / "bin" / program).symlink_to(target)
     shutil.rmtree(out / "logs", ignore_errors=True)
@@ -154,7 +153,8 @@ def main() -> int:
     # The caller's variables could configure t4, etcdctl or a proxy.
     for name in set(os.environ) - {"PATH", "HOME"}:
         del os.environ[name]
-    os.environ.update(TMPDIR="/dev/shm", GOMAXPROCS="1")
+    # With EXPECT_DEBUG, the end-to-end framework prints what its servers log.
+    os.environ.update(TMPDIR="/dev/shm", GOMAXPROCS="1", EXPECT_DEBUG="1")
     # Tests interrupt etcdctl, which would inherit that a background job ignores the signal.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
