@@ -84,15 +84,45 @@ find_below(const struct command *c, const char *name)
     return NULL;
 }
 
-/* Kubernetes' manual writes "etcdutl --data-dir DIR snapshot restore". */
+/* Finds a flag of this command or of one below it.  A switch is preferred. */
 static const struct flag *
-find_leading_flag(const struct invocation *v, const char *word)
+find_flag_below(const struct command *c, const char *word)
 {
-    static const struct flag data_dir = {.name = "data-dir", .type = FLAG_PATH};
+    const struct flag *f = flag_find(c->flags, word);
 
-    if (v->is_etcdctl && name_matches("--data-dir --data-dir=*", word))
-        return &data_dir;
-    return word[0] == '-' ? flag_find(client_flags, word) : NULL;
+    for (size_t i = 0; c->subcommand != NULL && c->subcommand[i] != NULL; i++) {
+        const struct flag *other = find_flag_below(c->subcommand[i], word);
+
+        if (other != NULL && (f == NULL || other->argument == NULL))
+            f = other;
+    }
+    return f;
+}
+
+/*
+ * Returns how many words the flag at the start of argv has, or 0 if there is none.  Client flags
+ * may precede a command's name.  In etcdctl any flag may, as in "endpoint --cluster status".
+ */
+static int
+count_flag_words(const struct invocation *v, int argc, char *const *argv)
+{
+    const char *word = argv[0];
+    const struct command *next;
+    const struct flag *f;
+
+    if (word[0] != '-')
+        return 0;
+    f = flag_find(client_flags, word);
+    if (f == NULL && (!v->is_etcdctl || find_flag_below(v->command, word) == NULL))
+        return 0;
+    if (argc == 1 || (word[1] == '-' ? strchr(word, '=') != NULL : word[2] != '\0'))
+        return 1;
+    if (f != NULL)
+        return f->type == FLAG_SWITCH ? 1 : 2;
+    /* The same name may be a switch in one command, and take a value in another. */
+    next = find_below(v->command, argv[1]);
+    f = next != NULL ? find_flag_below(next, word) : NULL;
+    return (f != NULL && f->argument == NULL) || strncmp(argv[1], "--", 2) == 0 ? 1 : 2;
 }
 
 int
@@ -103,22 +133,20 @@ command_find(struct invocation *v, const struct command *program, int argc,
 
     v->command = program;
     while (v->command->subcommand != NULL && i < argc) {
-        const struct flag *f = find_leading_flag(v, argv[i]);
-        const struct command *next = f == NULL ? find_below(v->command, argv[i]) : NULL;
+        const struct command *next = find_below(v->command, argv[i]);
+        int n = next == NULL ? count_flag_words(v, argc - i, argv + i) : 0;
         size_t used = strlen(v->name);
 
-        if (f == NULL && next == NULL)
+        if (n == 0 && next == NULL)
             break;
         if (next != NULL) {
             snprintf(v->name + used, sizeof v->name - used, "%s%s", used > 0 ? " " : "",
                      next->name);
             v->command = next;
             i++;
-            continue;
         }
-        before[(*n_before)++] = argv[i++];
-        if (f->type != FLAG_SWITCH && strchr(argv[i - 1], '=') == NULL && i < argc)
-            before[(*n_before)++] = argv[i++]; /* its value */
+        while (n-- > 0)
+            before[(*n_before)++] = argv[i++];
     }
     return i;
 }

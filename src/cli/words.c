@@ -432,6 +432,13 @@ refuse_flag(const struct reader *r, const char *word)
     if (strcmp(name, "--endpoints") == 0 && flag_find(c->flags, "--object-store") != NULL)
         return error_hint(r->error, "this command takes --object-store; t4 status shows "
                                     "the store of a running server");
+    if (strcmp(name, "--data-dir") == 0 && strcmp(c->name, "defrag") == 0)
+        return error_hint(r->error, "t4 defragments while it serves: start the server, "
+                                    "and run defrag with --endpoints");
+    if (r->v->is_etcdctl &&
+        name_matches("--wal-dir --initial-memory-map-size --timeout", name) &&
+        strncmp(r->v->name, "snapshot ", strlen("snapshot ")) == 0)
+        return error_hint(r->error, "remove it; only etcd's files need it");
     return error_hint(r->error, "%s%s%st4 help %s lists the flags%s",
                       near != NULL ? "did you mean --" : "", near != NULL ? near : "",
                       near != NULL ? "?  " : "", r->v->name,
