@@ -21,7 +21,7 @@ tap = t4test.Tap()
 FLAGS = dict(line.split() for line in (RECORDS / "etcd-flags.txt").read_text().splitlines())
 STORE = "--object-store=file:///bucket"
 # t4 must not drop these: each would weaken security, or misplace or replace data.
-REFUSED = """force-new-cluster wal-dir auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file discovery
+REFUSED = """wal-dir auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-file discovery
     discovery-srv discovery-endpoints discovery-token enable-v2 experimental-enable-v2v3 proxy""".split()
 VALUES = {"auto-compaction-mode": "revision", "auto-compaction-retention": "77", "log-level": "warn", "log-format": "json",
           "metrics": "extensive", "tls-min-version": "TLS1.2", "tls-max-version": "TLS1.3", "max-learners": "3",
@@ -79,7 +79,7 @@ def each_flag():
     tap.equal(set(re.findall(r"^  --([\w-]+)", built, re.M)) - set(FLAGS), set(), "the record has all flags of the real etcd")
     ours = {row[4].lstrip("-"): row[0][2:] for row in (line.split("\t") for line in pki.t4("help", "--table", "run").stdout.splitlines())}
     ours["listen-client-http-urls"] = "listen"
-    accepted = [flag for flag in FLAGS if flag not in [*REFUSED, "version", "config-file"]]
+    accepted = [flag for flag in FLAGS if flag not in [*REFUSED, "version", "config-file", "force-new-cluster"]]
     for is_old in (False, True):
         flags = [flag for flag in accepted if flag.startswith("experimental-") == is_old]
         words = [STORE, *(word for flag in flags for word in words_of(flag))]

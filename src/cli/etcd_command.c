@@ -109,6 +109,9 @@ static const struct flag shown_flags[] = {
      .argument = "WORD",
      .help = "continue the store's database after all members are lost; each word works "
              "once, and the flag alone means true"},
+    {.name = "force-new-cluster",
+     .help = "removes no member: if there are others, the log says how to go on without "
+             "them"},
     {.name = "dry-run", .help = "check the flags, print what becomes of them, and exit"},
     {.name = "version", .help = "print the versions of the etcd API and of t4"},
     FLAGS_END,

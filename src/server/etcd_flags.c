@@ -29,7 +29,7 @@ static const struct row {
 } rows[] = {
     {IS_READ_HERE,
      "initial-cluster initial-cluster-state listen-client-http-urls adopt-store "
-     "config-file",
+     "config-file force-new-cluster",
      NULL},
 #define SAME(names) {IS_SAME, names, NULL},
 #define IGNORED(names, reason) {IS_IGNORED, names, reason},
@@ -379,6 +379,7 @@ read_first_start(struct translation *t)
 
     t->out->is_joining = strcmp(state, "existing") == 0;
     t->out->initial_cluster = members[0] != '\0' ? members : NULL;
+    t->out->forces_new_cluster = !is_off(pair_value(t, "force-new-cluster"));
     t->out->adopt_word = is_off(word) ? NULL : word;
     if (state[0] != '\0' && !name_matches("new existing", state)) {
         error_set(t->error, T4_E_INVALID,
@@ -421,10 +422,22 @@ choose_peer_url(struct translation *t, const char *name, const char *preferred)
     return best;
 }
 
+static const char *
+join_with_spaces(struct translation *t, const char *urls)
+{
+    const char *joined = "";
+
+    for (char *rest = kept_text(t, "%s", urls); rest != NULL;)
+        joined = kept_text(t, "%s%s%s", joined, joined[0] != '\0' ? " " : "",
+                           value_trim(strsep(&rest, ",")));
+    return joined;
+}
+
 /* A cluster needs an object store. */
 static void
 settle_peers(struct translation *t)
 {
+    const char *all = setting_text(t, "advertise-peer");
     const char *advertised = choose_peer_url(t, "advertise-peer", "");
     const char *listening =
         choose_peer_url(t, "peer-listen", advertised != NULL ? advertised : "");
@@ -436,6 +449,7 @@ settle_peers(struct translation *t)
     t->out->peer_url = advertised != NULL  ? advertised
                        : listening != NULL ? listening
                                            : DEFAULT_PEER_URL;
+    t->out->peer_urls = join_with_spaces(t, all != NULL ? all : t->out->peer_url);
     if (!has_store) {
         drop_settings(t->out, "peer-listen advertise-peer peer-tls-* election-timeout");
         return;

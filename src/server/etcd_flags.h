@@ -19,7 +19,9 @@ struct etcd_flags {
     const char *initial_cluster; /* "NAME=URL,...", or NULL */
     bool is_joining;             /* --initial-cluster-state=existing */
     const char *adopt_word;      /* --adopt-store, or NULL */
-    const char *peer_url;        /* as advertised, even by a server without peers */
+    bool forces_new_cluster;
+    const char *peer_url;  /* as advertised, even by a server without peers */
+    const char *peer_urls; /* the same with all its other URLs, separated by spaces */
     const char *http_urls; /* --listen-client-http-urls, also in --listen; or NULL */
     bool wants_help, wants_version, is_dry_run;
 
