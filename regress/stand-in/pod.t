@@ -65,6 +65,16 @@ with Pod([*command.split()[1:], "--object-store=file://" + pki.path("bucket")]).
 with Pod(command.replace("127.0.0.1", "[::1]").replace("192.0.2.1", "[2001:db8::1]").split()[1:]).start():
     check("t4 member list --kubeadm-dir=" + PKI, "https://[2001:db8::1]:2380", "a machine with only IPv6")
     check("t4 status --kubeadm-dir=" + PKI, "revision", "and its pages")
+EVERYWHERE = ["--listen-peer-urls=https://0.0.0.0:2380", "--object-store=file://" + pki.path("subnets")]
+subprocess.run(["ip", "-batch", "-"], text=True, check=True,
+               input="link add one type veth peer name two\nlink set one up\n"
+                     "address add 198.51.100.1/32 dev one\naddress add 203.0.113.1/32 dev one\n")
+with Pod([*EVERYWHERE, "--initial-advertise-peer-urls=https://203.0.113.1:2380"]).start() as pod:
+    pod.options = EVERYWHERE
+    pod.stop()
+    os.truncate(pod.log_path, 0)
+    pod.start()
+    check("etcdctl member list", "https://203.0.113.1:2380", "a member keeps its address if a later start advertises none, as under Talos")
 with Pod().start():
     check("etcdctl put k v", "OK", "etcd and etcdctl need no flags")
 tap.done()

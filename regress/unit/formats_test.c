@@ -232,6 +232,9 @@ TEXT(servers, "t4-servers 1\n", server_list)
 #define announced_decode servers_decode
 #define announced_encode servers_encode
 TEXT(announced, "t4-servers 2\n", server_list)
+#define listed_urls_decode servers_decode
+#define listed_urls_encode servers_encode
+TEXT(listed_urls, "t4-servers 3\n", server_list)
 TEXT(addresses, "t4-addresses 1\n", server_list)
 TEXT(moving, "t4-moving 1\n", moving_object)
 TEXT(restoring, "t4-restoring 1\n", restoring_object)
@@ -278,14 +281,23 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(chain_objects),   cmocka_unit_test(archives),
-        cmocka_unit_test(origins),         cmocka_unit_test(origins_of_later_versions),
-        cmocka_unit_test(damaged_origins), cmocka_unit_test(runs),
-        cmocka_unit_test(cluster_text),    cmocka_unit_test(lock_text),
-        cmocka_unit_test(manifest_text),   cmocka_unit_test(checkpoint_text),
-        cmocka_unit_test(moving_text),     cmocka_unit_test(servers_text),
-        cmocka_unit_test(announced_text),  cmocka_unit_test(addresses_text),
-        cmocka_unit_test(restoring_text),  cmocka_unit_test(texts_of_the_data_directory),
+        cmocka_unit_test(chain_objects),
+        cmocka_unit_test(archives),
+        cmocka_unit_test(origins),
+        cmocka_unit_test(origins_of_later_versions),
+        cmocka_unit_test(damaged_origins),
+        cmocka_unit_test(runs),
+        cmocka_unit_test(cluster_text),
+        cmocka_unit_test(lock_text),
+        cmocka_unit_test(manifest_text),
+        cmocka_unit_test(checkpoint_text),
+        cmocka_unit_test(moving_text),
+        cmocka_unit_test(servers_text),
+        cmocka_unit_test(announced_text),
+        cmocka_unit_test(listed_urls_text),
+        cmocka_unit_test(addresses_text),
+        cmocka_unit_test(restoring_text),
+        cmocka_unit_test(texts_of_the_data_directory),
     };
 
     return cmocka_run_group_tests(tests, formats_page_open, formats_page_close);

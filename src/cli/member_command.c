@@ -454,7 +454,7 @@ static const struct command remove_command = {
 
 static const struct command update_command = {
     .name = "update",
-    .what = "change the peer URLs of a member that is not running",
+    .what = "change a member's peer URLs; a running one must keep its address among them",
     .usage = "--peer-urls=LIST [--FLAG=VALUE]... ID",
     .takes = TAKES_CLIENT_FLAGS | PRINTS_IDS,
     .flags = update_flags,

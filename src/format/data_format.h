@@ -46,5 +46,6 @@
 #define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */
 #define DATA_FORMAT_ERAS 6u
 #define DATA_FORMAT_FORGETTING 6u
+#define DATA_FORMAT_PEER_URLS 6u /* `servers` of format 3 */
 
 #endif

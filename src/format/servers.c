@@ -5,12 +5,15 @@
  */
 #include "format/servers.h"
 
+#include <stdio.h>
+
 #include "format/text.h"
 
 #define KIND "t4-servers"
 #define ADDRESSES_KIND "t4-addresses"
 #define FORMAT 1
 #define FORMAT_ANNOUNCED 2
+#define FORMAT_URLS 3
 
 static const struct text_line list_lines[] = {
     TEXT_LINE("version", TEXT_NUMBER, struct server_list, version),
@@ -34,6 +37,10 @@ static const struct text_line joined_lines[] = {
     TEXT_LINE("was-learner", TEXT_NUMBER, struct listed_server, was_learner),
 };
 
+static const struct text_line url_lines[] = {
+    TEXT_LINE("listed-urls", TEXT_SENTENCE, struct listed_server, peer_urls),
+};
+
 static const struct text_line announced_lines[] = {
     TEXT_LINE("announced", TEXT_ID, struct announced_server, id),
     TEXT_LINE("peer-urls", TEXT_SENTENCE, struct announced_server, peer_urls),
@@ -50,6 +57,9 @@ static unsigned
 format_of(const struct server_list *list)
 {
     for (uint32_t i = 0; i < list->n; i++)
+        if (list->server[i].peer_urls[0] != '\0')
+            return FORMAT_URLS;
+    for (uint32_t i = 0; i < list->n; i++)
         if (list->server[i].announced_id != 0 || list->server[i].was_learner)
             return FORMAT_ANNOUNCED;
     return list->n_announced > 0 ? FORMAT_ANNOUNCED : FORMAT;
@@ -64,8 +74,10 @@ servers_encode(struct buffer *out, const struct server_list *list)
     TEXT_LINES(out, list_lines, list);
     for (uint32_t i = 0; i < list->n; i++) {
         TEXT_LINES(out, server_lines, &list->server[i]);
-        if (format == FORMAT_ANNOUNCED)
+        if (format >= FORMAT_ANNOUNCED)
             TEXT_LINES(out, joined_lines, &list->server[i]);
+        if (format >= FORMAT_URLS)
+            TEXT_LINES(out, url_lines, &list->server[i]);
     }
     for (uint32_t i = 0; i < list->n_removed; i++)
         text_hex(out, "removed-server", list->removed[i]);
@@ -83,15 +95,17 @@ servers_decode(struct t4_slice text, struct server_list *out)
     memset(out, 0, sizeof *out);
     if (!text_open(&r, text, KIND, &format) || format < FORMAT)
         return T4_E_CORRUPT;
-    if (format > FORMAT_ANNOUNCED)
+    if (format > FORMAT_URLS)
         return T4_E_UNSUPPORTED;
     TEXT_READ_LINES(&r, list_lines, out);
     if (out->n > SERVERS_MAX || out->n_removed > SERVERS_REMOVED_MAX)
         return T4_E_CORRUPT;
     for (uint32_t i = 0; i < out->n; i++) {
         TEXT_READ_LINES(&r, server_lines, &out->server[i]);
-        if (format == FORMAT_ANNOUNCED)
+        if (format >= FORMAT_ANNOUNCED)
             TEXT_READ_LINES(&r, joined_lines, &out->server[i]);
+        if (format >= FORMAT_URLS)
+            TEXT_READ_LINES(&r, url_lines, &out->server[i]);
     }
     for (uint32_t i = 0; i < out->n_removed; i++)
         out->removed[i] = text_read_hex(&r, "removed-server");
@@ -122,6 +136,24 @@ addresses_decode(struct t4_slice text, struct server_list *out)
     while (!r.bad && r.next != r.end && out->n < SERVERS_MAX)
         TEXT_READ_LINES(&r, address_lines, &out->server[out->n++]);
     return text_close(&r) ? T4_OK : T4_E_CORRUPT;
+}
+
+void
+servers_plain_url(const struct listed_server *s, char out[PEER_URLS_BYTES])
+{
+    bool v6 = strchr(s->host, ':') != NULL;
+
+    snprintf(out, PEER_URLS_BYTES, "https://%s%.255s%s:%.7s", v6 ? "[" : "", s->host,
+             v6 ? "]" : "", s->port);
+}
+
+void
+servers_set_urls(struct listed_server *s, const char *urls)
+{
+    servers_plain_url(s, s->peer_urls);
+    if (strcmp(s->peer_urls, urls) == 0 || strlen(urls) >= sizeof s->peer_urls)
+        urls = "";
+    snprintf(s->peer_urls, sizeof s->peer_urls, "%s", urls);
 }
 
 struct listed_server *

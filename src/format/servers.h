@@ -5,7 +5,7 @@
  * apart because version 0.3.0 takes a further line in `servers` for damage.
  *
  * Format 2 of `servers` adds what MemberAdd has announced. It needs data format 4, and a list
- * without such facts keeps format 1.
+ * without such facts keeps format 1. Format 3 adds peer URLs in the same way, and needs data format 6.
  *
  * Both are text records (text.h). Pure functions, any thread.
  *
@@ -18,12 +18,13 @@
 
 #define SERVERS_KEY "servers"
 #define ADDRESSES_KEY "addresses"
-#define ADOPTED_KEY "adopted" /* the used values of t4 etcd --adopt-store */
+#define ADOPTED_KEY "adopted" /* used values of --adopt-store, and the first snapshot */
 #define FLEET_KEY "fleet"     /* the URL of the fleet that serves this database */
 #define SERVERS_MAX 16u
 #define SERVERS_REMOVED_MAX 32u
 #define SERVERS_TEXT_MAX 65536u
 #define FINGERPRINT_BYTES 32
+#define PEER_URLS_BYTES 512
 
 struct numeric_address {
     char ip[64], port[8]; /* both empty if there is none */
@@ -40,12 +41,14 @@ struct listed_server {
     struct numeric_address numeric; /* from `addresses`: for when `host` fails */
     uint64_t announced_id; /* what MemberAdd returned, if that is not `id`; else 0 */
     bool was_learner;      /* MemberAdd said so, which has the effect of --replica */
+    /* For MemberList, separated by spaces.  If it is empty, the plain URL is listed. */
+    char peer_urls[PEER_URLS_BYTES];
 };
 
 /* A member that has been added, but has not started.  Nothing but MemberList counts it. */
 struct announced_server {
     uint64_t id;
-    char peer_urls[512]; /* separated by spaces */
+    char peer_urls[PEER_URLS_BYTES]; /* separated by spaces */
     bool is_learner;
 };
 
@@ -84,6 +87,11 @@ servers_has_key(const struct listed_server *s)
 
     return memcmp(s->fingerprint, none, sizeof none) != 0;
 }
+
+/* Writes https://HOST:PORT. */
+void servers_plain_url(const struct listed_server *s, char out[PEER_URLS_BYTES]);
+/* Sets `peer_urls`, or empties it if the plain URL says the same or they do not fit. */
+void servers_set_urls(struct listed_server *s, const char *urls);
 
 /* Returns NULL if the server is not listed. */
 struct listed_server *servers_find(struct server_list *list, uint64_t id);

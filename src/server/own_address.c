@@ -55,14 +55,18 @@ find_numeric_address(const struct address *listen, struct numeric_address *out)
 }
 
 void
-own_address_find(const struct run_options *o, struct listed_server *self)
+own_address_find(const struct run_options *o, const char *earlier,
+                 struct listed_server *self)
 {
     const struct address *a = &o->peer_advertised;
 
     snprintf(self->host, sizeof self->host, "%s", a->host);
     snprintf(self->port, sizeof self->port, "%s", a->port);
-    if (a->is_wildcard && !find_own_address(AF_INET, self->host, sizeof self->host) &&
-        !find_own_address(AF_INET6, self->host, sizeof self->host))
+    if (a->is_wildcard && earlier != NULL)
+        snprintf(self->host, sizeof self->host, "%s", earlier);
+    else if (a->is_wildcard &&
+             !find_own_address(AF_INET, self->host, sizeof self->host) &&
+             !find_own_address(AF_INET6, self->host, sizeof self->host))
         snprintf(self->host, sizeof self->host, "127.0.0.1");
     if (!lookup_is_numeric(self->host))
         find_numeric_address(&o->peer_listen, &self->numeric);

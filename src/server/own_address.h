@@ -11,8 +11,12 @@
 #include "format/servers.h"
 #include "server/options.h"
 
-/* Sets `host`, `port` and `numeric`. */
-void own_address_find(const struct run_options *o, struct listed_server *self);
+/*
+ * Sets `host`, `port` and `numeric`.  If the flags name no host, it takes `earlier`, or else an
+ * address of this machine.  `earlier` may be NULL.
+ */
+void own_address_find(const struct run_options *o, const char *earlier,
+                      struct listed_server *self);
 
 /*
  * True if the host and port resolve to the advertised address, or to one on which this server

@@ -14,9 +14,11 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "fleet/cluster.h"
+#include "format/data_format.h"
 #include "node/cluster.h"
 #include "node/self_test.h"
 #include "server/empty_disk.h"
+#include "server/etcd_flags.h"
 #include "server/initial_members.h"
 #include "server/own_address.h"
 #include "service/forward.h"
@@ -341,13 +343,36 @@ is_own_address(void *arg, const char *host, const char *port)
     return own_address_matches(p->options, host, port, &p->lookups_ns);
 }
 
-static t4_status
-describe_self(const struct run_options *o, struct listed_server *self,
-              struct error *error)
+/* Finds this directory's own entry in its copy of the list. */
+static bool
+find_earlier_self(const struct run_options *o, struct listed_server *out)
 {
+    struct node_directory_view directory;
+    const struct listed_server *s = NULL;
+    struct server_list list;
+
+    roster_read_copy(env_posix(), o->own_dir, &list);
+    if (list.n > 0 && node_directory_look(env_posix(), o->own_dir, &directory,
+                                          &(struct error){0}) == T4_OK)
+        s = servers_find(&list, directory.member_id);
+    if (s != NULL)
+        *out = *s;
+    return s != NULL;
+}
+
+static t4_status
+describe_self(struct peers *p, struct error *error)
+{
+    const struct run_options *o = p->options;
+    struct listed_server *self = &p->self, earlier;
+    /* etcd needs the advertised URL only once, so Talos leaves it out at later starts. */
+    bool stays = o->etcd != NULL && o->peer_advertised.is_wildcard &&
+                 find_earlier_self(o, &earlier) &&
+                 is_own_address(p, earlier.host, earlier.port);
+
     self->is_replica = o->set.peers.replica;
     snprintf(self->name, sizeof self->name, "%s", o->set.clients.node_id);
-    own_address_find(o, self);
+    own_address_find(o, stays ? earlier.host : NULL, self);
     if (snprintf(self->client_urls, sizeof self->client_urls, "%s",
                  o->set.clients.advertise_urls) < (int)sizeof self->client_urls)
         return T4_OK;
@@ -356,22 +381,37 @@ describe_self(const struct run_options *o, struct listed_server *self,
     return error_hint(error, "list fewer in --advertise-client-urls");
 }
 
+/* Tools that manage etcd look for the very URLs that they have given it. */
+static void
+list_own_urls(struct peers *p)
+{
+    const struct run_options *o = p->options;
+    struct node_status status;
+
+    node_status(p->node, &status);
+    if (o->etcd != NULL && (o->peer_advertised.http || o->peer_advertised.https) &&
+        !o->peer_advertised.is_wildcard && status.data_format >= DATA_FORMAT_PEER_URLS)
+        servers_set_urls(&p->self, o->etcd->peer_urls);
+}
+
 static t4_status
 open_roster(struct peers *p, struct error *error)
 {
     const struct settings *set = &p->options->set;
     struct response_header header;
+    struct listed_server earlier;
     t4_status st = T4_OK;
 
     node_header(p->node, &header);
     p->self.id = header.member_id;
+    list_own_urls(p);
     if (!mutual_has_ca(p->tls))
         st = mutual_use_own_key(p->tls, p->options->own_dir, p->self.fingerprint, error);
     else
-        mutual_begin_change(
-            p->tls, p->options->own_dir,
-            roster_copy_has_key(env_posix(), p->options->own_dir, p->self.id),
-            p->self.fingerprint);
+        mutual_begin_change(p->tls, p->options->own_dir,
+                            find_earlier_self(p->options, &earlier) &&
+                                servers_has_key(&earlier),
+                            p->self.fingerprint);
     if (st == T4_OK)
         st = roster_open(&(struct roster_options){.env = env_posix(),
                                                   .store = p->parts.store,
@@ -486,10 +526,11 @@ t4_status
 peers_open(const struct run_options *o, struct peers **out, struct error *error)
 {
     struct peers *p = *out = mem_zalloc(sizeof *p);
-    t4_status st = describe_self(o, &p->self, error);
+    t4_status st;
 
     p->options = o;
     p->lookups_ns = LOOKUPS_NS;
+    st = describe_self(p, error);
     if (st == T4_OK)
         st = mutual_open(&o->set.peers, &p->tls, error);
     return st == T4_OK ? open_peer_listener(p, error) : st;

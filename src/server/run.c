@@ -953,7 +953,7 @@ open_service(struct server *s, struct error *error)
     options.auth = s->options.set.auth;
     options.jwt = s->jwt;
     if (s->options.etcd != NULL)
-        options.peer_url = s->options.etcd->peer_url;
+        options.peer_url = s->options.etcd->peer_urls;
     options.call_prefix = s->options.set.script.call_prefix;
     if (s->backends.n_auth > 0) {
         options.auth_ops = &s->backends.auth[0].ops;

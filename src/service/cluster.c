@@ -16,21 +16,21 @@
 #include <string.h>
 
 #include "base/memory.h"
+#include "format/servers.h"
 #include "format/wire/fields.h"
 #include "service/service_int.h"
 
 /* etcd's port for peers. */
 #define PEER_PORT "2380"
-#define PEER_URL_BYTES 300
 
 /* --- the member --------------------------------------------------------------------- */
 
 /*
- * The advertised URL, or else http://HOST:2380 with the host of the first client URL; for the
+ * The advertised URLs, or else http://HOST:2380 with the host of the first client URL; for the
  * path of a socket, localhost.
  */
 static void
-peer_url(const struct service *s, const char *client_urls, char *out)
+peer_url(struct service *s, const char *client_urls, char *out)
 {
     const char *host = strstr(client_urls, "://"), *end;
     int n;
@@ -41,12 +41,16 @@ peer_url(const struct service *s, const char *client_urls, char *out)
         if (*p == ':' && memchr(p, ']', (size_t)(end - p)) == NULL)
             end = p;
     n = (int)(end - host);
-    if (s->options.peer_url != NULL && !s->options.is_guest)
-        snprintf(out, PEER_URL_BYTES, "%s", s->options.peer_url);
-    else if (n == 0 || n > PEER_URL_BYTES - 20 || strncmp(client_urls, "unix", 4) == 0)
-        snprintf(out, PEER_URL_BYTES, "http://localhost:" PEER_PORT);
+    mutex_lock(&s->updated.lock);
+    if (s->updated.peer_urls[0] != '\0')
+        snprintf(out, PEER_URLS_BYTES, "%s", s->updated.peer_urls);
+    else if (s->options.peer_url != NULL && !s->options.is_guest)
+        snprintf(out, PEER_URLS_BYTES, "%s", s->options.peer_url);
+    else if (n == 0 || n > PEER_URLS_BYTES - 20 || strncmp(client_urls, "unix", 4) == 0)
+        snprintf(out, PEER_URLS_BYTES, "http://localhost:" PEER_PORT);
     else
-        snprintf(out, PEER_URL_BYTES, "http://%.*s:" PEER_PORT, n, host);
+        snprintf(out, PEER_URLS_BYTES, "http://%.*s:" PEER_PORT, n, host);
+    mutex_unlock(&s->updated.lock);
 }
 
 static void
@@ -91,7 +95,7 @@ service_members_write(struct service_request *r)
 {
     struct response_header header;
     struct node_status status;
-    char peer[PEER_URL_BYTES];
+    char peer[PEER_URLS_BYTES];
 
     node_header(r->service->node, &header);
     header.revision = 0; /* the headers of the Cluster service have none */
@@ -286,7 +290,7 @@ service_member_add(struct service_request *r)
     enum etcd_error error =
         r->service->options.peer_url != NULL ? ETCD_NEEDS_STORE : ETCD_CANNOT_GROW;
     struct node_status status;
-    char peer[PEER_URL_BYTES];
+    char peer[PEER_URLS_BYTES];
 
     own_peer_url(r, &status, peer);
     for (size_t i = 0; i < r->member.n_urls; i++)
@@ -340,17 +344,34 @@ service_member_remove(struct service_request *r)
                    is_this_member(r) ? ETCD_NOT_ENOUGH_MEMBERS : ETCD_MEMBER_NOT_FOUND);
 }
 
+/* Nothing connects to a single t4 etcd as a peer, so it can list any URLs until it stops. */
+static bool
+take_peer_urls(const struct service_request *r)
+{
+    struct service *s = r->service;
+    char urls[PEER_URLS_BYTES];
+
+    if (s->options.peer_url == NULL || s->options.is_guest ||
+        !service_join_peer_urls(r, urls, sizeof urls))
+        return false;
+    mutex_lock(&s->updated.lock);
+    memcpy(s->updated.peer_urls, urls, sizeof urls);
+    mutex_unlock(&s->updated.lock);
+    return true;
+}
+
 /* An update to the current URLs succeeds.  etcd accepts any text as a URL here. */
 void
 service_member_update(struct service_request *r)
 {
     struct node_status status;
-    char peer[PEER_URL_BYTES];
+    char peer[PEER_URLS_BYTES];
 
     own_peer_url(r, &status, peer);
     if (r->member.id != status.member_id) {
         service_refuse(r, ETCD_MEMBER_NOT_FOUND);
-    } else if (r->member.n_urls == 1 && is_same_url(slice_str(r->member.urls[0]), peer)) {
+    } else if (take_peer_urls(r) || (r->member.n_urls == 1 &&
+                                     is_same_url(slice_str(r->member.urls[0]), peer))) {
         service_members_write(r);
         service_answer(r, ETCD_OK);
     } else {

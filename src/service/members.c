@@ -25,14 +25,15 @@ members_write(struct service_request *r, uint32_t field)
 
     roster_list(r->service->router->peers.roster, &list);
     for (const struct listed_server *s = list.server; s < list.server + list.n; s++) {
-        bool v6 = strchr(s->host, ':') != NULL;
-        char url[sizeof s->host + sizeof s->port + sizeof "https://[]:"];
+        char url[PEER_URLS_BYTES];
 
-        snprintf(url, sizeof url, "https://%s%.255s%s:%.7s", v6 ? "[" : "", s->host,
-                 v6 ? "]" : "", s->port);
         /* Some clients tell members apart by this URL, but none connects to it. */
         if (is_guest)
             snprintf(url, sizeof url, "https://%" PRIx64 ".invalid:2380", s->id);
+        else if (s->peer_urls[0] != '\0')
+            memcpy(url, s->peer_urls, sizeof url);
+        else
+            servers_plain_url(s, url);
         service_write_member(r, field, s->id, s->name, url, s->client_urls,
                              s->is_replica);
     }
@@ -161,7 +162,10 @@ change_member(struct service_request *r, enum roster_action action)
                                .max_learners = t->peers.max_learners,
                                .is_running = action == ROSTER_UPDATE &&
                                              is_running(t, r->member.id)};
+    struct node_status status;
 
+    node_status(r->service->node, &status);
+    edit.may_list_urls = status.data_format >= DATA_FORMAT_PEER_URLS;
     if (action == ROSTER_REMOVE)
         list_serving(r->service, edit.serving);
     if (t->peers.borrows_roster)

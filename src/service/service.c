@@ -84,6 +84,7 @@ service_new(const struct service_options *o)
     usage_set_capacity(s->clients, USAGE_LONG_READS, o->max_long_reads);
     mutex_init(&s->describing);
     mutex_init(&s->disconnecting);
+    mutex_init(&s->updated.lock);
     s->disconnects = usage_next_disconnect(node_usage(o->node));
     s->slow = slow_log_new();
     s->traffic = traffic_new();
@@ -119,6 +120,7 @@ service_free(struct service *s)
     traffic_free(s->traffic);
     mutex_destroy(&s->describing);
     mutex_destroy(&s->disconnecting);
+    mutex_destroy(&s->updated.lock);
     if (s->options.audit != NULL && !s->options.is_guest)
         audit_file_report_to(s->options.audit, NULL);
     mem_free(s);

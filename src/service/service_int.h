@@ -22,6 +22,7 @@
 #include "auth/trial.h"
 #include "base/env/thread.h"
 #include "base/usage/overload.h"
+#include "format/servers.h"
 #include "service/service.h"
 
 #define USER_HINTS 4096u
@@ -55,6 +56,11 @@ struct service {
     struct traffic *traffic;
     struct overload overload;
     struct router *router; /* NULL on a single server */
+    struct {
+        struct mutex lock; /* a leaf */
+        char peer_urls
+            [PEER_URLS_BYTES]; /* [lock] what MemberUpdate gave a single t4 etcd */
+    } updated;
 
     const struct service_mirror *mirror;    /* NULL unless it started as a mirror */
     const struct service_catalog *catalog;  /* NULL unless it is a fleet's catalog */

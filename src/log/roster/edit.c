@@ -113,7 +113,9 @@ static bool
 is_taken(const struct server_list *list, const char *urls, uint64_t id)
 {
     for (uint32_t i = 0; i < list->n; i++)
-        if (list->server[i].id != id && any_points_to_server(urls, &list->server[i]))
+        if (list->server[i].id != id &&
+            (any_points_to_server(urls, &list->server[i]) ||
+             have_common_url(urls, list->server[i].peer_urls)))
             return true;
     for (uint32_t i = 0; i < list->n_announced; i++)
         if (list->announced[i].id != id &&
@@ -245,15 +247,9 @@ move_server(struct listed_server *s, const struct roster_edit *e)
 {
     const char *urls = e->member.peer_urls;
     struct peer_url first, u;
-    bool stays = true;
 
-    while (next_url(&urls, &u))
-        stays = stays && points_to_server(&u, s);
-    if (stays)
-        return ROSTER_DONE;
     if (e->is_running)
         return ROSTER_RUNS_ELSEWHERE;
-    urls = e->member.peer_urls;
     next_url(&urls, &first);
     if (next_url(&urls, &u) || !copy_address(&first, s))
         return ROSTER_BAD_URLS;
@@ -265,14 +261,24 @@ static enum roster_outcome
 update(struct server_list *list, struct listed_server *s, struct announced_server *a,
        const struct roster_edit *e)
 {
+    enum roster_outcome outcome = ROSTER_DONE;
+
     if (e->member.peer_urls[0] == '\0')
         return ROSTER_BAD_URLS;
     if (is_taken(list, e->member.peer_urls, s != NULL ? s->id : a->id))
         return ROSTER_URL_EXISTS;
-    if (s != NULL)
-        return move_server(s, e);
-    memcpy(a->peer_urls, e->member.peer_urls, sizeof a->peer_urls);
-    return ROSTER_DONE;
+    if (s == NULL) {
+        memcpy(a->peer_urls, e->member.peer_urls, sizeof a->peer_urls);
+        return ROSTER_DONE;
+    }
+    if (!any_points_to_server(e->member.peer_urls, s))
+        outcome = move_server(s, e);
+    /* Even a plain URL is stored, so that it overrides the server's own flags. */
+    if (outcome == ROSTER_DONE && e->may_list_urls)
+        memcpy(s->peer_urls, e->member.peer_urls, sizeof s->peer_urls);
+    else if (outcome == ROSTER_DONE)
+        s->peer_urls[0] = '\0';
+    return outcome;
 }
 
 static enum roster_outcome

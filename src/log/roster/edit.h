@@ -23,6 +23,7 @@ struct roster_edit {
     struct announced_server member;
     uint64_t max_learners; /* ANNOUNCE */
     bool is_running;       /* UPDATE: a server with this id is known to run */
+    bool may_list_urls;    /* UPDATE: the data format has room for a server's URLs */
     uint64_t
         serving[SERVERS_MAX]; /* REMOVE: the servers that could carry on; the rest is 0 */
     uint64_t voters[SERVERS_MAX]; /* REMOVE: most of these must carry on; likewise */

@@ -197,6 +197,7 @@ is_own_entry(const struct listed_server *entry, const struct listed_server *self
     if (entry->numeric.ip[0] == '\0')
         a.server[0].numeric = self->numeric;
     a.server[0].announced_id = self->announced_id;
+    memcpy(a.server[0].peer_urls, self->peer_urls, sizeof self->peer_urls);
     return lists_equal(&a, &b);
 }
 
@@ -238,6 +239,9 @@ take_membership(struct roster *r, struct server_list *list, struct listed_server
     if (known != NULL) {
         self->announced_id = known->announced_id;
         self->was_learner = known->was_learner;
+        /* As in etcd, the listed URLs outlast the flags, but not a change of address. */
+        if (known->peer_urls[0] != '\0' && servers_advertise_alike(known, self))
+            memcpy(self->peer_urls, known->peer_urls, sizeof self->peer_urls);
     } else if (!r->started && a == NULL) {
         self->was_learner = replace_learner(r, list);
     }
@@ -315,15 +319,10 @@ read_copy(struct env *env, const char *data_dir, const char *name,
     buffer_free(&text);
 }
 
-bool
-roster_copy_has_key(struct env *env, const char *data_dir, uint64_t id)
+void
+roster_read_copy(struct env *env, const char *data_dir, struct server_list *out)
 {
-    const struct listed_server *s;
-    struct server_list list;
-
-    read_copy(env, data_dir, SERVERS_KEY, servers_decode, &list);
-    s = servers_find(&list, id);
-    return s != NULL && servers_has_key(s);
+    read_copy(env, data_dir, SERVERS_KEY, servers_decode, out);
 }
 
 static void
@@ -343,7 +342,7 @@ load_copy(struct roster *r)
 {
     const struct listed_server *self = &r->options.self, *listed;
 
-    read_copy(r->options.env, r->options.data_dir, SERVERS_KEY, servers_decode, &r->list);
+    roster_read_copy(r->options.env, r->options.data_dir, &r->list);
     if (!r->options.is_voter)
         return false;
     read_copy(r->options.env, r->options.data_dir, ADDRESSES_KEY, addresses_decode,

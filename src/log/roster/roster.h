@@ -47,8 +47,8 @@ uint64_t roster_announced_id(struct object_store *store, uint64_t timeout_ns,
 t4_status roster_save_copy(struct env *env, const char *data_dir,
                            struct server_list *list, struct error *error);
 
-/* Does the copy in the data directory list this server with a key? */
-bool roster_copy_has_key(struct env *env, const char *data_dir, uint64_t id);
+/* Reads the copy in the data directory.  A missing or damaged one reads as empty. */
+void roster_read_copy(struct env *env, const char *data_dir, struct server_list *out);
 
 /* Reads the list. If the store is down, the copy in the data directory will do. */
 t4_status roster_open(const struct roster_options *o, struct roster **out,
