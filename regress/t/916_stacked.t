@@ -298,7 +298,7 @@ def without_bucket(cluster):
     c.start().others = [a]
     tap.ok(keys(c.restart()) == ["/a"] and "shares no data" in c.log(), "one that has served before only warns")
     b.has_bucket, b.others = True, []
-    refuses(b, "is already a store", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
+    refuses(b, "already holds another database", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
     b.store.plain_url += "2"
     tap.equal(keys(b.start()), ["/a"], "and moves to a new prefix")
 

@@ -12,6 +12,7 @@
 #include "cli/output.h"
 #include "cli/snapshot_command.h"
 #include "cli/words.h"
+#include "server/first_start.h"
 #include "server/from_snapshot.h"
 #include "server/owner.h"
 #include "server/progress.h"
@@ -42,17 +43,46 @@ restore_with(const struct run_options *o, struct error *error)
         status = backends_open_store(&target, &o->backends, error);
     if (status == T4_OK)
         status = from_snapshot(o, target.store, error);
+    if (status == T4_OK && o->set.place.object_store != NULL)
+        status = first_start_note_store(o, target.store, error);
     backends_close(&target);
     return status;
+}
+
+/* The parser has left room for one setting per word, and one more. */
+static void
+add_setting(struct invocation *v, const char *name, const char *value)
+{
+    v->setting[v->n_settings++] =
+        (struct given_setting){setting_find(SETTINGS_SERVER, name, strlen(name)), value};
+}
+
+static void
+print_next_step(const struct invocation *v, const struct run_options *o)
+{
+    printf("Restored %s into %s\n", v->word[0], o->set.place.data_dir);
+    if (v->is_etcdctl && o->set.place.object_store == NULL)
+        printf("To serve it, start etcd with this --data-dir. If the members have an "
+               "--object-store,\n"
+               "give all of them the same new, empty prefix.\n");
+    else
+        printf("To serve it, start %s with the same --data-dir%s\n",
+               v->is_etcdctl ? "etcd" : "t4 run",
+               o->set.place.object_store != NULL ? " and object store" : "");
 }
 
 static int
 restore(struct invocation *v)
 {
+    const struct restore_flags *f = v->flags;
     struct run_options o;
     struct error error = {0};
     int status = EXIT_OK;
 
+    if (v->is_etcdctl && !flag_typed(v, "data-dir")) /* as in etcdutl */
+        add_setting(
+            v, "data-dir",
+            pool_printf(v->pool, "%s.etcd", f->name != NULL ? f->name : "default"));
     if (!flag_typed(v, "data-dir") || flag_typed(v, "from-snapshot"))
         return misused(
             v,
@@ -60,10 +90,7 @@ restore(struct invocation *v)
             "restores and serves in one step",
             flag_typed(v, "data-dir") ? "the file is given twice"
                                       : "--data-dir is missing");
-    /* The parser has left room for one setting per word. */
-    v->setting[v->n_settings++] = (struct given_setting){
-        setting_find(SETTINGS_SERVER, "from-snapshot", strlen("from-snapshot")),
-        v->word[0]};
+    add_setting(v, "from-snapshot", v->word[0]);
     if (given_settings(v, NULL, &o, &error) != T4_OK) {
         status = complain(v, &error, EXIT_USAGE);
     } else {
@@ -75,10 +102,7 @@ restore(struct invocation *v)
             complain(v, &error, status);
         else if (!PRINT_FACTS(TEXT_FACT("file", v->word[0]),
                               TEXT_FACT("data_dir", o.set.place.data_dir)))
-            printf("Restored %s into %s\nTo serve it, start t4 run with the same "
-                   "--data-dir%s\n",
-                   v->word[0], o.set.place.data_dir,
-                   o.set.place.object_store != NULL ? " and object store" : "");
+            print_next_step(v, &o);
     }
     run_options_free(&o);
     return status;
@@ -101,7 +125,8 @@ static const struct flag restore_flags[] = {
     SHOWN_SETTING(
         "above-revision", "REVISION",
         "instead of these two: continue far above this revision and the snapshot's"),
-    FLAG(restore_flags, name, "name", TEXT, "NAME", ETCDUTL),
+    FLAG(restore_flags, name, "name", TEXT, "NAME",
+         "as etcdutl, NAME.etcd is the default data directory; otherwise ignored"),
     FLAG(restore_flags, cluster, "initial-cluster", TEXT, "LIST", ETCDUTL),
     FLAG(restore_flags, token, "initial-cluster-token", TEXT, "TOKEN", ETCDUTL),
     FLAG(restore_flags, peer_urls, "initial-advertise-peer-urls", TEXT, "URLS", ETCDUTL),

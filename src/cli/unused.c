@@ -61,6 +61,9 @@ check_flag(const struct invocation *v, const struct flag *f)
 {
     const char *other = first_on(v, f->not_with, true);
 
+    /* etcdutl snapshot restore names its directory after --name. */
+    if (v->is_etcdctl && strcmp(f->name, "name") == 0 && !flag_typed(v, "data-dir"))
+        return;
     if (name_matches(v->command->unused, f->name))
         command_warn(v, "--%s has no effect on this command", f->name);
     else if (other != NULL)

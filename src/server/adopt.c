@@ -62,40 +62,55 @@ has_line(const struct buffer *text, const char *word)
     return false;
 }
 
+t4_status
+adopt_find_line(const struct first_start *f, const char *line, bool *is_found,
+                struct error *error)
+{
+    struct t4_object_info info;
+    struct buffer text = {0};
+    t4_status st = read_text(f, ADOPTED_KEY, &text, &info, error);
+
+    *is_found = st == T4_OK && has_line(&text, line);
+    buffer_free(&text);
+    return st;
+}
+
+t4_status
+adopt_add_line(const struct first_start *f, const char *line, struct error *error)
+{
+    struct t4_object_info info;
+    struct buffer text = {0};
+    t4_status st = read_text(f, ADOPTED_KEY, &text, &info, error);
+
+    if (st == T4_OK && !has_line(&text, line)) {
+        buffer_printf(&text, "%s\n", line);
+        st = swap_text(f, ADOPTED_KEY, &text, &info, error);
+    }
+    buffer_free(&text);
+    return st;
+}
+
 static t4_status
 check_word(const struct first_start *f, struct error *error)
 {
     const char *word = f->options->etcd->adopt_word;
-    struct t4_object_info info;
-    struct buffer used = {0};
-    t4_status st = read_text(f, ADOPTED_KEY, &used, &info, error);
+    bool is_used;
+    t4_status st = adopt_find_line(f, word, &is_used, error);
 
-    if (st == T4_OK && has_line(&used, word)) {
-        error_set(error, T4_E_INVALID,
-                  "the data directory is empty, no server of %s answers, and "
-                  "--adopt-store=%s was already used",
-                  object_url(f->store), word);
-        st = error_hint(error, "start the other servers; if all are lost again, give "
-                               "--adopt-store a new value, such as today's date");
-    }
-    buffer_free(&used);
-    return st;
+    if (!is_used)
+        return st;
+    error_set(error, T4_E_INVALID,
+              "the data directory is empty, no server of %s answers, and "
+              "--adopt-store=%s was already used",
+              object_url(f->store), word);
+    return error_hint(error, "start the other servers; if all are lost again, give "
+                             "--adopt-store a new value, such as today's date");
 }
 
 t4_status
 adopt_use_up_word(const struct first_start *f, struct error *error)
 {
-    const char *word = f->options->etcd->adopt_word;
-    struct t4_object_info info;
-    struct buffer used = {0};
-    t4_status st = read_text(f, ADOPTED_KEY, &used, &info, error);
-
-    if (st == T4_OK && !has_line(&used, word)) {
-        buffer_printf(&used, "%s\n", word);
-        st = swap_text(f, ADOPTED_KEY, &used, &info, error);
-    }
-    buffer_free(&used);
-    return st;
+    return adopt_add_line(f, f->options->etcd->adopt_word, error);
 }
 
 /* --- the members -------------------------------------------------------------------- */

@@ -20,5 +20,10 @@ t4_status adopt_read_servers(const struct first_start *f, struct server_list *li
 /* Frees the lock and removes all members.  INVALID: a leader lives, or the word was used. */
 t4_status adopt_store(const struct first_start *f, struct error *error);
 t4_status adopt_use_up_word(const struct first_start *f, struct error *error);
+/* Read and extend the object `adopted` of f->store. */
+t4_status adopt_find_line(const struct first_start *f, const char *line, bool *is_found,
+                          struct error *error);
+t4_status adopt_add_line(const struct first_start *f, const char *line,
+                         struct error *error);
 
 #endif

@@ -3,7 +3,7 @@
  *
  * A start that creates or adopts a database changes the store before the directory has an
  * identity.  If it were interrupted there, the next start would refuse that store.  So it first
- * notes the store's URL in the file `first-start`.
+ * notes the store's URL in the file `first-start`.  So does a restore into an object store.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,7 +18,9 @@
 #include "base/units.h"
 #include "server/adopt.h"
 #include "server/etcd_flags.h"
+#include "server/from_snapshot.h"
 #include "server/initial_members.h"
+#include "server/move_at_start.h"
 
 #define NOTE "first-start"
 #define NOTE_MAX 4096
@@ -39,8 +41,11 @@ t4_status
 first_start_refuse_etcd(const struct run_options *o, struct error *error)
 {
     const char *dir = o->set.place.data_dir;
+    bool is_joining = o->etcd != NULL && o->etcd->is_joining;
 
     if (!directory_has(dir, "member/snap") && !directory_has(dir, "member/wal"))
+        return T4_OK;
+    if (from_snapshot_replaces_etcd(o) && !is_joining)
         return T4_OK;
     if (has_t4_data(o) && o->etcd == NULL) /* 0.4.0 has served such directories */
         return T4_OK;
@@ -55,9 +60,15 @@ first_start_refuse_etcd(const struct run_options *o, struct error *error)
     error_set(error, T4_E_INVALID,
               "the data directory %s holds etcd's data, which t4 cannot serve in place",
               dir);
-    return error_hint(error, "nothing was changed, so etcd can start again. To migrate, "
-                             "start t4 on an empty directory, with --mirror for a "
-                             "running etcd or with --from-snapshot for its snapshot");
+    return error_hint(
+        error,
+        "nothing was changed, so etcd can start again. To migrate, "
+        "start t4 on an empty directory, with --mirror for a "
+        "running etcd or with --from-snapshot for its snapshot. If etcd's "
+        "etcdutl has just restored it, start one member with "
+        "--from-snapshot=%s/member/snap/db --skip-hash-check%s, and any others "
+        "with empty directories, all with the same new, empty --object-store",
+        dir, is_joining ? " --initial-cluster-state=new" : "");
 }
 
 void
@@ -77,27 +88,44 @@ fill_note(void *store, const struct env_stat *st, struct buffer *text)
     buffer_append_text(text, object_url(store));
 }
 
+t4_status
+first_start_note_store(const struct run_options *o, struct object_store *store,
+                       struct error *error)
+{
+    struct env *env = env_posix();
+    t4_status st = env->mkdir(env->state, o->own_dir, error);
+
+    return st == T4_OK ? env_replace_file(env, o->own_dir, NOTE, fill_note, store, error)
+                       : st;
+}
+
 static t4_status
 note_store(const struct first_start *f, struct error *error)
 {
-    struct env *env = env_posix();
-    t4_status st = env->mkdir(env->state, f->options->own_dir, error);
+    return first_start_note_store(f->options, f->store, error);
+}
 
-    return st == T4_OK ? env_replace_file(env, f->options->own_dir, NOTE, fill_note,
-                                          f->store, error)
-                       : st;
+/* Leaves `url` empty if there is no note. */
+static void
+read_note(const struct run_options *o, char url[NOTE_MAX + 1])
+{
+    struct buffer text = {0};
+
+    url[0] = '\0';
+    if (env_read_file(env_posix(), o->own_dir, NOTE, NOTE_MAX, &text,
+                      &(struct error){0}) == T4_OK &&
+        text.len > 0)
+        snprintf(url, NOTE_MAX + 1, "%.*s", (int)text.len, (const char *)text.data);
+    buffer_free(&text);
 }
 
 static bool
 is_store_noted(const struct first_start *f)
 {
-    struct buffer text = {0};
-    bool is_noted = env_read_file(env_posix(), f->options->own_dir, NOTE, NOTE_MAX, &text,
-                                  &(struct error){0}) == T4_OK &&
-                    slice_equal(buffer_slice(&text), slice_str(object_url(f->store)));
+    char url[NOTE_MAX + 1];
 
-    buffer_free(&text);
-    return is_noted;
+    read_note(f->options, url);
+    return strcmp(url, object_url(f->store)) == 0;
 }
 
 static void
@@ -125,6 +153,13 @@ first_start_finish(const struct run_options *o)
 
 /* --- the store and its servers ------------------------------------------------------ */
 
+static t4_status
+find_object(const struct first_start *f, const char *key, struct error *error)
+{
+    return object_head(f->store, slice_str(key),
+                       OBJECT_RETRY(f->options->set.lead.timeout_ns), NULL, error);
+}
+
 /* NOTFOUND: the prefix is empty.  One lost object does not make it so. */
 static t4_status
 find_database(const struct first_start *f, struct error *error)
@@ -132,10 +167,8 @@ find_database(const struct first_start *f, struct error *error)
     static const char *const keys[] = {CLUSTER_KEY, LOCK_KEY, MANIFEST_KEY};
     t4_status st = T4_E_NOTFOUND;
 
-    for (size_t i = 0; i < sizeof keys / sizeof keys[0] && st == T4_E_NOTFOUND; i++) {
-        st = object_head(f->store, slice_str(keys[i]),
-                         OBJECT_RETRY(f->options->set.lead.timeout_ns), NULL, error);
-    }
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0] && st == T4_E_NOTFOUND; i++)
+        st = find_object(f, keys[i], error);
     return st;
 }
 
@@ -185,23 +218,26 @@ admit_without_store(const struct run_options *o, struct error *error)
 static t4_status
 admit_data_without_store(const struct run_options *o, struct error *error)
 {
-    static const char remedy[] =
-        "for a cluster, give one member this data and all members the same "
-        "--object-store, and start the others with empty directories; for a single "
-        "server, remove the others from --initial-cluster";
-
     if (!etcd_flags_list_others(o->etcd, o->set.clients.node_id))
         return T4_OK;
     if (directory_has(o->own_dir, "identity")) { /* its clients depend on it by now */
-        LOG_WARN("without --object-store, this server shares no data with the other "
-                 "members of --initial-cluster",
-                 "hint", remedy, NULL);
+        LOG_WARN(
+            "without --object-store, this server shares no data with the other "
+            "members of --initial-cluster",
+            "hint",
+            "for a cluster, give one member this data and all members the same "
+            "--object-store, and start the others with empty directories; for a single "
+            "server, remove the others from --initial-cluster",
+            NULL);
         return T4_OK;
     }
     error_set(error, T4_E_INVALID,
               "--initial-cluster with other members needs --object-store; without it, "
               "each restored member would be a database of its own");
-    return error_hint(error, "%s", remedy);
+    return error_hint(
+        error,
+        "for a cluster, give all members the same --object-store, with a new, empty "
+        "prefix; for a single server, remove the others from --initial-cluster");
 }
 
 /* A running member would have created the database, so it must be using another store. */
@@ -320,14 +356,180 @@ admit_member(const struct first_start *f, struct error *error)
     return st == T4_OK ? admit_to_database(f, &list, error) : st;
 }
 
+/* --- restored directories ----------------------------------------------------------- */
+
+/*
+ * The store may also have begun with this snapshot in an earlier restore, and then has later writes.
+ * Its members are listed, so a second restore of them is refused, and does not just rejoin.
+ */
+static t4_status
+join_restored(const struct first_start *f, struct error *error)
+{
+    struct t4_object_info info;
+    struct server_list list;
+    struct sighting seen;
+    bool is_same;
+    t4_status st = move_find_snapshot(f, &is_same, error);
+
+    if (st == T4_OK && is_same)
+        st = adopt_read_servers(f, &list, &info, error);
+    if (st != T4_OK)
+        return st;
+    if (!is_same || peers_self_is_listed(f->peers, &list)) {
+        error_set(
+            error, T4_E_INVALID,
+            "the data directory %s was restored from a snapshot, but %s already holds %s",
+            f->options->own_dir, object_url(f->store),
+            is_same ? "the database of an earlier restore" : "another database");
+        return error_hint(
+            error,
+            "to serve the snapshot, stop all members, restore it on each with the same "
+            "--bump-revision, and give all the same new, empty prefix in --object-store "
+            "(with kubeadm, in the manifests and in the ConfigMap kubeadm-config). The "
+            "store was not changed; to go on with its database instead, " RECOVER_HINT);
+    }
+    seen = look_for_servers(f, &list);
+    if (seen.has_member)
+        return T4_OK;
+    if (seen.listener != NULL)
+        return refuse_running(f, &seen, error);
+    return error_set(
+        error, T4_E_BUSY,
+        "%s began with the same snapshot; waiting for one of its members. If they "
+        "are gone, give all new members a new, empty prefix",
+        object_url(f->store));
+}
+
+/* The first member that moves its copy of the snapshot to the store founds the cluster. */
+static t4_status
+found_or_join(const struct first_start *f, struct error *error)
+{
+    struct error why = {0};
+    t4_status st = find_database(f, error), moving, cluster;
+
+    if (st == T4_E_NOTFOUND)
+        st = check_initial_members(f, error);
+    if (st == T4_OK)
+        st = move_snapshot(f, error);
+    /* The loser of a race gets NOTFOUND if the winner's `moving` is already gone. */
+    if (st != T4_E_INVALID && st != T4_E_PRECONDITION && st != T4_E_NOTFOUND)
+        return st;
+    /* A move puts `cluster` before it removes `moving`, so this order misses none. */
+    moving = find_object(f, MOVING_KEY, &why);
+    cluster = moving == T4_OK || moving == T4_E_NOTFOUND
+                  ? find_object(f, CLUSTER_KEY, &why)
+                  : moving;
+    if (cluster == T4_OK)
+        return join_restored(f, error);
+    if (cluster != T4_E_NOTFOUND) {
+        *error = why;
+        return cluster;
+    }
+    if (moving == T4_E_NOTFOUND)
+        return st;
+    return error_set(
+        error, T4_E_BUSY,
+        "waiting for another server to finish moving its database to %s. If that "
+        "server is gone, give all members a new, empty prefix",
+        object_url(f->store));
+}
+
+/* Afterwards the directory is like one from a restore straight into the object store. */
+static t4_status
+admit_restored(const struct first_start *f, struct error *error)
+{
+    t4_status st = found_or_join(f, error);
+
+    /* A word from an earlier loss may still be in the manifests. */
+    if (st == T4_OK && f->options->etcd->adopt_word != NULL)
+        st = adopt_use_up_word(f, error);
+    if (st == T4_OK)
+        st = note_store(f, error);
+    if (st == T4_OK)
+        st = move_drop_snapshot(f->options, error);
+    if (st == T4_OK)
+        LOG_INFO("the object store holds the restored snapshot", "store",
+                 object_url(f->store), NULL);
+    return st;
+}
+
+/* Such a directory has no data, so with another store it would serve that store's. */
+static t4_status
+check_restored_elsewhere(const struct first_start *f, struct error *error)
+{
+    const struct run_options *o = f->options;
+    char url[NOTE_MAX + 1];
+
+    read_note(o, url);
+    if (url[0] == '\0' || !directory_has(o->own_dir, "restored") ||
+        directory_has(o->own_dir, "identity") ||
+        directory_has(o->own_dir, "store/" CLUSTER_KEY) ||
+        (f->store != NULL && is_store_noted(f)))
+        return T4_OK;
+    error_set(
+        error, T4_E_INVALID,
+        "the snapshot of %s was restored into %.300s, which is not this server's store",
+        o->own_dir, url);
+    return error_hint(error, "give all members that URL in --object-store, and start the "
+                             "others with empty directories");
+}
+
+/* --- the decision ------------------------------------------------------------------- */
+
+/*
+ * The flag stays in manifests, and one server cannot know that the others are gone.  So it removes
+ * nobody.  The server goes on starting, because t4 recover works while it runs.
+ */
+static t4_status
+answer_force_new_cluster(const struct first_start *f, struct error *error)
+{
+    const struct run_options *o = f->options;
+    const char *urls = o->set.clients.advertise_urls;
+    struct server_list list;
+    struct buffer hint = {0};
+
+    roster_read_copy(env_posix(), o->own_dir, &list);
+    if (f->peers == NULL || list.n <= 1) {
+        LOG_INFO("--force-new-cluster has no effect, because this directory knows no "
+                 "other member",
+                 NULL);
+        return T4_OK;
+    }
+    /* A copy of the directory would take the original's place. */
+    if (!peers_self_is_listed(f->peers, &list)) {
+        error_set(error, T4_E_INVALID,
+                  "--force-new-cluster cannot make a separate cluster from %s, which "
+                  "belongs to the cluster in %s",
+                  o->own_dir, object_url(f->store));
+        return error_hint(error,
+                          "for a separate cluster, restore a snapshot with a new, empty "
+                          "prefix. If this member has only moved, remove the flag. If "
+                          "the others are gone for good, " RECOVER_HINT);
+    }
+    buffer_printf(&hint,
+                  "if they are gone for good, keep all data directories, run "
+                  "\"t4 recover --endpoints=%.*s\" with --kubeadm or your TLS flags, add "
+                  "any other directory or server that is left, and follow its plan; "
+                  "otherwise remove the flag",
+                  (int)strcspn(urls, ","), urls);
+    buffer_append_u8(&hint, '\0');
+    LOG_WARN("--force-new-cluster does not remove the other members, because they may "
+             "have newer writes; starting as a member of the old cluster",
+             "hint", (const char *)hint.data, NULL);
+    buffer_free(&hint);
+    return T4_OK;
+}
+
 /* A kubelet waits for minutes before it restarts a server that has failed a few times. */
 static t4_status
-wait_for_admission(const struct first_start *f, struct error *error)
+wait_for_admission(const struct first_start *f,
+                   t4_status (*admit)(const struct first_start *, struct error *),
+                   struct error *error)
 {
     t4_status shown = T4_OK;
 
     for (uint64_t ns = 100 * MILLISECOND;; ns = ns < SECOND ? 2 * ns : 2 * SECOND) {
-        t4_status st = admit_member(f, error);
+        t4_status st = admit(f, error);
 
         if (!first_start_retries(st))
             return st;
@@ -362,8 +564,12 @@ first_start_admit(const struct first_start *f, struct error *error)
 {
     struct run_options *o = f->options;
     struct settings *set = &o->set;
-    t4_status st = T4_OK;
+    t4_status st = check_restored_elsewhere(f, error);
 
+    if (st == T4_OK && o->etcd->forces_new_cluster)
+        st = answer_force_new_cluster(f, error);
+    if (st != T4_OK)
+        return st;
     if (set->begin.from_snapshot != NULL &&
         (o->etcd->is_joining ||
          (f->peers != NULL && directory_has(o->own_dir, "identity")))) {
@@ -372,10 +578,12 @@ first_start_admit(const struct first_start *f, struct error *error)
                  NULL);
         set->begin.from_snapshot = NULL;
     }
-    /* A restore makes its own checks of the store. */
-    if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
-        set->mirror.endpoints == NULL)
-        st = f->peers != NULL ? wait_for_admission(f, error)
+    if (f->peers != NULL && move_at_start_is_of_snapshot(o))
+        st = wait_for_admission(f, admit_restored, error);
+    /* --from-snapshot makes its own checks of the store. */
+    else if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
+             set->mirror.endpoints == NULL)
+        st = f->peers != NULL ? wait_for_admission(f, admit_member, error)
                               : admit_without_store(o, error);
     else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
              set->peers.listen != NULL)

@@ -17,6 +17,10 @@
 /* For every server.  INVALID: serving would hide etcd's data in the directory. */
 t4_status first_start_refuse_etcd(const struct run_options *o, struct error *error);
 
+/* Tells the first start of `t4 etcd` which store holds the directory's database. */
+t4_status first_start_note_store(const struct run_options *o, struct object_store *store,
+                                 struct error *error);
+
 /* Ignores --mirror if the directory already belongs to a member of a cluster. */
 void first_start_drop_mirror(struct run_options *o);
 

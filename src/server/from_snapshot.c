@@ -30,12 +30,14 @@
 #define NOTE "restored"
 #define NOTE_MAX 4096
 #define NOTE_FORMAT 1
+#define ETCD_FOLDER "member"
 
 struct beginning {
     const struct run_options *options;
     struct env *env;
     const uint8_t *sha256; /* of the snapshot given */
     bool has_note;
+    bool replaces_etcd; /* the snapshot is etcd's database in this very directory */
     uint8_t noted[SHA256_BYTES];
     char other_name[64]; /* the first file that a restore would not create, or "" */
 };
@@ -86,6 +88,16 @@ read_note(struct beginning *b, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
+bool
+from_snapshot_origin(const struct run_options *o, uint8_t sha256[SHA256_BYTES])
+{
+    struct beginning b = {.options = o, .env = env_posix()};
+
+    read_note(&b, &(struct error){0});
+    memcpy(sha256, b.noted, SHA256_BYTES);
+    return b.has_note;
+}
+
 /* --- the data directory -------------------------------------------------------------------- */
 
 static void
@@ -101,7 +113,7 @@ look_at_name(void *arg, const char *name)
     for (size_t i = 0; i < sizeof known / sizeof known[0]; i++)
         if (strcmp(name, known[i]) == 0)
             return;
-    if (name[0] == '.')
+    if (name[0] == '.' || (b->replaces_etcd && strcmp(name, ETCD_FOLDER) == 0))
         return;
     if (b->other_name[0] == '\0')
         snprintf(b->other_name, sizeof b->other_name, "%s", name);
@@ -114,6 +126,39 @@ data_dir_is_unused(const char *data_dir)
 
     b.env->list(b.env->state, data_dir, look_at_name, &b, NULL);
     return b.other_name[0] == '\0';
+}
+
+bool
+from_snapshot_replaces_etcd(const struct run_options *o)
+{
+    struct env *env = env_posix();
+    char *path = env_path(o->set.place.data_dir, ETCD_FOLDER "/snap/db");
+    struct env_stat given, own;
+    bool is_same =
+        o->set.begin.from_snapshot != NULL && !directory_has(o->own_dir, "identity") &&
+        env->stat(env->state, o->set.begin.from_snapshot, &given, NULL) == T4_OK &&
+        env->stat(env->state, path, &own, NULL) == T4_OK && given.device == own.device &&
+        given.inode == own.inode;
+
+    mem_free(path);
+    return is_same;
+}
+
+/* The next start would refuse a directory with both kinds of data. */
+static t4_status
+set_etcd_aside(const struct beginning *b, struct error *error)
+{
+    const char *dir = b->options->set.place.data_dir;
+    char *from = env_path(dir, ETCD_FOLDER), *to = env_path(dir, ETCD_FOLDER ".old");
+    t4_status status = b->env->rename(b->env->state, from, to, error);
+
+    if (status == T4_OK)
+        status = b->env->sync_dir(b->env->state, dir, error);
+    if (status == T4_OK)
+        LOG_INFO("etcd's data is no longer used, and can be deleted", "folder", to, NULL);
+    mem_free(from);
+    mem_free(to);
+    return status;
 }
 
 static t4_status
@@ -259,7 +304,9 @@ t4_status
 from_snapshot(const struct run_options *o, struct object_store *store,
               struct error *error)
 {
-    struct beginning b = {.options = o, .env = env_posix()};
+    struct beginning b = {.options = o,
+                          .env = env_posix(),
+                          .replaces_etcd = from_snapshot_replaces_etcd(o)};
     struct snapshot_file *f;
     struct node_directory directory;
     struct error why = {0};
@@ -279,6 +326,8 @@ from_snapshot(const struct run_options *o, struct object_store *store,
         error_wrap(&why, "the snapshot %s", o->set.begin.from_snapshot);
     if (status == T4_OK) {
         status = begin(&b, f, store, error);
+        if (status == T4_OK && b.replaces_etcd && f != NULL)
+            status = set_etcd_aside(&b, error);
         node_directory_release(&directory);
     }
     snapshot_close(f);
