@@ -89,19 +89,6 @@ func NewListenerWithAddr(t testutil.TB, text string) net.Listener {
 	return unbound{address: address}
 }
 
-// t4 lists every peer URL with https.
-func isMembersEqual(a, b []*pb.Member) bool {
-	describe := func(members []*pb.Member) (lines []string) {
-		for _, m := range members {
-			peers := strings.ReplaceAll(fmt.Sprint(m.PeerURLs), "http:", "https:")
-			lines = append(lines, fmt.Sprint(m.Name, peers, m.ClientURLs, m.IsLearner))
-		}
-		slices.Sort(lines)
-		return lines
-	}
-	return slices.Equal(describe(a), describe(b))
-}
-
 // --- start and stop ---
 
 func (m *Member) commandLine() (args []string) {
@@ -214,6 +201,7 @@ func (m *Member) Launch() (err error) {
 		s.id, _ = types.IDFromString(found[1])
 	}
 	if s.id == 0 {
+		m.GRPCListener.Close() // the next subtest needs its address
 		return errors.New("t4 did not start; its log is below")
 	}
 	t4Servers.Store(s.id, s)
