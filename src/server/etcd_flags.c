@@ -13,8 +13,10 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/flag_names.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "server/auto_tls.h"
 #include "server/etcd_config.h"
 #include "server/options_int.h"
 
@@ -29,7 +31,7 @@ static const struct row {
 } rows[] = {
     {IS_READ_HERE,
      "initial-cluster initial-cluster-state listen-client-http-urls adopt-store "
-     "config-file",
+     "config-file force-new-cluster auto-tls",
      NULL},
 #define SAME(names) {IS_SAME, names, NULL},
 #define IGNORED(names, reason) {IS_IGNORED, names, reason},
@@ -112,6 +114,8 @@ suggestion(struct translation *t, const char *name, const char *dashes)
     struct nearest near = {.word = name};
 
     settings_offer(SETTINGS_SERVER, &near);
+    if (dashes[0] == '\0') /* it is a key of the file */
+        etcd_config_offer(&near);
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
         for (char *rest = kept_text(t, "%s", rows[i].names); rest != NULL;)
             nearest_offer(&near, strsep(&rest, " "));
@@ -231,16 +235,26 @@ collect_variable(struct translation *t, const char *entry)
         add_pair(t, name, entry + length + 1);
 }
 
-static void
-collect_key(void *arg, const char *key, const char *value)
+/* A name such as 007 or 8e9 only looks like a number. */
+static bool
+takes_number(const struct setting *s)
+{
+    return s != NULL && s->type >= SETTING_NUMBER && s->type <= SETTING_MINUTES;
+}
+
+static t4_status
+collect_key(void *arg, const char *key, const struct config_entry *e, struct error *error)
 {
     struct translation *t = arg;
     const char *name = stable_name(kept_text(t, "%s", key));
     const struct setting *s = options_named(name);
+    const char *value = e->number != NULL && takes_number(s) ? e->number : e->value;
     /* In etcd's file, a duration is a number of nanoseconds. */
     bool lacks_unit = s != NULL && s->type == SETTING_DURATION && row_of(name) != NULL &&
                       !is_off(value) && value[strspn(value, "0123456789")] == '\0';
 
+    if (e->is_nested && (s != NULL || row_of(name) != NULL))
+        return config_refuse_nested(error);
     if (s != NULL && s->type == SETTING_LIST)
         for (char *rest = kept_text(t, "%s", value); rest != NULL;)
             add_pair(t, name, strsep(&rest, ","));
@@ -249,6 +263,7 @@ collect_key(void *arg, const char *key, const char *value)
     else
         WARN_LATER(t, "\"%s\" in the configuration file is not known and has no effect%s",
                    name, suggestion(t, name, ""));
+    return T4_OK;
 }
 
 /* t4's own flags still apply, so that a file can stay as it was written for etcd. */
@@ -379,6 +394,7 @@ read_first_start(struct translation *t)
 
     t->out->is_joining = strcmp(state, "existing") == 0;
     t->out->initial_cluster = members[0] != '\0' ? members : NULL;
+    t->out->forces_new_cluster = !is_off(pair_value(t, "force-new-cluster"));
     t->out->adopt_word = is_off(word) ? NULL : word;
     if (state[0] != '\0' && !name_matches("new existing", state)) {
         error_set(t->error, T4_E_INVALID,
@@ -421,10 +437,22 @@ choose_peer_url(struct translation *t, const char *name, const char *preferred)
     return best;
 }
 
+static const char *
+join_with_spaces(struct translation *t, const char *urls)
+{
+    const char *joined = "";
+
+    for (char *rest = kept_text(t, "%s", urls); rest != NULL;)
+        joined = kept_text(t, "%s%s%s", joined, joined[0] != '\0' ? " " : "",
+                           value_trim(strsep(&rest, ",")));
+    return joined;
+}
+
 /* A cluster needs an object store. */
 static void
 settle_peers(struct translation *t)
 {
+    const char *all = setting_text(t, "advertise-peer");
     const char *advertised = choose_peer_url(t, "advertise-peer", "");
     const char *listening =
         choose_peer_url(t, "peer-listen", advertised != NULL ? advertised : "");
@@ -436,6 +464,7 @@ settle_peers(struct translation *t)
     t->out->peer_url = advertised != NULL  ? advertised
                        : listening != NULL ? listening
                                            : DEFAULT_PEER_URL;
+    t->out->peer_urls = join_with_spaces(t, all != NULL ? all : t->out->peer_url);
     if (!has_store) {
         drop_settings(t->out, "peer-listen advertise-peer peer-tls-* election-timeout");
         return;
@@ -462,6 +491,25 @@ settle_mirror(struct translation *t)
             setting_or_default(t, files[i].name, setting_text(t, files[i].value));
 }
 
+/* As in etcd, a given certificate wins. */
+static void
+settle_auto_tls(struct translation *t)
+{
+    const char *dir;
+
+    if (is_off(pair_value(t, "auto-tls")))
+        return;
+    if (setting_text(t, "client-tls-cert") != NULL ||
+        setting_text(t, "client-tls-key") != NULL) {
+        ignore_flag(t->out, "auto-tls", "a certificate is given");
+        return;
+    }
+    dir = kept_text(t, "%s/" AUTO_TLS_FOLDER, setting_text(t, "data-dir"));
+    t->out->auto_tls_dir = dir;
+    add_setting(t->out, "client-tls-cert", kept_text(t, "%s/" AUTO_TLS_NAME ".pem", dir));
+    add_setting(t->out, "client-tls-key", kept_text(t, "%s/" AUTO_TLS_NAME ".key", dir));
+}
+
 static void
 add_defaults(struct translation *t)
 {
@@ -477,6 +525,20 @@ add_defaults(struct translation *t)
     setting_or_default(t, "metrics-addr", "off");
     settle_peers(t);
     settle_mirror(t);
+    settle_auto_tls(t);
+}
+
+/* Messages use etcd's name for a flag, unless the user has chosen t4's. */
+static void
+use_etcd_names(const struct translation *t)
+{
+    for (const struct setting *s = settings_table; s < settings_table + settings_count;
+         s++) {
+        const char *alias = setting_alias(SETTINGS_SERVER, s);
+
+        if (alias != NULL && pair_value(t, s->name)[0] == '\0')
+            flag_names_add(s->name, alias);
+    }
 }
 
 /* --- the interface ------------------------------------------------------------------ */
@@ -498,6 +560,7 @@ translate_all(struct translation *t)
         return st;
     check_gates(t);
     add_defaults(t);
+    use_etcd_names(t);
     buffer_append_u8(&t->out->ignored, '\0');
     buffer_append_u8(&t->out->reasons, '\0');
     return read_first_start(t);

@@ -19,8 +19,11 @@ struct etcd_flags {
     const char *initial_cluster; /* "NAME=URL,...", or NULL */
     bool is_joining;             /* --initial-cluster-state=existing */
     const char *adopt_word;      /* --adopt-store, or NULL */
-    const char *peer_url;        /* as advertised, even by a server without peers */
-    const char *http_urls; /* --listen-client-http-urls, also in --listen; or NULL */
+    bool forces_new_cluster;
+    const char *peer_url;     /* as advertised, even by a server without peers */
+    const char *peer_urls;    /* the same with all its other URLs, separated by spaces */
+    const char *http_urls;    /* --listen-client-http-urls, also in --listen; or NULL */
+    const char *auto_tls_dir; /* for the files of --auto-tls, or NULL */
     bool wants_help, wants_version, is_dry_run;
 
     struct buffer ignored;  /* "--flag --flag" */
@@ -30,7 +33,10 @@ struct etcd_flags {
     size_t n_texts;
 };
 
-/* The arguments must outlive *out.  Call etcd_flags_free() even after a failure. */
+/*
+ * The arguments must outlive *out.  Call etcd_flags_free() even after a failure.  Call this only
+ * once: from then on, the process's messages use etcd's names for flags.
+ */
 t4_status etcd_flags_read(int argc, const char *const *argv, char *const *environment,
                           struct etcd_flags *out, struct error *error);
 void etcd_flags_log(const struct etcd_flags *e);

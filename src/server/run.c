@@ -29,6 +29,7 @@
 #include "server/run.h"
 #include "base/env/coarse.h"
 #include "base/usage/usage.h"
+#include "server/auto_tls.h"
 #include "server/crash.h"
 
 #include <inttypes.h>
@@ -51,6 +52,7 @@
 #include "auth/jwt.h"
 #include "base/env/ending.h"
 #include "base/env/env.h"
+#include "base/flag_names.h"
 #include "base/log.h"
 #include "base/log_writer.h"
 #include "base/scale.h"
@@ -502,8 +504,11 @@ vacant(void *arg)
 static void
 set_state(struct server *s, enum http_state state, const char *reason)
 {
+    struct renamed_text room;
     char status[300];
 
+    if (reason != NULL)
+        reason = flag_names_apply(reason, &room);
     if (state != HTTP_READY) {
         atomic_store(&s->serves, false);
         s->awaits = AWAITS_NOTHING;
@@ -562,8 +567,8 @@ warn_of_exposure(const struct run_options *o, bool has_users)
                         "everything, "
                         "and the traffic is not encrypted",
             "remedy",
-            "make certificates with t4 cert and give them to --client-tls-cert, -key and "
-            "-ca; or listen on 127.0.0.1 or unix:/path",
+            "make certificates with t4 cert and give them to --client-tls-cert, "
+            "--client-tls-key and --client-tls-ca; or listen on 127.0.0.1 or unix:/path",
             NULL);
     }
 }
@@ -645,7 +650,8 @@ open_addresses(struct server *s, enum listen_for which, const struct address *ad
                                          addresses[i].https && !addresses[i].http,
                                          addresses[i].http_only};
 
-        st = listen_open(s->listen, which, &a, flag, error);
+        st = listen_open(s->listen, which, &a,
+                         a.http_only ? "listen-client-http-urls" : flag, error);
     }
     return st;
 }
@@ -750,7 +756,9 @@ start_http(struct server *s, struct error *error)
     http_add_metrics(s->http, listen_render_metrics, s->listen);
     http_add_metrics(s->http, store_requests_render, NULL);
     listen_serve_http(s->listen, take_http, s);
-    st = start_tls(s, error);
+    st = auto_tls_issue(o, error);
+    if (st == T4_OK)
+        st = start_tls(s, error);
     if (st == T4_OK)
         st = open_addresses(s, LISTEN_FOR_PROBES, o->metrics, o->n_metrics,
                             "metrics-addr", error);
@@ -955,7 +963,7 @@ open_service(struct server *s, struct error *error)
     options.auth = s->options.set.auth;
     options.jwt = s->jwt;
     if (s->options.etcd != NULL)
-        options.peer_url = s->options.etcd->peer_url;
+        options.peer_url = s->options.etcd->peer_urls;
     options.call_prefix = s->options.set.script.call_prefix;
     if (s->backends.n_auth > 0) {
         options.auth_ops = &s->backends.auth[0].ops;
