@@ -163,7 +163,7 @@ complete(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
                              NULL);
     }
     r.body = text_slice(body.data, body.length);
-    object_condition(&r, put, condition);
+    object_condition(s, &r, put, condition);
     st = request_run(s, call, &r, &reply);
     if (st != T4_OK)
         st = request_fail(s, call, st, &reply);

@@ -76,13 +76,24 @@ check_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put)
     return T4_OK;
 }
 
+/* Leaves "" as it is, because a store may take an empty header for no condition at all. */
+static struct t4_slice
+without_quotes(struct t4_slice tag)
+{
+    if (tag.len > 2 && tag.data[0] == '"' && tag.data[tag.len - 1] == '"')
+        return text_slice((const char *)tag.data + 1, tag.len - 2);
+    return tag;
+}
+
 void
-object_condition(struct request *r, const struct t4_put *put, char tag[T4_TAG_MAX + 1])
+object_condition(const struct t4_store *s, struct request *r, const struct t4_put *put,
+                 char tag[T4_TAG_MAX + 1])
 {
     if (put->condition == T4_PUT_IF_ABSENT)
         r->header[r->n_header++] = (struct sign_field){"if-none-match", "*"};
     if (put->condition == T4_PUT_IF_MATCH &&
-        http_copy(put->if_match, tag, T4_TAG_MAX + 1))
+        http_copy(s->bare_etags ? without_quotes(put->if_match) : put->if_match, tag,
+                  T4_TAG_MAX + 1))
         r->header[r->n_header++] = (struct sign_field){"if-match", tag};
 }
 
@@ -142,7 +153,7 @@ store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     if (put->body.len > MULTIPART_ABOVE)
         return multipart_put(s, call, put, info);
     object_encryption(s, &r);
-    object_condition(&r, put, tag);
+    object_condition(s, &r, put, tag);
     st = send_put(s, call, &r, &reply);
     if (st != T4_OK) {
         st = request_fail(s, call, st, &reply);

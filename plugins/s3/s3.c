@@ -25,6 +25,7 @@ enum {
     OPTION_CA_BUNDLE,
     OPTION_ENCRYPTION,
     OPTION_KMS_KEY_ID,
+    OPTION_BARE_ETAGS,
     OPTIONS
 };
 
@@ -93,11 +94,19 @@ static const struct t4_option options[OPTIONS] = {
         .doc = "id or ARN of the key for server_side_encryption=aws:kms; default: the "
                "account's own key for S3",
     },
+    {
+        .name = "bare_etags",
+        .type = T4_OPTION_BOOL,
+        .default_value = "false",
+        .doc = "send the ETag in If-Match without its quotes, as Ceph radosgw 16 and 18 "
+               "need",
+    },
 };
 
 struct s3_plugin { /* the plugin's state, which load() returns */
     const struct t4_host *host;
     enum address_style style;
+    bool bare_etags;
     char *option[OPTIONS]; /* owned, never NULL */
 };
 
@@ -234,6 +243,7 @@ store_open(void *plugin, struct t4_call *call, const struct t4_store_open *how,
     s->host = p->host;
     s->encryption = p->option[OPTION_ENCRYPTION];
     s->kms_key_id = p->option[OPTION_KMS_KEY_ID];
+    s->bare_etags = p->bare_etags;
     atomic_init(&s->no_bulk_remove, false);
     /* The address comes after the source, whose profile may set region and endpoint. */
     st = choose_region_and_endpoint(p, call, s, endpoint, sizeof endpoint);
@@ -297,6 +307,7 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
             memcpy(p->option[i], text.data, text.len);
         p->option[i][text.len] = '\0';
     }
+    p->bare_etags = values->value[OPTION_BARE_ETAGS].number != 0;
     style = p->option[OPTION_PATH_STYLE];
     p->style = strcmp(style, "true") == 0    ? ADDRESS_PATH
                : strcmp(style, "false") == 0 ? ADDRESS_HOST

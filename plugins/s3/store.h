@@ -27,6 +27,7 @@ struct t4_store {
     char region[64];                   /* [const] */
     const char *encryption;            /* [const] "", AES256, aws:kms, aws:kms:dsse */
     const char *kms_key_id;            /* [const] "": the account's own */
+    bool bare_etags;                   /* [const] If-Match has no quotes */
     struct credentials_source source;  /* [const] */
     struct http_client *client;        /* [const] */
     struct credentials_keeper *keeper; /* [const] */
@@ -102,8 +103,8 @@ void object_info_give(struct t4_object_info *to, const struct t4_object_info *fr
  */
 void object_encryption(const struct t4_store *s, struct request *r);
 /* Adds the header of the put's condition. */
-void object_condition(struct request *r, const struct t4_put *put,
-                      char tag[T4_TAG_MAX + 1]);
+void object_condition(const struct t4_store *s, struct request *r,
+                      const struct t4_put *put, char tag[T4_TAG_MAX + 1]);
 
 #define MULTIPART_ABOVE ((size_t)64 << 20) /* larger bodies are sent in parts */
 t4_status multipart_put(struct t4_store *s, struct t4_call *call,

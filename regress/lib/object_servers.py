@@ -251,6 +251,9 @@ class Amazon:
         self.modified = 784111777    # of every object, in a GET or a HEAD
         self.conditions = True       # False: ignore them, as some servers do
         self.quote = '"%s"'          # how ETags are written
+        self.if_match = lambda header: header  # how If-Match is read; None: it is ignored
+        self.if_none_match = True    # False: ignore this condition
+        self.match_creates = False   # If-Match creates an absent object, as in MinIO
         self.page = 1000             # maximum keys per page
         self.is_listed = lambda key: True
         self.server = gcs_servers.MockServer(("127.0.0.1", 0), Handler)
@@ -438,10 +441,11 @@ class Amazon:
     def lost(self, h, key):
         """Returns (status, code) if the put's condition fails."""
         old, wanted = self.objects.get(key), h.headers.get("If-Match")
+        wanted = wanted and self.if_match(wanted)
         if self.conditions and wanted is not None and old is None:
-            return 404, "NoSuchKey"
+            return None if self.match_creates else (404, "NoSuchKey")
         if self.conditions and ((wanted is not None and wanted != self.tag(old)) or
-                                (h.headers.get("If-None-Match") and old is not None)):
+                                (self.if_none_match and h.headers.get("If-None-Match") and old is not None)):
             return 412, "PreconditionFailed"
         return None
 

@@ -169,12 +169,34 @@ def large_bodies():
             TAP.equal(checksums(50000, 50000), [False, True, True], "unless the bucket demands it")
 
 
+def as_ceph(header):
+    """Ceph 16 and 18 compare the header with the tag without its quotes."""
+    return '"%s"' % header
+
+
+BARE = ["s3.bare_etags=true"]
+VERSIONED_CEPH = {"if_none_match": False, "if_match": lambda header: "never"}
+# The service, its habits, our settings, the probe's status, and parts of its message.
+HABITS = (
+    ("Garage, which ignores conditions", {"conditions": False}, [], "UNSUPPORTED",
+     "does not honour conditions", "succeeded twice", "overwrite each other's data"),
+    ("an old MinIO", {"match_creates": True}, [], "UNSUPPORTED",
+     "succeeded on an object that does not exist", "bring back a lock"),
+    ("Ceph", {"if_match": as_ceph}, [], "UNSUPPORTED", "current tag was refused", BARE[0]),
+    ("Ceph, with bare tags", {"if_match": as_ceph}, BARE, "OK"),
+    ("a versioned bucket of Ceph", VERSIONED_CEPH, [], "UNSUPPORTED", "never had versioning"),
+    ("the same, with bare tags", VERSIONED_CEPH, BARE, "UNSUPPORTED", "never had versioning"),
+    ("a service that ignores bare tags", {"if_match": lambda header: header if '"' in header else None},
+     BARE, "UNSUPPORTED", "stale tag succeeded"),
+    ("a service that needs the quotes", {}, BARE, "UNSUPPORTED", "leave that option out"),
+)
+
+
 def careless():
-    with servers.Amazon() as amazon:
-        amazon.conditions = False
-        with Tool("s3://bucket/x", settings(amazon)) as tool:
-            expect(tool, "probe -", "UNSUPPORTED", "a server that ignores conditions is refused",
-                   "does not honour conditions")
+    for name, habits, more, status, *message in HABITS:
+        with servers.Amazon() as amazon, Tool("s3://bucket/x", settings(amazon) + more) as tool:
+            vars(amazon).update(habits)
+            expect(tool, "probe -", status, "the probe of " + name, *message)
     if os.path.exists(servers.S3rver.path):
         with servers.S3rver().start() as server:
             with Tool("s3://bucket", ["s3.endpoint=" + server.url, "s3.access_key_id=S3RVER",

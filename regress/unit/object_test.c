@@ -409,7 +409,7 @@ test_probe(void **state)
         {"ignore absent", T4_E_UNSUPPORTED,
          "create-if-absent (If-None-Match: *) succeeded twice for one object"},
         {"ignore match", T4_E_UNSUPPORTED,
-         "if-match (If-Match) succeeded on an object that does not exist"},
+         "if-match (If-Match) with a stale tag succeeded"}, /* the worse of two flaws */
         {"ignore stale", T4_E_UNSUPPORTED,
          "if-match (If-Match) with a stale tag succeeded"},
         {"refuse match", T4_E_UNSUPPORTED,

@@ -4,16 +4,20 @@
  * Some stores accept If-None-Match and If-Match, and silently ignore them.  On such a
  * store, two servers would overwrite each other's log.  So before the first conditional
  * write, we try every condition, once where it holds and once where it does not.  Several
- * writers also compete for objects (race.c).  The report names what was not honoured.  An
- * error that proves nothing (no answer, no permission) is passed on.
+ * writers also compete for objects (race.c).  The report names the worst flaw that was
+ * found.  If there is none, an error that proves nothing (no answer, no permission) is
+ * passed on.
  *
  * A start waits for the probe.  So each check has its own scratch object and thread,
  * and none takes more than five round trips.
  *
- * Entry point: object_probe().  Runs on any thread, and starts some of its own.
+ * Entry points: object_probe(), object_find_flaw().  They run on any thread, and start some
+ * of their own.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "plugin/object/probe.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -29,6 +33,7 @@ struct probe {
     struct object_policy policy;
     struct error *error;
     struct t4_slice key;
+    enum store_flaw flaw;
     bool is_reachable;    /* the store has decided one of our puts */
     char tag[T4_TAG_MAX]; /* the object's current tag */
     size_t tag_length;
@@ -37,23 +42,21 @@ struct probe {
 };
 
 static t4_status
-refuse(struct probe *p, const char *what)
+refuse(struct probe *p, enum store_flaw flaw, const char *what)
 {
+    p->flaw = flaw;
     error_set(p->error, T4_E_UNSUPPORTED,
               "object store %s does not honour conditions: %s", object_url(p->store),
               what);
-    error_hint(p->error,
-               "two servers could overwrite each other's data there; use a store with "
-               "conditional writes (If-None-Match and If-Match), or a newer version of "
-               "this one");
     return T4_E_UNSUPPORTED;
 }
 
 static t4_status
 failed(struct probe *p, t4_status st, const char *what)
 {
-    if (p->error != NULL)
-        p->error->status = st;
+    if (st == T4_E_UNSUPPORTED)
+        p->flaw = FLAW_LACKS_REQUEST;
+    p->error->status = st;
     error_wrap(p->error, "probing %s: %s", object_url(p->store), what);
     return st;
 }
@@ -98,10 +101,7 @@ expect_body(struct probe *p, const char *body, const char *otherwise)
 
     if (st == T4_E_NOTFOUND || st == T4_E_CORRUPT ||
         (st == T4_OK && !slice_equal(buffer_slice(&got), slice_str(body)))) {
-        st = refuse(p, otherwise);
-        error_hint(p->error,
-                   "if a proxy or a CDN stands before the store, switch off its cache, "
-                   "also for 404s; otherwise use a store with consistent reads");
+        st = refuse(p, FLAW_STALE_READ, otherwise);
     } else if (st != T4_OK) {
         st = failed(p, st, "reading the scratch object");
     } else { /* the next If-Match must use the tag from this answer */
@@ -115,13 +115,13 @@ expect_body(struct probe *p, const char *body, const char *otherwise)
 /* Makes a put that must fail its condition. */
 static t4_status
 expect_loss(struct probe *p, uint32_t condition, const char *tag, size_t n,
-            const char *attempt, const char *otherwise)
+            const char *attempt, enum store_flaw flaw, const char *otherwise)
 {
     t4_status st = put(p, condition, "intruder", tag, n);
 
     if (st == T4_E_PRECONDITION)
         return T4_OK;
-    return st == T4_OK ? refuse(p, otherwise) : failed(p, st, attempt);
+    return st == T4_OK ? refuse(p, flaw, otherwise) : failed(p, st, attempt);
 }
 
 /* --- the steps ---------------------------------------------------------------------- */
@@ -130,7 +130,7 @@ static t4_status
 match_absent(struct probe *p)
 {
     return expect_loss(p, T4_PUT_IF_MATCH, "\"0123456789abcdef\"", 18,
-                       "if-match on an absent object",
+                       "if-match on an absent object", FLAW_MATCHES_ABSENT,
                        "if-match (If-Match) succeeded on an object that does not exist");
 }
 
@@ -152,7 +152,7 @@ create(struct probe *p)
     t4_status st = put(p, T4_PUT_IF_ABSENT, "one", NULL, 0);
 
     if (st == T4_E_PRECONDITION)
-        return refuse(p,
+        return refuse(p, FLAW_REFUSES_CREATE,
                       "create-if-absent (If-None-Match: *) of a new object was refused");
     return st == T4_OK ? T4_OK : failed(p, st, "create-if-absent");
 }
@@ -162,6 +162,7 @@ create_again(struct probe *p)
 {
     return expect_loss(
         p, T4_PUT_IF_ABSENT, NULL, 0, "create-if-absent, the second time",
+        FLAW_IGNORES_ABSENT,
         "create-if-absent (If-None-Match: *) succeeded twice for one object");
 }
 
@@ -179,12 +180,13 @@ match_fresh(struct probe *p)
     t4_status st = put(p, T4_PUT_IF_MATCH, "two", p->tag, p->tag_length);
 
     if (st == T4_E_PRECONDITION)
-        return refuse(p, "if-match (If-Match) with the object's current tag was refused");
+        return refuse(p, FLAW_REFUSES_MATCH,
+                      "if-match (If-Match) with the object's current tag was refused");
     if (st != T4_OK)
         return failed(p, st, "if-match with a fresh tag");
     if (p->old_tag_length == p->tag_length &&
         memcmp(p->old_tag, p->tag, p->tag_length) == 0)
-        return refuse(p, "the tag did not change when the object did");
+        return refuse(p, FLAW_KEEPS_TAG, "the tag did not change when the object did");
     return T4_OK;
 }
 
@@ -192,7 +194,7 @@ static t4_status
 match_stale(struct probe *p)
 {
     return expect_loss(p, T4_PUT_IF_MATCH, p->old_tag, p->old_tag_length,
-                       "if-match with a stale tag",
+                       "if-match with a stale tag", FLAW_IGNORES_MATCH,
                        "if-match (If-Match) with a stale tag succeeded");
 }
 
@@ -228,10 +230,10 @@ list(struct probe *p)
 
     if (st != T4_OK)
         return failed(p, st, "listing");
-    return seen.times == 1
-               ? T4_OK
-               : refuse(p, "an object was not listed right after it was written "
-                           "(list-after-write)");
+    return seen.times == 1 ? T4_OK
+                           : refuse(p, FLAW_STALE_LIST,
+                                    "an object was not listed right after it was written "
+                                    "(list-after-write)");
 }
 
 static t4_status
@@ -265,6 +267,7 @@ struct check {
     step_fn *const *steps;
     struct thread thread;
     t4_status status;
+    enum store_flaw flaw;
     struct error error;
 };
 
@@ -301,6 +304,7 @@ attempt_check(struct check *c)
     c->status = T4_OK;
     for (unsigned i = 0; i < STEPS && c->steps[i] != NULL && c->status == T4_OK; i++)
         c->status = c->steps[i](&p);
+    c->flaw = p.flaw;
     if (c->status != T4_OK) /* its result does not change the verdict */
         object_remove(c->store, &p.key, 1, OBJECT_ONCE(0), NULL);
     buffer_free(&key);
@@ -316,43 +320,112 @@ check_main(void *check)
     return NULL;
 }
 
-t4_status
-object_probe(struct object_store *s, struct t4_slice prefix, struct error *error)
-{
-    struct check checks[CHECKS];
-    struct buffer name = {0};
-    const struct object_store *probed = object_current(s);
-    const char *found;
-    bool lacks_threads = false;
-    t4_status st = T4_OK;
+/* --- the report --------------------------------------------------------------------- */
 
+/* Returns what to do about a flaw, or NULL if the plugin's own hint says that. */
+static const char *
+advice(const struct object_store *s, enum store_flaw worst, bool refuses_match)
+{
+    bool is_s3 = object_url_names(object_url(s), "s3", 2);
+
+    if (worst == FLAW_LACKS_REQUEST)
+        return NULL;
+    if (worst == FLAW_STALE_READ || worst == FLAW_STALE_LIST)
+        return "if a proxy or a CDN stands before the store, switch off its cache, also "
+               "for "
+               "404s; otherwise use a store with consistent reads";
+    if (worst == FLAW_MATCHES_ABSENT)
+        return "a delayed write could bring back a lock that was deleted; use a newer "
+               "version of this store, or another store";
+    if (is_s3 && worst == FLAW_IGNORES_ABSENT && refuses_match)
+        return "Ceph radosgw does this in a bucket with versioning, where two servers "
+               "could "
+               "overwrite each other's data; use a bucket that has never had versioning";
+    if (is_s3 && worst == FLAW_REFUSES_MATCH)
+        return "Ceph radosgw 16 and 18 accept a tag only without its quotes; for them, "
+               "give "
+               "this store the plugin option s3.bare_etags=true; for any other service, "
+               "leave that option out";
+    return "two servers could overwrite each other's data there; use a store with "
+           "conditional writes (If-None-Match and If-Match), or a newer version of this "
+           "one";
+}
+
+/* A flaw is proof, so it counts for more than a request that failed. */
+static t4_status
+report(const struct object_store *s, const struct check *checks, size_t n,
+       enum store_flaw *flaw, struct error *error)
+{
+    const struct check *worst = &checks[0];
+    bool refuses_match = false;
+    const char *hint;
+
+    for (size_t i = 0; i < n; i++) {
+        refuses_match |= checks[i].flaw == FLAW_REFUSES_MATCH;
+        if (worst->status == T4_OK || checks[i].flaw > worst->flaw)
+            worst = &checks[i];
+    }
+    ASSERT((worst->flaw != FLAW_NONE) == (worst->status == T4_E_UNSUPPORTED));
+    *flaw = worst->flaw;
+    if (worst->status != T4_OK && error != NULL)
+        *error = worst->error;
+    if (*flaw != FLAW_NONE && (hint = advice(s, *flaw, refuses_match)) != NULL)
+        error_hint(error, "%s", hint);
+    return worst->status;
+}
+
+static void
+check_races(struct check *c)
+{
+    struct probe p = {.store = c->store, .error = &c->error};
+    struct buffer name = {0};
+    bool lacks_threads = false;
+    const char *found;
+
+    name_object(c->store, c->prefix, "race", &name);
+    found = object_race(c->store, buffer_slice(&name), &lacks_threads);
+    buffer_free(&name);
+    if (found != NULL) {
+        c->status = refuse(&p, FLAW_RACES, found);
+        c->flaw = p.flaw;
+    } else if (lacks_threads) {
+        c->status = error_set(&c->error, T4_E_UNAVAILABLE,
+                              "cannot start the threads that probe the store");
+        error_hint(&c->error, "raise the limit on threads (ulimit -u, TasksMax=)");
+    }
+}
+
+t4_status
+object_find_flaw(struct object_store *s, struct t4_slice prefix, enum store_flaw *worst,
+                 struct error *error)
+{
+    struct check checks[CHECKS + 1]; /* the last one stands for the races */
+    const struct object_store *probed = object_current(s);
+    t4_status st;
+
+    *worst = FLAW_NONE;
     if (s->host != NULL && *s->is_probed)
         return T4_OK;
     for (unsigned i = 0; i < CHECKS; i++) {
         checks[i] = (struct check){.store = s, .prefix = prefix, .steps = STEPS_OF[i]};
         thread_start_or_run(&checks[i].thread, "t4-probe", check_main, &checks[i]);
     }
-    name_object(s, prefix, "race", &name);
-    found = object_race(s, buffer_slice(&name), &lacks_threads);
-    buffer_free(&name);
-    for (unsigned i = 0; i < CHECKS; i++) {
+    checks[CHECKS] = (struct check){.store = s, .prefix = prefix};
+    check_races(&checks[CHECKS]);
+    for (unsigned i = 0; i < CHECKS; i++)
         thread_join(&checks[i].thread);
-        if (st != T4_OK || checks[i].status == T4_OK)
-            continue;
-        st = checks[i].status;
-        if (error != NULL)
-            *error = checks[i].error;
-    }
     if (object_current(s) != probed)
         return error_set(error, T4_E_UNAVAILABLE, "the store moved during its probe");
-    if (st == T4_OK && found != NULL)
-        st = refuse(&(struct probe){.store = s, .error = error}, found);
-    if (st == T4_OK && lacks_threads) {
-        st = error_set(error, T4_E_UNAVAILABLE,
-                       "cannot start the threads that probe the store");
-        error_hint(error, "raise the limit on threads (ulimit -u, TasksMax=)");
-    }
+    st = report(s, checks, CHECKS + 1, worst, error);
     if (st == T4_OK)
         *s->is_probed = true;
     return st;
+}
+
+t4_status
+object_probe(struct object_store *s, struct t4_slice prefix, struct error *error)
+{
+    enum store_flaw worst;
+
+    return object_find_flaw(s, prefix, &worst, error);
 }

@@ -1,0 +1,30 @@
+/*
+ * probe.h - what the probe can find, for callers that need more than object_probe()'s status.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef PLUGIN_OBJECT_PROBE_H
+#define PLUGIN_OBJECT_PROBE_H
+
+#include "plugin/object/object.h"
+
+/* From the mildest to the worst. */
+enum store_flaw {
+    FLAW_NONE,
+    FLAW_MATCHES_ABSENT, /* If-Match creates an object that does not exist */
+    FLAW_RACES,          /* conditions hold only for one writer at a time */
+    FLAW_LACKS_REQUEST,  /* the store says that it cannot do what a step asks for */
+    FLAW_REFUSES_MATCH,
+    FLAW_REFUSES_CREATE,
+    FLAW_STALE_LIST,
+    FLAW_STALE_READ,
+    FLAW_KEEPS_TAG,
+    FLAW_IGNORES_MATCH,
+    FLAW_IGNORES_ABSENT
+};
+
+/* Works like object_probe().  If it returns UNSUPPORTED, *worst is the flaw that it reports. */
+t4_status object_find_flaw(struct object_store *s, struct t4_slice prefix,
+                           enum store_flaw *worst, struct error *error);
+
+#endif
