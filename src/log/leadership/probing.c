@@ -11,6 +11,7 @@
 #include "log/leadership/leadership_int.h"
 
 #define PATIENCE_NS (5 * SECOND)
+#define UNNOTICED_NS SECOND /* a longer wait for the probe is logged */
 #define FIRST_PAUSE_NS (2 * SECOND)
 #define PAUSE_MAX_NS (3600 * SECOND)
 
@@ -55,6 +56,16 @@ probe_once(void *arg)
 }
 
 static void *
+probe_new_store(void *arg)
+{
+    struct leadership *l = arg;
+
+    probe_once(l);
+    set_flag(l, &l->probe.has_tried);
+    return NULL;
+}
+
+static void *
 probe_until_decided(void *arg)
 {
     struct leadership *l = arg;
@@ -84,9 +95,10 @@ probing_begin(struct leadership *l, bool store_answers)
 
     if (p->runs || l->options.built_in || l->probed)
         return;
+    p->has_tried = false;
     if (!has_passed_before(l)) {
         p->runs = true;
-        thread_start_or_run(&p->thread, "t4-probe", probe_once, l);
+        thread_start_or_run(&p->thread, "t4-probe", probe_new_store, l);
         return;
     }
     /* A host's databases all use its service, so its own probe speaks for them. */
@@ -112,10 +124,15 @@ t4_status
 probing_result(struct leadership *l, struct error *error)
 {
     struct probing *p = &l->probe;
+    uint64_t notice_ns = env_now_ns(l->options.env) + UNNOTICED_NS;
     t4_status status;
 
     if (!p->runs)
         return T4_OK;
+    if ((!p->is_repeat || notice_ns < p->until_ns) &&
+        !await_flag(l, &p->has_tried, notice_ns))
+        LOG_INFO("waiting for the probe that tests the object store's conditional writes",
+                 NULL);
     if (p->is_repeat) {
         await_flag(l, &p->has_tried, p->until_ns);
         return probing_refusal(l, error);

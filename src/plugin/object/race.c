@@ -3,9 +3,12 @@
  *
  * Some stores check the condition first and write later.  They handle requests one after
  * the other correctly, but two servers that want the same slot at once both get it.  So
- * the probe lets a few writers compete for an object, several times.  Two writers that
- * are told OK are proof.  A writer that is turned away, or gets no clear answer, proves
- * nothing.
+ * the probe lets two writers compete for an object, many times.  Two writers that are told
+ * OK are proof.  A writer that is turned away, or gets no clear answer, proves nothing.
+ *
+ * SeaweedFS lets a writer that finds the object locked sleep for 2 s, and again for each
+ * writer ahead of it.  So a duel has only two writers, and the next one does not wait for a
+ * slow loser.  Every answer still counts, however late it comes.
  *
  * Entry point: object_race().  Runs on any thread, and starts some of its own.
  *
@@ -18,26 +21,42 @@
 #include "base/units.h"
 #include "plugin/object/object_int.h"
 
-#define WRITERS 4u
-#define RACES 2u /* at the same time */
+#define WRITERS 2u
+#define RACES 6u /* at the same time */
 /* Of each race.  In the first round, new connections may keep the writers apart. */
 #define ROUNDS 2u
 #define THREADS_WAIT_NS SECOND
+/* If a duel's second answer takes this much longer than its first, the next duel begins. */
+#define LOSER_WAIT_NS (100 * MILLISECOND)
 
-struct race;
+struct duel;
 struct writer {
-    struct race *race;
+    struct duel *duel;
     struct thread thread;
     char body[16];
+    bool has_ended; /* [race.lock] once it is set, the rest is constant */
     t4_status status;
     struct t4_object_info info;
 };
 
-struct race {
-    struct object_store *store;
-    struct mutex gate; /* held until all writers have started */
+struct duel {
+    struct race *race;
     struct t4_put put;
     struct writer writers[WRITERS];
+    bool has_threads; /* they have yet to be joined */
+};
+
+struct round {
+    struct race *race;
+    struct buffer key;
+    struct duel create, replace;
+    struct thread finisher;
+};
+
+struct race {
+    struct object_store *store;
+    struct mutex lock; /* also held until both writers of a duel have started */
+    struct condition changed;
     struct buffer name; /* its objects' names begin with this */
     struct thread thread;
     const char *found;
@@ -48,111 +67,147 @@ static void *
 writer_main(void *arg)
 {
     struct writer *w = arg;
-    struct t4_put put = w->race->put;
+    struct race *r = w->duel->race;
+    struct t4_put put = w->duel->put;
 
     put.body = slice_str(w->body);
-    mutex_lock(&w->race->gate);
-    mutex_unlock(&w->race->gate);
-    w->status = object_put(w->race->store, &put, OBJECT_ONCE(0), &w->info, NULL);
+    mutex_lock(&r->lock);
+    mutex_unlock(&r->lock);
+    w->status = object_put(r->store, &put, OBJECT_ONCE(0), &w->info, NULL);
+    mutex_lock(&r->lock);
+    w->has_ended = true;
+    condition_broadcast(&r->changed);
+    mutex_unlock(&r->lock);
     return NULL;
 }
 
-/* Returns how many writers won; *winner is the answer that one of them got. */
-static unsigned
-run(struct race *r, struct t4_object_info *winner)
+static bool
+has_won(const struct writer *w)
 {
-    unsigned winners = 0;
-    uint64_t waited_ns = 0;
+    return w->has_ended && w->status == T4_OK;
+}
 
-    /* Or two races could each wait for the threads that the other holds. */
+static bool
+is_over(const struct duel *d)
+{
+    return d->writers[0].has_ended && d->writers[1].has_ended;
+}
+
+static void
+join_writers(struct duel *d)
+{
+    for (unsigned i = 0; d->has_threads && i < WRITERS; i++)
+        thread_join(&d->writers[i].thread);
+    d->has_threads = false;
+}
+
+/* Returns a winner, or NULL if there is none.  The other writer may still be running. */
+static const struct writer *
+run(struct race *r, struct duel *d)
+{
+    const struct writer *winner = NULL;
+    uint64_t waited_ns = 0;
+    bool both_ended;
+
+    /* Or two races could each wait for the thread that the other holds. */
     while (thread_reserve(WRITERS, NULL) != T4_OK) {
         r->lacks_threads |= waited_ns >= THREADS_WAIT_NS;
         if (r->lacks_threads)
-            return 0;
+            return NULL;
         shortage_wait(RESOURCE_THREADS, &waited_ns);
     }
-    mutex_lock(&r->gate);
+    d->race = r;
+    d->has_threads = true;
+    mutex_lock(&r->lock);
     for (unsigned i = 0; i < WRITERS; i++) {
-        struct writer *w = &r->writers[i];
+        struct writer *w = &d->writers[i];
 
-        w->race = r;
+        w->duel = d;
         snprintf(w->body, sizeof w->body, "writer %u%s", i,
-                 r->put.condition == T4_PUT_IF_MATCH ? ", 2" : "");
+                 d->put.condition == T4_PUT_IF_MATCH ? ", 2" : "");
         thread_start(&w->thread, "t4-race", writer_main, w);
     }
-    mutex_unlock(&r->gate);
-    for (unsigned i = 0; i < WRITERS; i++) {
-        thread_join(&r->writers[i].thread);
-        if (r->writers[i].status != T4_OK)
-            continue;
-        winners++;
-        *winner = r->writers[i].info;
-    }
-    return winners;
+    while (!is_over(d) && !has_won(&d->writers[0]) && !has_won(&d->writers[1]))
+        condition_wait(&r->changed, &r->lock);
+    if (!is_over(d))
+        condition_wait_for(&r->changed, &r->lock, LOSER_WAIT_NS);
+    for (unsigned i = 0; i < WRITERS; i++)
+        if (has_won(&d->writers[i]))
+            winner = &d->writers[i];
+    both_ended = is_over(d);
+    mutex_unlock(&r->lock);
+    if (both_ended)
+        join_writers(d);
+    return winner;
 }
 
-/* Runs one round.  Returns NULL if no more than one writer won each time. */
-static const char *
-compete(struct race *r, struct t4_slice key)
+static void
+compete(struct round *round)
 {
-    struct t4_object_info winner, next;
-    unsigned winners;
+    struct t4_put put = {.size = sizeof put,
+                         .condition = T4_PUT_IF_ABSENT,
+                         .key = buffer_slice(&round->key)};
+    const struct writer *winner;
 
-    r->put =
-        (struct t4_put){.size = sizeof r->put, .condition = T4_PUT_IF_ABSENT, .key = key};
-    winners = run(r, &winner);
-    if (winners > 1)
-        return "create-if-absent (If-None-Match: *) succeeded for several writers at "
-               "once: it checks first and writes later";
-    if (winners == 0) /* no clear answer, so there is no tag for the second half */
-        return NULL;
-    r->put.condition = T4_PUT_IF_MATCH;
-    r->put.if_match = slice_of(winner.tag, winner.tag_length);
-    return run(r, &next) > 1
-               ? "if-match (If-Match) succeeded for several writers at once: it checks "
-                 "first and writes later"
-               : NULL;
+    round->create.put = put;
+    winner = run(round->race, &round->create);
+    if (winner == NULL) /* no clear answer, so there is no tag for the second half */
+        return;
+    put.condition = T4_PUT_IF_MATCH;
+    put.if_match = slice_of(winner->info.tag, winner->info.tag_length);
+    round->replace.put = put;
+    run(round->race, &round->replace);
 }
 
-struct scratch {
-    struct object_store *store;
-    struct buffer key;
-    struct thread remover;
-};
-
+/* A writer that is still waiting could create the object again, so its answer comes first. */
 static void *
-remover_main(void *arg)
+finisher_main(void *arg)
 {
-    struct scratch *scratch = arg;
-    struct t4_slice key = buffer_slice(&scratch->key);
+    struct round *round = arg;
+    struct t4_slice key = buffer_slice(&round->key);
 
-    object_remove(scratch->store, &key, 1, OBJECT_ONCE(0), NULL);
+    join_writers(&round->create);
+    join_writers(&round->replace);
+    object_remove(round->race->store, &key, 1, OBJECT_ONCE(0), NULL);
     return NULL;
 }
 
-/* A first start waits for this, so each removal runs beside the next round. */
+static bool
+has_two_winners(const struct duel *d)
+{
+    ASSERT(!d->has_threads);
+    return has_won(&d->writers[0]) && has_won(&d->writers[1]);
+}
+
+/* A first start waits for this, so each round is finished beside the next one. */
 static void *
 race_main(void *arg)
 {
     struct race *r = arg;
-    struct scratch scratch[ROUNDS];
-    unsigned round;
+    struct round rounds[ROUNDS];
 
-    mutex_init(&r->gate);
-    for (round = 0; round < ROUNDS && r->found == NULL; round++) {
-        struct scratch *own = &scratch[round];
-
-        *own = (struct scratch){.store = r->store};
-        buffer_append_slice(&own->key, buffer_slice(&r->name));
-        buffer_append_u8(&own->key, (uint8_t)('0' + round));
-        r->found = compete(r, buffer_slice(&own->key));
-        thread_start_or_run(&own->remover, "t4-race", remover_main, own);
+    mutex_init(&r->lock);
+    condition_init(&r->changed);
+    for (struct round *round = rounds; round < rounds + ROUNDS; round++) {
+        *round = (struct round){.race = r};
+        buffer_append_slice(&round->key, buffer_slice(&r->name));
+        buffer_append_u8(&round->key, (uint8_t)('0' + (round - rounds)));
+        compete(round);
+        thread_start_or_run(&round->finisher, "t4-race", finisher_main, round);
     }
-    while (round-- > 0) {
-        thread_join(&scratch[round].remover);
-        buffer_free(&scratch[round].key);
+    for (struct round *round = rounds; round < rounds + ROUNDS; round++) {
+        thread_join(&round->finisher);
+        buffer_free(&round->key);
+        if (has_two_winners(&round->create))
+            r->found =
+                "create-if-absent (If-None-Match: *) succeeded for several writers "
+                "at once: it checks first and writes later";
+        else if (r->found == NULL && has_two_winners(&round->replace))
+            r->found = "if-match (If-Match) succeeded for several writers at once: it "
+                       "checks first and writes later";
     }
-    mutex_destroy(&r->gate);
+    condition_destroy(&r->changed);
+    mutex_destroy(&r->lock);
     return NULL;
 }
 
