@@ -41,6 +41,7 @@ enum advice {
     ADVICE_KEY_LENGTH,
     ADVICE_FILES,
     ADVICE_NOT_S3,
+    ADVICE_FEATURE,
 };
 
 /*
@@ -78,7 +79,7 @@ static const struct rule {
     {"InsufficientStorage", T4_E_NOSPACE, ADVICE_QUOTA},
     {"XMinioStorageFull", T4_E_NOSPACE, ADVICE_QUOTA},
     {"XMinioAdminBucketQuotaExceeded", T4_E_NOSPACE, ADVICE_QUOTA},
-    {"NotImplemented", T4_E_UNSUPPORTED, ADVICE_NONE},
+    {"NotImplemented", T4_E_UNSUPPORTED, ADVICE_FEATURE},
     {"MethodNotAllowed", T4_E_UNSUPPORTED, ADVICE_NONE},
     {"InternalError", T4_E_UNAVAILABLE, ADVICE_NONE},
     {"ServiceUnavailable", T4_E_UNAVAILABLE, ADVICE_NONE},
@@ -236,6 +237,21 @@ region_hint(const struct explain_case *c, char *out, size_t room)
                  c->region);
 }
 
+static void
+feature_hint(const struct explain_case *c, char *out, size_t room)
+{
+    if (c->conditional)
+        snprintf(
+            out, room,
+            "the store probably lacks conditional writes (If-None-Match and If-Match), "
+            "which t4 needs: use another store%s",
+            c->encrypted ? ", unless it only lacks s3.server_side_encryption" : "");
+    else
+        snprintf(
+            out, room,
+            "the store lacks a part of S3 that t4 uses: t4 plugin check shows which");
+}
+
 void
 explain_hint(const struct explain_case *c, char *out, size_t room)
 {
@@ -244,6 +260,7 @@ explain_hint(const struct explain_case *c, char *out, size_t room)
     case ADVICE_NONE: break;
     case ADVICE_PERMISSION: permission_hint(c, out, room); break;
     case ADVICE_CLOCK: clock_hint(c, out, room); break;
+    case ADVICE_FEATURE: feature_hint(c, out, room); break;
     case ADVICE_REGION: region_hint(c, out, room); break;
     case ADVICE_ACCOUNT:
         snprintf(out, room,

@@ -35,7 +35,8 @@ struct explain_case {
     const char *credentials; /* where they come from, in words */
     /* The request asked for encryption, as some policies require. */
     bool encrypted;
-    int64_t skew_ms; /* this machine's clock minus the store's; 0: unknown */
+    bool conditional; /* the request had If-Match or If-None-Match */
+    int64_t skew_ms;  /* this machine's clock minus the store's; 0: unknown */
 };
 /* Says what to do; leaves "" if there is nothing to say. */
 void explain_hint(const struct explain_case *c, char *out, size_t room);

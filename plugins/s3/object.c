@@ -89,6 +89,7 @@ void
 object_condition(const struct t4_store *s, struct request *r, const struct t4_put *put,
                  char tag[T4_TAG_MAX + 1])
 {
+    r->conditional = put->condition != T4_PUT_ANY;
     if (put->condition == T4_PUT_IF_ABSENT)
         r->header[r->n_header++] = (struct sign_field){"if-none-match", "*"};
     if (put->condition == T4_PUT_IF_MATCH &&

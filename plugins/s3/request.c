@@ -104,6 +104,7 @@ refused(struct t4_store *s, const struct request *r, struct reply *reply)
     };
     size_t n = describe(s, r, reply->message, sizeof reply->message);
 
+    c.conditional = r->conditional;
     c.code = e->code;
     c.message = e->message;
     c.region_told = head->region[0] != '\0' ? head->region : e->region;

@@ -47,6 +47,7 @@ struct request {
     size_t n_query, n_header;
     struct t4_slice body;
     bool has_body;
+    bool conditional; /* for hints */
     /* Send a checksum of the body: Object Lock and DeleteObjects need one. */
     bool checksum;
     enum explain_effect effect;

@@ -41,7 +41,7 @@ def kit(server):
     result = subprocess.run(check, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     PRINTED.append(result.stdout)
     lines = result.stdout.splitlines()
-    TAP.ok(result.returncode == 0 and len(lines) > 200, "t4 plugin check passes",
+    TAP.ok(result.returncode == 0 and len(lines) > 200 and lines[-1].endswith("safe for a cluster."), "t4 plugin check passes",
            *[line for n, line in enumerate(lines)
              if "not ok" in line or (n and "not ok" in lines[n - 1])] + lines[-3:])
 
@@ -197,12 +197,42 @@ def careless():
         with servers.Amazon() as amazon, Tool("s3://bucket/x", settings(amazon) + more) as tool:
             vars(amazon).update(habits)
             expect(tool, "probe -", status, "the probe of " + name, *message)
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.rule("PUT", amazon.status(501, "NotImplemented"), 1 << 30)
+        expect(tool, "probe -", "UNSUPPORTED", "the probe of Backblaze B2", "lacks conditional writes")
     if os.path.exists(servers.S3rver.path):
         with servers.S3rver().start() as server:
             with Tool("s3://bucket", ["s3.endpoint=" + server.url, "s3.access_key_id=S3RVER",
                                       "s3.secret_access_key=S3RVER"]) as tool:
                 expect(tool, "probe -", "UNSUPPORTED", "s3rver is refused",
                        "does not honour conditions")
+
+
+def slow_losers(late_winner):
+    """SeaweedFS makes a race's losers wait.  Here they wait until every race has begun."""
+    seen, all_begun = set(), threading.Event()
+
+    def queue(h):
+        race = h.path, "If-Match" in h.headers
+        with amazon.lock:
+            is_first = race not in seen
+            seen.add(race)
+            if len(seen) == 24:
+                all_begun.set()
+        if is_first:
+            return False
+        in_time.append(all_begun.wait(servers.SECONDS / 2))
+        return late_winner and h.answer(200, b"", [("ETag", '"late"')])
+
+    in_time = []
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.rule("PUT /bucket/race-", queue, 1 << 30)
+        if late_winner:
+            expect(tool, "probe -", "UNSUPPORTED", "a second winner counts, however late", "several writers at once")
+        else:
+            expect(tool, "probe -", "OK", "a server with slow losers is accepted")
+            TAP.equal(in_time, [True] * 24, "no race waits for the loser of another")
+        TAP.equal(amazon.objects, {}, "no late writer leaves an object behind")
 
 
 # ---- what failures mean ---------------------------------------------------------------------
@@ -229,7 +259,7 @@ MEANING = (
     (500, "InternalError", "UNKNOWN", "UNAVAILABLE", ""),
     (500, "AccessDenied", "UNKNOWN", "UNAVAILABLE", ""),
     (500, "PreconditionFailed", "UNKNOWN", "UNAVAILABLE", ""),
-    (501, "NotImplemented", "UNSUPPORTED", "UNSUPPORTED", ""),
+    (501, "NotImplemented", "UNSUPPORTED", "UNSUPPORTED", "lacks"),
     (502, "", "UNKNOWN", "UNAVAILABLE", ""),
     (503, "SlowDown", "BUSY", "BUSY", "fewer requests"),
     (503, "ServiceUnavailable", "UNKNOWN", "UNAVAILABLE", ""),
@@ -486,6 +516,8 @@ else:
 own_certificate()
 large_bodies()
 careless()
+slow_losers(late_winner=False)
+slow_losers(late_winner=True)
 meanings()
 lost_answers()
 answers()

@@ -342,10 +342,13 @@ advice(const struct object_store *s, enum store_flaw worst, bool refuses_match)
                "could "
                "overwrite each other's data; use a bucket that has never had versioning";
     if (is_s3 && worst == FLAW_REFUSES_MATCH)
-        return "Ceph radosgw 16 and 18 accept a tag only without its quotes; for them, "
-               "give "
-               "this store the plugin option s3.bare_etags=true; for any other service, "
-               "leave that option out";
+        return "Ceph radosgw 16 and 18 accept a tag only without its quotes, so give "
+               "them "
+               "--plugin-option=s3.bare_etags=true (for a second store, use its own "
+               "flag, "
+               "such as --standby-plugin-option; for t4 plugin check, use --set); for "
+               "any "
+               "other service, leave that option out";
     return "two servers could overwrite each other's data there; use a store with "
            "conditional writes (If-None-Match and If-Match), or a newer version of this "
            "one";
