@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""815_cluster_start.t - a new cluster starts on a store that throttles its first writes.
+"""815_cluster_start.t - a new cluster starts on a store that throttles its first writes, or is slow to show them.
 
 Google Cloud Storage and Cloudflare R2 take one write a second to each object, and answer the
 others with 429. The servers of a new cluster all write the same few objects at once.
@@ -9,12 +9,15 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import object_servers
+import storetest
 import t4test
-from clustertest import Cluster, retry
+from clustertest import Cluster, retry, wait_for
 
 tap = t4test.Tap()
 REFUSALS = 6  # more than one request's own retries
@@ -33,7 +36,44 @@ def start(prefix, servers):
         return retry(ready[-1].client.range, b"k").kvs[0].value, len(refused) >= REFUSALS
 
 
+def joiner(store):
+    return storetest.server(store, "--peer-listen=127.0.0.1:%d" % t4test.free_port())
+
+
+def stale_list():
+    """A cache, or another region of the bucket, has not seen the list of servers yet."""
+    with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store, joiner(store) as first, joiner(store) as second:
+        probe_may_end = threading.Event()
+        amazon.rule("/probe/race-", lambda h: not probe_may_end.wait(60), 1)
+        first.start(wait=False)
+        wait_for("the log to name the probe that the start waits for", lambda: "waiting for the probe" in first.log())
+        probe_may_end.set()
+        first.wait_ready()
+        first.pause()  # only the second server may get the stale reads
+        amazon.clear()
+        amazon.rule("GET /bucket/some/prefix/servers", amazon.status(404, "NoSuchKey"), 1 << 30)
+        second.start(wait=False)
+        wait_for("the warning", lambda: "outdated list of servers" in second.log() or second.process.poll() is not None)
+        tap.ok(second.process.poll() is None and "strongly consistent" in second.log(), "a new server outwaits stale reads", second.log_tail())
+        amazon.clear()
+        first.resume()
+        second.wait_ready()
+        tap.ok(True, "and joins when they end")
+
+
+def quoted_tags():
+    """The swap of the list comes before the probe, so it must not hide the probe's advice."""
+    with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store:
+        amazon.if_match = lambda header: '"%s"' % header
+        for name in "first", "second":
+            with joiner(store) as server:
+                server.start(wait=False)
+                tap.ok(server.wait(60) == 1 and "s3.bare_etags=true" in server.log(), "on Ceph, the %s server names the setting" % name, server.log_tail())
+
+
 CASES = {"leader-lock": 3, "manifest/": 1, "cluster": 1, "probe/": 1, "servers": 1, "wal/": 1}
+stale_list()
+quoted_tags()
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for name, result in zip(CASES, pool.map(start, CASES, CASES.values()), strict=True):
         tap.equal(result, (b"v", True), "the cluster starts although writes to %s are throttled" % name)

@@ -15,6 +15,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/slice.h"
 #include "base/units.h"
 #include "log/objectlog/store_role.h"
 
@@ -25,7 +26,8 @@
 #define ATTEMPTS (2 * SERVERS_MAX) /* all servers may start at once */
 #define UNKNOWN_ATTEMPTS 3
 #define NEW_SERVER_ATTEMPTS 3
-#define CHANGES_MAX 64 /* that wait; each costs a store request */
+#define STALE_ATTEMPTS 4 /* with one tag, before we ask what is wrong with the store */
+#define CHANGES_MAX 64   /* that wait; each costs a store request */
 
 struct change {
     struct roster_edit edit;
@@ -50,7 +52,9 @@ struct roster {
     uint64_t foreign_since_ns; /* 0: the store is not known to hold another database */
     struct server_list addresses;
     struct t4_object_info addresses_info;
-    bool has_addresses;    /* those of list.version */
+    bool has_addresses;            /* those of list.version */
+    struct t4_object_info refused; /* the condition of the last swap that failed it */
+    uint32_t n_refusals;           /* of that condition in a row, in this update */
     bool owes_new_version; /* we may have written `addresses`, but not yet `servers` */
 
     struct mutex lock; /* protects the rest */
@@ -388,6 +392,12 @@ timeout_ns(const struct roster *r)
     return !r->started && r->list.n > 0 ? RETRY_NS : r->options.timeout_ns;
 }
 
+static bool
+is_new_server(struct roster *r)
+{
+    return !r->started && servers_find(&r->list, r->options.self.id) == NULL;
+}
+
 /*
  * A new server has no copy of the list to go on with, so one failed request would end it.
  * The others ask again later.
@@ -395,10 +405,8 @@ timeout_ns(const struct roster *r)
 static struct object_policy
 policy_of(struct roster *r)
 {
-    bool is_new = !r->started && servers_find(&r->list, r->options.self.id) == NULL;
-
     return (struct object_policy){.timeout_ns = timeout_ns(r),
-                                  .tries = is_new ? NEW_SERVER_ATTEMPTS : 1,
+                                  .tries = is_new_server(r) ? NEW_SERVER_ATTEMPTS : 1,
                                   .first_pause_ns = SPACING_NS};
 }
 
@@ -515,6 +523,12 @@ swap(struct roster *r, const char *key, list_encoder *encode,
     put.body = buffer_slice(&text);
     st = object_put(r->options.store, &put, &policy, &info, error);
     buffer_free(&text);
+    if (st != T4_E_PRECONDITION)
+        return st;
+    if (!slice_equal(put.if_match, slice_of(r->refused.tag, r->refused.tag_length)))
+        r->n_refusals = 0;
+    r->refused = *old;
+    r->n_refusals++;
     return st;
 }
 
@@ -599,14 +613,48 @@ try_update(struct roster *r, struct change *change, struct error *error)
     return T4_OK;
 }
 
+/*
+ * Reads keep returning a version whose swap was refused, so no other writer explains that.
+ * Returns OK after a pause if the update should go on.  Only a new server waits for long,
+ * because it would have to exit.  It has not probed the store yet, which may refuse every swap.
+ */
+static t4_status
+outwait_stale_reads(struct roster *r, struct error *error)
+{
+    static const char hint[] =
+        "all servers need strongly consistent reads: check for a "
+        "cache, or for a bucket that is replicated between regions";
+
+    if (r->n_refusals == STALE_ATTEMPTS) {
+        if (!is_new_server(r)) {
+            error_hint(error, "%s", hint);
+            return T4_E_PRECONDITION;
+        }
+        if (object_probe(r->options.store, slice_str(PROBE_PREFIX), error) ==
+            T4_E_UNSUPPORTED)
+            return T4_E_UNSUPPORTED;
+        LOG_WARN("the object store returns an outdated list of servers; waiting for the "
+                 "current one",
+                 "hint", hint, NULL);
+    }
+    sleep_for(r, object_pause_ns(r->options.env, SPACING_NS, r->n_refusals - 1));
+    return T4_OK;
+}
+
 /* Without a change, this only makes sure that our own entry is current. */
 static t4_status
 update(struct roster *r, struct change *change, struct error *error)
 {
-    for (uint32_t attempt = 1;; attempt++) {
+    r->n_refusals = 0;
+    for (uint32_t attempt = 0;;) {
         t4_status st = try_update(r, change, error);
 
-        if (attempt >= (st == T4_E_UNKNOWN ? UNKNOWN_ATTEMPTS : ATTEMPTS) ||
+        if (st == T4_E_PRECONDITION && r->n_refusals > 1) {
+            if ((st = outwait_stale_reads(r, error)) != T4_OK)
+                return st;
+            continue;
+        }
+        if (++attempt >= (st == T4_E_UNKNOWN ? UNKNOWN_ATTEMPTS : ATTEMPTS) ||
             (st != T4_E_PRECONDITION && st != T4_E_BUSY && st != T4_E_UNKNOWN))
             return st;
         if (st != T4_E_PRECONDITION)
