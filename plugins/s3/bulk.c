@@ -206,7 +206,8 @@ pass_on(struct t4_store *s, struct t4_call *call, struct listing *l,
     if (l->last.length > 0 && compare(&l->last, key, o->key_length) >= 0)
         return s->host->fail(
             call, T4_E_UNSUPPORTED, "the store lists keys out of order, or twice", NULL,
-            "directory buckets (S3 Express) do that: use a general purpose bucket");
+            "on S3 Express, use a general purpose bucket instead; SeaweedFS lists a/b "
+            "before a-b, so keep other files out of t4's prefix there");
     l->last.length = 0;
     str_add(&l->last, key, o->key_length);
     if (l->last.failed)

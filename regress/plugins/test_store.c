@@ -103,6 +103,11 @@ test_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         if (s->inner_ops->head(s->inner, call, put->key, &now) == T4_OK)
             own.condition = T4_PUT_ANY; /* but not for an absent key */
     }
+    if (has(s, "match creates") && put->condition == T4_PUT_IF_MATCH &&
+        s->inner_ops->head(s->inner, call, put->key,
+                           &(struct t4_object_info){.size = sizeof *info}) ==
+            T4_E_NOTFOUND)
+        own.condition = T4_PUT_ANY;
     if (has(s, "check first") && put->condition != T4_PUT_ANY) {
         st = check_first(s, call, put);
         if (st != T4_OK)
@@ -201,6 +206,8 @@ give(void *arg, struct t4_slice key, const struct t4_object_info *info)
         info = &untagged;
     }
 
+    if (has(l->store, "list by folder") && memmem(key.data, key.len, "/a-b", 4) != NULL)
+        return T4_E_UNSUPPORTED; /* as the plugin s3 does for a key that is out of order */
     if (has(l->store, "list skips") && ++l->n % 5 == 0)
         return T4_OK;
     if (has(l->store, "list prefix")) {

@@ -10,6 +10,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import json
 import os
 import re
 import shutil
@@ -121,6 +122,27 @@ def faulty():
                "a store that does not open shows its message; set by a file with " + name, output, errors)
 
 
+def verdicts():
+    def check(fault, *words):
+        where = url("test_store+", MEMORY)
+        status, output, _ = t4("check", "--rounds=1", "--plugin-dir=" + TEST_PLUGINS, "--set=test_store.fault=" + fault, where, *words)
+        shutil.rmtree(where.partition("://")[2], ignore_errors=True)
+        return status, output.splitlines()
+
+    status, output = check("list by folder")
+    failed = [line for line in output if line.startswith("not ok")]
+    TAP.ok(status == 1 and failed and all("does not matter to t4's own keys" in line for line in failed) and
+           "safe for a cluster" in output[-1], "a store that lists a/b before a-b is safe for a cluster", *failed, output[-1])
+    TAP.ok("cannot tell whether the store syncs" in output[-2], "the check says what it cannot know", output[-2])
+    output = [json.loads(line) for line in check("match creates", "--json")[1]]
+    TAP.equal((output[-1].get("verdict"), {line.get("matters") for line in output if line.get("ok") is False}),
+              ("one_server", {True}), "a store whose If-Match creates objects is safe for one server only")
+    TAP.ok("not safe at all" in check("ignore stale")[1][-1], "a store that ignores a condition is not safe at all")
+    TAP.ok("could not be tested" in check("open")[1][-1], "a store that does not open is not judged")
+    status, output, _ = t4("check", "dir")
+    TAP.ok(status == 1 and "give its URL" in output, "a store's plugin does not pass without a URL", output)
+
+
 def hello():
     folder = enginetest.copy("hello_store", FOLDER)
     enginetest.make(TAP, "contrib/hello_store", folder,
@@ -224,7 +246,7 @@ def wrong_words():
 
 def main():
     try:
-        for part in (bundled, faulty, hello, syncs, listing, wrong_words):
+        for part in (bundled, faulty, verdicts, hello, syncs, listing, wrong_words):
             part()
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)

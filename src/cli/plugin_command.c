@@ -465,14 +465,17 @@ static const struct command check_command = {
     .name = "check",
     .what = "check that a plugin keeps the contract of t4_plugin.h",
     .usage = "[--FLAG=VALUE]... URL|NAME|FILE",
-    .text = "Give an object store by its URL (file:///path, s3://bucket/prefix,\n"
-            "gs://bucket/prefix, az://account/container/prefix, fault+URL). The checks\n"
-            "run under a random prefix t4-check-.../ and clean up afterwards.\n\n"
-            "Give a plugin by its NAME or FILE (./name.so). The checks cover its "
-            "descriptor,\n"
-            "its exported symbols, its auth roles, value formats and storage engines.\n"
-            "The NAME memory means the built-in engine.\n\n"
-            "Prints one TAP line per rule. The exit status is 1 if any rule fails.\n",
+    .text =
+        "Give an object store by its URL (file:///path, s3://bucket/prefix,\n"
+        "gs://bucket/prefix, az://account/container/prefix, fault+URL). The checks\n"
+        "run under a random prefix t4-check-.../ and clean up afterwards.\n\n"
+        "Give a plugin by its NAME or FILE (./name.so). The checks cover its "
+        "descriptor,\n"
+        "its exported symbols, its auth roles, value formats and storage engines.\n"
+        "The NAME memory means the built-in engine.\n\n"
+        "Prints one TAP line per rule. The exit status is 1 if any rule fails. For an\n"
+        "object store, the last line says whether it is safe for a cluster, for one\n"
+        "server only, or not at all.\n",
     .flags = check_flags,
     .flags_bytes = sizeof(struct plugin_flags),
     .least = 1,

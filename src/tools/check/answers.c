@@ -184,7 +184,7 @@ check_answers(struct check *c, const char *url)
     struct plugin_setting *settings;
     char *wrapped;
     struct faulty f = {0};
-    struct check own = *c;
+    struct check own;
     int fd;
 
     if (why != NULL) {
@@ -204,8 +204,7 @@ check_answers(struct check *c, const char *url)
     wrapped = mem_alloc(strlen(url) + 16);
     sprintf(wrapped, "%s%s", wrap, url);
 
-    own.count = c->count;
-    own.failed = c->failed;
+    own = *c;
     own.options = &options;
     if (world_open(&f.world, &own, wrapped)) {
         check_before(&f);
@@ -215,8 +214,8 @@ check_answers(struct check *c, const char *url)
         check_ok(&own, world_clear(&f.world), "the objects of this part can be removed");
         world_close(&f.world);
     }
-    c->count = own.count;
-    c->failed = own.failed;
+    own.options = c->options;
+    *c = own;
     unlink(f.control);
     mem_free(settings);
     mem_free(wrapped);

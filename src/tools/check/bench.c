@@ -187,6 +187,30 @@ check_memory_engine(const struct check_options *o)
     return shared_done(s);
 }
 
+/* A store needs a URL.  If the plugin has no other role, then nothing has been tested. */
+static void
+report_untested_stores(struct shared *s)
+{
+    unsigned stores = 0;
+
+    for (unsigned i = 0; i < s->n_roles; i++)
+        stores += s->roles[i].kind == T4_ROLE_OBJECT;
+    for (unsigned i = 0; i < s->n_roles; i++) {
+        if (s->roles[i].kind != T4_ROLE_OBJECT)
+            continue;
+        if (stores < s->n_roles)
+            check_skip(&s->check, "the object store is tested", "it needs a URL");
+        else
+            check_ok(&s->check, false, "the object store is tested");
+        check_note(
+            &s->check,
+            "no request was sent to the object store \"%s\"; give its URL instead of "
+            "the plugin, as in t4 plugin check --plugin-dir=. %s://PLACE, or %s+URL "
+            "for a wrapper",
+            s->roles[i].name, s->roles[i].name, s->roles[i].name);
+    }
+}
+
 bool
 check_plugin(const char *name, const struct check_options *o)
 {
@@ -226,5 +250,6 @@ check_plugin(const char *name, const struct check_options *o)
         if (b.format_name != NULL)
             check_format(&b);
     }
+    report_untested_stores(s);
     return shared_done(s);
 }

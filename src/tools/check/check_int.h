@@ -16,9 +16,22 @@
 
 /* --- TAP (tap.c) -------------------------------------------------------------------- */
 
+/* Whom a failed check puts at risk, from the mildest to the worst. */
+enum harm {
+    HARM_NONE,    /* t4 has no such keys */
+    HARM_CLUSTER, /* only a second writer can do damage */
+    HARM_ALL
+};
+
 struct check {
     const struct check_options *options;
     unsigned count, failed;
+    /* The rest is for the verdict on an object store. */
+    bool has_verdict;
+    enum harm at_stake; /* in the checks that are running now */
+    enum harm worst;    /* of the failed checks */
+    bool
+        is_in_doubt; /* a failure that proves nothing came before any proof of HARM_ALL */
 };
 
 /* Writes one line and returns `good`. */
@@ -28,6 +41,15 @@ void check_note(struct check *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void check_skip(struct check *c, const char *what, const char *why);
 bool check_done(struct check *c); /* writes the plan; true: no check failed */
+/* Call it before reporting a failure that says nothing about the store, such as an outage. */
+void check_doubt(struct check *c);
+
+struct verdict { /* verdict.c */
+    const char *name, *text;
+    const char *untested; /* what a good verdict takes for granted, or NULL */
+};
+
+struct verdict check_verdict(const struct check *c);
 
 /* --- a store under test (store.c) --------------------------------------------------- */
 

@@ -245,6 +245,7 @@ check_keys(struct world *w)
 
     if (!check_ok(w->check, world_clear(w), "the prefix is empty"))
         return;
+    w->check->at_stake = HARM_NONE;
     make_keys(w, keys);
     write_keys(w, keys, n);
     qsort(keys, n, sizeof keys[0], order);
@@ -254,6 +255,7 @@ check_keys(struct world *w)
     read_keys(w, keys, n);
     list_keys(w, keys, n, "a listing of the remaining keys");
     check_ok(w->check, world_clear(w), "all of them can be removed in one call");
+    w->check->at_stake = HARM_ALL;
     for (size_t i = 0; i < n; i++)
         mem_free(keys[i].name);
 }

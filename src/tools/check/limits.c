@@ -187,6 +187,8 @@ check_short_deadline(struct world *w, const uint8_t *bytes)
             true_answers = false;
         }
     }
+    if (!in_time) /* this machine may be overloaded */
+        check_doubt(w->check);
     check_ok(w->check, in_time, "a put of 32 MiB ends soon after its deadline");
     check_ok(w->check, true_answers,
              "and its status says truly whether it was carried out");
@@ -236,6 +238,8 @@ check_cancelled_put(struct world *w, const uint8_t *bytes)
     a.status = w->ops->put(w->handle, &call, &request, &a.info);
     end = posix_now_ns();
     thread_join(&c.thread);
+    if (end >= c.at_ns + PATIENCE_NS)
+        check_doubt(w->check);
     check_ok(w->check, end < c.at_ns + PATIENCE_NS,
              "a put of 32 MiB ends soon after it is cancelled");
     if (!check_ok(w->check, told_the_truth(w, a.status, T4_E_CANCELLED, "cancel/put"),

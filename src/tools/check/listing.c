@@ -21,111 +21,171 @@
 
 /* In bytewise order: '!' before '-' before '.' before '/' before '0' before 'A', 'a'. */
 static const char *const names[] = {
-    "list/!",       "list/-",     "list/0",     "list/00",  "list/1",   "list/10",
-    "list/2",       "list/A",     "list/a!b",   "list/a-b", "list/a.b", "list/a/0",
-    "list/a/b/c/d", "list/a/b/d", "list/a0",    "list/aa",  "list/ab",  "list/b/1",
-    "list/b/2",     "list/c",     "list/z/z/z",
+    "list/!",       "list/-",     "list/0",       "list/00",    "list/1",     "list/10",
+    "list/2",       "list/A",     "list/a!b",     "list/a-b",   "list/a.b",   "list/a/0",
+    "list/a/b/c/d", "list/a/b/d", "list/a0",      "list/aa",    "list/ab",    "list/b/1",
+    "list/b/2",     "list/c",     "list/d-2.1/x", "list/d.1/x", "list/z/z/z",
 };
 #define N_NAMES (sizeof names / sizeof names[0])
 
+/*
+ * A store that sorts folder by folder lists these after a/0.  That does not matter to t4, whose
+ * folders never have a neighbour that continues their name with a byte below '/'.
+ */
 static bool
-same_names(struct world *w, const struct buffer *got, const char *const *expected,
-           size_t n, const char *what)
+is_before_its_folder(const char *name)
+{
+    return strncmp(name, "list/a", 6) == 0 && name[6] < '/';
+}
+
+struct shelf {
+    struct world *world;
+    bool has_all; /* also the names of is_before_its_folder() */
+};
+
+/* Compares `got` with the listing that the contract demands. */
+static bool
+same_names(const struct shelf *s, const struct buffer *got, const char *prefix,
+           const char *after, uint32_t max, const char *what)
 {
     struct buffer want = {0};
     bool good;
 
-    for (size_t i = 0; i < n; i++) {
-        buffer_append(&want, expected[i], strlen(expected[i]));
-        buffer_append_u8(&want, '\n');
+    for (size_t i = 0; i < N_NAMES && max > 0; i++) {
+        if ((!s->has_all && is_before_its_folder(names[i])) ||
+            strncmp(names[i], prefix, strlen(prefix)) != 0 ||
+            (after != NULL && strcmp(names[i], after) <= 0))
+            continue;
+        buffer_printf(&want, "%s\n", names[i]);
+        max--;
     }
     good = slice_equal(buffer_slice(got), buffer_slice(&want));
-    check_ok(w->check, good, "%s", what);
+    check_ok(s->world->check, good, "%s", what);
     if (!good)
-        check_note(w->check, "got \"%.*s\", expected \"%.*s\"",
+        check_note(s->world->check, "got \"%.*s\", expected \"%.*s\"",
                    (int)(got->len < 700 ? got->len : 700), (const char *)got->data,
                    (int)(want.len < 700 ? want.len : 700), (const char *)want.data);
     buffer_free(&want);
     return good;
 }
 
-static void
-check_order(struct world *w)
+static bool
+check_list(const struct shelf *s, const char *prefix, const char *after, uint32_t max,
+           const char *what)
 {
     struct buffer got = {0};
     struct answer a = {0};
-    bool good = true;
+    size_t n;
+    bool good = world_list_names(s->world, &a, prefix, after, max, &got, &n) == T4_OK
+                    ? same_names(s, &got, prefix, after, max, what)
+                    : world_answer(s->world, &a, T4_OK, "%s", what);
+
+    buffer_free(&got);
+    return good;
+}
+
+static void
+check_pages(const struct shelf *s, uint32_t size)
+{
+    struct buffer page = {0}, all = {0};
+    char after[CHECK_KEY_MAX] = "";
+    struct answer a = {0};
+    bool good;
+    size_t n;
+
+    do {
+        world_list_names(s->world, &a, "list/", after[0] != '\0' ? after : NULL, size,
+                         &page, &n);
+        good = a.status == T4_OK && n <= size && all.len < 65536;
+        if (n > 0) {
+            size_t start = page.len - 1;
+
+            while (start > 0 && page.data[start - 1] != '\n')
+                start--;
+            snprintf(after, sizeof after, "%.*s", (int)(page.len - 1 - start),
+                     (const char *)page.data + start);
+        }
+        buffer_append_slice(&all, buffer_slice(&page));
+    } while (good && n == size);
+    world_answer(s->world, &a, T4_OK, "pages of %u", size);
+    same_names(s, &all, "list/", NULL, N_NAMES, "they have each object once");
+    buffer_free(&page);
+    buffer_free(&all);
+}
+
+/* Lists parts of the `n` objects. */
+static void
+check_parts(const struct shelf *s, uint32_t n)
+{
+    const uint32_t sizes[] = {1, 2, 3, 7, n - 1, n, n + 1};
+
+    check_list(s, "list/a/b", NULL, 1000, "a prefix need not end with a '/'");
+    check_list(s, "list/a", NULL, 1000,
+               "it can match the beginning of names and folders");
+    check_list(s, "list/c", NULL, 1000, "a prefix can be a whole key");
+    check_list(s, "list/c/", NULL, 1000, "that key with a '/' after it matches nothing");
+    check_list(s, "list/nothing", NULL, 1000, "a prefix without objects");
+    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++)
+        check_pages(s, sizes[i]);
+    check_list(s, "list/", "list/b0", 1000, "a listing after a key that does not exist");
+    check_list(s, "list/", "list/a/b/c/d", 2, "a listing after a key in a subfolder");
+    check_list(s, "list/", "list/a0", 1,
+               "a listing after a key does not include that key");
+    check_list(s, "list/b/", "list/a", 1000,
+               "a listing after a key that sorts before the prefix");
+    check_list(s, "list/b/", "list/c", 1000,
+               "a listing after a key that sorts after the prefix");
+    check_list(s, "list/", "list/z/z/z", 1000, "a listing after the last key");
+}
+
+/* Writes the names of one kind, in a mixed order.  Returns their number. */
+static uint32_t
+write_names(struct world *w, bool before_their_folder)
+{
+    struct answer a = {0};
+    uint32_t n = 0;
+
+    for (size_t i = 0; i < N_NAMES && a.status == T4_OK; i++) {
+        const char *name = names[(i * 8 + 5) % N_NAMES];
+
+        if (is_before_its_folder(name) != before_their_folder)
+            continue;
+        world_put(w, &a, name, "x");
+        n++;
+    }
+    world_answer(w, &a, T4_OK, "%u objects are written", n);
+    return n;
+}
+
+static void
+check_order(struct world *w)
+{
+    struct shelf s = {.world = w};
+    struct buffer got = {0};
+    struct answer a = {0};
+    uint32_t written;
     size_t n;
 
     world_answer(w, (world_list_names(w, &a, "list/", NULL, 100, &got, &n), &a), T4_OK,
                  "listing of an empty prefix");
     check_ok(w->check, n == 0, "it is empty");
-    for (size_t i = 0; i < N_NAMES && good; i++) /* in a mixed order */
-        good = world_put(w, &a, names[(i * 8 + 5) % N_NAMES], "x") == T4_OK;
-    world_answer(w, &a, T4_OK, "%zu objects are written", N_NAMES);
-    world_answer(w, (world_list_names(w, &a, "list/", NULL, 1000, &got, &n), &a), T4_OK,
-                 "listing");
-    same_names(w, &got, names, N_NAMES, "it has all of them in bytewise order");
-    world_list_names(w, &a, "list/a/b", NULL, 1000, &got, &n);
-    same_names(w, &got, names + 12, 2, "a prefix need not end with a '/'");
-    world_list_names(w, &a, "list/a", NULL, 1000, &got, &n);
-    same_names(w, &got, names + 8, 9, "it can match the beginning of names and folders");
-    world_list_names(w, &a, "list/c", NULL, 1000, &got, &n);
-    same_names(w, &got, names + 19, 1, "a prefix can be a whole key");
-    world_list_names(w, &a, "list/c/", NULL, 1000, &got, &n);
-    same_names(w, &got, NULL, 0, "that key with a '/' after it matches nothing");
-    world_list_names(w, &a, "list/nothing", NULL, 1000, &got, &n);
-    same_names(w, &got, NULL, 0, "a prefix without objects");
     buffer_free(&got);
-}
+    written = write_names(w, false);
+    check_list(&s, "list/", NULL, 1000, "it has all of them in bytewise order");
+    check_parts(&s, written > 1 ? written : 2);
 
-static void
-check_pages(struct world *w)
-{
-    static const uint32_t sizes[] = {1, 2, 3, 7, N_NAMES - 1, N_NAMES, N_NAMES + 1};
-    struct buffer page = {0}, all = {0};
-    struct answer a = {0};
-    size_t n;
-
-    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
-        char after[CHECK_KEY_MAX] = "";
-        bool good = true;
-
-        buffer_clear(&all);
-        do {
-            world_list_names(w, &a, "list/", after[0] != '\0' ? after : NULL, sizes[i],
-                             &page, &n);
-            good = a.status == T4_OK && n <= sizes[i] && all.len < 65536;
-            if (n > 0) {
-                size_t start = page.len - 1;
-
-                while (start > 0 && page.data[start - 1] != '\n')
-                    start--;
-                snprintf(after, sizeof after, "%.*s", (int)(page.len - 1 - start),
-                         (const char *)page.data + start);
-            }
-            buffer_append_slice(&all, buffer_slice(&page));
-        } while (good && n == sizes[i]);
-        world_answer(w, &a, T4_OK, "pages of %u", sizes[i]);
-        same_names(w, &all, names, N_NAMES, "they have each object once");
-    }
-    world_list_names(w, &a, "list/", "list/a", 1000, &page, &n);
-    same_names(w, &page, names + 8, N_NAMES - 8,
-               "a listing after a key that does not exist");
-    world_list_names(w, &a, "list/", "list/a/b/c/d", 2, &page, &n);
-    same_names(w, &page, names + 13, 2, "a listing after a key in a subfolder");
-    world_list_names(w, &a, "list/", "list/a0", 1, &page, &n);
-    same_names(w, &page, names + 15, 1,
-               "a listing after a key does not include that key");
-    world_list_names(w, &a, "list/b/", "list/a", 1000, &page, &n);
-    same_names(w, &page, names + 17, 2,
-               "a listing after a key that sorts before the prefix");
-    world_list_names(w, &a, "list/b/", "list/c", 1000, &page, &n);
-    same_names(w, &page, NULL, 0, "a listing after a key that sorts after the prefix");
-    world_list_names(w, &a, "list/", "list/z/z/z", 1000, &page, &n);
-    same_names(w, &page, NULL, 0, "a listing after the last key");
-    buffer_free(&page);
-    buffer_free(&all);
+    w->check->at_stake = HARM_NONE;
+    /* t4 never starts a listing after the name of a folder. */
+    check_list(&s, "list/", "list/a", 1000, "a listing after the name of a folder");
+    s.has_all = true;
+    write_names(w, true);
+    if (check_list(&s, "list/", NULL, 1000, "a-b is listed before a/b"))
+        check_parts(&s, N_NAMES);
+    for (size_t i = 0; i < N_NAMES;
+         i++) /* later listings must not fail because of them */
+        if (is_before_its_folder(names[i]))
+            world_remove_one(w, &a, names[i]);
+    w->check->at_stake = HARM_ALL;
 }
 
 struct found {
@@ -274,7 +334,6 @@ void
 check_listing(struct world *w)
 {
     check_order(w);
-    check_pages(w);
     check_fresh(w);
     check_many(w);
 }

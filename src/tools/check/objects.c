@@ -168,6 +168,7 @@ check_match(struct world *w)
     static const char foreign[] = "\"00000000000000000000000000000000\"";
     struct answer first = {0}, second = {0}, a = {0};
 
+    w->check->at_stake = HARM_CLUSTER;
     world_answer(
         w,
         (world_replace(w, &a, "match", "x",
@@ -178,6 +179,9 @@ check_match(struct world *w)
         T4_E_PRECONDITION, "if-match on an absent key");
     world_answer(w, (world_get(w, &a, "match"), &a), T4_E_NOTFOUND,
                  "it has created nothing");
+    world_remove_one(w, &a,
+                     "match"); /* or the next checks would fail for the same reason */
+    w->check->at_stake = HARM_ALL;
     world_answer(w, (world_create(w, &first, "match", "one"), &first), T4_OK,
                  "an object to match");
     world_answer(w, (world_replace(w, &second, "match", "two", &first.info), &second),
@@ -201,10 +205,12 @@ check_match(struct world *w)
                  T4_E_PRECONDITION, "after it, the tag before it is stale");
     world_answer(w, (world_remove_one(w, &second, "match"), &second), T4_OK,
                  "remove of that object");
+    w->check->at_stake = HARM_CLUSTER;
     world_answer(w, (world_replace(w, &second, "match", "eight", &a.info), &second),
                  T4_E_PRECONDITION, "if-match with the last tag of a removed object");
     world_answer(w, (world_get(w, &second, "match"), &second), T4_E_NOTFOUND,
                  "it has not created the object again");
+    w->check->at_stake = HARM_ALL;
     check_answer_free(&second);
     check_answer_free(&a);
 }

@@ -5,6 +5,9 @@
  * (UNKNOWN; some servers answer 500 to requests that lost a race).  But only the writer
  * whose bytes are there may get OK.
  *
+ * Some stores make the losers queue, for seconds each.  So a race begins with two writers,
+ * doubles them only after a quick round, and ends early if its time is up.
+ *
  * Entry point: check_races().  Runs on: the thread of the check and WRITERS of its own.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -12,16 +15,21 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "base/env/env.h"
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "tools/check/check_int.h"
 
 #define WRITERS 16
+#define QUICK_NS SECOND
+#define ROUND_NS (400 * MILLISECOND) /* what a race may take for each round */
+#define RACE_LEAST_NS (20 * SECOND)
 
 struct race {
     struct world *world;
     pthread_barrier_t barrier; /* for the writers and the thread of the check */
     const char *name;          /* of the object of this round; NULL: the end */
+    unsigned n_writers;        /* of this round; the others sit it out */
     uint32_t condition;
     struct t4_object_info match;
     struct answer answers[WRITERS];
@@ -45,8 +53,9 @@ writer_main(void *arg)
         if (r->name == NULL)
             return NULL;
         snprintf(body, sizeof body, "writer %u", t->number);
-        world_put_if(r->world, &r->answers[t->number], r->name, slice_str(body),
-                     r->condition, slice_of(r->match.tag, r->match.tag_length));
+        if (t->number < r->n_writers)
+            world_put_if(r->world, &r->answers[t->number], r->name, slice_str(body),
+                         r->condition, slice_of(r->match.tag, r->match.tag_length));
         pthread_barrier_wait(&r->barrier);
     }
 }
@@ -64,12 +73,12 @@ judge(struct race *r, struct tally *t)
     char body[64];
 
     world_get(r->world, &a, r->name);
-    for (unsigned i = 0; i < WRITERS; i++) {
+    for (unsigned i = 0; i < r->n_writers; i++) {
         snprintf(body, sizeof body, "writer %u", i);
         if (a.status == T4_OK && slice_equal(buffer_slice(&a.body), slice_str(body)))
             owner = i;
     }
-    for (unsigned i = 0; i < WRITERS; i++) {
+    for (unsigned i = 0; i < r->n_writers; i++) {
         const struct answer *answer = &r->answers[i];
 
         switch (answer->status) {
@@ -101,8 +110,13 @@ check_race(struct world *w, uint32_t condition, const char *what)
     struct tally t = {0};
     struct check *c = w->check;
     struct answer a = {0};
+    uint64_t most_ns = c->options->rounds * ROUND_NS;
+    uint64_t end_ns =
+        posix_now_ns() + (most_ns > RACE_LEAST_NS ? most_ns : RACE_LEAST_NS);
+    unsigned round = 0, full_rounds = 0;
     char name[32];
 
+    r->n_writers = 2;
     r->world = w;
     r->condition = condition;
     pthread_barrier_init(&r->barrier, NULL, WRITERS + 1);
@@ -110,7 +124,9 @@ check_race(struct world *w, uint32_t condition, const char *what)
         writers[i] = (struct writer){.race = r, .number = i};
         thread_start(&writers[i].thread, "check-racer", writer_main, &writers[i]);
     }
-    for (unsigned round = 0; round < c->options->rounds; round++) {
+    for (; full_rounds < c->options->rounds && posix_now_ns() < end_ns; round++) {
+        uint64_t began_ns, took_ns;
+
         snprintf(name, sizeof name, "race/%u-%u", condition, round % 7);
         if (condition == T4_PUT_IF_MATCH) {
             if (world_put(w, &a, name, "before") != T4_OK) {
@@ -123,17 +139,31 @@ check_race(struct world *w, uint32_t condition, const char *what)
             break;
         }
         r->name = name;
+        began_ns = posix_now_ns();
         pthread_barrier_wait(&r->barrier);
         pthread_barrier_wait(&r->barrier);
+        took_ns = posix_now_ns() - began_ns;
         judge(r, &t);
+        if (r->n_writers == WRITERS)
+            full_rounds++;
+        else if (took_ns < QUICK_NS)
+            r->n_writers *= 2;
+        else if (r->n_writers > 2)
+            r->n_writers /= 2;
     }
     r->name = NULL;
     pthread_barrier_wait(&r->barrier);
     for (unsigned i = 0; i < WRITERS; i++)
         thread_join(&writers[i].thread);
 
-    check_ok(c, t.two_winners == 0, "%s: %u rounds of %d writers, never two winners",
-             what, c->options->rounds, WRITERS);
+    c->at_stake = HARM_CLUSTER;
+    check_ok(c, t.two_winners == 0, "%s: %u rounds of 2 to %d writers, never two winners",
+             what, round, WRITERS);
+    if (full_rounds < c->options->rounds)
+        check_note(c,
+                   "the race ended early, after %u of %u rounds with all writers; a "
+                   "higher --rounds gives a slow store more time",
+                   full_rounds, c->options->rounds);
     if (t.two_winners > 0)
         check_note(c, "%u rounds had more than one winner", t.two_winners);
     check_ok(c, t.wrong_bytes == 0, "%s: the winner's bytes and tag are there", what);
@@ -143,6 +173,7 @@ check_race(struct world *w, uint32_t condition, const char *what)
     if (t.unclear > 0)
         check_note(c, "%u losers got no clear answer (unknown, busy, unavailable)",
                    t.unclear);
+    c->at_stake = HARM_ALL;
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
 }

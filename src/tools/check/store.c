@@ -17,6 +17,7 @@
 
 #include "base/env/env.h"
 #include "base/memory.h"
+#include "plugin/object/probe.h"
 #include "tools/check/check_int.h"
 
 #define TIMEOUT_NS (60 * SECOND)
@@ -33,6 +34,7 @@ world_open(struct world *w, struct check *c, const char *url)
                                            .n_settings = o->n_settings};
     struct error error = {0};
     uint8_t id[8];
+    bool is_open;
     size_t n;
 
     memset(w, 0, sizeof *w);
@@ -43,8 +45,10 @@ world_open(struct world *w, struct check *c, const char *url)
     for (size_t i = 0; i < sizeof id; i++)
         n += (size_t)snprintf(w->prefix + n, sizeof w->prefix - n, "%02x", id[i]);
     snprintf(w->prefix + n, sizeof w->prefix - n, "/");
-    if (!check_ok(c, object_open(url, &options, &w->store, &error) == T4_OK, "%s opens",
-                  url)) {
+    is_open = object_open(url, &options, &w->store, &error) == T4_OK;
+    if (!is_open)
+        check_doubt(c);
+    if (!check_ok(c, is_open, "%s opens", url)) {
         check_note(c, "%s", error.message);
         check_note(c, "%s", error.hint);
         return false;
@@ -255,6 +259,14 @@ tells_a_secret(const struct world *w, const struct error *error)
     return false;
 }
 
+/* Could a store that keeps the contract have failed like this? */
+static bool
+proves_nothing(t4_status status)
+{
+    return (object_is_passing(status) && status != T4_E_INTERNAL) ||
+           status == T4_E_DENIED || status == T4_E_NOSPACE;
+}
+
 bool
 world_answer(struct world *w, const struct answer *a, t4_status status,
              const char *format, ...)
@@ -268,6 +280,8 @@ world_answer(struct world *w, const struct answer *a, t4_status status,
     va_end(args);
     if (tells_a_secret(w, &a->error))
         return check_ok(w->check, false, "%s: a message contains a secret", text);
+    if (a->status != status && proves_nothing(a->status))
+        check_doubt(w->check);
     good = check_ok(w->check, a->status == status, "%s", text);
     if (!good)
         check_note(w->check, "status: %s (%d), expected: %s; %s; %s",
@@ -284,6 +298,8 @@ world_body(struct world *w, const char *name, const char *body, const char *what
 
     world_get(w, &a, name);
     good = a.status == T4_OK && slice_equal(buffer_slice(&a.body), slice_str(body));
+    if (proves_nothing(a.status))
+        check_doubt(w->check);
     check_ok(w->check, good, "%s", what);
     if (!good)
         check_note(w->check, "status: %s; %s; body: \"%.*s\", expected \"%s\"",
@@ -342,6 +358,8 @@ world_clear(struct world *w)
         st = w->ops->list(w->handle, &call, prefix, slice_of(NULL, 0), 500, note_key,
                           &keys);
         found = keys.n;
+        if (st == T4_E_UNSUPPORTED && found > 0) /* the next key was out of order */
+            st = T4_OK;
         list = mem_alloc((found + 1) * sizeof *list);
         r = reader_of(buffer_slice(&keys.bytes));
         for (size_t i = 0; i < found; i++)
@@ -369,10 +387,16 @@ static void
 check_probe(struct world *w)
 {
     struct error error = {0};
-    t4_status st = object_probe(w->store, slice_str(w->prefix), &error);
+    enum store_flaw flaw;
+    t4_status st = object_find_flaw(w->store, slice_str(w->prefix), &flaw, &error);
 
+    if (proves_nothing(st) || st == T4_E_INVALID) /* such as a missing bucket */
+        check_doubt(w->check);
+    if (flaw == FLAW_MATCHES_ABSENT || flaw == FLAW_RACES)
+        w->check->at_stake = HARM_CLUSTER;
     if (!check_ok(w->check, st == T4_OK, "the start-up probe accepts the store"))
         check_note(w->check, "%s; %s", error.message, error.hint);
+    w->check->at_stake = HARM_ALL;
 }
 
 /* A setting that no plugin of the URL uses is a mistake in the command. */
@@ -391,16 +415,18 @@ check_settings(struct world *w)
 
             used |= strlen(name) == n && strncmp(name, o->settings[i].name, n) == 0;
         }
-        if (!used)
-            check_ok(w->check, false, "setting %s belongs to a plugin of the URL",
-                     o->settings[i].name);
+        if (used)
+            continue;
+        check_doubt(w->check);
+        check_ok(w->check, false, "setting %s belongs to a plugin of the URL",
+                 o->settings[i].name);
     }
 }
 
 bool
 check_object_store(const char *url, const struct check_options *options)
 {
-    struct check c = {.options = options};
+    struct check c = {.options = options, .has_verdict = true, .at_stake = HARM_ALL};
     struct plugin *p;
     struct world w;
 

@@ -1,8 +1,8 @@
 /*
  * tap.c - the output of the tests: the Test Anything Protocol, or JSON.
  *
- * Entry points: check_ok(), check_note(), check_skip(), check_done().  Runs on: the thread
- * of the check.
+ * Entry points: check_ok(), check_note(), check_skip(), check_doubt(), check_done().  Runs
+ * on: the thread of the check.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -45,9 +45,13 @@ write_test(struct check *c, bool good, const char *text, const char *skipped)
 
     c->count++;
     c->failed += !good;
+    if (!good && c->at_stake > c->worst)
+        c->worst = c->at_stake;
     if (c->options->json) {
         report_text(&r, "test", NULL, text);
         report_bool(&r, "ok", NULL, good);
+        if (!good && c->has_verdict)
+            report_bool(&r, "matters", NULL, c->at_stake != HARM_NONE);
         if (skipped != NULL)
             report_text(&r, "skipped", NULL, skipped);
         write_json(c, &r);
@@ -55,6 +59,8 @@ write_test(struct check *c, bool good, const char *text, const char *skipped)
     }
     fprintf(out, "%sok %u - ", good ? "" : "not ", c->count);
     write_text(out, text);
+    if (!good && c->has_verdict && c->at_stake == HARM_NONE)
+        fputs(" (this does not matter to t4's own keys)", out);
     if (skipped != NULL) {
         fputs(" # SKIP ", out);
         write_text(out, skipped);
@@ -104,15 +110,34 @@ check_skip(struct check *c, const char *what, const char *why)
     write_test(c, true, what, why);
 }
 
+void
+check_doubt(struct check *c)
+{
+    c->is_in_doubt |= c->at_stake != HARM_NONE && c->worst != HARM_ALL;
+}
+
 bool
 check_done(struct check *c)
 {
+    struct verdict v = c->has_verdict ? check_verdict(c) : (struct verdict){0};
+
     if (c->options->json) {
-        fprintf(c->options->out, "{\"tests\":%u,\"failed\":%u}\n", c->count, c->failed);
+        /* The verdict's texts are constants that need no escapes. */
+        fprintf(c->options->out, "{\"tests\":%u,\"failed\":%u", c->count, c->failed);
+        if (v.name != NULL)
+            fprintf(c->options->out, ",\"verdict\":\"%s\",\"text\":\"%s\"", v.name,
+                    v.text);
+        if (v.untested != NULL)
+            fprintf(c->options->out, ",\"untested\":\"%s\"", v.untested);
+        fputs("}\n", c->options->out);
         return c->failed == 0;
     }
     fprintf(c->options->out, "1..%u\n", c->count);
     if (c->failed > 0)
         check_note(c, "%u of %u failed", c->failed, c->count);
+    if (v.untested != NULL)
+        check_note(c, "%s", v.untested);
+    if (v.name != NULL)
+        check_note(c, "Verdict: %s", v.text);
     return c->failed == 0;
 }
