@@ -19,11 +19,12 @@ check_verdict(const struct check *c)
     if (c->failed == 0)
         return (struct verdict){"cluster", "The store is safe for a cluster.", UNTESTED};
     if (c->is_in_doubt)
-        return (struct verdict){"unknown",
-                                "The store could not be tested. Remove the cause of the "
-                                "first failure, and run "
-                                "the check again.",
-                                NULL};
+        return (struct verdict){
+            "unknown",
+            "The store could not be tested. Remove the cause of the first failure that "
+            "matters, such as an outage or an overloaded machine, and run the check "
+            "again.",
+            NULL};
     if (c->worst == HARM_NONE)
         return (struct verdict){"cluster",
                                 "The store is safe for a cluster. The failed checks do "
