@@ -266,6 +266,7 @@ def futile_elections(cluster):
     began = time.monotonic()
     wait_for("three elections", lambda: term() >= first + 3)
     TAP.ok(time.monotonic() - began > 4, "servers that cannot lead without a repair leave the lock alone for seconds")
+    TAP.ok(re.search(r"manifest/latest is damaged.*run t4 recover", "".join(server.log() for server in others)), "they say what to do")
     run = command(cluster, "store", "repair")
     old.start(wait=False)
     TAP.ok(run.returncode == 0 and retry(others[0].client.put, b"k"), "and lead after it", run.stdout, run.stderr)
