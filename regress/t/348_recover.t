@@ -134,6 +134,22 @@ def fork(d):
     yield serves(d, machine) and max(d.ledger.books[""].meaning) > highest + (1 << 38), "the chosen history goes on above the other's revisions"
 
 
+@case("single")
+def zeroed_store(d):
+    """This is what a power cut leaves of a store that does not sync."""
+    east = d.world.primary
+    machine, root, target = east.machines[0], Path(path_of(east.store)), east.new_store()
+    machine.kill()
+    for path in root / "manifest+/latest", *root.glob("checkpoint+/**/manifest"), *root.glob("log+/*"), *root.glob("wal+/*"):
+        zero(path)
+    plan = look(d, machine.disk.path, "--to=" + target)
+    yield commands(plan) == [("run", "store", "reseed")], "a repair that can do nothing is not proposed", plan
+    d.world.t4("recover", machine.disk.path, "--to=" + target, "--apply=" + plan["plan"])
+    east.store = target
+    machine.start()
+    yield serves(d, machine), "the disk fills a new store instead"
+
+
 def keep_older_tenant(d, loses_store):
     east = d.world.primary
     machine, old, book = east.machines[0], east.machines[0].disk, d.ledger.books["blue"]

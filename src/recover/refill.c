@@ -661,6 +661,16 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     return true;
 }
 
+/* A plan that proposed such a repair would propose it again and again. */
+static bool
+is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby)
+{
+    const struct store_check *check =
+        inventory_check_store(p->inventory, p->primary, standby);
+
+    return !check->has_failed && check->repairs == 0 && check->problems > 0;
+}
+
 bool
 refill_primary(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -672,7 +682,7 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     /* A repair would take an unfinished re-seed for the database, without its jump. */
     bool is_repairable =
         is_ours &&
-        (own->state == STATE_DAMAGED ||
+        ((own->state == STATE_DAMAGED && !is_beyond_repair(p, NULL)) ||
          (own->has_lost_fence && own->state == STATE_SOUND &&
           inventory_check_store(p->inventory, p->primary, NULL)->repairs > 0) ||
          (own->state == STATE_ROOTLESS &&
@@ -683,6 +693,10 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     if (is_repairable)
         repair(p, p->primary, NULL, false,
                "Make the lost objects anew from the rest of the store.");
+    else if (is_ours && own->state == STATE_DAMAGED && database_counts(copied) &&
+             !is_beyond_repair(p, p->standby))
+        repair(p, p->primary, p->standby, false,
+               "Copy the lost objects from the standby.");
     else if (!is_ours || own->state != STATE_SOUND)
         replace_store(p, keep);
     else if (own->has_lost_end && database_counts(copied) &&
