@@ -21,7 +21,7 @@ import t4test
 from clustertest import Cluster, Member, retry, wait_for
 from losstest import DURABLE
 from object_servers import ID, SECRET
-from servers import Ceph, Disk, Seaweedfs, Store, Versitygw
+from servers import Ceph, Disk, Seaweedfs, Store, Versitygw, change_boot_id
 
 TAP = t4test.Tap()
 ROUNDS = int(os.environ.get("ROUNDS") or 2)
@@ -124,6 +124,7 @@ class Site(Cluster):
             program.kill()
         for disk in disks:
             disk.reboot()
+        change_boot_id()
         self.s3.resume()
         return self.s3.s3("GET", witness) == (200, witness.encode())
 
@@ -269,8 +270,9 @@ def notices(site: Site, name: str) -> None:
 def is_called_safe(s3: Store, name: str) -> None:
     done = subprocess.run([t4test.T4.binary, "plugin", "check", "--json", "--allow-refused-keys", "s3://bucket/scratch", "--set", "s3.endpoint=" + s3.url,
                            *(word.replace("--plugin-option", "--set") for word in s3.settings)], capture_output=True, text=True, timeout=900, check=False)
-    last = json.loads(done.stdout.splitlines()[-1])
-    TAP.ok(last["verdict"] == "cluster", f"{name}: t4 plugin check calls it safe for a cluster", last, done.stderr)
+    *rules, last = map(json.loads, done.stdout.splitlines())
+    TAP.ok(last["verdict"] == "cluster", f"{name}: t4 plugin check calls it safe for a cluster",
+           last, *(rule for rule in rules if rule.get("ok") is False), done.stderr)
 
 
 STORES: dict[str, tuple[Callable[[], Store], Callable[[Site, str], None]]] = {

@@ -1,6 +1,6 @@
 """servers.py - self-hosted S3 servers, each with all its state on one disk whose power can be cut.
 
-Entry points: Disk, Ceph, Seaweedfs, Versitygw. regress/stores/build fetches the programs.
+Entry points: Disk, change_boot_id(), Ceph, Seaweedfs, Versitygw. regress/stores/build fetches the programs.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -23,12 +23,22 @@ from object_servers import ID, SECRET
 PROGRAMS = Path(t4test.BUILD_DIR, "stores")
 EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 LOOP_MAJOR = 7
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 def run(*command: str | Path) -> str:
     done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, f"{command} failed:\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def change_boot_id() -> None:
+    """t4 trusts its unsynced notes only within one boot. This needs the mount namespace of `make check-stores`."""
+    assert os.environ.get("T4_OWN_MOUNTS"), "run make check-stores"
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(uuid.uuid4(), file=file, flush=True)
+        subprocess.run(["umount", "--lazy", BOOT_ID], capture_output=True, check=False)
+        run("mount", "--bind", file.name, BOOT_ID)
 
 
 class Disk:
