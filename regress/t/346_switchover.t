@@ -45,7 +45,7 @@ def refuses_writes(site):
 
 
 def planned():
-    with Site(1, *LATE_UPLOADS) as a, Site(1) as b:
+    with Site(1, *LATE_UPLOADS, "--start-without-store") as a, Site(1) as b:
         pair(a, b)
         before = a.put(b"kept")
         a.put(b"undone")

@@ -338,6 +338,7 @@ static const struct {
     {"mirror-password-file", NULL, {""}},
     {"object-store", "s3://bucket/some/prefix", {"", "bucket"}},
     {"wal-sync-upload", "false", {"maybe", ""}},
+    {"start-without-store", "false", {"maybe", ""}},
     {"upload-max-age", "10ms", {"9ms", "2h", "10"}},
     {"upload-window", "4", {"0", "5", "1.5", "-1"}},
     {"upload-segment-size", "64KiB", {"65535", "9MiB", "-1", "x"}},

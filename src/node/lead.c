@@ -152,6 +152,17 @@ on_read_eras(void *arg, struct era_list *out)
     core_recall_eras(((struct lead *)arg)->core, out);
 }
 
+/* Requests may have been queued while we held the role. */
+static void
+leave_role(struct lead *l)
+{
+    bool serves = l->core->hub != NULL && l->core->leading;
+
+    role_leave(l->role);
+    if (serves)
+        intake_wake(l->intake);
+}
+
 static t4_status
 on_raise_format(void *arg, uint32_t data_format, struct error *error)
 {
@@ -160,7 +171,17 @@ on_raise_format(void *arg, uint32_t data_format, struct error *error)
 
     role_take(l->role);
     status = identity_raise(l->core, data_format, error);
-    role_leave(l->role);
+    leave_role(l);
+    return status;
+}
+
+static t4_status
+on_next_term(void *arg, uint64_t term, struct error *error)
+{
+    struct lead *l = arg;
+    t4_status status = replace_term(l->replacement, role_take(l->role), term, error);
+
+    leave_role(l);
     return status;
 }
 
@@ -532,7 +553,8 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
 
     l->has_gap = a->gap_end != 0;
     /* First, or the scrub would take the store for empty, and forget a known loss. */
-    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
+    if (!a->is_detached)
+        scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     if (status == T4_OK) /* within the role, so that no request sees a partial state */
         core_set_leading(l->core, true);
     role_leave(l->role);
@@ -541,7 +563,7 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     /* Writes are refused until the built-in store has the reset entry, so upload now. */
     if (behind_reset)
         leadership_hurry(l->core->leadership, wal_last_index(l->core->wal));
-    if (!o->store_is_built_in) {
+    if (!o->store_is_built_in && !a->is_detached) {
         struct checkpoint_mark mark = {.index = a->object_frontier, .place = a->place};
 
         start_checkpoints(l, a->term, &mark);
@@ -622,7 +644,8 @@ on_attached(void *arg, const struct leadership_acquired *a)
     l->core->eras.slot = a->place.next_slot;
     l->has_gap = a->gap_end != 0;
     publication_stored(l->publication, a->object_frontier, a->object_revision);
-    member_stored(l->core->member, a->term, &a->place);
+    if (l->core->member != NULL)
+        member_stored(l->core->member, a->term, &a->place);
     scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     start_checkpoints(l, a->term, &mark);
     if (leadership_is_abandoned(
@@ -793,6 +816,7 @@ lead_identify(struct lead *l, struct error *error)
         .follow_ns = o->standby != NULL ? o->standby->interval_ns : 0,
         .uploaded = on_uploaded,
         .accepted = on_accepted,
+        .next_term = on_next_term,
         .attached = on_attached,
         .diverged = on_diverged,
         .reseeding = on_reseeding,

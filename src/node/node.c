@@ -429,6 +429,13 @@ node_stop(struct node *n)
     workers_drain(n->workers); /* the pool stays, for transports that still have calls */
 }
 
+void
+node_release_lock_at_stop(struct node *n)
+{
+    if (n->core.leadership != NULL)
+        leadership_release_at_stop(n->core.leadership);
+}
+
 bool
 node_has_stopped(const struct node *n)
 {

@@ -167,6 +167,8 @@ t4_status node_reserve(unsigned more_threads, struct error *error);
  * node_close() frees; no request may be outstanding.
  */
 void node_stop(struct node *n);
+/* Makes node_stop() release the store's lock even with --start-without-store. */
+void node_release_lock_at_stop(struct node *n);
 /* True once node_stop() has answered what it found.  Later requests must get STOPPED. */
 bool node_has_stopped(const struct node *n);
 void node_close(struct node *n);

@@ -136,6 +136,46 @@ replace_state(struct replacement *r, struct evaluation *e, struct hydration *nex
     return status;
 }
 
+/* The sync thread writes what has been evaluated before it ends, and the role keeps out more. */
+static t4_status
+start_term(struct replacement *r, struct evaluation *e, uint64_t term,
+           struct error *error)
+{
+    struct core *c = e->core;
+    bool serves = c->hub != NULL;
+    t4_status status;
+
+    if (e->limits->wal_full && e->log_buffer->unsynced_bytes > 0)
+        return error_set(error, T4_E_NOSPACE, "cannot write to %s; make room on its disk",
+                         c->data_dir);
+    if (serves)
+        sync_stop(r->sync);
+    status = wal_start(c->wal, c->identity.generation, term, error);
+    if (serves)
+        sync_start(r->sync);
+    if (status != T4_OK)
+        return status;
+    atomic_store(&c->term, term);
+    if (serves)
+        watch_hub_set_term(c->hub, term);
+    return T4_OK;
+}
+
+t4_status
+replace_term(struct replacement *r, struct evaluation *e, uint64_t term,
+             struct error *error)
+{
+    t4_status status;
+
+    ASSERT(role_is_held(e->role) && e->core->member == NULL && term > e->core->term);
+    mutex_lock(&r->lock);
+    status = r->is_closed || r->has_failed
+                 ? error_set(error, T4_E_CANCELLED, "the server is stopping")
+                 : start_term(r, e, term, error);
+    mutex_unlock(&r->lock);
+    return status;
+}
+
 bool
 replace_close(struct replacement *r)
 {

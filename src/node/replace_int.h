@@ -33,4 +33,8 @@ t4_status replace_state(struct replacement *r, struct evaluation *e,
 /* Waits for a replacement, and refuses later ones.  Returns whether the threads run. */
 bool replace_close(struct replacement *r);
 
+/* [role] Makes a single server's log continue in a higher term.  It may be serving. */
+t4_status replace_term(struct replacement *r, struct evaluation *e, uint64_t term,
+                       struct error *error);
+
 #endif

@@ -651,6 +651,8 @@ switch_over(struct restore *r, struct evaluation *e, struct error *error)
     if (status == T4_OK)
         status = check_leading(r, error);
     if (status == T4_OK)
+        status = leadership_expect_restore(e->core->leadership, true, error);
+    if (status == T4_OK)
         status = begin_step(r, STEP_SWAP);
     r->may_have_happened = status == T4_OK;
     if (status == T4_OK)
@@ -690,6 +692,8 @@ commit(struct restore *r, struct error *error)
         status = write_checkpoint(r, e, error);
     if (status == T4_OK)
         status = switch_over(r, e, error);
+    if (status != T4_E_UNKNOWN) /* the log and the manifest agree again */
+        leadership_expect_restore(e->core->leadership, false, &(struct error){0});
     if (status != T4_OK) /* keepalives had to wait */
         leases_excuse(e, began);
     node_leave_role(r->node);

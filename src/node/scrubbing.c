@@ -60,7 +60,7 @@ turn(void *scrubbing)
     /* A leader may pause without a new term, and the built-in store begins empty. */
     if (!is_scrubber(c) || s->end_slot == 0 || leadership_store_is_lost(c->leadership)) {
         ns = c->loss.level != LOSS_NONE ? SECOND : c->options.scrub.interval_ns;
-        if (c->leading && s->end_slot == 0 && c->member == NULL)
+        if (c->leading && s->end_slot == 0 && c->options.store_is_built_in)
             store_loss_set(c, &(struct store_loss){0});
         s->wishes |= SCRUB_CHECK;
         s->is_confirming = false;

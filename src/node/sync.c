@@ -18,13 +18,14 @@
 static void
 roll_old_segment(struct sync *s, uint64_t now)
 {
-    uint64_t age = s->core->options.wal.segment_age_ns;
+    const struct node_options *o = &s->core->options;
+    uint64_t age = o->wal.segment_age_ns;
 
     if (age == 0 || now - s->segment_began_ns < age)
         return;
     s->segment_began_ns = now;
     /* Each segment takes its full size, and none can be deleted before it is uploaded. */
-    if (!s->core->options.wants_majority || !outage_is_known(s->core))
+    if (!(o->wants_majority || o->lead.start_without_store) || !outage_is_known(s->core))
         wal_roll(s->core->wal);
 }
 

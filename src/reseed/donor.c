@@ -506,16 +506,38 @@ fence(const struct subject *own, struct buffer *out)
     append_response(out, &r);
 }
 
+/* Only a leader that has fenced the old chain can continue its term in a new one. */
+static t4_status
+refuse_detached(const struct subject *s, struct error *error)
+{
+    struct node_status status = {0};
+
+    if (s->node != NULL)
+        node_status(s->node, &status);
+    if (!status.leadership.is_detached)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION, "it has run without its store since it started");
+    return error_hint(error, "stop that server, and name its directory with --data-dir");
+}
+
 static t4_status
 carry_out(struct subject *s, T4__V1__ReseedResponse *r, struct buffer *out,
           struct error *error)
 {
     T4__V1__ReseedRequest__Step step = s->request->step;
+    t4_status status = refuse_detached(s, error);
 
+    if (status != T4_OK)
+        return status;
     if (step == STEP(EXAMINE))
         return examine(s, out, error);
     if (step == STEP(LIST) && is_own(s))
         return list_databases(s, out, error);
+    /* The new store's lock is released, so any server may take it without a jump. */
+    if (s->donor->lock_file != NULL &&
+        (status = leadership_disown_lock(s->donor->env, s->donor->own_dir, error)) !=
+            T4_OK)
+        return status;
     if (step == STEP(SWITCH) && is_own(s))
         return switch_own(s, error);
     if (moves(s->donor) && s->donor->options.fleet != NULL)

@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "format/servers.h"
+#include "log/leadership/leadership.h"
 #include "server/options.h"
 
 #define N_MARKS 3
@@ -36,7 +37,8 @@ emptied_clean_up(void)
 {
     /* A running server rewrites these.  None holds data, or means anything without the log. */
     static const char *const notes[] = {"store-memory", "store-loss", "store-slots",
-                                        "place",        SERVERS_KEY,  ADDRESSES_KEY};
+                                        "place",        SERVERS_KEY,  ADDRESSES_KEY,
+                                        KEPT_LOCK_FILE};
     struct env *env = env_posix();
     const char *dir = watched;
 

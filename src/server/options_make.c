@@ -377,6 +377,33 @@ check_mirror(struct options_reader *r)
     return T4_OK;
 }
 
+/* A branch or a tenant can be removed without its lock, and a mirror has etcd to fall back on. */
+static t4_status
+check_start_without_store(struct options_reader *r)
+{
+    static const char flag[] = "start-without-store";
+    const struct settings *s = &r->out->set;
+
+    if (!s->lead.start_without_store || r->out->backends.for_command)
+        return T4_OK;
+    if (s->place.object_store == NULL)
+        return options_refuse(r, flag, "needs --object-store as well");
+    if (s->peers.listen != NULL && (r->out->etcd == NULL || !s->lead.sync_upload))
+        return options_refuse(
+            r, flag, "is for a single server; a cluster has --elections=majority");
+    if (s->lead.sync_upload)
+        return options_refuse(r, flag, "needs --wal-sync-upload=false as well");
+    if (s->fleet.enabled)
+        return options_refuse(r, flag, "is for a single database, not for --fleet");
+    if (s->mirror.endpoints != NULL)
+        return options_refuse(r, flag, "cannot be combined with --mirror");
+    if (object_url_is_branch(s->place.object_store) ||
+        !options_is_default(r, "branch-prefix") ||
+        (s->place.branch != NULL && strcmp(s->place.branch, BRANCH_MAIN) != 0))
+        return options_refuse(r, flag, "is for main, not for a branch");
+    return T4_OK;
+}
+
 /* Errors never quote a value (I14). */
 static t4_status
 make_second_store(struct options_reader *r, const char *flag,
@@ -639,6 +666,8 @@ options_make(struct options_reader *r)
         st = make_bump(r);
     if (st == T4_OK)
         st = check_mirror(r);
+    if (st == T4_OK)
+        st = check_start_without_store(r);
     if (st == T4_OK)
         st = make_listen(r);
     if (st == T4_OK)

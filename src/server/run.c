@@ -1358,6 +1358,8 @@ change_role(struct server *s, bool yields, struct error *error)
     LOG_INFO("reopening, because the role of this site changes", NULL);
     if (yields && s->peers != NULL)
         peers_leave_together(s->peers);
+    if (s->node != NULL)
+        node_release_lock_at_stop(s->node);
     set_state(s, HTTP_STARTING, "changing the role of this site");
     stop_serving(s);
     s->returns = true;

@@ -80,7 +80,8 @@ void
 acquire_show_degraded(struct leadership *l)
 {
     metric_set(l->options.metrics, METRIC_STORE_DEGRADED,
-               l->degraded || leadership_store_is_lost(l) || l->follower_why[0] != '\0');
+               l->degraded || l->is_detached || leadership_store_is_lost(l) ||
+                   l->follower_why[0] != '\0');
 }
 
 void
@@ -184,6 +185,7 @@ acquire_open(struct leadership *l, struct error *error)
     mutex_unlock(&l->lock);
     if (degraded) /* left over from the previous chain handle */
         on_degraded(l, NULL);
+    kept_lock_meet_store(l);
     return T4_OK;
 }
 
@@ -442,9 +444,10 @@ note_older_damage(struct leadership *l, struct error *error)
 static t4_status
 await_turn(struct leadership *l, struct error *error)
 {
-    t4_status status = turn_wait(l, error);
+    t4_status status =
+        l->is_detached ? detached_check_turn(l, error) : turn_wait(l, error);
 
-    if (status == T4_OK)
+    if (status == T4_OK && !l->is_detached)
         status = check_loss(l, error);
     if (status == T4_OK && (status = check_tail(l, error)) == T4_E_CORRUPT)
         note_older_damage(l, error);
@@ -464,6 +467,8 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     t4_status status = l->opened ? T4_OK : acquire_open(l, error);
 
     l->opened = false;
+    if (l->is_detached)
+        detached_catch_up(l);
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
@@ -506,8 +511,11 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         status = objectlog_take_over(l->chain, &term, error);
     if (status == T4_OK)
         status = acquire_note_counters(l, error);
-    if (status == T4_OK)
-        status = join_logs(l, &j, term, out, error);
+    if (status == T4_OK) {
+        kept_lock_extend(l, term);
+        status = l->is_detached ? detached_join(l, term, out, error)
+                                : join_logs(l, &j, term, out, error);
+    }
     /* The lock was an old one and proves nothing, so the next start must jump (I10). */
     if (status == T4_E_CORRUPT && objectlog_term_was_used(l->chain)) {
         l->memory.taken = (struct previous_lock){.rule = RULE_LOCAL};
@@ -535,11 +543,15 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
     uint64_t pause_ns = RETRY_NS;
 
     l->said_ns = 0;
+    if (!l->is_detached && detached_may_lead(l, detached_glance(l, error), error))
+        return detached_begin(l, out, error);
     for (;;) {
         uint64_t asked = l->memory.term;
         t4_status status = l->options.built_in ? acquire_built_in(l, out, error)
                                                : acquire_attempt(l, out, error);
 
+        if (detached_may_lead(l, status, error))
+            return detached_begin(l, out, error);
         status = loss_pass_damage(l, status, false);
         /* A 404 may be wrong.  If it lasts, the next attempt refuses the store. */
         if (status == T4_E_NOTFOUND && error->cause == CAUSE_STORE &&
@@ -547,9 +559,13 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
             status = error->status = T4_E_UNAVAILABLE;
         if (status == T4_E_CORRUPT && meets_unfinished_repair(l))
             status = error->status = T4_E_UNAVAILABLE;
-        if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
+        if (status != T4_E_PRECONDITION && !acquire_is_passing(status) &&
+            !detached_outlasts(l, status, error))
             return status;
-        leadership_seek(l, status, error);
+        if (l->is_detached)
+            leadership_note_degraded(l, error);
+        else
+            leadership_seek(l, status, error);
         /* Back off if the attempt took a term, because each leaves a permanent fence. */
         if (l->memory.term == asked)
             pause_ns = RETRY_NS;

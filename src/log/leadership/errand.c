@@ -8,6 +8,9 @@
 struct errand {
     const struct checkpoint_object *restored; /* NULL: only report the place */
     struct lock_object *paused;               /* not NULL: pause, and report the lock */
+    const bool *expects_restore;              /* not NULL: the new value */
+    struct error *error;                      /* of that */
+    t4_status status;
     bool checks, is_done;
     struct chain_floor place;
 };
@@ -51,8 +54,13 @@ errand_run(struct leadership *l)
         l->options.reseeding(l->options.arg);
         *e->paused = *objectlog_lock(l->chain);
     }
+    if (e->expects_restore != NULL) {
+        l->expects_restore = *e->expects_restore;
+        e->status = l->expects_restore ? kept_lock_drop(l, e->error) : T4_OK;
+    }
     if (e->checks)
         l->check.last_ns = 0;
+    kept_lock_tend(l);
     e->place = l->memory.place;
     mutex_lock(&l->lock);
     e->is_done = true;
@@ -61,12 +69,12 @@ errand_run(struct leadership *l)
     mutex_unlock(&l->lock);
 }
 
-/* Returns false if the store thread stopped leading first. */
+/* Returns false if the store thread stopped leading first, or has not reached the store yet. */
 static bool
 send_errand(struct leadership *l, struct errand *e)
 {
     mutex_lock(&l->lock);
-    while (!e->is_done && l->state == LEADERSHIP_LEADING) {
+    while (!e->is_done && l->state == LEADERSHIP_LEADING && !l->is_detached) {
         if (l->errand == NULL)
             l->errand = e;
         condition_broadcast(&l->wake);
@@ -93,6 +101,16 @@ void
 leadership_skip(struct leadership *l, const struct checkpoint_object *restored)
 {
     send_errand(l, &(struct errand){.restored = restored});
+}
+
+t4_status
+leadership_expect_restore(struct leadership *l, bool expects, struct error *error)
+{
+    struct errand e = {.expects_restore = &expects, .error = error};
+
+    if (kept_lock_is_wanted(l) && !send_errand(l, &e))
+        return error_set(error, T4_E_UNAVAILABLE, "this server is not the leader");
+    return e.status;
 }
 
 bool

@@ -710,7 +710,9 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
     if (status != T4_OK)
         return status;
     upload_from(l, tail.last_index);
-    status = upload_tail(l, error);
+    /* A tail from an outage may be long, and the next outage must not find us waiting for it. */
+    if (!whole || l->loss_accepted || !kept_lock_is_valid(l))
+        status = upload_tail(l, error);
     if (status != T4_OK)
         return status;
     l->memory.led_term = term;

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/env/boot.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -45,6 +46,7 @@ leadership_new(const struct leadership_options *options, struct leadership **out
         leadership_free(l);
         return status;
     }
+    kept_lock_read(l);
     *out = l;
     return T4_OK;
 }
@@ -136,11 +138,13 @@ explain_end(struct leadership *l, struct error *error)
     if (l->memory.rule == RULE_LOCAL && synced > l->uploaded) {
         error_hint(error,
                    "entries %" PRIu64 " to %" PRIu64
-                   " were acknowledged here and are on this disk only",
+                   " were acknowledged here and are on this disk only; " RECOVER_HINT,
                    l->uploaded + 1, synced);
         return true;
     }
-    if (l->options.vacant == NULL || l->options.built_in)
+    if (l->must_reopen)
+        error_hint(error, "this server starts again, to compare its log with the store");
+    else if (l->options.vacant == NULL || l->options.built_in)
         error_hint(error, "stop this server, or start it again to take the lead back");
     else
         error_hint(error, "this server leads again when the other one stops or fails");
@@ -170,6 +174,8 @@ begin(struct leadership *l, const struct leadership_acquired *a, struct error *e
 {
     t4_status status;
 
+    if (!a->is_detached)
+        kept_lock_tend(l);
     leadership_show_term(l, a->term);
     status = l->options.acquired(l->options.arg, a, error);
     if (status != T4_OK)
@@ -191,17 +197,20 @@ store_main(void *arg)
     status = l->options.follow_ns != 0 ? follow_chain(l, &error) : acquire(l, &a, &error);
     if (status == T4_OK)
         status = begin(l, &a, &error);
+    if (status == T4_OK && l->is_detached)
+        status = detached_attach(l, &error);
     if (status == T4_OK)
         status = lead(l, &error);
     atomic_store(&l->leads, false);
     atomic_store(&l->lease_until_ns, 0);
+    kept_lock_meet_end(l, status, &error);
     if (status == T4_E_PRECONDITION) {
         bool has_tail = explain_end(l, &error);
 
         set_state(l, LEADERSHIP_DEPOSED, &error);
         l->options.deposed(l->options.arg, &error);
         if (l->options.vacant != NULL && !l->options.built_in &&
-            turn_comes_back(l, has_tail))
+            (l->must_reopen || turn_comes_back(l, has_tail)))
             l->options.vacant(l->options.arg);
     } else if (status == T4_OK || status == T4_E_CANCELLED) {
         set_state(l, LEADERSHIP_ENDED, NULL);
@@ -242,6 +251,8 @@ leadership_set_log(struct leadership *l, struct wal *wal,
     l->wal = wal;
     l->local_end = recovered->last_index;
     l->recovered_term = recovered->last_term;
+    l->recovered_generation = recovered->generation;
+    l->recovered_frontier = recovered->object_frontier;
     /* A complete log has our last term, and everything that we uploaded. */
     l->log_is_whole = whole && recovered->last_term >= l->memory.led_term &&
                       recovered->last_index >= l->memory.place.last_index;
@@ -492,8 +503,12 @@ leadership_look(struct leadership *l, struct leadership_view *out)
                           ? now - l->waiting_since_ns
                           : 0;
     out->is_lost = l->state == LEADERSHIP_LEADING && leadership_store_is_lost(l);
-    out->degraded = l->degraded || out->is_lost;
-    snprintf(out->why, sizeof out->why, "%s",
+    out->is_detached = l->state == LEADERSHIP_LEADING && l->is_detached;
+    out->degraded = l->degraded || out->is_lost || out->is_detached;
+    snprintf(out->why, sizeof out->why, "%s%s%s",
+             out->is_detached ? "this server has run without its store since it started"
+                              : "",
+             out->is_detached && l->degraded ? ": " : "",
              l->state != LEADERSHIP_LEADING && l->why.message[0] != '\0' ? l->why.message
              : out->is_lost                                              ? l->check.why
              : l->degraded                                               ? l->degraded_why

@@ -22,6 +22,8 @@
  *      thus tell whether a lock that names us is our latest (I5).
  *  (6) A lease counts from before its renewal was sent, and is never reported as valid
  *      after it has run out (lease.pml).
+ *  (7) A single server leads without its store only if its directory has left the lock
+ *      unreleased under LOCAL, and has seen no sign of losing it since (kept_lock.c).
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -38,6 +40,9 @@
 
 /* A single server without a lease checks its lock this often: 432 times a day. */
 #define LOCK_LOOK_NS UINT64_C(200000000000)
+
+/* This file in a data directory lets it start without its store. */
+#define KEPT_LOCK_FILE "kept-lock"
 
 struct leadership;
 struct newest_manifest;
@@ -57,6 +62,7 @@ struct leadership_acquired {
     struct chain_floor place; /* where the chain continues */
     uint64_t gap_end;     /* the chain lacks a slot below this one; 0: none is known */
     bool all_leases_full; /* a reset entry was appended: every lease gets its full time */
+    bool is_detached; /* a single server has not reached its store; `attached` follows */
 };
 
 struct leadership_options {
@@ -120,7 +126,9 @@ struct leadership_options {
      */
     void (*accepted)(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
                      const struct chain_floor *place);
-    /* After leadership_attach(): the chain is fenced, and is a prefix of our log. */
+    /* A detached server has taken this term.  The log must record it before this returns OK. */
+    t4_status (*next_term)(void *arg, uint64_t term, struct error *error);
+    /* After that, or leadership_attach(): the chain is fenced, and is a prefix of our log. */
     void (*attached)(void *arg, const struct leadership_acquired *a);
     /* Instead: it has entries that our log lacks. */
     void (*diverged)(void *arg, const struct error *why);
@@ -249,6 +257,12 @@ void leadership_require_format(struct leadership *l, uint32_t data_format);
 t4_status leadership_place(struct leadership *l, struct chain_floor *place,
                            struct error *error);
 void leadership_skip(struct leadership *l, const struct checkpoint_object *restored);
+/*
+ * Brackets the time in which the manifest may have a restore that the log lacks, so that a start
+ * after a crash asks the store.  It waits for the store thread.  Do not swap after a failure.
+ */
+t4_status leadership_expect_restore(struct leadership *l, bool expects,
+                                    struct error *error);
 
 /*
  * True if this server certainly leads at this moment.  Under OBJECT that is the lease; asking
@@ -276,6 +290,8 @@ void leadership_tick(struct leadership *l);
  * timeout_ns. Stop the log's sync thread first.
  */
 void leadership_stop(struct leadership *l, uint64_t timeout_ns);
+/* With --start-without-store, that keeps the lock unless this comes first.  Any thread. */
+void leadership_release_at_stop(struct leadership *l);
 /* True while the store refuses a write for lack of space; never for the built-in one. */
 bool leadership_store_is_full(struct leadership *l);
 
@@ -287,7 +303,8 @@ struct leadership_view {
     int64_t object_revision;
     uint64_t waiting_ns; /* age of the oldest entry that is not in the store; 0: none */
     bool degraded;
-    bool is_lost;             /* see leadership_store_is_lost(); implies degraded */
+    bool is_detached; /* it leads, and has not reached its store; implies degraded */
+    bool is_lost;     /* see leadership_store_is_lost(); implies degraded */
     char url[1024], why[512]; /* why: of degraded, seeking or deposed */
 };
 void leadership_look(struct leadership *l, struct leadership_view *out);
@@ -311,6 +328,9 @@ t4_status leadership_adopt_memory(struct env *env, const char *data_dir,
                                   const struct leadership_ids *ids,
                                   const struct leadership_recollection *from,
                                   struct error *error);
+/* Makes the next start of a directory that is not open wait for its store. */
+t4_status leadership_disown_lock(struct env *env, const char *data_dir,
+                                 struct error *error);
 /* Makes one request.  It waits for five seconds at most. */
 bool leadership_store_answers(struct object_store *store);
 

@@ -7,6 +7,8 @@
  * turn.c          whose turn it is: waiting for a lock that somebody else holds
  * built_in.c      the same for the store in the data directory
  * clustered.c     the same for one of several servers
+ * kept_lock.c     the record that lets a single server start without its store
+ * detached.c      such a start, and the store's return
  * loss.c          is the store's log as long as it is known to have been?
  * own_slots.c     notes what we put into slots, and restores those that get damaged
  * heal.c          replaces a damaged local log
@@ -72,6 +74,14 @@ struct store_memory {
     struct chain_floor place;   /* read and accepted up to here */
 };
 
+/* <data>/kept-lock */
+struct kept_lock {
+    uint64_t incarnation; /* of the directory that wrote it */
+    uint64_t term;        /* the highest that it vouches for; 0: there is no record */
+    int64_t revision;     /* the store has at least this one */
+    bool may_exist, has_failed; /* the file; the last write.  These two are not stored */
+};
+
 struct probing {
     struct thread thread;
     bool runs, is_repeat;     /* [store thread, or before it starts] */
@@ -134,7 +144,8 @@ struct leadership {
     uint64_t applied;   /* see leadership_set_applied() */
     uint64_t local_end; /* [store thread] of the log at start, then as joined */
     bool log_is_whole;  /* it was found to hold everything this directory acknowledged */
-    uint64_t recovered_term;  /* newest in the local log at start */
+    uint64_t recovered_term; /* newest in the local log at start */
+    uint64_t recovered_generation, recovered_frontier; /* the same */
     uint64_t log_begins;      /* the log's first entry if the engine is lost, else 0 */
     struct chain_floor begun; /* place of the checkpoint that this process began from */
     struct era_list eras;     /* [store thread] see join_eras() */
@@ -160,6 +171,14 @@ struct leadership {
         founded_ns; /* when this process found the prefix empty; 0: it did not */
     bool
         opened; /* [store thread, or before it starts] a moment ago, by leadership_identify() */
+
+    /* [store thread] --start-without-store */
+    struct kept_lock kept;
+    bool is_detached;     /* [lock to set] we lead, and have not joined the chain yet */
+    bool expects_restore; /* see leadership_expect_restore() */
+    bool must_reopen;     /* we were deposed, but not by another server */
+    bool has_said_obstacle;
+    _Atomic bool must_release; /* [any thread] see leadership_release_at_stop() */
 
     /* [store thread] the built-in store */
     uint64_t built_in_term; /* our term, even before it is taken */
@@ -369,6 +388,43 @@ t4_status acquire_built_in(struct leadership *l, struct leadership_acquired *out
  * try again at l->retry_ns.
  */
 t4_status built_in_take(struct leadership *l, struct error *error);
+
+/* kept_lock.c */
+bool kept_lock_is_wanted(const struct leadership *l);
+/* True if the directory's record is its own, and has not expired. */
+bool kept_lock_is_valid(const struct leadership *l);
+/* True if the open chain's lock is as this directory has left it. */
+bool kept_lock_is_in_store(const struct leadership *l);
+void kept_lock_read(struct leadership *l);
+/* Both remove the record.  The second only logs a failure. */
+t4_status kept_lock_drop(struct leadership *l, struct error *error);
+void kept_lock_forget(struct leadership *l);
+/* These remove it if the store that was just opened, or the thread's end, speaks against it. */
+void kept_lock_meet_store(struct leadership *l);
+void kept_lock_meet_end(struct leadership *l, t4_status status, const struct error *why);
+/* Carries a valid record over to a term that we have just taken. */
+void kept_lock_extend(struct leadership *l, uint64_t term);
+/* For a leader: writes the record if it is missing, or removes it while the store is lost. */
+void kept_lock_tend(struct leadership *l);
+
+/* detached.c */
+/* Makes one short request if this start could do without the store, and returns its result. */
+t4_status detached_glance(struct leadership *l, struct error *error);
+/* True if this failure is an outage, and the directory may lead through it. */
+bool detached_may_lead(struct leadership *l, t4_status status, const struct error *why);
+/* Then starts the log.  *error describes the outage. */
+t4_status detached_begin(struct leadership *l, struct leadership_acquired *out,
+                         struct error *error);
+/* Returns once the chain is joined.  PRECONDITION: we are deposed. */
+t4_status detached_attach(struct leadership *l, struct error *error);
+/* Its steps within acquire().  The first notes how far the log has grown. */
+void detached_catch_up(struct leadership *l);
+t4_status detached_check_turn(struct leadership *l, struct error *error);
+t4_status detached_join(struct leadership *l, uint64_t term,
+                        struct leadership_acquired *out, struct error *error);
+/* True if a detached server keeps trying after this failure, as it would repeat an upload. */
+bool detached_outlasts(const struct leadership *l, t4_status status,
+                       const struct error *why);
 
 /* leadership.c: wakes the store thread to check for work. Any thread. */
 void leadership_wake(void *leadership);

@@ -86,7 +86,10 @@ leadership_check_locked(const struct leadership *l)
     switch (l->state) {
     case LEADERSHIP_LEADING:
         /* Once the protocol has ended a term, the views may be the next one's. */
-        if (!l->stopping)
+        if (l->is_detached) /* 7 */
+            ASSERT(kept_lock_is_wanted(l) && l->stored.rule == RULE_LOCAL &&
+                   l->n_flights == 0);
+        else if (!l->stopping)
             check_leader(l);
         break;
     case LEADERSHIP_FOLLOWING:

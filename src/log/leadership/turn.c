@@ -53,11 +53,14 @@ turn_is_ours(const struct leadership *l)
     /*
      * Ours is the last term we asked for, the last we led if asking failed, or that of
      * our own bootstrap.  A repair may have raised it, or an earlier one of ours if the store
-     * was set back.
+     * was set back.  If a take-over got our own lock and then failed, and the next one could not
+     * swap, the lock has the term before the one that we asked for.
      */
     return lock->holder == l->options.incarnation &&
            (lock->term == l->memory.term || lock->term == l->memory.led_term ||
             (lock->term == 1 && lock->counter == 1) ||
+            (l->memory.joining && l->memory.taken.was_ours &&
+             lock->term + 1 == l->memory.term) ||
             (lock_is_repaired(lock) &&
              (lock->term - l->memory.term < REPAIR_TERMS ||
               term_is_repair_of(lock->term, l->memory.term) ||
@@ -84,9 +87,9 @@ refuse_local(struct leadership *l, struct error *error)
               : lock->address[0] != '\0' ? lock->address
                                          : "an unnamed server",
               lock->term);
-    return error_hint(error,
-                      "stop that server (it releases the lock), or start it again on its "
-                      "own data directory; if that disk is lost, " RECOVER_HINT);
+    return error_hint(error, "stop that server (it releases the lock, unless it has "
+                             "--start-without-store), or start it again on its own data "
+                             "directory; if that disk is lost, " RECOVER_HINT);
 }
 
 /* The lock names this directory, with a term that the directory has never seen. */

@@ -725,6 +725,14 @@ upload_finish(struct leadership *l, struct error *error)
         return l->memory.led_term == 0 ? remember(l, error) : T4_OK;
     if (status == T4_OK)
         status = settle(l, error);
+    if (status == T4_OK && kept_lock_is_valid(l) && !atomic_load(&l->must_release)) {
+        LOG_INFO("keeping the store's lock for the next start", "hint",
+                 "to release it, start and stop the server without --start-without-store",
+                 NULL);
+        return remember(l, error);
+    }
+    if (status == T4_OK)
+        status = kept_lock_drop(l, error);
     if (status == T4_OK)
         status = objectlog_release(l->chain, l->uploaded, l->revision, error);
     if (status == T4_E_UNAVAILABLE) { /* see miss_lock() */
@@ -779,6 +787,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
         status = look(l, error);
     if (status == T4_OK && (work & WORK_CHECK))
         status = store_check(l, error);
+    if (status == T4_OK && (work & WORK_CHECK))
+        kept_lock_tend(l);
     return status;
 }
 

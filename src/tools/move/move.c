@@ -165,7 +165,8 @@ check_at_rest(const struct move *m, struct error *error)
               lock->address[0] != '\0' ? lock->address : "an unnamed server", lock->term);
     return error_hint(
         error,
-        "stop that server with SIGTERM; if it was killed, start it once, then stop it");
+        "stop that server with SIGTERM; if it was killed, start it once, then stop it%s",
+        lock->rule == RULE_LOCAL ? ". Leave out --start-without-store for that" : "");
 }
 
 /*
