@@ -248,7 +248,8 @@ adopt_store(const struct first_start *f, struct error *error)
     if (st != T4_OK)
         return st;
     /* Such a server shows no sign of life, and may have writes that the store lacks. */
-    if (!r.is_needed && r.lock.rule == RULE_LOCAL && !r.lock.released) {
+    if (!r.is_needed && r.lock.rule == RULE_LOCAL && !r.lock.released &&
+        (f->peers != NULL || !set->take_over_now)) {
         error_set(error, T4_E_INVALID,
                   "%.200s uploads to this store asynchronously, and has not released it",
                   r.lock.address);

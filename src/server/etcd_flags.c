@@ -421,7 +421,17 @@ choose_peer_url(struct translation *t, const char *name, const char *preferred)
     return best;
 }
 
-/* A cluster needs an object store. */
+/* A server that expects other members keeps its peer flags, and is refused for them. */
+static bool
+is_alone_and_asynchronous(const struct translation *t)
+{
+    const char *syncs = setting_text(t, "wal-sync-upload");
+
+    return syncs != NULL && syncs[0] != '\0' && is_off(syncs) && !t->out->is_joining &&
+           !etcd_flags_list_others(t->out, setting_text(t, "node-id"));
+}
+
+/* A cluster needs an object store, and its leader decides when to upload. */
 static void
 settle_peers(struct translation *t)
 {
@@ -436,7 +446,7 @@ settle_peers(struct translation *t)
     t->out->peer_url = advertised != NULL  ? advertised
                        : listening != NULL ? listening
                                            : DEFAULT_PEER_URL;
-    if (!has_store) {
+    if (!has_store || is_alone_and_asynchronous(t)) {
         drop_settings(t->out, "peer-listen advertise-peer peer-tls-* election-timeout");
         return;
     }
@@ -494,13 +504,15 @@ translate_all(struct translation *t)
         st = collect_file(t, pair_value(t, "config-file"));
     for (size_t i = 0; i < t->n_pairs && st == T4_OK; i++)
         st = translate_pair(t, &t->pairs[i]);
+    if (st == T4_OK)
+        st = read_first_start(t);
     if (st != T4_OK)
         return st;
     check_gates(t);
     add_defaults(t);
     buffer_append_u8(&t->out->ignored, '\0');
     buffer_append_u8(&t->out->reasons, '\0');
-    return read_first_start(t);
+    return T4_OK;
 }
 
 t4_status

@@ -320,6 +320,34 @@ admit_member(const struct first_start *f, struct error *error)
     return st == T4_OK ? admit_to_database(f, &list, error) : st;
 }
 
+/* An asynchronous server has no peers to ask, so only the operator can give it an old database. */
+static t4_status
+admit_single_server(const struct first_start *f, struct error *error)
+{
+    const char *word = f->options->etcd->adopt_word;
+    t4_status st;
+
+    if (is_store_noted(f))
+        return word != NULL ? adopt_use_up_word(f, error) : T4_OK;
+    st = find_database(f, error);
+    if (st == T4_E_NOTFOUND)
+        return admit_to_empty_store(f, error);
+    if (st != T4_OK || (word == NULL && f->options->set.lead.take_over_now))
+        return st;
+    if (word == NULL) {
+        error_set(error, T4_E_INVALID,
+                  "the data directory is empty, but %s holds a database",
+                  object_url(f->store));
+        return error_hint(error,
+                          "for a new cluster, use another prefix. If the old one's "
+                          "data directory is lost, add --adopt-store");
+    }
+    st = adopt_store(f, error);
+    if (st == T4_OK)
+        st = note_store(f, error);
+    return st == T4_OK ? adopt_use_up_word(f, error) : st;
+}
+
 /* A kubelet waits for minutes before it restarts a server that has failed a few times. */
 static t4_status
 wait_for_admission(const struct first_start *f, struct error *error)
@@ -327,7 +355,8 @@ wait_for_admission(const struct first_start *f, struct error *error)
     t4_status shown = T4_OK;
 
     for (uint64_t ns = 100 * MILLISECOND;; ns = ns < SECOND ? 2 * ns : 2 * SECOND) {
-        t4_status st = admit_member(f, error);
+        t4_status st =
+            f->peers != NULL ? admit_member(f, error) : admit_single_server(f, error);
 
         if (!first_start_retries(st))
             return st;
@@ -362,6 +391,9 @@ first_start_admit(const struct first_start *f, struct error *error)
 {
     struct run_options *o = f->options;
     struct settings *set = &o->set;
+    bool has_store = set->place.object_store != NULL;
+    bool adopts_alone = f->peers == NULL && !has_t4_data(o) &&
+                        set->begin.from_snapshot == NULL && set->mirror.endpoints == NULL;
     t4_status st = T4_OK;
 
     if (set->begin.from_snapshot != NULL &&
@@ -375,14 +407,14 @@ first_start_admit(const struct first_start *f, struct error *error)
     /* A restore makes its own checks of the store. */
     if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
         set->mirror.endpoints == NULL)
-        st = f->peers != NULL ? wait_for_admission(f, error)
-                              : admit_without_store(o, error);
+        st = has_store ? wait_for_admission(f, error) : admit_without_store(o, error);
     else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
              set->peers.listen != NULL)
         st = admit_mirror(f, error);
     else if (f->peers == NULL && set->mirror.endpoints == NULL)
         st = admit_data_without_store(o, error);
-    if (o->etcd->adopt_word != NULL)
+    /* An adoption leaves the lock of an asynchronous server to the node. */
+    if (o->etcd->adopt_word != NULL && !adopts_alone)
         set->lead.take_over_now = false;
     return st;
 }

@@ -283,8 +283,12 @@ own_peer_url(const struct service_request *r, struct node_status *status, char *
 void
 service_member_add(struct service_request *r)
 {
+    struct node *node = r->service->node;
     enum etcd_error error =
-        r->service->options.peer_url != NULL ? ETCD_NEEDS_STORE : ETCD_CANNOT_GROW;
+        r->service->options.peer_url == NULL ? ETCD_CANNOT_GROW
+        : node_has_store(node) && node_options_of(node)->commit_rule == RULE_LOCAL
+            ? ETCD_NEEDS_SYNC_UPLOAD
+            : ETCD_NEEDS_STORE;
     struct node_status status;
     char peer[PEER_URL_BYTES];
 
