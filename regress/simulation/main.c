@@ -27,7 +27,7 @@ static const char usage[] =
     "       simulation [--first=N] [--count=N] [--seconds=N] [--hours=N] [--jobs=N]\n"
     "                  [--keep-going] [--list] [--messages=FILE] [WISHES]\n"
     "WISHES: [--servers=N] [--rate=N] [--guests=1] [--fleet=1] [--losses=PERCENT]\n"
-    "        [--majority=1] [--standby=1] [--promise=1] [--outside=1]\n"
+    "        [--majority=1] [--standby=1] [--promise=1] [--outside=1] [--offline=1]\n"
     "        [--only=NAME,NAME...]\n";
 
 static struct {
@@ -246,7 +246,7 @@ parse(int argc, char **argv)
         {"losses", 1, NULL, 'L'},   {"messages", 1, NULL, 'm'},
         {"majority", 1, NULL, 'M'}, {"standby", 1, NULL, 'S'},
         {"promise", 1, NULL, 'P'},  {"outside", 1, NULL, 'B'},
-        {NULL, 0, NULL, 0}};
+        {"offline", 1, NULL, 'W'},  {NULL, 0, NULL, 0}};
 
     opterr = 0;
     for (int c, i; (c = getopt_long(argc, argv, "", known, &i)) != -1;) {
@@ -275,6 +275,7 @@ parse(int argc, char **argv)
         case 'G': wishes.guests = number(1, 1); break;
         case 'F': wishes.fleet = number(1, 1); break;
         case 'M': wishes.majority = number(1, 1); break;
+        case 'W': wishes.offline = number(1, 1); break;
         case 'S': wishes.standby = number(1, 1); break;
         case 'P': wishes.promise = number(1, 1); break;
         case 'B': wishes.outside = number(1, 1); break;

@@ -284,6 +284,15 @@ stop_servers(void)
     }
 }
 
+static void
+restart_to_release_lock(void)
+{
+    world.keeps_lock = false;
+    server_end(world.servers[0], SIGTERM);
+    server_start(world.servers[0]);
+    clients_expect_service("a restart without --start-without-store");
+}
+
 void
 clients_end(void)
 {
@@ -306,6 +315,8 @@ clients_end(void)
     compare_servers();
     if (world.may_have_votes) /* voters never release the lock */
         elections_expect(false);
+    if (world.keeps_lock)
+        restart_to_release_lock();
     stop_servers();
     collect_garbage();
     verify_deeply(NULL);

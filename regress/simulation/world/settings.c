@@ -218,15 +218,21 @@ settings_choose(void)
 
     if (wishes.majority && n < 3)
         n = 3;
-    world.n_servers = wishes.servers != 0 ? wishes.servers : n;
-    world.is_cluster = world.n_servers > 1 || sim_percent(20);
+    world.n_servers = wishes.offline ? 1 : wishes.servers != 0 ? wishes.servers : n;
+    world.is_cluster = world.n_servers > 1 || (sim_percent(20) && !wishes.offline);
     world.has_standby = wishes.standby;
-    world.is_fleet = (sim_percent(25) && !wishes.guests) || wishes.fleet;
+    world.is_fleet =
+        (sim_percent(25) && !wishes.guests && !wishes.offline) || wishes.fleet;
     world.has_losses =
         wishes.only != NULL ? faults_name_losses() : sim_percent(wishes.losses);
     world.has_bucket = world.is_cluster || world.has_losses || world.is_fleet ||
-                       world.has_standby || wishes.outside || sim_percent(70);
-    world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
+                       world.has_standby || wishes.outside || wishes.offline ||
+                       sim_percent(70);
+    world.commits_by_upload =
+        !world.is_cluster && world.has_bucket && !wishes.offline && sim_percent(60);
+    world.keeps_lock = !world.is_cluster && world.has_bucket &&
+                       !world.commits_by_upload && !world.is_fleet &&
+                       (wishes.offline || sim_percent(60));
     world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
     n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
     if (wishes.rate == 0 && sim_percent(15)) { /* some timers take many minutes */
@@ -312,6 +318,8 @@ settings_command(const struct server *s)
         add(w, "--object-store=%s", world.is_fleet ? world.fleet_url : world.store_url);
     if (world.has_bucket && !world.is_cluster && !world.commits_by_upload)
         add(w, "--wal-sync-upload=false");
+    if (world.keeps_lock)
+        add(w, "--start-without-store");
     if (world.is_cluster)
         add(w, "--peer-listen=%s:%d", ip, PEER_PORT);
     if (world.wants_majority)

@@ -69,6 +69,34 @@ long_outage(void)
     return true;
 }
 
+/* The other faults meet a server that runs without its bucket, and then one that returns to it. */
+static bool
+start_in_outage(void)
+{
+    struct store_fault f = {.hangs = sim_percent(30), .failed = 100};
+    struct server *s = world.servers[0];
+
+    if (!world.keeps_lock)
+        return false;
+    sim_note("the bucket %s, and %s restarts", f.hangs ? "hangs" : "fails", s->name);
+    store_add_fault(&f);
+    for (uint64_t n = sim_between(1, 3); n > 0 && server_take(s); n--) {
+        if (sim_percent(40))
+            server_lose_power(s);
+        else
+            server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+        server_start(s);
+        s->is_busy = false;
+        nap(500, 10000);
+        if (server_runs(s) &&
+            process_said(s->process, "starting without the object store"))
+            sim_count("starts without the bucket");
+    }
+    store_remove_fault(&f);
+    sim_note("the bucket is back");
+    return true;
+}
+
 static bool
 slow_store(void)
 {
@@ -249,13 +277,9 @@ store_trap_fault(void)
 }
 
 const struct action store_faults[] = {
-    {"store-outage", 2, store_outage},
-    {"hung-store", 2, hung_store},
-    {"slow-store", 2, slow_store},
-    {"throttled-store", 1, throttled_store},
-    {"flaky-store", 4, flaky_store},
-    {"short-listings", 2, short_listings},
-    {"store-trap", 4, store_trap_fault},
-    {"long-outage", 4, long_outage},
-    {NULL, 0, NULL},
+    {"store-outage", 2, store_outage},       {"hung-store", 2, hung_store},
+    {"slow-store", 2, slow_store},           {"throttled-store", 1, throttled_store},
+    {"flaky-store", 4, flaky_store},         {"short-listings", 2, short_listings},
+    {"store-trap", 4, store_trap_fault},     {"long-outage", 4, long_outage},
+    {"start-in-outage", 6, start_in_outage}, {NULL, 0, NULL},
 };

@@ -68,6 +68,7 @@ struct world {
     const char *wait_mode;  /* --follower-wait-mode, which voters do not get */
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
+    bool keeps_lock;        /* --start-without-store, until the checks at the end */
     bool has_losses;        /* the bucket loses objects */
     bool scrubs_often;      /* a run sees several passes */
     bool has_both_modes;    /* of --elections */

@@ -11,7 +11,7 @@
 /* What the command line fixes.  The seed chooses whatever is 0 or NULL. */
 struct wishes {
     unsigned servers, rate;
-    bool guests, fleet, majority, standby, promise, outside;
+    bool guests, fleet, majority, standby, promise, outside, offline;
     unsigned losses;  /* the percentage of the seeds whose bucket loses objects */
     const char *only; /* names of faults and operations, between commas */
 };
