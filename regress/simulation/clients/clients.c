@@ -89,6 +89,7 @@ is_false_alarm(const struct server *s, const char *line)
 }
 
 static struct buffer taken;
+static const struct sim_process *resumes_term; /* it has started without its store */
 
 void
 clients_forget_terms(void)
@@ -105,6 +106,10 @@ check_term(const struct server *s, const char *line)
 
     if (strstr(line, "built-in") != NULL) /* it takes a term only for an upload */
         return;
+    if (resumes_term == s->process) {
+        resumes_term = NULL;
+        return;
+    }
     if (taken.len > 0 && memmem(taken.data, taken.len, from, n) != NULL)
         sim_fail("two-leaders", "%s takes a term that has had a leader: %s",
                  s->machine->name, line);
@@ -114,6 +119,8 @@ check_term(const struct server *s, const char *line)
 void
 clients_see_log(const struct server *s, const char *line)
 {
+    if (strstr(line, "starting without the object store") != NULL)
+        resumes_term = s->process;
     if (is_false_alarm(s, line) && !job_may_miss_objects(s))
         sim_fail("false-alarm", "%s: %s", s->machine->name, line);
     if (strstr(line, " INFO leading ") != NULL)
