@@ -372,6 +372,34 @@ admit_member(const struct first_start *f, struct error *error)
     return st == T4_OK ? admit_to_database(f, &list, error) : st;
 }
 
+/* An asynchronous server has no peers to ask, so only the operator can give it an old database. */
+static t4_status
+admit_single_server(const struct first_start *f, struct error *error)
+{
+    const char *word = f->options->etcd->adopt_word;
+    t4_status st;
+
+    if (is_store_noted(f))
+        return word != NULL ? adopt_use_up_word(f, error) : T4_OK;
+    st = find_database(f, error);
+    if (st == T4_E_NOTFOUND)
+        return admit_to_empty_store(f, error);
+    if (st != T4_OK || (word == NULL && f->options->set.lead.take_over_now))
+        return st;
+    if (word == NULL) {
+        error_set(error, T4_E_INVALID,
+                  "the data directory is empty, but %s holds a database",
+                  object_url(f->store));
+        return error_hint(error,
+                          "for a new cluster, use another prefix. If the old one's "
+                          "data directory is lost, add --adopt-store");
+    }
+    st = adopt_store(f, error);
+    if (st == T4_OK)
+        st = note_store(f, error);
+    return st == T4_OK ? adopt_use_up_word(f, error) : st;
+}
+
 /* --- restored directories ----------------------------------------------------------- */
 
 /*
@@ -391,7 +419,7 @@ join_restored(const struct first_start *f, struct error *error)
         st = adopt_read_servers(f, &list, &info, error);
     if (st != T4_OK)
         return st;
-    if (!is_same || peers_self_is_listed(f->peers, &list)) {
+    if (!is_same || f->peers == NULL || peers_self_is_listed(f->peers, &list)) {
         error_set(
             error, T4_E_INVALID,
             "the data directory %s was restored from a snapshot, but %s already holds %s",
@@ -580,6 +608,9 @@ first_start_admit(const struct first_start *f, struct error *error)
 {
     struct run_options *o = f->options;
     struct settings *set = &o->set;
+    bool has_store = set->place.object_store != NULL;
+    bool adopts_alone = f->peers == NULL && !has_t4_data(o) &&
+                        set->begin.from_snapshot == NULL && set->mirror.endpoints == NULL;
     t4_status st = check_restored_elsewhere(f, error);
 
     if (st == T4_OK && o->etcd->forces_new_cluster)
@@ -594,19 +625,20 @@ first_start_admit(const struct first_start *f, struct error *error)
                  NULL);
         set->begin.from_snapshot = NULL;
     }
-    if (f->peers != NULL && move_at_start_is_of_snapshot(o))
+    if (move_at_start_is_of_snapshot(o))
         st = wait_for_admission(f, admit_restored, error);
     /* --from-snapshot makes its own checks of the store. */
     else if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
              set->mirror.endpoints == NULL)
-        st = f->peers != NULL ? wait_for_admission(f, admit_member, error)
-                              : admit_without_store(o, error);
+        st = !has_store ? admit_without_store(o, error)
+                        : wait_for_admission(f, f->peers != NULL ? admit_member : admit_single_server, error);
     else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
              set->peers.listen != NULL)
         st = admit_mirror(f, error);
     else if (f->peers == NULL && set->mirror.endpoints == NULL)
         st = admit_data_without_store(o, error);
-    if (o->etcd->adopt_word != NULL)
+    /* An adoption leaves the lock of an asynchronous server to the node. */
+    if (o->etcd->adopt_word != NULL && !adopts_alone)
         set->lead.take_over_now = false;
     return st;
 }

@@ -89,6 +89,7 @@ is_false_alarm(const struct server *s, const char *line)
 }
 
 static struct buffer taken;
+static const struct sim_process *resumes_term; /* it has started without its store */
 
 void
 clients_forget_terms(void)
@@ -105,6 +106,10 @@ check_term(const struct server *s, const char *line)
 
     if (strstr(line, "built-in") != NULL) /* it takes a term only for an upload */
         return;
+    if (resumes_term == s->process) {
+        resumes_term = NULL;
+        return;
+    }
     if (taken.len > 0 && memmem(taken.data, taken.len, from, n) != NULL)
         sim_fail("two-leaders", "%s takes a term that has had a leader: %s",
                  s->machine->name, line);
@@ -114,6 +119,8 @@ check_term(const struct server *s, const char *line)
 void
 clients_see_log(const struct server *s, const char *line)
 {
+    if (strstr(line, "starting without the object store") != NULL)
+        resumes_term = s->process;
     if (is_false_alarm(s, line) && !job_may_miss_objects(s))
         sim_fail("false-alarm", "%s: %s", s->machine->name, line);
     if (strstr(line, " INFO leading ") != NULL)
@@ -284,6 +291,15 @@ stop_servers(void)
     }
 }
 
+static void
+restart_to_release_lock(void)
+{
+    world.keeps_lock = false;
+    server_end(world.servers[0], SIGTERM);
+    server_start(world.servers[0]);
+    clients_expect_service("a restart without --start-without-store");
+}
+
 void
 clients_end(void)
 {
@@ -306,6 +322,8 @@ clients_end(void)
     compare_servers();
     if (world.may_have_votes) /* voters never release the lock */
         elections_expect(false);
+    if (world.keeps_lock)
+        restart_to_release_lock();
     stop_servers();
     collect_garbage();
     verify_deeply(NULL);
