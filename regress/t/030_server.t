@@ -150,7 +150,7 @@ def refused_options():
         (["--listen=localhost"], {}, ["--listen", "has no port"]),
         (["--log-level", "loud"], {}, ["--log-level", "error, warn, info or debug"]),
         (["--lisen=127.0.0.1:1"], {}, ["--lisen", "--listen?"]),
-        ([], {"T4_THREADS": "many"}, ["T4_THREADS", '"many"', "1 to 64"]),
+        ([], {"T4_THREADS": "many"}, ["T4_THREADS", '"many"', "0 to 64"]),
         (["--initial-cluster=x"], {}, ["--initial-cluster", "list of servers", "does not have"]),
         (["--checkpoint-entries=9"], {}, ["--checkpoint-entries", "checkpoints", "not have"]),
         (["--s3-secret-access-key=x"], {}, ["T4_S3_SECRET_ACCESS_KEY", "command line"]),

@@ -353,7 +353,28 @@ def plans():
             TAP.ok((threads[-1] - threads[0]) / (len(threads) - 1) * len(threads) <= 60, "databases that have just woken fit into their half", threads)
 
 
-for part in (wakes, background, cluster, takeover, stop, real_limits, starts, endless, plans):
+def cores():
+    preload = (os.environ.get("LD_PRELOAD", "") + f" {t4test.BUILD_DIR}/regress/preload/cgroup.so").strip()
+    version_1 = {"self": "3:cpuset:/other\n2:cpu,cpuacct:/t4", "cpu/other/cpu.cfs_quota_us": 1, "cpu/other/cpu.cfs_period_us": 1,
+                 "cpu/cpu.cfs_quota_us": -1, "cpu/cpu.cfs_period_us": 100000,
+                 "cpu/t4/cpu.cfs_quota_us": 450000, "cpu/t4/cpu.cfs_period_us": 50000}
+    for what, machine, files, flags, wanted in (
+            ("four cores", 4, {}, [], 1),
+            ("five cores", 5, {}, [], 2),
+            ("64 cores", 64, {"self": "0::/t4", "t4/cpu.max": "max 100000"}, [], 8),
+            ("a parent group's limit of 11.5 cores", 64, {"self": "0::/t4", "cpu.max": "1150000 100000"}, [], 4),
+            ("a limit of nine cores in cgroups version 1", 64, version_1, [], 3),
+            ("a flag", 64, {}, ["--threads=1"], 1)):
+        with tempfile.TemporaryDirectory() as group:
+            for name, text in files.items():
+                Path(group, name).parent.mkdir(parents=True, exist_ok=True)
+                Path(group, name).write_text(f"{text}\n")
+            with t4test.T4(flags, {"LD_PRELOAD": preload, "T4_TEST_CGROUP": group, "T4_TEST_CORES": str(machine)}) as server:
+                server.start()
+                TAP.equal(list(server.threads("comm")).count("t4-grpc\n"), wanted, "the threads for clients follow " + what)
+
+
+for part in (wakes, background, cluster, takeover, stop, real_limits, starts, endless, plans, cores):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -295,7 +295,7 @@ defaults(void **state)
     assert_int_equal(options.set.wal.segment_age_ns, 0);
     assert_int_equal(options.set.database.watch_progress_ns, 600 * S);
     assert_int_equal(options.set.process.shutdown_grace_ns, 5 * S);
-    assert_int_equal(options.set.grpc.threads, 1);
+    assert_in_range(options.set.grpc.threads, 1, 8);
     assert_int_equal(options.set.database.moved, 0);
     assert_int_equal(options.backends.n_engine_settings, 0);
     assert_int_equal(options.n_warnings, 0);
@@ -434,7 +434,7 @@ static const struct {
     {"watch-progress-notify-interval", "100ms", {"99ms", "25h", "10", ""}},
     {"watch-max-lag", "0", {"2h", "10", ""}},
     {"max-pending-writes", "0", {"-1", "100000001", ""}},
-    {"threads", "64", {"0", "65", "1.5"}},
+    {"threads", "64", {"-1", "65", "1.5"}},
     {"grpc-transport", "core", {"", "C", "h2"}},
     {"grpc-keepalive-min-time", "0", {"25h", "5", "-5s"}},
     {"grpc-keepalive-interval", "720h", {"721h", "2", "x"}},

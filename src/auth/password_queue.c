@@ -10,8 +10,8 @@
  */
 #include "auth/password_queue.h"
 
-#include <sched.h>
 
+#include "base/env/allowance.h"
 #include "base/env/lazy.h"
 #include "base/hash.h"
 #include "base/memory.h"
@@ -147,11 +147,8 @@ wake_one(struct password_queue *q)
 static uint32_t
 default_threads(void)
 {
-    cpu_set_t cores;
-    uint32_t half = 0;
+    uint32_t half = allowed_cores() / 2;
 
-    if (sched_getaffinity(0, sizeof cores, &cores) == 0)
-        half = (uint32_t)CPU_COUNT(&cores) / 2;
     return half < 1 ? 1 : half > DEFAULT_THREADS_MAX ? DEFAULT_THREADS_MAX : half;
 }
 

@@ -6,22 +6,14 @@
  * while it is decoded. A write sits in the log buffer, a memtable and an upload at once.
  * Checkpoints, libraries and kernel buffers need memory too.
  *
- * The cgroup limit is the lowest among the process's group and its ancestors. In a
- * container that sees its own group as the root, the path from the kernel does not exist,
- * and the root holds the limit.
- *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "server/memory_plan.h"
 
 #include <inttypes.h>
-#include <sched.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
+#include "base/env/allowance.h"
 #include "base/env/pages.h"
 #include "base/log.h"
 #include "base/usage/guests.h"
@@ -36,7 +28,6 @@
 #define IDLE_CONNECTION UINT64_C(24576)
 #define IDLE_STREAM UINT64_C(4096)
 #define LEASE UINT64_C(256) /* in the table, and its record in a checkpoint */
-#define PATH_BYTES 4096
 /* What an awake hosted database may need, outside the budgets that it draws on. */
 #define GUEST_BYTES MIB
 #define GUEST_MAPPINGS 30u
@@ -44,79 +35,6 @@
     12u /* of a cluster's leader that has just woken; most of them soon end */
 #define OWN_MAPPINGS 4096u /* the server's own, and those of threads that come and go */
 #define OWN_THREADS 512u
-
-/* --- available memory -------------------------------------------------------------------- */
-
-/* Lowers *least to the number in a file. */
-static void
-take_least(const char *path, uint64_t *least)
-{
-    FILE *f = fopen(path, "re");
-    uint64_t n;
-
-    if (f == NULL)
-        return;
-    if (fscanf(f, "%" SCNu64, &n) == 1 && n > 0 && n < *least) /* else "max" */
-        *least = n;
-    fclose(f);
-}
-
-/* The limits of a group and of all above it. */
-static void
-look_at_group(const char *root, char *group, const char *file, uint64_t *least)
-{
-    char path[PATH_BYTES + 64], *end;
-
-    for (;;) {
-        snprintf(path, sizeof path, "%s%s/%s", root, group, file);
-        take_least(path, least);
-        end = strrchr(group, '/');
-        if (end == NULL)
-            return;
-        *end = '\0';
-    }
-}
-
-/* Lines of "number:controllers:path"; version 2 has no controllers there. */
-static void
-look_at_groups(const char *controller, const char *file_v1, const char *file_v2,
-               uint64_t *least)
-{
-    char line[PATH_BYTES], root[64], *controllers, *group;
-    FILE *f = fopen("/proc/self/cgroup", "re");
-
-    if (f == NULL)
-        return;
-    snprintf(root, sizeof root, "/sys/fs/cgroup/%s", controller);
-    while (fgets(line, sizeof line, f) != NULL) {
-        line[strcspn(line, "\n")] = '\0';
-        controllers = strchr(line, ':');
-        group = controllers != NULL ? strchr(controllers + 1, ':') : NULL;
-        if (group == NULL)
-            continue;
-        *group++ = '\0';
-        if (controllers[1] == '\0')
-            look_at_group("/sys/fs/cgroup", group, file_v2, least);
-        else if (file_v1 != NULL && strstr(controllers, controller) != NULL)
-            look_at_group(root, group, file_v1, least);
-    }
-    fclose(f);
-}
-
-static uint64_t
-memory_there_is(void)
-{
-    long pages = sysconf(_SC_PHYS_PAGES), bytes = sysconf(_SC_PAGESIZE);
-    uint64_t least =
-        pages > 0 && bytes > 0 ? (uint64_t)pages * (uint64_t)bytes : UINT64_MAX;
-
-    look_at_groups("memory", "memory.limit_in_bytes", "memory.max", &least);
-    /* Above this one, the kernel slows the process almost to a halt. */
-    look_at_groups("memory", NULL, "memory.high", &least);
-    return least;
-}
-
-/* --- dividing it ---------------------------------------------------------------------------- */
 
 static uint64_t
 part(uint64_t total, uint64_t divisor, uint64_t most)
@@ -129,7 +47,7 @@ part(uint64_t total, uint64_t divisor, uint64_t most)
 void
 memory_plan(int64_t wanted, struct memory_plan *out)
 {
-    uint64_t there_is = wanted > 0 ? (uint64_t)wanted : memory_there_is();
+    uint64_t there_is = wanted > 0 ? (uint64_t)wanted : allowed_memory();
     uint64_t total = there_is < LEAST ? LEAST : there_is;
     char mib[24];
 
@@ -183,24 +101,14 @@ plan_guests(const struct memory_plan *plan, struct usage *u)
 {
     struct usage_room room = {plan->guests, "memory (--memory-limit)",
                               descriptors_shared()};
-    uint64_t mappings = UINT64_MAX, threads = UINT64_MAX;
-    struct rlimit processes;
-    cpu_set_t cores;
 
-    take_least("/proc/sys/vm/max_map_count", &mappings);
-    lower_room(&room, mappings, OWN_MAPPINGS, GUEST_MAPPINGS,
+    lower_room(&room, allowed_mappings(), OWN_MAPPINGS, GUEST_MAPPINGS,
                "memory mappings (vm.max_map_count)");
-    if (getrlimit(RLIMIT_NPROC, &processes) == 0)
-        threads = processes.rlim_cur;
-    take_least("/proc/sys/kernel/pid_max", &threads);
-    take_least("/proc/sys/kernel/threads-max", &threads);
-    look_at_groups("pids", "pids.max", "pids.max", &threads);
-    lower_room(&room, threads, OWN_THREADS, GUEST_THREADS,
+    lower_room(&room, allowed_threads(), OWN_THREADS, GUEST_THREADS,
                "threads (ulimit -u, TasksMax=, kernel.pid_max)");
     usage_set_room(u, &room);
     usage_set_memtable_budget(u, plan->guest_memtables);
-    if (sched_getaffinity(0, sizeof cores, &cores) == 0)
-        usage_set_cores(u, (uint32_t)CPU_COUNT(&cores));
+    usage_set_cores(u, allowed_cores());
 }
 
 void

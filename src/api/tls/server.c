@@ -11,7 +11,6 @@
 #include <inttypes.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -22,6 +21,7 @@
 #include <unistd.h>
 
 #include "api/tls/tls_int.h"
+#include "base/env/allowance.h"
 #include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -457,10 +457,9 @@ lane_start(struct lane *l)
 static uint32_t
 lanes_wanted(void)
 {
-    cpu_set_t cores;
-    int n = sched_getaffinity(0, sizeof cores, &cores) == 0 ? CPU_COUNT(&cores) : 1;
+    uint32_t n = allowed_cores();
 
-    return n < LANES_MAX ? (uint32_t)n : LANES_MAX;
+    return n < LANES_MAX ? n : LANES_MAX;
 }
 
 static void
