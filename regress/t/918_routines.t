@@ -250,6 +250,12 @@ def one_machine(cluster):
     del a.options[-3:]
     tap.equal(keys(a.restart()), ["/a", "/b"], "or go")
 
+    a.options += ["--wal-sync-upload=false", "--start-without-store"]
+    restore(a)
+    says(a.refusal(), "a restored asynchronous server refuses the old prefix", "new, empty prefix")
+    change_prefix([a], "-2")
+    tap.ok(upload(a.start(), b"/c") > BUMP and keys(a.restart()) == ["/a", "/c"], "and serves the snapshot from a new one")
+
 
 # ---- make check-stand-in --------------------------------------------------------------------
 

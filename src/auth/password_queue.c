@@ -10,7 +10,6 @@
  */
 #include "auth/password_queue.h"
 
-
 #include "base/env/allowance.h"
 #include "base/env/lazy.h"
 #include "base/hash.h"

@@ -630,8 +630,10 @@ first_start_admit(const struct first_start *f, struct error *error)
     /* --from-snapshot makes its own checks of the store. */
     else if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
              set->mirror.endpoints == NULL)
-        st = !has_store ? admit_without_store(o, error)
-                        : wait_for_admission(f, f->peers != NULL ? admit_member : admit_single_server, error);
+        st = !has_store
+                 ? admit_without_store(o, error)
+                 : wait_for_admission(
+                       f, f->peers != NULL ? admit_member : admit_single_server, error);
     else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
              set->peers.listen != NULL)
         st = admit_mirror(f, error);

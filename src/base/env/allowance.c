@@ -48,7 +48,8 @@ take_least(const char *folder, const char *file, const char *period_file, uint64
     uint64_t n = 0, period = 1;
 
     if (read_numbers(folder, file, &n, &period) < 1 ||
-        (period_file != NULL && read_numbers(folder, period_file, &period, &(uint64_t){0}) < 1))
+        (period_file != NULL &&
+         read_numbers(folder, period_file, &period, &(uint64_t){0}) < 1))
         return;
     if (n > 0 && period > 0 && (n - 1) / period + 1 < *least)
         *least = (n - 1) / period + 1;
@@ -134,7 +135,8 @@ allowed_memory(void)
                                   .file_v2 = "memory.max"},
                    &least);
     /* Above this one, the kernel slows the process almost to a halt. */
-    look_at_groups((struct limit){.controller = "memory", .file_v2 = "memory.high"}, &least);
+    look_at_groups((struct limit){.controller = "memory", .file_v2 = "memory.high"},
+                   &least);
     return least;
 }
 
@@ -142,12 +144,15 @@ uint64_t
 allowed_threads(void)
 {
     struct rlimit processes;
-    uint64_t least = getrlimit(RLIMIT_NPROC, &processes) == 0 ? processes.rlim_cur : UINT64_MAX;
+    uint64_t least =
+        getrlimit(RLIMIT_NPROC, &processes) == 0 ? processes.rlim_cur : UINT64_MAX;
 
     take_least("/proc/sys/kernel", "pid_max", NULL, &least);
     take_least("/proc/sys/kernel", "threads-max", NULL, &least);
-    look_at_groups(
-        (struct limit){.controller = "pids", .file_v1 = "pids.max", .file_v2 = "pids.max"}, &least);
+    look_at_groups((struct limit){.controller = "pids",
+                                  .file_v1 = "pids.max",
+                                  .file_v2 = "pids.max"},
+                   &least);
     return least;
 }
 
