@@ -202,13 +202,13 @@ def old_store():
         yield NO_RECORD in obstacle(a), "... and needs the store from then on"
 
 
-def old_disk():
+def old_disk(misses_start=False):
     with DirStore() as bucket, single(bucket, FLAG) as a:
         await_upload(a.start(), put(a, b"shared"))
         # A snapshot of the volume keeps the files by which a copy is recognized.
         with a.frozen():
             shutil.copytree(a.data_dir, a.data_dir + ".old", ignore=shutil.ignore_patterns("identity", "place", "engine"))
-        await_upload(a, put(a, b"newer"))
+        await_upload(restart(a) if misses_start else a, put(a, b"newer"))
         a.kill()
         for name in ("identity", "place"):
             os.rename(Path(a.data_dir, name), Path(a.data_dir + ".old", name))
@@ -221,13 +221,17 @@ def old_disk():
         yield Path(bucket.path, "leader-lock").read_bytes() == lock, "... and leaves the store alone"
 
 
+def older_disk():
+    return old_disk(misses_start=True)
+
+
 def needs_store():
     with DirStore() as bucket, single(bucket, FLAG) as a:
         put(a.start(), b"kept")
         begin(a, "denied")
         wait_for("a refusal", lambda: "not leading yet" in a.log())
         yield not a.is_ready() and "starting without" not in a.log(), "refused credentials are not an outage"
-        for flag, reason in ("--take-over-now", "need the store"), ("--object-store=fault+file://%s/other" % bucket.folder, "another store"):
+        for flag, reason in ("--take-over-now", "needs the store"), ("--object-store=fault+file://%s/other" % bucket.folder, "another store"):
             a.options.append(flag)
             yield reason in obstacle(a), "it needs the store with " + flag.split("=")[0]
             a.options.pop()
@@ -339,8 +343,8 @@ def kubeadm():
 
 def main():
     tap = t4test.Tap()
-    cases = [interrupted_return, outage, successor, seen_successor, old_store, old_disk, needs_store, restore, reseed,
-             sealed, flags, kubeadm]
+    cases = [interrupted_return, outage, successor, seen_successor, old_store, old_disk, older_disk, needs_store, restore,
+             reseed, sealed, flags, kubeadm]
     with ThreadPoolExecutor(4) as pool:
         for checks in pool.map(list, [case() for case in cases if case.__name__ in (sys.argv[1:] or [case.__name__])]):
             for check in checks:

@@ -36,8 +36,7 @@ find_obstacle(const struct leadership *l)
     if (strcmp(m->url, object_url(l->options.store)) != 0)
         return "this data directory last used another store";
     if (set->take_over_now || set->discard_divergent_tail || set->accept_loss)
-        return "--take-over-now, --discard-divergent-tail and --accept-loss need the "
-               "store";
+        return "a flag of this start asks for a recovery, which needs the store";
     /* An interrupted take-over is harmless, unless it has found that a jump is due (I10). */
     if ((m->joining && !m->taken.was_ours) || l->loss_accepted)
         return "the last start has not finished a jump of the revisions";

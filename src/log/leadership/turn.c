@@ -300,7 +300,11 @@ turn_wait(struct leadership *l, struct error *error)
             return status;
         if (in_use && l->options.yields)
             return refuse_in_use(l, error);
-        if (needs_holders_disk(objectlog_lock(l->chain)) && !l->options.returns)
+        /* A disk that went back may have started without the store, and would wait for itself. */
+        if (needs_holders_disk(objectlog_lock(l->chain)) &&
+            (!l->options.returns ||
+             (kept_lock_is_wanted(l) &&
+              objectlog_lock(l->chain)->holder == l->options.incarnation)))
             return objectlog_lock(l->chain)->holder == l->options.incarnation
                        ? refuse_older_self(l, error)
                        : refuse_local(l, error);
