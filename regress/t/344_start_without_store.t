@@ -225,6 +225,25 @@ def older_disk():
     return old_disk(misses_start=True)
 
 
+def lock_writes(server):
+    return sum(line.startswith("put leader-lock") for line in server.store.requests())
+
+
+def partial_return():
+    # This format has no eras, so the server reads a segment before it judges the lock.
+    with DirStore() as bucket, single(bucket, FLAG, "--data-format=5") as a, single(bucket, "--take-over-now") as b:
+        await_upload(a.start(), put(a, b"shared"))
+        a.stop()
+        restart(a, "fail put leader-lock 1000000 before")
+        before = lock_writes(a)
+        wait_for("another attempt", lambda: lock_writes(a) > before)
+        yield "answers again" not in a.log(), "the log claims no end of the outage while only reads work", a.log_tail()
+        restart(a, "outage")
+        b.start()
+        a.store.control("fail get wal/ 1000000 before")
+        yield wait_for("its end", lambda: "deposed" in a.log()), "a successor's lock deposes it, even if other reads fail"
+
+
 def needs_store():
     with DirStore() as bucket, single(bucket, FLAG) as a:
         put(a.start(), b"kept")
@@ -344,7 +363,7 @@ def kubeadm():
 def main():
     tap = t4test.Tap()
     cases = [interrupted_return, outage, successor, seen_successor, old_store, old_disk, older_disk, needs_store, restore,
-             reseed, sealed, flags, kubeadm]
+             reseed, sealed, partial_return, flags, kubeadm]
     with ThreadPoolExecutor(4) as pool:
         for checks in pool.map(list, [case() for case in cases if case.__name__ in (sys.argv[1:] or [case.__name__])]):
             for check in checks:

@@ -181,7 +181,7 @@ acquire_open(struct leadership *l, struct error *error)
     l->chain = chain;
     if (l->stopping)
         objectlog_stop(chain);
-    degraded = l->degraded;
+    degraded = l->degraded && !l->is_detached; /* the rest of its return may still fail */
     mutex_unlock(&l->lock);
     if (degraded) /* left over from the previous chain handle */
         on_degraded(l, NULL);
@@ -471,6 +471,10 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         detached_catch_up(l);
     if (status == T4_OK)
         status = acquire_check_store(l, error);
+    /* A server that has read another's lock must stop, even if the next request fails. */
+    if (detached_outlasts(l, status, error) && l->chain != NULL &&
+        !kept_lock_is_in_store(l))
+        return await_turn(l, error);
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
         status = probing_result(l, error);
     if (status == T4_OK)
@@ -537,6 +541,16 @@ meets_unfinished_repair(const struct leadership *l)
            objectlog_manifest(l->chain)->term > objectlog_lock(l->chain)->term;
 }
 
+/* The log gets each new kind of failure once. */
+static void
+note_failed_return(struct leadership *l, t4_status status, const struct error *why)
+{
+    if (status != l->sought && l->degraded)
+        warn_of("cannot resume the uploads yet; retrying", why);
+    l->sought = status;
+    leadership_note_degraded(l, why);
+}
+
 t4_status
 acquire(struct leadership *l, struct leadership_acquired *out, struct error *error)
 {
@@ -563,7 +577,7 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
             !detached_outlasts(l, status, error))
             return status;
         if (l->is_detached)
-            leadership_note_degraded(l, error);
+            note_failed_return(l, status, error);
         else
             leadership_seek(l, status, error);
         /* Back off if the attempt took a term, because each leaves a permanent fence. */

@@ -104,6 +104,7 @@ detached_begin(struct leadership *l, struct leadership_acquired *out, struct err
     mutex_lock(&l->lock);
     out->is_detached = l->is_detached = true;
     mutex_unlock(&l->lock);
+    l->sought = outage.status;
     leadership_note_degraded(l, &outage);
     LOG_WARN("starting without the object store; until it returns, new writes are only "
              "on this disk",
