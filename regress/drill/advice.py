@@ -145,7 +145,7 @@ class Operator:
             self.world.primary = site
         if source or "Leave out --standby-of" in step["text"]:
             site.standby_of = source
-        if disk and disk.machine.disk is disk:
+        if disk and (disk.machine.disk is disk or not disk.machine.disk.is_used):
             disk.machine.stop()  # if it runs, it hangs in its start, and the plan has not seen that
         for machine in [disk.machine] if disk else site.machines[:1] if "--from-snapshot" in flags else site.machines:
             if not machine.runs:
