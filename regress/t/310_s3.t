@@ -41,7 +41,7 @@ def kit(server):
     result = subprocess.run(check, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     PRINTED.append(result.stdout)
     lines = result.stdout.splitlines()
-    TAP.ok(result.returncode == 0 and len(lines) > 200, "t4 plugin check passes",
+    TAP.ok(result.returncode == 0 and len(lines) > 200 and lines[-1].endswith("safe for a cluster."), "t4 plugin check passes",
            *[line for n, line in enumerate(lines)
              if "not ok" in line or (n and "not ok" in lines[n - 1])] + lines[-3:])
 
@@ -169,18 +169,70 @@ def large_bodies():
             TAP.equal(checksums(50000, 50000), [False, True, True], "unless the bucket demands it")
 
 
+def as_ceph(header):
+    """Ceph 16 and 18 compare the header with the tag without its quotes."""
+    return '"%s"' % header
+
+
+BARE = ["s3.bare_etags=true"]
+VERSIONED_CEPH = {"if_none_match": False, "if_match": lambda header: "never"}
+# The service, its habits, our settings, the probe's status, and parts of its message.
+HABITS = (
+    ("Garage, which ignores conditions", {"conditions": False}, [], "UNSUPPORTED",
+     "does not honour conditions", "succeeded twice", "overwrite each other's data"),
+    ("an old MinIO", {"match_creates": True}, [], "UNSUPPORTED",
+     "succeeded on an object that does not exist", "bring back a lock"),
+    ("Ceph", {"if_match": as_ceph}, [], "UNSUPPORTED", "current tag was refused", BARE[0]),
+    ("Ceph, with bare tags", {"if_match": as_ceph}, BARE, "OK"),
+    ("a versioned bucket of Ceph", VERSIONED_CEPH, [], "UNSUPPORTED", "never had versioning"),
+    ("the same, with bare tags", VERSIONED_CEPH, BARE, "UNSUPPORTED", "never had versioning"),
+    ("a service that ignores bare tags", {"if_match": lambda header: header if '"' in header else None},
+     BARE, "UNSUPPORTED", "stale tag succeeded"),
+    ("a service that needs the quotes", {}, BARE, "UNSUPPORTED", "leave that option out"),
+)
+
+
 def careless():
-    with servers.Amazon() as amazon:
-        amazon.conditions = False
-        with Tool("s3://bucket/x", settings(amazon)) as tool:
-            expect(tool, "probe -", "UNSUPPORTED", "a server that ignores conditions is refused",
-                   "does not honour conditions")
+    for name, habits, more, status, *message in HABITS:
+        with servers.Amazon() as amazon, Tool("s3://bucket/x", settings(amazon) + more) as tool:
+            vars(amazon).update(habits)
+            expect(tool, "probe -", status, "the probe of " + name, *message)
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.rule("PUT", amazon.status(501, "NotImplemented"), 1 << 30)
+        expect(tool, "probe -", "UNSUPPORTED", "the probe of Backblaze B2", "lacks conditional writes")
     if os.path.exists(servers.S3rver.path):
         with servers.S3rver().start() as server:
             with Tool("s3://bucket", ["s3.endpoint=" + server.url, "s3.access_key_id=S3RVER",
                                       "s3.secret_access_key=S3RVER"]) as tool:
                 expect(tool, "probe -", "UNSUPPORTED", "s3rver is refused",
                        "does not honour conditions")
+
+
+def slow_losers(late_winner):
+    """SeaweedFS makes a race's losers wait.  Here they wait until every race has begun."""
+    seen, all_begun = set(), threading.Event()
+
+    def queue(h):
+        race = h.path, "If-Match" in h.headers
+        with amazon.lock:
+            is_first = race not in seen
+            seen.add(race)
+            if len(seen) == 24:
+                all_begun.set()
+        if is_first:
+            return False
+        in_time.append(all_begun.wait(servers.SECONDS / 2))
+        return late_winner and h.answer(200, b"", [("ETag", '"late"')])
+
+    in_time = []
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.rule("PUT /bucket/race-", queue, 1 << 30)
+        if late_winner:
+            expect(tool, "probe -", "UNSUPPORTED", "a second winner counts, however late", "several writers at once")
+        else:
+            expect(tool, "probe -", "OK", "a server with slow losers is accepted")
+            TAP.equal(in_time, [True] * 24, "no race waits for the loser of another")
+        TAP.equal(amazon.objects, {}, "no late writer leaves an object behind")
 
 
 # ---- what failures mean ---------------------------------------------------------------------
@@ -207,7 +259,7 @@ MEANING = (
     (500, "InternalError", "UNKNOWN", "UNAVAILABLE", ""),
     (500, "AccessDenied", "UNKNOWN", "UNAVAILABLE", ""),
     (500, "PreconditionFailed", "UNKNOWN", "UNAVAILABLE", ""),
-    (501, "NotImplemented", "UNSUPPORTED", "UNSUPPORTED", ""),
+    (501, "NotImplemented", "UNSUPPORTED", "UNSUPPORTED", "lacks"),
     (502, "", "UNKNOWN", "UNAVAILABLE", ""),
     (503, "SlowDown", "BUSY", "BUSY", "fewer requests"),
     (503, "ServiceUnavailable", "UNKNOWN", "UNAVAILABLE", ""),
@@ -464,6 +516,8 @@ else:
 own_certificate()
 large_bodies()
 careless()
+slow_losers(late_winner=False)
+slow_losers(late_winner=True)
 meanings()
 lost_answers()
 answers()
