@@ -177,11 +177,11 @@ def auto_tls():
     url = "https://127.0.0.2:%d" % t4test.free_port()
     words = ["--auto-tls", "--data-dir=auto", "--segment-size=1MiB", "--listen-client-urls=" + url]
 
-    def trusts(ca):
-        with subprocess.Popen([ETCD, *words], cwd=pki.FOLDER, env=dict(pki.ENVIRONMENT, T4_PLUGIN_DIR=os.environ["T4_PLUGIN_DIR"]),
+    def trusts(ca, *more):
+        with subprocess.Popen([ETCD, *words, *more], cwd=pki.FOLDER, env=dict(pki.ENVIRONMENT, T4_PLUGIN_DIR=os.environ["T4_PLUGIN_DIR"]),
                               stderr=subprocess.PIPE, text=True) as server:
             any("ready to serve" in line for line in server.stderr)
-            done = pki.t4("get", "key", "--endpoints=" + url, "--cacert=" + ca, "--dial-timeout=50s", "--command-timeout=50s")
+            done = pki.t4("snapshot", "save", "auto.db", "--endpoints=" + url, "--cacert=" + ca, "--dial-timeout=50s", "--command-timeout=50s")
             server.kill()
         return done.returncode == 0
 
@@ -191,6 +191,7 @@ def auto_tls():
     pki.write("first.pem", pki.read("auto/auto-tls/ca.pem"))
     pki.write("auto/auto-tls/server.key", b"")
     tap.ok(trusts("first.pem"), "a restart replaces the certificate, and keeps the CA")
+    tap.ok(trusts("again/auto-tls/ca.pem", "--data-dir=again", "--from-snapshot=auto.db"), "its files do not keep a snapshot from being restored")
     tap.equal(settings("--auto-tls", "--cert-file=mine")["client-tls-cert"], "mine", "a given certificate wins")
     os.makedirs(pki.path("theirs/member/wal"))
     done = pki.run(ETCD, *words, "--data-dir=theirs")

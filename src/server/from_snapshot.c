@@ -25,6 +25,7 @@
 #include "format/jump.h"
 #include "format/text.h"
 #include "node/node.h"
+#include "server/auto_tls.h"
 
 #define BUMP "--bump-revision=1000000000 --mark-compacted"
 #define NOTE "restored"
@@ -104,7 +105,7 @@ static void
 look_at_name(void *arg, const char *name)
 {
     static const char *const known[] = {
-        "lock", "store", "tmp", "first-start", NOTE, NOTE ".new",
+        "lock", "store", "tmp", "first-start", NOTE, NOTE ".new", AUTO_TLS_FOLDER,
         /* File systems put these, and dot files, at the root of a volume. */
         "lost+found", "aquota.user", "aquota.group", "System Volume Information",
         "$RECYCLE.BIN"};
