@@ -75,6 +75,14 @@ with Pod([*EVERYWHERE, "--initial-advertise-peer-urls=https://203.0.113.1:2380"]
     os.truncate(pod.log_path, 0)
     pod.start()
     check("etcdctl member list", "https://203.0.113.1:2380", "a member keeps its address if a later start advertises none, as under Talos")
+EVERYWHERE[1] += "-grown"
+with Pod(EVERYWHERE[1:]).start() as pod:
+    pod.options = EVERYWHERE
+    pod.stop()
+    os.truncate(pod.log_path, 0)
+    pod.start()
+    listed = pki.must(pki.run("./etcdctl", "member", "list", "--command-timeout=30s"))
+    tap.ok("://localhost:2380" not in listed, "but not a loopback address, which other machines cannot reach", listed)
 with Pod().start():
     check("etcdctl put k v", "OK", "etcd and etcdctl need no flags")
 tap.done()

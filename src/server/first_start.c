@@ -407,7 +407,7 @@ join_restored(const struct first_start *f, struct error *error)
     seen = look_for_servers(f, &list);
     if (seen.has_member)
         return T4_OK;
-    if (seen.listener != NULL)
+    if (seen.has_answer) /* a silent one may only be slow, or a proxy */
         return refuse_running(f, &seen, error);
     return error_set(
         error, T4_E_BUSY,

@@ -21,6 +21,7 @@
 #include "server/etcd_flags.h"
 #include "server/initial_members.h"
 #include "server/own_address.h"
+#include "server/progress.h"
 #include "service/forward.h"
 
 #define GREETING_NS (5000 * MILLISECOND)
@@ -360,6 +361,16 @@ find_earlier_self(const struct run_options *o, struct listed_server *out)
     return s != NULL;
 }
 
+static bool
+is_loopback(const struct listed_server *s)
+{
+    char url[PEER_URLS_BYTES];
+    struct address a;
+
+    servers_plain_url(s, url);
+    return address_parse(url, &a) == NULL && a.is_private;
+}
+
 static t4_status
 describe_self(struct peers *p, struct error *error)
 {
@@ -367,7 +378,7 @@ describe_self(struct peers *p, struct error *error)
     struct listed_server *self = &p->self, earlier;
     /* etcd needs the advertised URL only once, so Talos leaves it out at later starts. */
     bool stays = o->etcd != NULL && o->peer_advertised.is_wildcard &&
-                 find_earlier_self(o, &earlier) &&
+                 find_earlier_self(o, &earlier) && !is_loopback(&earlier) &&
                  is_own_address(p, earlier.host, earlier.port);
 
     self->is_replica = o->set.peers.replica;
@@ -388,10 +399,22 @@ list_own_urls(struct peers *p)
     const struct run_options *o = p->options;
     struct node_status status;
 
+    /* It learns the data format only with its copy, and its entry already has its URLs. */
+    if (p->welcomed_member != 0)
+        return;
     node_status(p->node, &status);
     if (o->etcd != NULL && (o->peer_advertised.http || o->peer_advertised.https) &&
         !o->peer_advertised.is_wildcard && status.data_format >= DATA_FORMAT_PEER_URLS)
         servers_set_urls(&p->self, o->etcd->peer_urls);
+}
+
+static bool
+may_wait_for_list(void *arg)
+{
+    const struct peers *p = arg;
+
+    progress_show("waiting for the object store to return the current list of servers");
+    return !p->parts.stop_is_pending();
 }
 
 static t4_status
@@ -427,6 +450,7 @@ open_roster(struct peers *p, struct error *error)
                                                   .may_skip_read = leads_followers,
                                                   .has_leader = has_leader,
                                                   .is_own_address = is_own_address,
+                                                  .may_wait = may_wait_for_list,
                                                   .arg = p},
                          &p->roster, error);
     return st;

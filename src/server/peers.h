@@ -43,6 +43,7 @@ struct peers_parts {
     /* Reports the error, and ends the process at once. Any thread. */
     void (*fatal)(void *arg, const struct error *error);
     struct fleet *fleet;
+    bool (*stop_is_pending)(void); /* asked while peers_start() waits */
 };
 
 /*
@@ -52,7 +53,7 @@ struct peers_parts {
 t4_status peers_identify(struct peers *p, struct node_options *node, struct error *error);
 /*
  * Registers this server, connects to the others, and starts the protocol. It fails before
- * all that if another process runs as this server.
+ * all that if another process runs as this server. Returns CANCELLED if a stop came first.
  */
 t4_status peers_start(struct peers *p, const struct peers_parts *parts,
                       struct error *error);

@@ -1315,8 +1315,10 @@ start_serving(struct server *s, struct error *error)
         st = peers_start(s->peers,
                          &(struct peers_parts){s->service, s->api, s->backends.store,
                                                s->memory.backlog, leading, s, fatal,
-                                               s->fleet},
+                                               s->fleet, stop_is_pending},
                          error);
+        if (st == T4_E_CANCELLED && stop_is_pending())
+            return T4_OK;
         s->has_failed_for_good = st == T4_E_INVALID;
     }
     if (st == T4_OK && s->peers != NULL)

@@ -636,6 +636,8 @@ outwait_stale_reads(struct roster *r, struct error *error)
                  "current one",
                  "hint", hint, NULL);
     }
+    if (!r->started && !r->options.may_wait(r->options.arg))
+        return error_set(error, T4_E_CANCELLED, "the server is stopping");
     sleep_for(r, object_pause_ns(r->options.env, SPACING_NS, r->n_refusals - 1));
     return T4_OK;
 }

@@ -32,6 +32,7 @@ struct roster_options {
     bool (*may_skip_read)(void *arg);    /* asked before each periodic read */
     bool (*has_leader)(void *arg);       /* this server leads, or follows a leader */
     roster_address_test *is_own_address; /* asked only by roster_register() */
+    bool (*may_wait)(void *arg);         /* likewise; false makes it return CANCELLED */
     void *arg;
 };
 
