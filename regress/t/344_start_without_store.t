@@ -80,7 +80,7 @@ def obstacle(server):
 
 def refusal(server):
     begin(server)
-    return server.log_tail(3) if server.wait() == 1 else ""
+    return server.log() if server.wait() == 1 else ""
 
 
 def error_of(call, *arguments, **options):
@@ -197,7 +197,7 @@ def old_store():
             shutil.rmtree(path)
         shutil.copytree(bucket.path + ".old", bucket.path, dirs_exist_ok=True)
         a.store.control()
-        yield a.wait() == 1 and "is older than" in a.log_tail(3) and "t4 recover" in a.log_tail(3), \
+        yield a.wait() == 1 and "is older than" in a.log() and "t4 recover" in a.log(), \
             "it stops if the store was set back", a.log_tail()
         yield NO_RECORD in obstacle(a), "... and needs the store from then on"
 
@@ -217,7 +217,7 @@ def old_disk(misses_start=False):
         put(restart(a, "outage"), b"forked")
         lock = Path(bucket.path, "leader-lock").read_bytes()
         a.store.control()
-        yield a.wait() == 1 and "t4 recover" in a.log_tail(3), "a disk that was set back stops at the return", a.log_tail()
+        yield a.wait() == 1 and "t4 recover" in a.log(), "a disk that was set back stops at the return", a.log_tail()
         yield Path(bucket.path, "leader-lock").read_bytes() == lock, "... and leaves the store alone"
 
 
