@@ -623,15 +623,16 @@ outwait_stale_reads(struct roster *r, struct error *error)
     static const char hint[] =
         "all servers need strongly consistent reads: check for a "
         "cache, or for a bucket that is replicated between regions";
+    t4_status st;
 
     if (r->n_refusals == STALE_ATTEMPTS) {
         if (!is_new_server(r)) {
             error_hint(error, "%s", hint);
             return T4_E_PRECONDITION;
         }
-        if (object_probe(r->options.store, slice_str(PROBE_PREFIX), error) ==
-            T4_E_UNSUPPORTED)
-            return T4_E_UNSUPPORTED;
+        st = object_probe(r->options.store, slice_str(PROBE_PREFIX), error);
+        if (st != T4_OK)
+            return st;
         LOG_WARN("the object store returns an outdated list of servers; waiting for the "
                  "current one",
                  "hint", hint, NULL);
