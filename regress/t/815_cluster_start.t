@@ -61,7 +61,7 @@ def stale_list():
         amazon.clear()
         first.resume()
         second.wait_ready()
-        tap.ok(True, "and joins when they end")
+        tap.ok("joining the cluster" in second.log(), "and joins when they end", second.log_tail())
 
 
 def quoted_tags():
