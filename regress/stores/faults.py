@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import storetest
 import t4test
 from clustertest import Cluster, Member, retry, wait_for
-from losstest import DURABLE
+from losstest import DURABLE, durable_put
 from object_servers import ID, SECRET
 from servers import Ceph, Disk, Seaweedfs, Store, Versitygw, change_boot_id
 
@@ -219,7 +219,9 @@ def outcome_of_start(site: Site) -> str:
             said = server.log().rpartition(" INFO starting ")[2]
             if complaint := re.search(r"^.* (WARN|ERROR) .*t4 recover.*", said, re.M):
                 return [complaint[0]]
-        return [""] if all(server.page("/readyz") == (200, "ok\n") for server in site.servers) else []
+        # Voters are ready before they have looked at the store, so only an upload settles it.
+        ready = all(server.is_ready() for server in site.servers)
+        return [""] if ready and durable_put(site.servers[0], b"upload").result() else []
 
     site.launch()
     return wait_for("the servers to serve or to complain", outcome)[0]
