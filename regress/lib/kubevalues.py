@@ -122,3 +122,21 @@ def save(stored, writes):
              for each in stored + writes]
     with open(PATH, "wb") as out:
         out.write(gzip.compress("".join(json.dumps(line) + "\n" for line in lines).encode(), mtime=0))
+
+
+def varint(n):
+    n %= 1 << 64
+    return bytes([n]) if n < 128 else bytes([n & 127 | 128]) + varint(n >> 7)
+
+
+def message(*fields):
+    """Each field is (number, an integer or bytes or a list of fields)."""
+    out = b""
+    for number, value in fields:
+        value = message(*value) if isinstance(value, list) else value
+        out += varint(number << 3) + varint(value) if isinstance(value, int) else varint(number << 3 | 2) + varint(len(value)) + value
+    return out
+
+
+def protobuf(version, kind, *fields):
+    return b"k8s\0" + message((1, [(1, version.encode()), (2, kind.encode())]), (2, list(fields)))

@@ -17,30 +17,13 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import kubevalues
 import t4test
 from etcdclient import Client
+from kubevalues import protobuf, varint
 
 TAP = t4test.Tap()
 HIDDEN = "(hidden)"
 APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 PASSWORDS = re.compile("hunter|" + base64.b64encode(b"hunter").decode())
 CBOR = b"\xd9\xd9\xf7"
-
-
-def varint(n):
-    n %= 1 << 64
-    return bytes([n]) if n < 128 else bytes([n & 127 | 128]) + varint(n >> 7)
-
-
-def message(*fields):
-    """Each field is (number, an integer or bytes or a list of fields)."""
-    out = b""
-    for number, value in fields:
-        value = message(*value) if isinstance(value, list) else value
-        out += varint(number << 3) + varint(value) if isinstance(value, int) else varint(number << 3 | 2) + varint(len(value)) + value
-    return out
-
-
-def protobuf(version, kind, *fields):
-    return b"k8s\0" + message((1, [(1, version.encode()), (2, kind.encode())]), (2, list(fields)))
 
 
 def cbor(value):
