@@ -1,20 +1,17 @@
 #!/usr/bin/python3
 """kubeadm.t - runs guide/kubernetes.md with kubeadm on three machines.  Run make check-kubeadm.
 
-    kubeadm.t IMAGE.tar [STORY | STEP]...
+    [MEGABYTES=2000] kubeadm.t IMAGE.tar [STORY | STEP]...
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
-import http.client
-import itertools
 import json
 import os
 import re
-import ssl
+import shutil
 import sys
-import threading
 import time
 import uuid
 
@@ -24,13 +21,17 @@ import t4test
 import yaml
 from deploytest import example, output, section
 from guidetest import eventually
-from machines import TOP, VERSION, Machine, pairs
+from machines import CURRENT, PREVIOUS, TOP, Machine, pairs
+from workloads import Bulk, Traffic
 
 TAP = t4test.Tap()
 PAGE = "kubernetes.md"
 IMAGE = os.path.abspath(sys.argv[1])
 ALL = FIRST, SECOND, THIRD = [Machine(number) for number in (1, 2, 3)]
 OTHERS = ALL[1:]
+MEGABYTES = int(os.environ.get("MEGABYTES") or 2000)
+# etcd needs a higher quota for so much data too.
+QUOTA = {"name": "quota-backend-bytes", "value": str(max(8 << 30, MEGABYTES << 21))}
 INIT = re.search("`(kubeadm init .*?)`", section("kubeadm", PAGE))[1]
 
 
@@ -54,6 +55,9 @@ def t4_lines(prefix, *arguments):
         local["extraArgs"] = [*pairs({store["name"]: f"{store['value']}-{prefix}", "s3-endpoint": "http://10.0.0.100:7070",
                                       "s3-region": "eu-central-1"}), *arguments]
     return local
+
+
+T4_IMAGE = "{imageRepository}/etcd:{imageTag}".format(**t4_lines(None))
 
 
 def cluster_with(local):
@@ -88,16 +92,22 @@ def edit_configuration(**changes):
 
 # ---- what a user would notice ---------------------------------------------------------------
 
-def create(*machines):
+def create(*machines, release=CURRENT):
     for machine in machines:
-        machine.create(IMAGE)
+        machine.create(IMAGE, release)
         give_credentials(machine)
 
 
-def new_cluster(local):
+def running():
+    return [machine for machine in ALL if machine.pid()]
+
+
+def new_cluster(local, release=CURRENT):
     for machine in ALL:
         machine.destroy()
-    create(FIRST)
+    for prefix in TOP.glob("s3/bucket/prod-*"):
+        shutil.rmtree(prefix)
+    create(FIRST, release=release)
     FIRST.configure_init(cluster_with(local))
     FIRST.run(INIT)
     deploy(FIRST.name, FIRST)
@@ -144,42 +154,37 @@ def keeping_pods(machines, program="t4"):
 
 
 @contextlib.contextmanager
-def writing():
-    """Creates ConfigMaps through each API server."""
-    token, label = FIRST.run("kubectl create token default --duration=2h").strip(), uuid.uuid4().hex
-    FIRST.run(f"kubectl create rolebinding {label} --clusterrole=cluster-admin --serviceaccount=default:default")
-    context = ssl.create_default_context(cadata=FIRST.run("cat /etc/kubernetes/pki/ca.crt"))
-    written, times, stop = {}, [time.monotonic()], threading.Event()
+def writing(watched=False):
+    """A watch can only resume while some API server keeps running."""
+    with Traffic(running(), watched) as traffic:
+        yield
+    stored = {(item["metadata"]["name"], int(item["metadata"]["resourceVersion"]))
+              for item in FIRST.get("configmaps -l run=" + traffic.label)["items"]}
+    TAP.equal(traffic.written - stored, set(), "every acknowledged write is there, with its revision")
+    for name, events in traffic.events.items():
+        TAP.equal(events, sorted(stored, key=lambda write: write[1]), f"the watch that prefers {name} has seen each write once, in order")
+    TAP.diag(f"{len(traffic.written)} writes, at most {traffic.longest_pause():.0f} s apart")
 
-    def write(machine):
-        body = json.dumps({"metadata": {"generateName": "written-", "labels": {"run": label}}})
-        while not stop.wait(1):
-            with (contextlib.suppress(OSError, http.client.HTTPException),
-                  contextlib.closing(http.client.HTTPSConnection(machine.address, 6443, timeout=10, context=context)) as connection):
-                connection.request("POST", "/api/v1/namespaces/default/configmaps", body,
-                                   {"Authorization": "Bearer " + token, "Content-Type": "application/json"})
-                if (response := connection.getresponse()).status == 201:
-                    created = json.load(response)["metadata"]
-                    written[created["name"]] = created["resourceVersion"]
-                    times.append(time.monotonic())
 
-    threads = [threading.Thread(target=write, args=[machine], daemon=True) for machine in ALL if machine.pid()]
-    for thread in threads:
-        thread.start()
-    assert eventually(lambda: written)
-    yield
-    stop.set()
-    for thread in threads:
-        thread.join()
-    stored = {(item["metadata"]["name"], item["metadata"]["resourceVersion"]) for item in FIRST.get("configmaps -l run=" + label)["items"]}
-    TAP.equal(written.items() - stored, set(), "every acknowledged write is there, with its revision")
-    TAP.diag("%d writes, at most %.0f s apart" % (len(written), max(b - a for a, b in itertools.pairwise(times))))
+def check_etcd_image(image):
+    TAP.equal([pod["spec"]["containers"][0]["image"] for pod in FIRST.get("-n kube-system pods -l component=etcd")["items"]], [image] * 3,
+              "all etcd pods have the image " + image)
+
+
+def without_preflight_errors(script):
+    """These machines have no CoreDNS, and kubeadm cannot read their kernel's configuration."""
+    return ('kubeadm() { case $1 in upgrade) set -- "$@" --ignore-preflight-errors=SystemVerification,CoreDNSUnsupportedPlugins,'
+            'CoreDNSMigration,CreateJob; esac; command kubeadm "$@"; }\n' + script)
+
+
+def upgrade_control_plane(machine):
+    machine.run(without_preflight_errors(block("Upgrade Kubernetes", 0 if machine is FIRST else 1)))
 
 
 def wait_for_upload():
     def highest(field):
         """Only the leader reports what is uploaded."""
-        return max(json.loads(machine.run("t4 status --kubeadm --json")).get(field, 0) for machine in ALL)
+        return max(json.loads(machine.run("t4 status --kubeadm --json")).get(field, 0) for machine in running())
 
     revision = highest("revision")
     assert eventually(lambda: highest("durable_revision") >= revision)
@@ -188,17 +193,22 @@ def wait_for_upload():
 # ---- the steps ------------------------------------------------------------------------------
 
 def init():
-    new_cluster(t4_lines("life"))
+    new_cluster(t4_lines("life", QUOTA))
     check_cluster([FIRST])
 
 
-def join(program="t4"):
+def join(program="t4", release=CURRENT):
     with keeping_pods(ALL, program):
         for machine in OTHERS:
-            create(machine)
+            create(machine, release=release)
             machine.join()
     for machine in OTHERS:
         deploy(machine.name, machine)
+
+
+def init_previous():
+    new_cluster(t4_lines("life", QUOTA), PREVIOUS)
+    join(release=PREVIOUS)
 
 
 def runbook():
@@ -212,17 +222,37 @@ def runbook():
 
 def upgrade():
     """The new image differs only in its tag."""
-    old = "{imageRepository}/etcd:{imageTag}".format(**t4_lines(None))
-    new = old + ".1"
+    new = T4_IMAGE + ".1"
     for machine in ALL:
-        machine.run(f"ctr images tag --force {old} {new}")
+        machine.run(f"ctr images tag --force {T4_IMAGE} {new}")
     with writing(), keeping_pods(ALL):
         edit_configuration(imageTag=new.split(":")[1])
-        FIRST.run(f"kubeadm upgrade apply {VERSION} --yes --ignore-preflight-errors=SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob")
-        SECOND.run("kubeadm upgrade node --ignore-preflight-errors=SystemVerification")
+        upgrade_control_plane(FIRST)
+        upgrade_control_plane(SECOND)
         THIRD.run(block("Upgrade t4"))
-    TAP.equal([pod["spec"]["containers"][0]["image"] for pod in FIRST.get("-n kube-system pods -l component=etcd")["items"]], [new] * 3,
-              "all pods have the new image")
+    check_etcd_image(new)
+
+
+def upgrade_kubernetes():
+    with writing(watched=True):
+        with keeping_pods(ALL):
+            for machine in ALL:
+                machine.install(CURRENT, "kubeadm")
+                for archive in CURRENT.images():
+                    machine.run(f"ctr images import {archive}")
+                upgrade_control_plane(machine)
+        for machine in ALL:
+            machine.install(CURRENT, "kubelet", "kubectl")
+            machine.run(block("Upgrade Kubernetes", 2))
+            # The new kubelet must be running before the next machine is drained.
+            machine.wait(f"kubectl get node {machine.name} -o jsonpath={{.status.nodeInfo.kubeletVersion}} | grep -Fx {CURRENT.version}")
+        FIRST.run("kubectl rollout status deployment --timeout=10m")
+        check_cluster(ALL)
+    programs = "kube-apiserver kube-controller-manager kube-scheduler kubelet"
+    for machine in ALL:
+        TAP.equal(machine.run(f"for name in {programs}; do /proc/$(pgrep -of \"^([^ ]*/)?$name \")/exe --version; done").split(),
+                  ["Kubernetes", CURRENT.version] * 4, f"{machine.name} runs the control plane and the kubelet of {CURRENT.version}")
+    check_etcd_image(T4_IMAGE)
 
 
 def renew():
@@ -281,12 +311,25 @@ def restore():
         FIRST.run("kubectl -n shop rollout status deployment/web --timeout=10m")
 
 
-def lose_all():
+def fill(bulk):
+    """Three API servers would each cache it all, so they stop first. Two copies on disks are enough too."""
+    FIRST.run("kubectl create namespace " + bulk.NAMESPACE)
+    THIRD.destroy()
+    for machine in running():
+        machine.run("rm /etc/kubernetes/manifests/kube-*.yaml")
+    for machine in running():
+        machine.wait("! pgrep ^kube-")
+    bulk.write(FIRST)
+
+
+def lose_all(bulk=None):
     def deployments():
         return [item["metadata"]["uid"] for item in FIRST.get("deployments")["items"]]
 
     FIRST.run(block("If all machines are lost"))
     saved, before = (FIRST.home / "pki.tar").read_bytes(), deployments()
+    if bulk:
+        fill(bulk)
     wait_for_upload()
     for machine in ALL:
         machine.destroy()
@@ -297,9 +340,24 @@ def lose_all():
     FIRST.run("kubeadm reset --force --skip-phases=remove-etcd-member --kubeconfig=none")
     give_credentials(FIRST)
     (FIRST.home / "pki.tar").write_bytes(saved)
-    FIRST.configure_init(cluster_with(t4_lines("life", argument("If all machines are lost"))))
-    FIRST.run(block("If all machines are lost", 1))
+    FIRST.configure_init(cluster_with(t4_lines("life", QUOTA, argument("If all machines are lost"))), timeouts={})
+    began = time.monotonic()
+    printed = FIRST.run(block("If all machines are lost", 1))
+    TAP.diag(f"the recovery took {time.monotonic() - began:.0f} s, at a load average of {os.getloadavg()[0]:.1f}")
+    for line in re.findall(r"kube-\S+ is healthy after .*", printed):
+        TAP.diag(line)
+    TAP.ok("control plane components. This can take up to 4m0s" in printed, "kubeadm init succeeds with its default timeouts")
     TAP.equal(deployments(), before, "--adopt-store brings the cluster back")
+
+
+def lose_all_with_data():
+    bulk = Bulk(MEGABYTES)
+    lose_all(bulk)
+    check_cluster([FIRST])
+    TAP.equal(bulk.differences(FIRST), [], f"the API server returns all {len(bulk.digests)} objects of the {MEGABYTES} MB unchanged")
+
+
+def replace_lost():
     FIRST.run(f"kubectl delete node {SECOND.name} {THIRD.name}")
     for machine in OTHERS:
         create(machine)
@@ -375,15 +433,20 @@ def back_three():
             follow("Back to etcd", number, *machines)
 
 
-STORIES = {"life": [init, join, runbook, cold_start, renew, restore, reset, upgrade, lose_all],
+STORIES = {"life": [init, join, runbook, cold_start, renew, restore, reset, upgrade, lose_all, replace_lost],
+           "day2": [init_previous, upgrade_kubernetes, lose_all_with_data],
            "single": [init_without_bucket, add_bucket],
            "move": [init_etcd, only_the_image, move_one, back_one, join_etcd, move_three, back_three]}
 NAMES = STORIES | {step.__name__: [step] for story in STORIES.values() for step in story}
 
 if not set(sys.argv[2:]) <= set(NAMES):
     sys.exit("kubeadm.t: choose from " + " ".join(NAMES))
-for step in [step for name in sys.argv[2:] or STORIES for step in NAMES[name]]:
-    TAP.diag(f"{time.strftime('%T')} {VERSION}: {step.__name__}")
+CHOSEN = sys.argv[2:] or list(STORIES)
+if "day2" in CHOSEN and CURRENT.minor != PREVIOUS.minor + 1:
+    TAP.skip(f"day2: kubeadm cannot upgrade {PREVIOUS.version} to {CURRENT.version}")
+    CHOSEN.remove("day2")
+for step in [step for name in CHOSEN for step in NAMES[name]]:
+    TAP.diag(f"{time.strftime('%T')} {CURRENT.version}: {step.__name__}")
     try:
         step()
     except (OSError, AssertionError):
