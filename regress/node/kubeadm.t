@@ -242,12 +242,14 @@ def upgrade_kubernetes():
                     machine.run(f"ctr images import {archive}")
                 upgrade_control_plane(machine)
         for machine in ALL:
+            member, api_server = machine.run("pgrep -x etcd; pgrep -x kube-apiserver").split()
             machine.install(CURRENT, "kubelet", "kubectl")
             machine.run(block("Upgrade Kubernetes", 2))
-            # The new kubelet must be running before the next machine is drained.
-            machine.wait(f"kubectl get node {machine.name} -o jsonpath={{.status.nodeInfo.kubeletVersion}} | grep -Fx {CURRENT.version}")
-        FIRST.run("kubectl rollout status deployment --timeout=10m")
+            # The kubelet of 1.34 computes other UIDs for the static pods, so it replaces them.
+            machine.wait(f"""test ! -d /proc/{member}; test ! -d /proc/{api_server}
+                             t4 --kubeadm endpoint health; curl -fsk -m 10 https://localhost:6443/readyz""")
         check_cluster(ALL)
+        FIRST.run("kubectl rollout status deployment --timeout=10m")
     programs = "kube-apiserver kube-controller-manager kube-scheduler kubelet"
     for machine in ALL:
         TAP.equal(machine.run(f"for name in {programs}; do /proc/$(pgrep -of \"^([^ ]*/)?$name \")/exe --version; done").split(),
