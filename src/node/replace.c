@@ -136,7 +136,7 @@ replace_state(struct replacement *r, struct evaluation *e, struct hydration *nex
     return status;
 }
 
-/* The sync thread writes what has been evaluated before it ends, and the role keeps out more. */
+/* The sync thread writes all evaluated entries before it ends, and the role prevents new ones. */
 static t4_status
 start_term(struct replacement *r, struct evaluation *e, uint64_t term,
            struct error *error)

@@ -182,7 +182,7 @@ move_snapshot(const struct first_start *f, struct error *error)
         st = line_of_snapshot(o, &line, error);
     if (st == T4_OK)
         st = open_built_in_store(o, &source, error);
-    /* The line moves along, so the database never appears in the bucket without it. */
+    /* The line is moved with the database, which therefore never appears in the bucket without it. */
     if (st == T4_OK)
         st = adopt_add_line(
             &(struct first_start){.options = f->options, .store = source.store},

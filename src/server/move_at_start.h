@@ -22,7 +22,7 @@ t4_status move_at_start(const struct run_options *o, const struct backends *b,
  * too, so the first start decides about it, with the next functions.
  */
 bool move_at_start_is_of_snapshot(const struct run_options *o);
-/* Moves it to f->store, or finishes that.  INVALID or PRECONDITION: the prefix is taken. */
+/* Moves it to f->store, or resumes.  Returns INVALID or PRECONDITION if the prefix is taken. */
 t4_status move_snapshot(const struct first_start *f, struct error *error);
 /* Has some member moved the same snapshot, with the same bump, to f->store? */
 t4_status move_find_snapshot(const struct first_start *f, bool *is_found,

@@ -207,7 +207,7 @@ has_been_ready(struct server *s)
 {
     if (s->serves && !s->said_ready && service_is_ready(s->service) &&
         !atomic_exchange(&s->said_ready, true))
-        /* Programs that start etcd wait for its words. */
+        /* Programs that start etcd wait for this line of its log. */
         log_serving(s,
                     s->options.etcd != NULL ? "ready to serve client requests" : "ready");
     return s->said_ready;

@@ -25,7 +25,7 @@ struct limit {
     const char *period_v1; /* version 2 has a period as the second number of its file */
 };
 
-/* Returns how many of the two the file has.  "No limit" is a word, or -1. */
+/* Returns how many numbers it read.  A file without a limit contains "max" or -1. */
 static int
 read_numbers(const char *folder, const char *file, uint64_t *first, uint64_t *second)
 {

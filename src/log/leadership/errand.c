@@ -8,8 +8,8 @@
 struct errand {
     const struct checkpoint_object *restored; /* NULL: only report the place */
     struct lock_object *paused;               /* not NULL: pause, and report the lock */
-    const bool *expects_restore;              /* not NULL: the new value */
-    struct error *error;                      /* of that */
+    const bool *expects_restore;              /* the new value, or NULL for no change */
+    struct error *error;                      /* why that change failed */
     t4_status status;
     bool checks, is_done;
     struct chain_floor place;

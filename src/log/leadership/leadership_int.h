@@ -412,12 +412,12 @@ void kept_lock_tend(struct leadership *l);
 t4_status detached_glance(struct leadership *l, struct error *error);
 /* True if this failure is an outage, and the directory may lead through it. */
 bool detached_may_lead(struct leadership *l, t4_status status, const struct error *why);
-/* Then starts the log.  *error describes the outage. */
+/* Starts the log in such an outage, which *error describes. */
 t4_status detached_begin(struct leadership *l, struct leadership_acquired *out,
                          struct error *error);
-/* Returns once the chain is joined.  PRECONDITION: we are deposed. */
+/* Waits until the chain is joined.  Returns PRECONDITION if we are deposed. */
 t4_status detached_attach(struct leadership *l, struct error *error);
-/* Its steps within acquire().  The first notes how far the log has grown. */
+/* acquire() calls these while we are detached.  The first notes how far the log has grown. */
 void detached_catch_up(struct leadership *l);
 t4_status detached_check_turn(struct leadership *l, struct error *error);
 t4_status detached_join(struct leadership *l, uint64_t term,

@@ -109,7 +109,7 @@ run(struct race *r, struct duel *d)
     uint64_t waited_ns = 0;
     bool both_ended;
 
-    /* Or two races could each wait for the thread that the other holds. */
+    /* Otherwise two races could each wait for the thread that the other holds. */
     while (thread_reserve(WRITERS, NULL) != T4_OK) {
         r->lacks_threads |= waited_ns >= THREADS_WAIT_NS;
         if (r->lacks_threads)

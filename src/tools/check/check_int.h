@@ -16,7 +16,7 @@
 
 /* --- TAP (tap.c) -------------------------------------------------------------------- */
 
-/* Whom a failed check puts at risk, from the mildest to the worst. */
+/* The set-ups that a failed check puts at risk, from the mildest to the worst. */
 enum harm {
     HARM_NONE,    /* t4 has no such keys */
     HARM_CLUSTER, /* only a second writer can do damage */
@@ -30,8 +30,7 @@ struct check {
     bool has_verdict;
     enum harm at_stake; /* in the checks that are running now */
     enum harm worst;    /* of the failed checks */
-    bool
-        is_in_doubt; /* a failure that proves nothing came before any proof of HARM_ALL */
+    bool is_in_doubt;   /* an inconclusive failure came before any proof of HARM_ALL */
 };
 
 /* Writes one line and returns `good`. */

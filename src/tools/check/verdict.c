@@ -1,5 +1,5 @@
 /*
- * verdict.c - the last words of a store's check: may t4 use this store, and for what?
+ * verdict.c - concludes a store's check by saying which set-ups may use that store.
  *
  * Entry point: check_verdict().  Runs on: the thread of the check.
  *
