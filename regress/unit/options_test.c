@@ -295,7 +295,7 @@ defaults(void **state)
     assert_int_equal(options.set.wal.segment_age_ns, 0);
     assert_int_equal(options.set.database.watch_progress_ns, 600 * S);
     assert_int_equal(options.set.process.shutdown_grace_ns, 5 * S);
-    assert_in_range(options.set.grpc.threads, 1, 8);
+    assert_int_equal(options.set.grpc.threads, 0);
     assert_int_equal(options.set.database.moved, 0);
     assert_int_equal(options.backends.n_engine_settings, 0);
     assert_int_equal(options.n_warnings, 0);

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "base/buffer.h"
-#include "base/env/allowance.h"
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -661,15 +660,6 @@ take_other_names(struct options_reader *r)
     }
 }
 
-/* The log, the engine, uploads and the kernel need most of the cores. */
-static uint32_t
-default_threads(void)
-{
-    uint32_t cores = allowed_cores(), third = cores / 3;
-
-    return cores <= 4 ? 1 : third < 2 ? 2 : third > 8 ? 8 : third;
-}
-
 t4_status
 options_make(struct options_reader *r)
 {
@@ -679,8 +669,6 @@ options_make(struct options_reader *r)
     if (gethostname(host_name, sizeof host_name) != 0 || host_name[0] == '\0')
         snprintf(host_name, sizeof host_name, "localhost");
     host_name[sizeof host_name - 1] = '\0';
-    if (r->out->set.grpc.threads == 0)
-        r->out->set.grpc.threads = default_threads();
     st = make_names(r, host_name);
     if (st == T4_OK)
         st = make_backends(r);

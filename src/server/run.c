@@ -731,7 +731,7 @@ start_http(struct server *s, struct error *error)
                                          o->set.grpc.keepalive_timeout_ns};
     uint32_t extra = (o->set.tls.cert_file != NULL ? TLS_EXTRA_DESCRIPTORS : 0) +
                      (o->set.peers.listen != NULL ? PEERS_DESCRIPTORS : 0) +
-                     LOOP_DESCRIPTORS * (uint32_t)(o->set.grpc.threads - 1);
+                     LOOP_DESCRIPTORS * (grpc_api_threads(&o->set.grpc) - 1);
     t4_status st;
 
     plan_memory(s);

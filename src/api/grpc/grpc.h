@@ -46,6 +46,8 @@ struct grpc_api_options {
 
 /* Fills in the defaults (etcd's where etcd has one); service is left to the caller. */
 void grpc_api_options_default(struct grpc_api_options *o);
+/* Returns how many threads serve connections: the setting, or what suits the cores. */
+uint32_t grpc_api_threads(const struct grpc_settings *set);
 
 /* Starts the server. Connections arrive through grpc_api_connect(). */
 struct grpc_api *grpc_api_start(const struct grpc_api_options *o);

@@ -19,6 +19,7 @@
 
 #include "api/grpc/grpc_int.h"
 #include "api/http/http.h"
+#include "base/env/allowance.h"
 #include "base/env/env.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -27,6 +28,18 @@
 
 #define UNKNOWN_SLOTS 8
 #define LAST_WORDS_NS (100 * MILLISECOND) /* for the status of streams */
+
+/* The log, the engine, uploads and the kernel need most of the cores. */
+uint32_t
+grpc_api_threads(const struct grpc_settings *set)
+{
+    uint32_t cores;
+
+    if (set->threads > 0)
+        return (uint32_t)set->threads;
+    cores = allowed_cores();
+    return cores <= 4 ? 1 : cores / 3 < 2 ? 2 : cores / 3 > 8 ? 8 : cores / 3;
+}
 
 void
 grpc_api_options_default(struct grpc_api_options *o)
@@ -278,7 +291,7 @@ grpc_api_start(const struct grpc_api_options *o)
     api->on_shut.run = on_shut;
     mutex_init(&api->lock);
     condition_init(&api->changed);
-    api->n_queues = (uint32_t)o->set.threads + 1;
+    api->n_queues = grpc_api_threads(&o->set) + 1;
     api->queues = mem_zalloc(api->n_queues * sizeof *api->queues);
     transport_begin(api);
     for (uint32_t i = 0; i < api->n_queues; i++) {
@@ -286,7 +299,7 @@ grpc_api_start(const struct grpc_api_options *o)
         memcpy(api->queues[i].versions[0].name, VERSION_OTHER, sizeof VERSION_OTHER);
         atomic_init(&api->queues[i].n_versions, 1);
     }
-    api->gateway = &api->queues[o->set.threads];
+    api->gateway = &api->queues[api->n_queues - 1];
     gateway_begin(api->gateway);
     for (struct queue *q = api->queues; q < api->gateway; q++) {
         q->transport = api->transport;
