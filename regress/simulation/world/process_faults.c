@@ -240,6 +240,7 @@ static void
 set_clock(struct machine *m, int64_t offset_ns)
 {
     const int64_t far = 60 * (int64_t)SECOND;
+    int64_t lowest = 0, highest = 0;
 
     if (offset_ns != 0)
         trouble_begin(TROUBLE_CLOCK);
@@ -248,9 +249,15 @@ set_clock(struct machine *m, int64_t offset_ns)
     m->wall_offset_ns = offset_ns;
     if (world.clock_ahead_until == SIM_NEVER)
         world.clock_ahead_until = sim_now();
-    for (unsigned i = 0; i < world.n_servers; i++)
-        if (world.servers[i]->machine->wall_offset_ns > far)
-            world.clock_ahead_until = SIM_NEVER;
+    /* A correct clock is ahead too, if an earlier leader's was behind (I8). */
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        int64_t offset = world.servers[i]->machine->wall_offset_ns;
+
+        lowest = offset < lowest ? offset : lowest;
+        highest = offset > highest ? offset : highest;
+    }
+    if (highest - lowest > far)
+        world.clock_ahead_until = SIM_NEVER;
 }
 
 void
