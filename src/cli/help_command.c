@@ -154,8 +154,9 @@ is_in_group(const struct setting *s, size_t group)
 }
 
 /* The flags of the store would fill two screens, so its first one leaves these to a search. */
-static const char *const store_topics[] = {
-    "s3", "gcs", "encryption", "standby", "upload", "checkpoint", "scrub", NULL};
+static const char *const store_topics[] = {"s3",         "gcs",     "encryption",
+                                           "parent",     "standby", "upload",
+                                           "checkpoint", "scrub",   NULL};
 
 static bool
 has_own_topic(const struct setting *s)
