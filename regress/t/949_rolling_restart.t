@@ -25,7 +25,7 @@ ABSENT = "cannot connect to a peer"
 def doctor(cluster):
     """The guides say to wait for /readyz. On a busy machine, the handshake between two followers may end just after that."""
     wait_for("/readyz", lambda: all(server.is_ready() for server in cluster.servers))
-    wait_for("the connections", lambda: all(
+    wait_for("the connections", lambda: 3 * 3 == sum(
         member["state"] != "unreachable" for server in cluster.servers for member in Rest(server).get("/members")["items"]))
     endpoints = ",".join(server.address for server in cluster.servers)
     return quiettest.findings(t4("doctor", "--json", "--endpoints=" + endpoints, *PATIENT).stdout, *quiettest.OPEN_FLEET)

@@ -92,15 +92,10 @@ give_up(struct service_request *r, enum etcd_error error)
 }
 
 static void
-hold(struct router *t, struct service_request *r)
+retry_later(struct router *t, struct service_request *r)
 {
     bool stopping;
 
-    if (operation_is(r, OP_THEN_LEADER) || operation_is(r, OP_EACH_SERVER)) {
-        give_up(r, ETCD_NO_LEADER); /* it has already run here */
-        return;
-    }
-    trace_step(r->node.trace, TRACE_FIND_LEADER);
     mutex_lock(&t->lock);
     stopping = t->stopping;
     if (t->held.first == NULL)
@@ -110,6 +105,17 @@ hold(struct router *t, struct service_request *r)
     mutex_unlock(&t->lock);
     if (stopping)
         give_up(r, ETCD_STOPPED);
+}
+
+static void
+hold(struct router *t, struct service_request *r)
+{
+    if (operation_is(r, OP_THEN_LEADER) || operation_is(r, OP_EACH_SERVER)) {
+        give_up(r, ETCD_NO_LEADER); /* it has already run here */
+        return;
+    }
+    trace_step(r->node.trace, TRACE_FIND_LEADER);
+    retry_later(t, r);
 }
 
 static bool
@@ -142,12 +148,37 @@ forward(struct router *t, struct service_request *r, uint64_t leader)
     return sent;
 }
 
+/* A peer counts as connected once it replicates. Its connection for requests may open later. */
+static void
+send_to_target(struct router *t, struct service_request *r)
+{
+    struct buffer report = {0};
+    uint64_t silence_ms;
+
+    ASSERT(operation_is(r, OP_EACH_SERVER));
+    if (forward(t, r, r->route.target))
+        return;
+    if (t->peers.last_report(t->peers.arg, r->route.target, &report, &silence_ms))
+        retry_later(t, r);
+    else
+        finish(r, ETCD_NO_LEADER);
+    buffer_free(&report);
+}
+
+static uint64_t
+hold_until(const struct router *t, const struct service_request *r)
+{
+    uint64_t limit = router_now(t) + HOLD_NS(t);
+
+    return r->deadline_ns != 0 && r->deadline_ns < limit ? r->deadline_ns : limit;
+}
+
 void
 route_to_server(struct router *t, struct service_request *r, uint64_t server)
 {
-    r->route = (struct route){.done = r->done};
-    if (!forward(t, r, server))
-        finish(r, ETCD_NO_LEADER);
+    r->route = (struct route){
+        .done = r->done, .target = server, .hold_until_ns = hold_until(t, r)};
+    send_to_target(t, r);
 }
 
 static void
@@ -218,11 +249,9 @@ admit(struct router *t, struct service_request *r, enum etcd_error refusal,
     }
     r->route = (struct route){
         .done = r->done,
-        .hold_until_ns = router_now(t) + HOLD_NS(t),
+        .hold_until_ns = hold_until(t, r),
         .needs_leader = !operation_is(r, OP_LOCAL) && envelope_can_carry(r),
         .is_unconfirmed = r->op == SERVICE_AUTHENTICATE && !has_caught_up};
-    if (r->deadline_ns != 0 && r->deadline_ns < r->route.hold_until_ns)
-        r->route.hold_until_ns = r->deadline_ns;
     r->done = ran_here;
     r->sample.is_with_router = true;
     dispatch(t, r);
@@ -503,6 +532,8 @@ retry_held(struct router *t, uint64_t now)
             give_up(r, r->op == SERVICE_MOVE_LEADER ? ETCD_TIMEOUT : ETCD_NO_LEADER);
         else if (service_check_caller(r) != ETCD_OK)
             give_up(r, ETCD_TIMEOUT);
+        else if (operation_is(r, OP_EACH_SERVER))
+            send_to_target(t, r);
         else if (has_leader)
             dispatch(t, r);
         else
