@@ -116,6 +116,16 @@ def flags(options: dict) -> list[str]:
     return ["--" + name.replace("_", "-") + ("" if value is True else "=%s" % value) for name, value in options.items()]
 
 
+def go_command(server: t4test.Server, mode: str, **options: object) -> list[str]:
+    return [go_client(), *flags(options), mode, server.address]
+
+
+def go_load(server: t4test.Server, mode: str, **options: object) -> dict[str, float]:
+    """Runs the Go client to its end, and returns its figures by name."""
+    return end_load(server, subprocess.Popen(go_command(server, mode, **options), stdout=subprocess.PIPE,
+                                             stderr=subprocess.PIPE, text=True))
+
+
 def start_load(server, mode, **options):
     """Starts the load client. Options use _ for -, and override the defaults taken from the server."""
     options = dict({"server_pid": server.process.pid}, **options)

@@ -92,8 +92,9 @@ LOADS = REQUESTS | {
     "Go get 4 x 16": GO_GET,
     "Go put 4 x 16": GO_PUT,
     "Go range of 1,000 4 x 16": Load("go-range", dict(operations=500)),
-    "put 4 x 16, 4 KiB random": LARGE_PUT.but(values="random"),
-    "put 4 x 16, 40 KiB random": PUT.but(keys=1000, operations=4000, value_size=40960, values="random"),
+    "Go put, one by one": GO_PUT.but(operations=1500, connections=1, in_flight=1),
+    "Go put 4 x 16, 4 KiB random": GO_PUT.but(operations=12000, value_size=4096, values="random"),
+    "Go put 4 x 16, 40 KiB random": GO_PUT.but(keys=1000, operations=4000, value_size=40960, values="random"),
     "range over 31 versions": dataclasses.replace(RANGE, versions=31),
     "gets beside puts": Load("par-get", dict(operations=5000, rate=2000), beside_puts=True),
     "page of 1,000 keys": PAGE.but(keys=1000),
@@ -108,7 +109,7 @@ GOALS = {
     "Go put 4 x 16": {CPU: 6},
     "Go range of 1,000 4 x 16": {CPU: 10},
     "put 4 x 16, 4 KiB": {CPU: 3},
-    "put 4 x 16, 4 KiB random": {CPU: 3},
+    "Go put 4 x 16, 4 KiB random": {CPU: 3},
     "mixed 4 x 16": {CPU: 3.5},
     "txn-cas 4 x 16": {CPU: 4},
     "range over 31 versions": {CPU: 4},
@@ -116,11 +117,11 @@ GOALS = {
 }
 # The same for the setup three-tls, which is what production runs.
 HEADLINE = {"control plane": {CPU: 3.5}, "Go get 4 x 16": {CPU: 7}, "Go put 4 x 16": {CPU: 7}}
-LONE_PUT = "put, one by one"  # the disk and the client take most of its time, so it is compared with floor.py
+LONE_PUT = "Go put, one by one"  # the disk and the client take most of its time, so it is compared with floor.py
 OTHER_GOALS = {"put 4 x 16": {CPU: 3}, "get 4 x 16": {CPU: 4}, "get 64 x 1": {CPU: 3},
                "range of 1,000 4 x 16": {CPU: 6}, "event, 100 watching connections": {CPU: 2.5}}
-WRITTEN_MOST = {"put 4 x 16, 4 KiB": 3, "put 4 x 16, 4 KiB random": 3}
-RANDOM = ["put 4 x 16, 4 KiB random", "put 4 x 16, 40 KiB random"]  # with a bucket, they may cost as much as in etcd
+WRITTEN_MOST = {"put 4 x 16, 4 KiB": 3, "Go put 4 x 16, 4 KiB random": 3}
+RANDOM = ["Go put 4 x 16, 4 KiB random", "Go put 4 x 16, 40 KiB random"]  # with a bucket, they may cost as much as in etcd
 PAGES = ("page of 1,000 keys", "page of 1,000,000 keys")
 
 
@@ -258,7 +259,7 @@ class Run:
             counters = {name: value - counters[name] for name, value in self.counters().items()}
         if not load.beside_puts:  # there the puts use most of it
             self.add_costs(figures, foreground, used, counters)
-        if load.mode == "seq-put":
+        if load.mode == "seq-put" or load is LOADS[LONE_PUT]:
             figures["floor_p50_us"] = floor.median_us(database.leader.directory, len(database.servers),
                                                       self.options["operations"], 64 + self.options["value_size"])
         return figures

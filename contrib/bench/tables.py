@@ -43,8 +43,9 @@ def api(figure: str, unit: float = 1) -> Cell:
     return Cell("api", "API server (three-tls)", figure, unit)
 
 
-def giant(figure: str) -> Cell:
-    return Cell("giant", "giant", figure)
+def giant(figure: str, per_server: bool = False) -> list[Cell]:
+    return [Cell(nodes, "giant", figure, servers if per_server else 1, has_etcd=nodes != "20000")
+            for nodes, servers in (("100000", 1), ("50000", 3), ("20000", 3))]
 
 
 def pause(cause: str) -> list[Cell]:
@@ -68,14 +69,15 @@ TABLES: dict[str, list[list[str | Cell]]] = {
         ["range of 1,000 keys", *request("Go range of 1,000 4 x 16 (three-tls)")],
         ["put, one at a time", *request(LONE_PUT + " (three-tls)")]],
     "kubernetes": [
-        ["", "real API server", "100,000 nodes"],
-        ["writes a second, of 13,333", "", giant("writes_per_s")],
-        ["CPU per request, µs", api(CPU), giant("server_us")],
-        ["p50 of a write, ms", api("update_p50_us", 1000), giant("p50_ms")],
-        ["p99 of a write, ms", api("update_p99_us", 1000), giant("p99_ms")],
-        ["p99 to a watcher, ms", api("watch_p99_us", 1000), giant("watch_p99_ms")],
-        ["storage latency, ms", api("storage_mean_us", 1000), ""],
-        ["the leader's memory, MiB", api("server_rss_anon_mib"), giant("anon_mib")]],
+        ["", "real API server", "100,000 nodes, one server", "50,000 nodes, three", "20,000 nodes, three"],
+        ["writes a second, offered", "", "13,333", "6,667", "2,667"],
+        ["writes a second, completed", "", *giant("writes_per_s")],
+        ["CPU per request, µs", api(CPU), *giant("server_us")],
+        ["p50 of a write, ms", api("update_p50_us", 1000), *giant("p50_ms")],
+        ["p99 of a write, ms", api("update_p99_us", 1000), *giant("p99_ms")],
+        ["p99 to a watcher, ms", api("watch_p99_us", 1000), *giant("watch_p99_ms")],
+        ["storage latency, ms", api("storage_mean_us", 1000), "", "", ""],
+        ["memory of a server, MiB", api("server_rss_anon_mib"), *giant("anon_mib", per_server=True)]],
     "failover": [
         ["the leader", "default: median, ms", "longest", "majority: median, ms", "longest"],
         ["crashes (kill -9)", *pause("kill -9")],
@@ -113,10 +115,10 @@ RUN = ("Measured on {date}: t4 {t4}, beside etcd {etcd}, with kube-apiserver {ku
        "Servers and clients shared an otherwise idle machine with {machine}.\n"
        "CPU steal was at most {stolen}% in each benchmark.")
 SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers {}.\n"
-           "Of 13,333 writes a second from 100,000 simulated nodes, one tuned t4 server with asynchronous uploads "
+           "Of 13,333 writes a second from 100,000 simulated nodes, one t4 server with asynchronous uploads "
            "completes {}, and etcd {}.\n"
            "At 10 GB, the first page of a list takes {} ms, and in etcd {}.")
-QUOTED = [api(CPU), giant("writes_per_s"), large("first page, ms")]
+QUOTED = [api(CPU), giant("writes_per_s")[0], large("first page, ms")]
 
 
 def table(rows: list[list[str | Cell]], results: Results) -> str:

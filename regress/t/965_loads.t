@@ -74,7 +74,7 @@ def requests():
 
 def three_servers():
     with setups.Database("t4", "three-tls") as database:
-        figures = loads.Run(loads.LOADS[loads.LONE_PUT], database).round()
+        figures = loads.Run(loads.LOADS[loads.LONE_PUT if bench.HAS_GO else "put, one by one"], database).round()
         flushed = [bench.metric(server, "t4_engine_flushed_index") for server in database.servers]
         TAP.ok(min(flushed) > figures["operations"], "a round on three servers ends with a flush on each", flushed)
         TAP.ok(figures["floor_p50_us"] > 0 and figures["server_wakeups_per_op"] > 2,

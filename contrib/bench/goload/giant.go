@@ -13,19 +13,23 @@ package main
 
 import (
 	"encoding/binary"
-	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
 	"math"
 	"math/rand"
-	"runtime"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 )
 
 const (
@@ -55,22 +59,15 @@ type kind struct {
 	seen     [apiServers][]int64
 }
 
-func (k *kind) key(out []byte, object int) []byte {
+func (k *kind) key(object int) string {
 	h := uint64(object+1) * scatter
-	space := h >> 32 % 2000
-	out = append(append(out, k.prefix...), "ns-"...)
-	out = append(out, byte('0'+space/1000), byte('0'+space/100%10), byte('0'+space/10%10), byte('0'+space%10))
-	return hex.AppendEncode(append(out, "/object-"...), binary.BigEndian.AppendUint64(make([]byte, 0, 8), h))
+	return fmt.Sprintf("%sns-%04d/object-%016x", k.prefix, h>>32%2000, h)
 }
 
 // A value begins with the time at which it was due.  A quarter of it does not compress.
-func (k *kind) value(out []byte, due int64) []byte {
-	out = append(binary.BigEndian.AppendUint64(out, uint64(due)), shape[:k.size*3/4]...)
-	return append(out, pool()[rand.Intn(1<<20-k.size):][:k.size/4]...)
-}
-
-func (k *kind) end() []byte {
-	return []byte(clientv3.GetPrefixRangeEnd(k.prefix))
+func (k *kind) value(due int64) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(due))) + shape[:k.size*3/4] +
+		pool()[rand.Intn(1<<20-k.size):][:k.size/4]
 }
 
 // A histogram has steps of 0.1 ms, up to two minutes.
@@ -97,12 +94,12 @@ func (h *histogram) report(prefix string, out figures) {
 }
 
 type giant struct {
-	kinds    []*kind
-	conns    [apiServers]*leanConn
-	watched  [apiServers][4]int64 // the last revision of each watch
-	lease    int64
-	revision int64 // the newest that a response has shown
-	scratch  [4]message
+	kinds   []*kind
+	clients [apiServers]*clientv3.Client
+	lease   clientv3.LeaseID
+
+	sync.Mutex       // guards the rest, and the kinds
+	revision   int64 // the newest that a response has shown
 
 	// For this round.
 	start                    int64
@@ -112,68 +109,64 @@ type giant struct {
 	errors                   map[string]int
 }
 
-func locked(do func()) {
-	leanLock.Lock()
-	defer leanLock.Unlock()
+func (g *giant) locked(do func()) {
+	g.Lock()
+	defer g.Unlock()
 	do()
 }
 
-// ask repeats a call across a change of leader.  `buffer` saves allocations for large responses.
-func (g *giant) ask(api int, method string, request message, buffer *[]byte, use func(message)) codes.Code {
-	for ended := make(chan codes.Code, 1); ; time.Sleep(100 * time.Millisecond) {
-		call := &leanCall{method: method, request: request.framed, partial: (*buffer)[:0],
-			message: func(m []byte) { use(m) }, end: func(code codes.Code, _ string) { ended <- code }}
-		locked(func() { g.conns[api].start(call) })
-		if code := <-ended; code != codes.Unavailable && code != codes.ResourceExhausted {
-			*buffer = call.partial
+// An API server keeps to its own endpoint, as under kubeadm.  If that fails, it moves to the next.
+func connectAPIServer(api int) *clientv3.Client {
+	own := api % len(endpoints)
+	return must(clientv3.New(clientv3.Config{Endpoints: slices.Concat(endpoints[own:], endpoints[:own]),
+		Logger: zap.NewNop(), TLS: tlsConfig(), DialOptions: []grpc.DialOption{grpc.WithDisableServiceConfig(),
+			grpc.WithDefaultServiceConfig(`{"loadBalancingPolicy": "pick_first"}`)}}))
+}
+
+// persist repeats a call across a change of leader or an overload.  It returns false if the revision is compacted.
+func persist(call func() error) bool {
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		if err := call(); err == nil || errors.Is(err, rpctypes.ErrCompacted) {
 			completed.Add(1)
-			return code
+			return err == nil
 		}
 	}
 }
 
 // list returns false if a compaction has overtaken it.
-func (g *giant) list(k *kind, keysOnly bool, each func(kv message)) bool {
-	var buffer []byte
-	for from, revision, more := []byte(k.prefix), int64(0), true; more; {
-		request := message{}.bytes(1, from).bytes(2, k.end()).number(3, giantPage).number(4, revision)
-		if more = false; keysOnly {
-			request = request.number(8, 1)
-		}
-		if g.ask(apiServers-1, "KV/Range", request, &buffer, func(m message) {
-			var last message
-			for len(m) > 0 {
-				switch field, _, content := m.next(); {
-				case field == 1 && revision == 0:
-					revision, _ = content.find(3)
-				case field == 2:
-					last = content
-					each(content)
-				case field == 3:
-					_, key := last.find(1)
-					from, more = append(append(from[:0], key...), 0), true
-				}
-			}
-		}) != codes.OK {
+func (g *giant) list(k *kind, each func(*mvccpb.KeyValue), options ...clientv3.OpOption) bool {
+	options = append(options, clientv3.WithRange(clientv3.GetPrefixRangeEnd(k.prefix)), clientv3.WithLimit(giantPage))
+	for from, revision := k.prefix, int64(0); ; {
+		var page *clientv3.GetResponse
+		if !persist(func() (err error) {
+			page, err = g.clients[apiServers-1].Get(ctx, from, append(options, clientv3.WithRev(revision))...)
+			return err
+		}) {
 			return false
 		}
+		for _, kv := range page.Kvs {
+			each(kv)
+		}
+		if !page.More {
+			return true
+		}
+		if from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"; revision == 0 {
+			revision = page.Header.Revision
+		}
 	}
-	return true
 }
 
 // stored calls `each` with the revision of every object in the database.
 func (g *giant) stored(k *kind, each func(object int, revision int64)) {
-	if !g.list(k, true, func(kv message) {
-		_, key := kv.find(1)
-		revision, _ := kv.find(3)
-		each(int(must(strconv.ParseUint(string(key[len(key)-16:]), 16, 64))*unscatter-1), revision)
-	}) {
+	if !g.list(k, func(kv *mvccpb.KeyValue) {
+		each(int(must(strconv.ParseUint(string(kv.Key[len(kv.Key)-16:]), 16, 64))*unscatter-1), kv.ModRevision)
+	}, clientv3.WithKeysOnly()) {
 		log.Fatalf("cannot list %s", k.prefix)
 	}
 }
 
 // fill creates the objects that an earlier run has not left.
-func (g *giant) fill(client clientv3.KV, k *kind) {
+func (g *giant) fill(k *kind) {
 	newest := int64(0)
 	g.stored(k, func(object int, revision int64) {
 		if object < len(k.revisions) {
@@ -192,9 +185,9 @@ func (g *giant) fill(client clientv3.KV, k *kind) {
 		}
 		var puts []clientv3.Op
 		for i := range revisions {
-			puts = append(puts, clientv3.OpPut(string(k.key(nil, batch*50+i)), string(k.value(nil, 0))))
+			puts = append(puts, clientv3.OpPut(k.key(batch*50+i), k.value(0)))
 		}
-		revision := must(client.Txn(ctx).Then(puts...).Commit()).Header.Revision
+		revision := must(g.clients[0].Txn(ctx).Then(puts...).Commit()).Header.Revision
 		for i := range revisions {
 			revisions[i] = revision
 		}
@@ -202,92 +195,61 @@ func (g *giant) fill(client clientv3.KV, k *kind) {
 }
 
 func (g *giant) write(k *kind, i int, due int64) {
-	object, known := k.first+i, new(int64)
+	object, known, options := k.first+i, new(int64), []clientv3.OpOption{clientv3.WithLease(g.lease)}
 	if k.revisions != nil {
 		object %= len(k.revisions)
-		known = &k.revisions[object]
+		known, options = &k.revisions[object], nil
 	}
 	g.inFlight++
-	g.conns[i%apiServers].start(&leanCall{method: "KV/Txn", request: func(out []byte) []byte {
-		key, a, b, txn := k.key(g.scratch[0][:0], object), g.scratch[1], g.scratch[2], g.scratch[3]
-		txn = txn.bytes(1, a.number(2, 2).bytes(3, key).number(6, *known))
-		put := a.bytes(1, key).bytes(2, k.value(b, due))
-		if k.revisions == nil {
-			put = put.number(3, g.lease)
-		}
-		txn = txn.bytes(2, b.bytes(2, put))
-		return txn.bytes(3, b.bytes(1, a.bytes(1, key))).framed(out)
-	}, message: func(m []byte) {
-		if succeeded, _ := message(m).find(2); succeeded == 0 { // an earlier write is unanswered
-			current, _ := message(m).find(3, 1, 2, 3)
-			*known = max(*known, current)
-			g.counts["conflicts"]++
-			return
-		}
-		k.acked[i], _ = message(m).find(1, 3)
-		*known, g.revision = max(*known, k.acked[i]), max(g.revision, k.acked[i])
-		g.writes.add(time.Now().UnixNano() - due)
-		completed.Add(1)
-	}, end: func(code codes.Code, text string) {
-		if g.inFlight--; code == codes.ResourceExhausted && text == "etcdserver: too many requests" {
-			g.refusals.add(time.Now().UnixNano() - due)
-		} else if code != codes.OK {
+	go func(key string, expected int64) {
+		response, err := g.clients[i%apiServers].Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", expected)).
+			Then(clientv3.OpPut(key, k.value(due), options...)).Else(clientv3.OpGet(key)).Commit()
+		waited := time.Now().UnixNano() - due
+		g.Lock()
+		defer g.Unlock()
+		switch g.inFlight--; {
+		case errors.Is(err, rpctypes.ErrTooManyRequests):
+			g.refusals.add(waited)
+		case err != nil:
 			g.counts["failed"]++
-			g.errors[text]++
+			g.errors[err.Error()]++
+		case !response.Succeeded: // an earlier write is unanswered
+			for _, kv := range response.Responses[0].GetResponseRange().Kvs {
+				*known = max(*known, kv.ModRevision)
+			}
+			g.counts["conflicts"]++
+		default:
+			k.acked[i] = response.Header.Revision
+			*known, g.revision = max(*known, k.acked[i]), max(g.revision, k.acked[i])
+			g.writes.add(waited)
+			completed.Add(1)
 		}
-	}})
+	}(k.key(object), *known)
 }
 
-func (g *giant) receiveEvents(api int, m message) {
-	for id, now := int64(0), time.Now().UnixNano(); len(m) > 0; {
-		switch field, number, event := m.next(); field {
-		case 2:
-			id = number
-		case 4:
-			g.counts["watches_cancelled"]++
-		case 11:
-			_, kv := event.find(2)
-			revision, _ := kv.find(3)
-			_, value := kv.find(5)
-			if value == nil { // an earlier run's events have expired
+// The client resumes a watch by itself if its endpoint fails.
+func (g *giant) watch(api int, k *kind, last int64) {
+	for response := range g.clients[api].Watch(ctx, k.prefix, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(last+1)) {
+		now := time.Now().UnixNano()
+		g.Lock()
+		for _, event := range response.Events {
+			if event.Type == mvccpb.DELETE { // an earlier run's events have expired
 				continue
 			}
-			k, due := g.kinds[id], int64(binary.BigEndian.Uint64(value))
-			if revision <= g.watched[api][id] {
-				log.Fatalf("a watch of %s got revision %d after %d", k.prefix, revision, g.watched[api][id])
+			if event.Kv.ModRevision <= last {
+				log.Fatalf("a watch of %s got revision %d after %d", k.prefix, event.Kv.ModRevision, last)
 			}
-			if _, previous := event.find(3); previous == nil && k.revisions != nil {
+			if last = event.Kv.ModRevision; event.PrevKv == nil && k.revisions != nil {
 				g.counts["no_previous"]++
 			}
-			if g.watched[api][id] = revision; due >= g.start {
-				k.seen[api][int(math.Round(float64(due-g.start)/k.interval))] = revision
+			if due := int64(binary.BigEndian.Uint64(event.Kv.Value)); due >= g.start {
+				k.seen[api][int(math.Round(float64(due-g.start)/k.interval))] = last
 				g.delays.add(now - due)
 			}
 		}
+		g.Unlock()
 	}
-}
-
-// watch keeps an API server's watches open, on the next endpoint if its own fails.
-func (g *giant) watch(api int) {
-	for next, ended := api+1, make(chan bool, 1); ; next++ {
-		locked(func() {
-			g.conns[api].start(&leanCall{method: "Watch/Watch", stream: true, request: func(out []byte) []byte {
-				for id, k := range g.kinds {
-					create := message{}.bytes(1, []byte(k.prefix)).bytes(2, k.end()).number(3, g.watched[api][id]+1).number(6, 1)
-					out = message{}.bytes(1, create).framed(out)
-				}
-				return out
-			}, message: func(m []byte) { g.receiveEvents(api, m) },
-				end: func(codes.Code, string) { ended <- g.conns[api].closed }})
-		})
-		lost := <-ended
-		if time.Sleep(50 * time.Millisecond); !lost {
-			continue
-		}
-		if conn, err := dialLean(endpoints[next%len(endpoints)]); err == nil {
-			locked(func() { g.conns[api] = conn; g.counts["reconnects"]++ })
-		}
-	}
+	g.locked(func() { g.counts["watches_cancelled"]++ })
 }
 
 // sendDue returns false once all writes are sent.
@@ -313,17 +275,20 @@ func (g *giant) sendDue() (more bool) {
 }
 
 func (g *giant) compact(revision int64) {
-	g.ask(0, "KV/Compact", message{}.number(1, revision), new([]byte), func(message) {})
+	persist(func() error {
+		_, err := g.clients[0].Compact(ctx, revision)
+		return err
+	})
 }
 
 func (g *giant) listPods() {
 	began, pods, n := time.Now(), g.kinds[2], 0
-	if !g.list(pods, false, func(message) { n++ }) {
+	if !g.list(pods, func(*mvccpb.KeyValue) { n++ }) {
 		log.Print("a compaction has overtaken the list of pods")
 	} else if n < len(pods.revisions) {
 		log.Fatalf("the list has %d of %d pods", n, len(pods.revisions))
 	} else {
-		locked(func() { g.counts["list_seconds"] = time.Since(began).Seconds() })
+		g.locked(func() { g.counts["list_seconds"] = time.Since(began).Seconds() })
 	}
 }
 
@@ -332,7 +297,7 @@ func (g *giant) offerLoad() {
 	time.AfterFunc(time.Duration(*seconds*5e8), func() { g.listPods(); close(listed) })
 	second, done, old := int64(0), 0, g.revision
 	for more := true; more; time.Sleep(time.Millisecond) {
-		locked(func() {
+		g.locked(func() {
 			if more = g.sendDue() || g.inFlight > 0; (time.Now().UnixNano()-g.start)/1e9 == second {
 				return
 			}
@@ -347,14 +312,14 @@ func (g *giant) offerLoad() {
 			done, g.writes.recent, g.delays.recent = g.writes.n, 0, 0
 		})
 	}
-	locked(func() { g.counts["writes_per_s"] = float64(g.writes.n) * 1e9 / float64(time.Now().UnixNano()-g.start) })
+	g.locked(func() { g.counts["writes_per_s"] = float64(g.writes.n) * 1e9 / float64(time.Now().UnixNano()-g.start) })
 	<-listed
 }
 
 // missingEvents waits while events still arrive.  Then it counts those of acknowledged writes that did not.
 func (g *giant) missingEvents() (missing int) {
 	for idle, before := 0, -1; idle < 200; idle++ {
-		locked(func() {
+		g.locked(func() {
 			if missing = 0; g.delays.n != before {
 				idle, before = 0, g.delays.n
 				completed.Add(1)
@@ -395,7 +360,7 @@ func (g *giant) lostWrites(k *kind) (lost int) {
 }
 
 func (g *giant) round(factor float64) figures {
-	locked(func() {
+	g.locked(func() {
 		for _, k := range g.kinds {
 			n := int(k.perSecond * factor * *seconds)
 			k.first, k.sent, k.interval, k.acked = k.first+k.sent, 0, 1e9/(k.perSecond*factor), make([]int64, n)
@@ -412,7 +377,7 @@ func (g *giant) round(factor float64) figures {
 	for _, k := range g.kinds {
 		out["lost"] += float64(g.lostWrites(k))
 	}
-	locked(func() {
+	g.locked(func() {
 		g.writes.report("", out)
 		g.delays.report("watch_", out)
 		g.refusals.report("refused_", out)
@@ -434,15 +399,12 @@ func runGiant() {
 		{prefix: "/registry/minions/", size: 6144, perSecond: float64(n) / 300, revisions: make([]int64, n)},
 		{prefix: "/registry/pods/", size: 4096, perSecond: float64(n) / 50, revisions: make([]int64, 3*n)},
 		{prefix: "/registry/events/", size: 600, perSecond: float64(n) / 100}}}
-	for i := range g.scratch {
-		g.scratch[i] = make(message, 0, 8192)
+	for api := range g.clients {
+		g.clients[api] = connectAPIServer(api)
 	}
-	for api := range g.conns {
-		g.conns[api] = must(dialLean(endpoints[api%len(endpoints)]))
-	}
-	client := connect(endpoints[0], "")
+	client := g.clients[0]
 	for _, k := range g.kinds {
-		g.fill(client.KV, k)
+		g.fill(k)
 	}
 	// The first compaction visits all that was filled in.  A running cluster has that behind it.
 	for pass := 0; pass < 2; pass++ { // each leaves its last flush to the next
@@ -450,12 +412,11 @@ func runGiant() {
 		must(client.Compact(ctx, g.revision, clientv3.WithCompactPhysical()))
 	}
 	lease := must(client.Grant(ctx, 86400))
-	g.lease, g.revision = int64(lease.ID), lease.Revision
-	client.Close()
-	runtime.GOMAXPROCS(1) // more threads would only wake each other
-	for api := range g.conns {
-		g.watched[api] = [4]int64{g.revision, g.revision, g.revision, g.revision}
-		go g.watch(api)
+	g.lease, g.revision = lease.ID, lease.Revision
+	for api := range g.clients {
+		for _, k := range g.kinds {
+			go g.watch(api, k, g.revision)
+		}
 	}
 	runSteps(func(line string) figures { return g.round(must(strconv.ParseFloat(line, 64))) })
 }

@@ -9,7 +9,6 @@
 //	kube.go      sends it through a real API server
 //	idle.go      the load of control planes without nodes
 //	giant.go     the load of a very large cluster
-//	lean.go      its connections
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -43,6 +42,9 @@ Modes:
   update    a compare-and-set of one key and its watch event, one at a time
   range     --range-keys keys with their values
   page      the first --range-keys keys of a list that runs to the last key
+  list      the first --range-keys keys of all --namespaces, with their count
+  probe     --rate puts a second that do not wait for each other, until the input ends;
+            prints the time of each acknowledgement
   plane     a control plane; needs an empty database, and uses all endpoints
   idle      control planes without nodes, one for each of --hosts; the same, and needs TLS
   giant     a cluster of --nodes with at least --keys, for --seconds; always stepwise
@@ -196,6 +198,9 @@ func main() {
 		return
 	case mode == "giant":
 		runGiant()
+		return
+	case mode == "probe":
+		sendProbes()
 		return
 	case mode == "update":
 		round = prepareUpdates()

@@ -6,8 +6,10 @@ package main
 import (
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"math/rand"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +27,7 @@ var (
 	seed         = flag.Int64("seed", 0, "selects the sequence of random keys")
 	rangeKeys    = flag.Int("range-keys", 1000, "keys in a range or page")
 	idleWatchers = flag.Int("idle-watchers", 0, "watchers of prefixes that never change")
-	podSpaces    = flag.Int("namespaces", 0, "get, put: the keys of t4-bench --namespaces --prefix=/registry/pods/")
+	podSpaces    = flag.Int("namespaces", 0, "fill, get, put: the keys of t4-bench --namespaces --prefix=/registry/pods/")
 	values       = flag.String("values", "same", "how much of a value is random: same (nothing), quarter or random")
 
 	randomQuarters = map[string]int{"same": 0, "quarter": 1, "random": 4}
@@ -68,6 +70,12 @@ var requests = map[string]request{
 		read(kv, first, *rangeKeys, *keys-first, clientv3.WithRange(key(*keys)),
 			clientv3.WithLimit(int64(*rangeKeys)))
 	},
+	"list": func(kv clientv3.KV, _ *rand.Rand) {
+		found := must(kv.Get(ctx, "/registry/pods/", clientv3.WithPrefix(), clientv3.WithLimit(int64(*rangeKeys))))
+		if len(found.Kvs) != min(*rangeKeys, *keys) || found.Count != int64(*keys) {
+			log.Fatalf("a list returned %d of %d keys, but there are %d", len(found.Kvs), found.Count, *keys)
+		}
+	},
 }
 
 // Must match key() in load/requests.c.
@@ -96,14 +104,38 @@ func read(kv clientv3.KV, first, n, count int, options ...clientv3.OpOption) {
 func fill() figures {
 	client := connect(endpoints[0], *tokenFile)
 	batch := min(125, 1+(256<<10)/(*valueSize+1)) // within the default limits of a transaction
+	var times latencies
 	inParallel(4, (*keys+batch-1)/batch, func(i int) {
 		var puts []clientv3.Op
 		for n := i * batch; n < min(*keys, (i+1)*batch); n++ {
 			puts = append(puts, clientv3.OpPut(key(n), value()))
 		}
+		sent := time.Now()
 		must(client.Txn(ctx).Then(puts...).Commit())
+		times.add(time.Since(sent))
 	})
-	return figures{"operations": float64(*keys)}
+	out := figures{"operations": float64(*keys)}
+	times.report("txn_", out)
+	return out
+}
+
+// etcd drops writes while its leader changes, so no put waits for another.
+func sendProbes() {
+	client, began := connect(endpoints[0], *tokenFile), time.Now()
+	var printing sync.Mutex // keeps the times in order
+	go func() {
+		for range time.Tick(time.Duration(1e9 / *rate)) {
+			go func() {
+				if _, err := client.Put(ctx, "probe", ""); err == nil {
+					completed.Add(1)
+					printing.Lock()
+					defer printing.Unlock()
+					fmt.Println(time.Since(began).Seconds())
+				}
+			}()
+		}
+	}()
+	must(io.Copy(io.Discard, os.Stdin))
 }
 
 func prepareUpdates() func() figures {
