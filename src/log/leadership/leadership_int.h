@@ -77,7 +77,7 @@ struct store_memory {
 /* <data>/kept-lock */
 struct kept_lock {
     uint64_t incarnation; /* of the directory that wrote it */
-    uint64_t term;        /* the highest that it vouches for; 0: there is no record */
+    uint64_t term;        /* the highest that it vouches for, or 0 without a record */
     int64_t revision;     /* the store has at least this one */
     bool may_exist, has_failed; /* the file; the last write.  These two are not stored */
 };

@@ -151,7 +151,7 @@ compete(struct round *round)
 
     round->create.put = put;
     winner = run(round->race, &round->create);
-    if (winner == NULL) /* no clear answer, so there is no tag for the second half */
+    if (winner == NULL) /* the second half needs the tag that a winner gets */
         return;
     put.condition = T4_PUT_IF_MATCH;
     put.if_match = slice_of(winner->info.tag, winner->info.tag_length);
