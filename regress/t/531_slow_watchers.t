@@ -3,7 +3,7 @@
 
 Each reader has its own connection and watches one family of keys. Two thirds stop reading at the
 start, and the rest halfway. Meanwhile we write two-key transactions, which normal clients all
-receive. The server's memory must stay within what sql-like-docs/guide/watches.md promises. The
+receive. The server's memory must stay within what sql-like-docs/ref/api/watch.md promises. The
 readers then resume in three groups. Those that stopped halfway catch up from the log. Half of
 the others catch up from the engine, because their part of the log is gone. The rest resume after
 a compaction, which cancels them. Each gets every event once and in order, with revisions
