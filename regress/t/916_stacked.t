@@ -205,6 +205,11 @@ def static_cluster(cluster):
     wait_for("its decision", lambda: "the same --object-store" in c.log() or c.is_ready())
     tap.ok(not c.is_ready(), "a member with a wrong prefix starts no second cluster")
     c.kill()
+    with socket.create_connection(a.peer.split(":"), 120) as probe:  # as if that had happened during a handshake
+        probe.sendall(b"\x16\x03\x01")
+        probe.shutdown(socket.SHUT_WR)
+        while probe.recv(4096):
+            pass
     c.store.plain_url = a.store.plain_url
     a.stop()
     tap.ok(b.start(wait=False).waits_for("another member"), "a member of a static --initial-cluster waits for the others")

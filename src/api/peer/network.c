@@ -85,7 +85,8 @@ warn(struct peer_connection *c, const struct error *error)
 
     if (c->is_probe || c->route == ROUTE_NUMERIC || error->status == T4_E_NOTFOUND)
         return; /* these addresses are guesses */
-    if (c->dialed && error->status == T4_E_UNAVAILABLE && has_just_begun_dialing(n))
+    /* A caller that hangs up was not refused: it has stopped, or only checks the port. */
+    if (error->status == T4_E_UNAVAILABLE && (!c->dialed || has_just_begun_dialing(n)))
         return;
     if (error->status == T4_E_DENIED)
         metric_add(n->options.metrics, METRIC_PEERS_REFUSED, 1);
