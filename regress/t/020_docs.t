@@ -350,6 +350,9 @@ ANNOUNCED = {"fleet.md": quiettest.OPEN_FLEET,
 
 
 def expect_quiet(name, shell, folder, sites=("",), announced=()):
+    endpoints = shell.run("echo $T4_ENDPOINTS")[0].split(",")
+    if len(endpoints) > 1:
+        quiettest.await_connections(endpoints, lambda at: json.loads(shell.run("t4 member list --json 2>/dev/null --endpoints=" + at)[0])["members"])
     found = [problem for flags in sites for problem in quiettest.findings("\n".join(shell.run("t4 doctor --json " + flags)), *announced)]
     TAP.equal(found, [], "%s: t4 doctor is content" % name)
     logs = glob.glob(folder + "/*log")

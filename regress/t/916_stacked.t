@@ -23,6 +23,7 @@ import t4test
 from authtest import outcome
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
+from resttest import Rest
 from stackedtest import ETCDCTL, ETCDUTL, Machine, certificates
 
 tap = t4test.Tap()
@@ -281,6 +282,8 @@ def quiet_cluster(cluster):
     a.admit(b)
     a.admit(c)
     wait_for_votes(cluster)
+    wait_for("each server's list of voters", lambda: all(server.status().get("voters") == 3 for server in cluster.servers))
+    quiettest.await_connections(cluster.servers, lambda server: Rest(server).get("/members")["items"])
     is_quiet("three machines")
 
 

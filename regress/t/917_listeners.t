@@ -148,7 +148,8 @@ class Server(t4test.Server):
         """False if it refuses the flags."""
         def is_ready():
             try:
-                return self.call("KV/Put", api.PutRequest(key=doors.KEY, value=doors.VALUE)) and Door("metrics:0", PLAIN).over_http1({"/readyz": None})
+                return (self.call("KV/Put", api.PutRequest(key=doors.KEY, value=doors.VALUE)) and
+                        Door("metrics:0", PLAIN).over_http1({"/readyz": None}).get("/readyz", doors.FAILED) != doors.FAILED)
             except FileNotFoundError:
                 return False
 
