@@ -14,19 +14,20 @@ import quiettest
 import t4test
 from clustertest import Cluster, retry, wait_for
 from fleettest import PATIENT, FleetCluster
+from hostedtest import Hosted
 from resttest import Rest
 from sitetest import t4
 
 tap = t4test.Tap()
 CASES = {"elections by the lock": (Cluster, "lock"), "by a majority": (Cluster, "majority"), "a fleet": (FleetCluster, "lock")}
 ABSENT = "cannot connect to a peer"
+LEADERLESS = "The database blue has no leader"
 
 
 def doctor(cluster):
-    """The guides say to wait for /readyz. On a busy machine, the handshake between two followers may end just after that."""
+    """The guides say to wait for /readyz."""
     wait_for("/readyz", lambda: all(server.is_ready() for server in cluster.servers))
-    wait_for("the connections", lambda: 3 * 3 == sum(
-        member["state"] != "unreachable" for server in cluster.servers for member in Rest(server).get("/members")["items"]))
+    quiettest.await_connections(cluster.servers, lambda server: Rest(server).get("/members")["items"])
     endpoints = ",".join(server.address for server in cluster.servers)
     return quiettest.findings(t4("doctor", "--json", "--endpoints=" + endpoints, *PATIENT).stdout, *quiettest.OPEN_FLEET)
 
@@ -63,8 +64,35 @@ def roll(name):
         return found, [line for server in order for line in quiettest.warnings(server.log(), ABSENT, *quiettest.OPEN_FLEET)]
 
 
+def leaderless_tenant(is_lasting):
+    """Returns doctor's words. No server can take the lock, so the election timeout alone decides whether the loss counts as lasting."""
+    def said():
+        return t4("doctor", "--endpoints=" + cluster.running()[0].address, *PATIENT).stdout
+
+    def has_lost_leader():
+        """The lead may be on its way to the other server."""
+        statuses = {server: blue.on(server).status() for server in cluster.running()}
+        for server, status in statuses.items():
+            if status.leader == status.header.member_id and len(cluster.running()) > 1:
+                server.kill()
+        return not any(status.leader for status in statuses.values())
+
+    with FleetCluster("--election-timeout=%d" % (500 if is_lasting else 60000)) as cluster:
+        cluster.start(2)[0].create("blue", no_auth=True)
+        write(cluster)
+        blue = Hosted(cluster, "blue", "t4-database")
+        for server in cluster.servers:
+            server.store.control("hold put leader-lock")
+        wait_for("the loss of its leader", has_lost_leader)
+        return wait_for("the finding", lambda: LEADERLESS in (text := said()) and text) if is_lasting else said()
+
+
 with ThreadPoolExecutor() as pool:
+    brief, lasting = (pool.submit(leaderless_tenant, is_lasting) for is_lasting in (False, True))
     for case, (problems, lines) in zip(CASES, pool.map(roll, CASES), strict=True):
         tap.ok(not problems, case + ": doctor is content after the first start, and after each restart", *problems)
         tap.ok(not lines, "and the logs warn of nothing but the absent member", *lines)
+    tap.ok("Checked" in brief.result() and LEADERLESS not in brief.result(),
+           "a tenant may lack a leader for a moment, as when its lead returns to a restarted server", brief.result())
+    tap.ok(lasting.result(), "but not for three election timeouts")
 tap.done()

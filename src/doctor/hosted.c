@@ -15,6 +15,8 @@
 #include "fleet/sleepers.h"
 #include "fleet/tenant.h"
 #include "format/unreadable.h"
+#include "node/cluster.h"
+#include "service/forward.h"
 
 #define MEBIBYTE (INT64_C(1) << 20)
 #define QUOTA_MAX (INT64_C(1) << 50)
@@ -88,7 +90,9 @@ examine_open(void *arg, const struct fleet_view *v)
     if (v->service == NULL)
         return;
     t = fleet_troubles_of(service_node(v->service));
-    if (t.no_leader)
+    /* A database has no leader for a moment when its lead returns to a restarted server. */
+    if (t.no_leader && (!node_is_clustered(service_node(v->service)) ||
+                        service_is_leaderless(v->service)))
         add_suspect(all, FOUND_DATABASE_LEADERLESS, v->name, NULL);
     if (t.no_space && !all->has_catalog)
         add_suspect(all, FOUND_DATABASE_FULL, v->name, NULL);
