@@ -23,6 +23,7 @@ import t4test
 from authtest import outcome
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
+from resttest import Rest
 from stackedtest import ETCDCTL, ETCDUTL, Machine, certificates
 
 tap = t4test.Tap()
@@ -205,6 +206,11 @@ def static_cluster(cluster):
     wait_for("its decision", lambda: "the same --object-store" in c.log() or c.is_ready())
     tap.ok(not c.is_ready(), "a member with a wrong prefix starts no second cluster")
     c.kill()
+    with socket.create_connection(a.peer.split(":"), 120) as probe:  # as if that had happened during a handshake
+        probe.sendall(b"\x16\x03\x01")
+        probe.shutdown(socket.SHUT_WR)
+        while probe.recv(4096):
+            pass
     c.store.plain_url = a.store.plain_url
     a.stop()
     tap.ok(b.start(wait=False).waits_for("another member"), "a member of a static --initial-cluster waits for the others")
@@ -276,6 +282,8 @@ def quiet_cluster(cluster):
     a.admit(b)
     a.admit(c)
     wait_for_votes(cluster)
+    wait_for("each server's list of voters", lambda: all(server.status().get("voters") == 3 for server in cluster.servers))
+    quiettest.await_connections(cluster.servers, lambda server: Rest(server).get("/members")["items"])
     is_quiet("three machines")
 
 
