@@ -505,7 +505,7 @@ leadership_look(struct leadership *l, struct leadership_view *out)
     out->is_lost = l->state == LEADERSHIP_LEADING && leadership_store_is_lost(l);
     out->is_detached = l->state == LEADERSHIP_LEADING && l->is_detached;
     out->degraded = l->degraded || out->is_lost || out->is_detached;
-    snprintf(out->why, sizeof out->why, "%s%s%s",
+    snprintf(out->why, sizeof out->why, "%s%s%.450s",
              out->is_detached ? "this server has run without its store since it started"
                               : "",
              out->is_detached && l->degraded ? ": " : "",
