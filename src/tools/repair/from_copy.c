@@ -234,7 +234,11 @@ put_back_all(struct pair *p, struct error *error)
         return error_set(error, T4_E_INVALID,
                          "%s is neither this store's standby nor its primary",
                          object_url(copy->store));
-    p->takes_all = !is_standby && (!has_manifest || own->options->force);
+    /* The copy's log is useless without the checkpoint of each restore in it. */
+    p->takes_all =
+        !is_standby &&
+        (!has_manifest || own->options->force ||
+         manifest_restore_after(&copy->manifest, own->manifest.newest.index) != NULL);
     status = check_same_history(p, error);
     for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
         status = each_of_copy(p, kinds[i], put_back_if_needed, error);
