@@ -700,6 +700,34 @@ def lost_restore(d):
     yield commands(plan) == [("run", "store", "reseed")], "no log gives that restore back to an older store", plan
 
 
+@case("single", standby=True)
+def restore_from_standby(d):
+    restore_in_place(d)
+    east, west = set_back_behind_standby(d)
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--force")
+    yield done.returncode == 0, "a repair from the standby brings the checkpoint of a restore along with the log", done.stdout
+
+
+@case("single")
+def damaged_witness(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    for _ in range(2):
+        d.must("a write", lambda: d.ledger.write(machine, ""))
+    machine.kill()
+    set_store_back(d)
+    damage_last_write(machine.disk)
+    machine.start()
+    d.must("its refusal", lambda: not machine.runs)
+    damage_last_write(machine.disk)
+    plan = look(d, machine.disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "revisions jump if only a damaged directory knows of a lost write", plan
+
+
 @case("lock")
 def lost_restore_after_repair(d):
     east = d.world.primary

@@ -81,6 +81,7 @@ struct found_database {
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
         is_mixed;         /* mixed: its lock or manifest is older than the rest */
+    bool looks_complete;  /* only a directory remembers its lost end */
     const char *key_file; /* of a tenant that has a seal key of its own */
     bool has_lost_fence;  /* that only hides the end of the log */
     bool has_free_slot;   /* before a segment; that need not be a loss */

@@ -347,10 +347,15 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A repair releases the lock without knowing what the last leader had. */
     bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&
                     d->lock.rule == RULE_LOCAL;
+    /* A server on another directory would see no loss, and use the lost revisions again (I10). */
+    bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
+                          d->lock.n_members == 0 && database_contains(best, d) &&
+                          !best->is_in_lock;
 
-    if ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER ||
-         (!v.has_leader && names_wrong_members(p, d))) &&
-        has_stranded_writes(p, d)) {
+    if (would_not_jump ||
+        ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER ||
+          (!v.has_leader && names_wrong_members(p, d))) &&
+         has_stranded_writes(p, d))) {
         start->stranded = d;
         return false;
     }

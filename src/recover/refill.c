@@ -707,6 +707,7 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     else if (!refill_set_back(p, own)) {
         if (remembered_end(p, own) > own->stored_index) {
             own->stored_index = remembered_end(p, own);
+            own->looks_complete = !own->has_lost_end;
             own->has_lost_end = true;
             own->problem = "the end of its log is lost";
         }
