@@ -48,6 +48,7 @@ class Ledger:
         self.world = world
         self.books = {name: Book() for name in world.setup.databases}
         self.serial = itertools.count()
+        self.first_proof_of_copy = 0  # a standby's disk may still show earlier keys that its store has lost
         self.doomed = set()  # stores whose servers may acknowledge writes that are then lost (I17)
         self.revisions_may_recur = False
         self.may_split = False  # the two copies have no way to learn of each other
@@ -147,7 +148,7 @@ class Ledger:
                 state = self.read(machine, database)
                 is_standby = machine.site is not self.world.primary and machine.store not in self.doomed and \
                     "role=standby" in machine.last_log().rpartition("INFO ready")[2].partition("\n")[0]
-                for key in state if state and is_standby else ():
+                for key in state if state and is_standby and max(state) >= self.first_proof_of_copy else ():
                     book.writes[key].is_copied = True
             began = time.monotonic()
             while (found := self.write_everywhere(database))[1] and not self.is_split_excused():

@@ -159,6 +159,7 @@ def note_hurt_store(d: "Drill", site: Site) -> None:
         note_lost_disks(d, site)
     if site is not d.world.primary:
         d.forget_copies()
+        d.ledger.first_proof_of_copy = next(d.ledger.serial)
 
 
 def empty(folder: str) -> None:
