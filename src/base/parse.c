@@ -74,10 +74,27 @@ value_parse_int(const char *text, int64_t *out)
 
 /* --- numbers with a unit ------------------------------------------------------------ */
 
+/* Reads the e6 or e+06 of Kubernetes' quantities and Helm's numbers, if *p has one. */
+static int
+read_exponent(const char **p)
+{
+    const char *digits;
+    int n = 0;
+
+    if (**p != 'e' && **p != 'E')
+        return 0;
+    digits = *p + 1 + ((*p)[1] == '+');
+    for (int i = 0; i < 2 && is_digit(digits[i]); i++) {
+        n = n * 10 + (digits[i] - '0');
+        *p = digits + i + 1;
+    }
+    return n;
+}
+
 /*
- * Reads digits with an optional fraction, then one of the units (the longest that fits),
- * and adds the quantity to *sum.  Returns what follows, or NULL if it is malformed.  Only
- * nine digits of the fraction count.
+ * Reads digits with an optional fraction and exponent, then one of the units (the longest that
+ * fits), and adds the quantity to *sum.  Returns what follows, or NULL if it is malformed.
+ * Only 18 digits of the fraction count.
  */
 static const char *
 parse_quantity(const char *p, const struct unit *units,
@@ -96,7 +113,7 @@ parse_quantity(const char *p, const struct unit *units,
     if (*p == '.') {
         for (p++; is_digit(*p); p++) {
             digits = true;
-            if (scale < 1000000000) {
+            if (scale < INT64_C(1000000000000000000)) {
                 scale *= 10;
                 fraction = fraction * 10 + (*p - '0');
             }
@@ -104,6 +121,12 @@ parse_quantity(const char *p, const struct unit *units,
     }
     if (!digits)
         return NULL;
+    for (int n = read_exponent(&p); n > 0; n--) {
+        whole = whole * 10 + fraction * 10 / scale;
+        fraction = fraction * 10 % scale;
+        if (whole > INT64_MAX)
+            return NULL;
+    }
     /* Check all units: "m" also fits the start of "min", so the longest match wins. */
     p = skip_blanks(p);
     for (; units->name != NULL; units++) {
@@ -123,7 +146,7 @@ parse_quantity(const char *p, const struct unit *units,
 
 #define KI INT64_C(1024)
 #define PREFIX(letter, factor)                                                           \
-    {letter, factor}, {letter "b", factor},                                              \
+    {letter, factor}, {letter "b", factor}, {letter "i", factor},                        \
     {                                                                                    \
         letter "ib", factor                                                              \
     }
@@ -199,6 +222,20 @@ value_parse_duration(const char *text, int64_t *out)
     if (p == NULL)
         return false;
     *out = v;
+    return true;
+}
+
+bool
+value_parse_count(const char *text, bool (*parse)(const char *text, int64_t *out),
+                  int64_t unit, int64_t *out)
+{
+    if (value_parse_int(text, out))
+        return true;
+    /* Without a unit, 0.5 would be half a byte. */
+    if (text[strspn(text, "0123456789. ")] == '\0' || !parse(text, out) ||
+        *out % unit != 0)
+        return false;
+    *out /= unit;
     return true;
 }
 

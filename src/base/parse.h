@@ -20,7 +20,7 @@
  * themselves.
  */
 bool value_parse_int(const char *text, int64_t *out);
-/* "64MB", "64 MiB", "1.5g": powers of 1,024, in any case; without a unit: bytes. */
+/* "64MB", "8Gi", "1.5g", "1e6": units are powers of 1,024, in any case; without a unit: bytes. */
 bool value_parse_size(const char *text, int64_t *out);
 /*
  * "300ms", "1.5h", "1h30m" as in Go, and "5min", "5 minutes", "7d", "2 weeks".  The
@@ -28,6 +28,12 @@ bool value_parse_size(const char *text, int64_t *out);
  * month elsewhere.
  */
 bool value_parse_duration(const char *text, int64_t *out);
+/*
+ * For values whose plain number counts seconds, or another `unit`.  With value_parse_duration()
+ * and a second, "120" and "2m" both give 120, and "1.5s" is refused.
+ */
+bool value_parse_count(const char *text, bool (*parse)(const char *text, int64_t *out),
+                       int64_t unit, int64_t *out);
 /* true, t, yes, y, on, 1 or false, f, no, n, off, 0; in any case. */
 bool value_parse_bool(const char *text, int64_t *out);
 /* One of the words in "a|b|c", in any case; *out is its index. */

@@ -10,6 +10,7 @@
 
 #include "base/env/env.h"
 #include "base/parse.h"
+#include "base/units.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/target.h"
@@ -37,8 +38,8 @@ grant(struct client_session *s)
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     Etcdserverpb__LeaseGrantResponse *answer;
 
-    if (!value_parse_int(s->v->word[0], &request.ttl))
-        return misused(s->v, "write t4 lease grant SECONDS",
+    if (!value_parse_count(s->v->word[0], value_parse_duration, SECOND, &request.ttl))
+        return misused(s->v, "write t4 lease grant SECONDS, or a duration such as 5m",
                        "\"%.64s\" is not a TTL (a whole number of seconds)",
                        s->v->word[0]);
     answer = client_session_ask(s, "/etcdserverpb.Lease/LeaseGrant", &request,

@@ -117,7 +117,9 @@ parse_number(const struct flag *f, const char *text, int64_t *out)
 
     if (f->valid != NULL)
         sscanf(f->valid, "%lld to %lld", &least, &most);
-    return value_parse_int(text, out) && *out >= least && *out <= most;
+    return (value_parse_int(text, out) ||
+            (strcmp(f->argument, "SIZE") == 0 && value_parse_size(text, out))) &&
+           *out >= least && *out <= most;
 }
 
 /* The same for a range such as "1s to 7d". */
@@ -184,6 +186,8 @@ describe_valid(const struct flag *f, char *out, size_t n)
 
     if (f->type == FLAG_CHOICE)
         setting_valid(&choice, out, n);
+    else if (f->type == FLAG_NUMBER && strcmp(f->argument, "SIZE") == 0)
+        snprintf(out, n, "a size such as 1572864 or 2Mi");
     else
         snprintf(out, n, "%s", f->valid != NULL ? f->valid : types[f->type]);
 }

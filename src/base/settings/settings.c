@@ -5,6 +5,7 @@
  */
 #include "base/settings/settings.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -174,6 +175,39 @@ setting_valid(const struct setting *s, char *out, size_t n)
 #define S INT64_C(1000000000)
 #define RETENTION_MAX (3650 * 86400 * S)
 
+/* A setting that counts seconds or mebibytes also takes 2m or 1Gi.  This rewrites *text as that count. */
+static const char *
+convert_unit(const struct setting *s, const char **text, char count[24])
+{
+    static const struct {
+        const char *argument;
+        bool (*parse)(const char *text, int64_t *out);
+        int64_t unit;
+        const char *otherwise;
+    } units[] = {
+        {"MILLISECONDS", value_parse_duration, S / 1000,
+         "is not a whole number of milliseconds, such as 1500 or 1.5s"},
+        {"SECONDS", value_parse_duration, S,
+         "is not a whole number of seconds, such as 300 or 5m"},
+        {"MINUTES", value_parse_duration, 60 * S,
+         "is not a whole number of minutes, such as 90 or 1h30m"},
+        {"MEBIBYTES", value_parse_size, 1 << 20,
+         "is not a whole number of mebibytes, such as 64 or 64Mi"},
+    };
+    const char *argument = s->type == SETTING_MEBIBYTES ? "MEBIBYTES" : s->argument;
+    int64_t n;
+
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+        if (strcmp(argument, units[i].argument) != 0)
+            continue;
+        if (!value_parse_count(*text, units[i].parse, units[i].unit, &n))
+            return s->type == SETTING_SIGNED ? NULL : units[i].otherwise;
+        snprintf(count, 24, "%" PRId64, n);
+        *text = count;
+    }
+    return NULL;
+}
+
 /* Parses a number in its type's unit, and checks it against a "MIN to MAX" range. */
 static const char *
 read_number(const struct setting *s, const char *text, int64_t *out)
@@ -190,10 +224,12 @@ read_number(const struct setting *s, const char *text, int64_t *out)
         [SETTING_SECONDS] = {T4_OPTION_INT, S},
         [SETTING_MINUTES] = {T4_OPTION_INT, 60 * S},
     };
-    char least[32] = "0", most[32];
+    char least[32] = "0", most[32], count[24];
     bool bounded = sscanf(s->valid, "%31s to %31s", least, most) == 2;
-    const char *why;
+    const char *why = convert_unit(s, &text, count);
 
+    if (why != NULL)
+        return why;
     if (s->type == SETTING_SIGNED && value_parse_int(text, out))
         return NULL;
     if (strcmp(text, "forever") == 0 && strstr(s->valid, " or forever") != NULL) {
