@@ -112,6 +112,12 @@ def moments(c, rest):
               [("1", str(marked))] * 3, "REST takes a revision, or the newest mark with a label")
     TAP.equal([rest.get("/keys/m%2Fa", at=at).status for at in ("deploy", "2999-01-01", "mark:")], [400] * 3,
               "an unknown label is not a missing key")
+    typed = typing_at(rest.server)
+    TAP.ok("m/a" in typed("t4 log --since=10h --prefix=m/").stdout and typed("t4 activity --since=10h").returncode == 0 and
+           typed("t4 log --since=10h --until=9h --prefix=m/").stdout.count("m/a") == 0, "10h means ten hours ago")
+    call(c, "Mark", text="10h")
+    TAP.equal(rest.get("/keys/m%2Fa", at="10h")["value"], "2", "unless it is the label of a mark")
+    call(c, "Unmark", text="10h")
     diff = {"from": "deploy 4.1", "prefix": "m/", "limit": 1}
     TAP.equal(([i["key"] for i in rest.items("/diff", **diff) if i.get("same")],
                [i["key"] for i in rest.items("/diff", skip_same="true", **diff)],
@@ -346,6 +352,9 @@ def users(main):
     call(root, "Mark", text="safe")
     call(ann, "Mark", text="safe")
     call(ann, "Mark", text="yesterday")
+    call(ann, "Mark", text="5m")
+    out = typing_at(main)("t4 undo --since=5m --dry-run --user=root:" + authtest.password_of("root")).stderr
+    TAP.ok("another user" in out, "another user's mark does not pass for a time", out)
     TAP.ok("different users" in refusal(root, "Restore", mark="mark:safe") and
            "another user" in refusal(root, "Restore", mark="yesterday") and
            not refusal(root, "Restore", mark="mark:yesterday", dry_run=True), "another user's mark redirects no restore")

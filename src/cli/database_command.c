@@ -163,8 +163,8 @@ change_number(struct settings_request *r, const char *flag, const char *limit,
     if (strcmp(text, "none") == 0)
         n = limit == NULL ? -1 : 0;
     else if (!resets(text) && (!value_parse_size(text, &n) || n <= 0))
-        return misused(r->v, "the word none removes a limit", "--%s must be above 0",
-                       flag);
+        return misused(r->v, "the word none removes a limit",
+                       "--%s must be a number or a size above 0", flag);
     change(r, limit != NULL ? "limits" : "quota_bytes", limit, json_integer(n));
     return EXIT_OK;
 }
@@ -352,7 +352,8 @@ read_moment(const struct invocation *v, const char *text, json_t *request)
     if (when_parse_moment(text, env->wall_ns(env->state) / MILLISECOND, &m, &error) !=
         T4_OK)
         return complain(v, &error, EXIT_USAGE);
-    if (m.mark != NULL)
+    if (m.mark != NULL &&
+        !when_parse_age(text, env->wall_ns(env->state) / MILLISECOND, &m.ms))
         return misused(v, "t4 mark --list shows the revision of a mark",
                        "--at must be a revision or a time");
     member_set_int(request, "template_revision", m.revision);

@@ -284,10 +284,22 @@ print_buckets(struct invocation *v, const struct travel_request *q, const t4_rep
 static t4_status
 find_time(struct travel_link *link, t4_moment *at, const char **mark, struct error *error)
 {
-    t4_status status = at->revision > 0 || *mark != NULL
-                           ? travel_find_moment(link, at, *mark, error)
+    struct env *env = env_posix();
+    uint64_t ms = 0;
+    bool is_age =
+        *mark != NULL && when_parse_age(*mark, env->wall_ns(env->state) / 1000000, &ms);
+    const char *label =
+        is_age ? pool_printf(link->v->pool, WHEN_MARK_PREFIX "%s", *mark) : *mark;
+    t4_status status = at->revision > 0 || label != NULL
+                           ? travel_find_moment(link, at, label, error)
                            : T4_OK;
 
+    /* The server would answer "1h" with the time of a revision, which need not exist. */
+    if (is_age && status != T4_OK && error->cause == CAUSE_UNKNOWN_MOMENT) {
+        error_clear(error);
+        at->time_ms = (int64_t)ms;
+        status = T4_OK;
+    }
     /* The empty database has no time. */
     *at = (t4_moment){.time_ms = at->time_ms > 0 ? at->time_ms : 1};
     *mark = NULL;

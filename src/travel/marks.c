@@ -114,11 +114,13 @@ find_label(const struct travel_context *c, const char *database, const char *lab
            bool exactly, bool writes, t4_moment *out, struct error *error)
 {
     bool is_explicit = slice_has_prefix(slice_str(label), slice_str(WHEN_MARK_PREFIX));
-    /* Without the prefix it may be a mistyped time, which somebody has made a label of. */
+    uint64_t ms = 0;
+    bool is_age = when_parse_age(label, c->env->wall_ns(c->env->state) / 1000000, &ms);
+    /* Without the prefix it may be a time, which somebody has made a label of. */
     struct search s = {
         .label = slice_str(is_explicit ? label + strlen(WHEN_MARK_PREFIX) : label),
         .caller = author(c),
-        .only_own = writes && !is_explicit};
+        .only_own = is_age || (writes && !is_explicit)};
     struct past_database d;
     t4_status status = travel_open(c, database, &d, error);
 
@@ -126,9 +128,12 @@ find_label(const struct travel_context *c, const char *database, const char *lab
         status = each_mark(c, &d, match_label, &s, error);
     if (status == T4_OK && s.newest.revision == 0 && s.has_skipped) {
         error_set(error, T4_E_INVALID, "the mark \"%s\" was made by another user", label);
-        status =
-            error_hint(error, "check it with t4 mark --list, then put " WHEN_MARK_PREFIX
-                              " before the label");
+        status = error_hint(error,
+                            "check it with t4 mark --list, then put " WHEN_MARK_PREFIX
+                            " before the label%s",
+                            is_age ? "; for a time, put \"ago\" after it" : "");
+    } else if (status == T4_OK && s.newest.revision == 0 && is_age) {
+        s.newest.time_ms = (int64_t)ms;
     } else if (status == T4_OK && s.newest.revision == 0) {
         error_set(error, T4_E_INVALID,
                   "\"%.256s\" is not a time, a revision or the label of a mark", label);
@@ -142,7 +147,8 @@ find_label(const struct travel_context *c, const char *database, const char *lab
         status = error_hint(error, "give the revision instead; t4 mark --list shows it");
     }
     *out = s.newest;
-    if (status == T4_OK && !(exactly && log_has(c, &d, s.newest)))
+    if (status == T4_OK && s.newest.revision > 0 &&
+        !(exactly && log_has(c, &d, s.newest)))
         out->time_ms = 0;
     travel_close(&d);
     buffer_free(&s.user);

@@ -63,15 +63,32 @@ fraction(const char **p, int *ms)
     return true;
 }
 
+/* Finds one of the three-letter names in `names`.  The first is number 1. */
+static bool
+one_of(const char **p, const char *names, int *out)
+{
+    for (*out = 1; *names != '\0'; names += 3, ++*out)
+        if (word(p, (char[]){names[0], names[1], names[2], '\0'}))
+            return true;
+    return false;
+}
+
+/* Reads "2026-03-01", or "Sun, 01 Mar 2026" as kubectl describe prints it. */
 static bool
 read_date(const char **p, struct tm *tm)
 {
     struct tm normal;
 
-    if (!number(p, 4, 4, 9999, &tm->tm_year) || !word(p, "-") ||
-        !number(p, 2, 2, 12, &tm->tm_mon) || !word(p, "-") ||
-        !number(p, 2, 2, 31, &tm->tm_mday))
+    if (one_of(p, "montuewedthufrisatsun", &tm->tm_wday)) {
+        if (!word(p, ", ") || !number(p, 1, 2, 31, &tm->tm_mday) ||
+            !one_of(p, "janfebmaraprmayjunjulaugsepoctnovdec", &tm->tm_mon) ||
+            *(*p)++ != ' ' || !number(p, 4, 4, 9999, &tm->tm_year))
+            return false;
+    } else if (!number(p, 4, 4, 9999, &tm->tm_year) || !word(p, "-") ||
+               !number(p, 2, 2, 12, &tm->tm_mon) || !word(p, "-") ||
+               !number(p, 2, 2, 31, &tm->tm_mday)) {
         return false;
+    }
     tm->tm_year -= 1900;
     tm->tm_mon--;
     normal = *tm;
@@ -116,6 +133,9 @@ read_zone(const char **p, struct written *w)
     if ((word(p, ":") || **p != '\0') && !number(p, 2, 2, 59, &minutes))
         return false;
     w->offset = sign * (hours * 3600L + minutes * 60L);
+    /* Go prints the zone's name too: "+0100 CET". */
+    if (**p == ' ' && strspn(*p + 1, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") >= 3)
+        *p += 1 + strspn(*p + 1, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
     return true;
 }
 
@@ -124,7 +144,8 @@ read_written(const char *p, struct written *w)
 {
     w->days_back = word(&p, "yesterday");
     w->has_day_word = w->days_back > 0 || word(&p, "today");
-    w->has_date = !w->has_day_word && strspn(p, "0123456789") == 4;
+    w->has_date =
+        !w->has_day_word && (strspn(p, "0123456789") == 4 || isalpha((unsigned char)*p));
     if (w->has_date && !read_date(&p, &w->tm))
         return false;
     if (w->has_date && *p == '\0')
@@ -333,6 +354,17 @@ when_parse_moment(const char *text, uint64_t now_ms, struct when_moment *out,
         return when_parse(text, now_ms, &out->ms, error);
     }
     return T4_OK;
+}
+
+bool
+when_parse_age(const char *text, uint64_t now_ms, uint64_t *ms)
+{
+    int64_t ns;
+
+    if (!value_parse_duration(text, &ns) || ns == 0 || (uint64_t)ns / 1000000 >= now_ms)
+        return false;
+    *ms = now_ms - (uint64_t)ns / 1000000;
+    return true;
 }
 
 const char *

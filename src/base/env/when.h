@@ -34,6 +34,12 @@ struct when_moment {
 t4_status when_parse_moment(const char *text, uint64_t now_ms, struct when_moment *out,
                             struct error *error);
 
+/*
+ * Reads "10m" as "10m ago", as kubectl's --since does.  A mark may have such a label, and then
+ * goes first, so only a caller that knows of no such mark asks this.
+ */
+bool when_parse_age(const char *text, uint64_t now_ms, uint64_t *ms);
+
 /* Writes RFC 3339 in the local zone, with milliseconds.  Returns `text`. */
 #define WHEN_BYTES 64
 const char *when_format(uint64_t ms, char text[WHEN_BYTES]);
