@@ -213,6 +213,8 @@ def transactions(one):
         expect("a file with " + name, run("txn", at, stdin=data), *wanted)
     expect("what is no text", run("txn", at, stdin=b"\n\0p\0u\0"), 2, b"",
            "the standard input, line 2: a NUL byte")
+    for request in (b'put q "a', b"put 'q a"):
+        expect("an open quote: %r" % request, run("txn", at, stdin=b"\n%s\n\n\n" % request), 2, b"", "close each quote")
     expect("a malformed escape", run("txn", at, stdin=b'\nput "\\q" 1\n\n\n'), 2, b"", "malformed quoted")
     expect("flags in requests", run("txn", at, stdin=b"\nput q 1 --nothing\n\n\n"), 2, b"",
            "is not a flag")
@@ -269,7 +271,7 @@ def leases(one):
         lines += alive.take(1)
     status = alive.process.wait(SECONDS)
     TAP.equal((lines[-1], status), ("lease %s expired or revoked." % lease, 0), "which ends it")
-    out = run("lease", "grant", "100", at)[1].decode()
+    out = run("lease", "grant", "1m40s", "--max-recv-bytes=1Mi", at)[1].decode()
     alive = running("lease", "keep-alive", out.split()[1], at)
     alive.take(1)
     TAP.equal(alive.stop(), 0, "Ctrl-C ends it, too")

@@ -215,8 +215,10 @@ quoted_split(struct pool *pool, const char *line, char ***words, int *n)
         struct buffer text = {0};
         bool good = true;
 
-        if (end == NULL || (!quote && is_blank(*p))) {
-            p++; /* like etcdctl, skip blanks and unmatched quotes */
+        if (end == NULL) /* etcdctl drops the quote, and with it the user's grouping */
+            return false;
+        if (!quote && is_blank(*p)) {
+            p++;
             continue;
         }
         while (!quote && !is_blank(*end))

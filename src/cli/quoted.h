@@ -24,8 +24,8 @@ void quoted_write(struct buffer *out, struct t4_slice text);
 
 /*
  * Splits a line as etcdctl does. A word is "..." with escapes, a literal '...', or a run
- * of non-blanks. The words are C strings in the pool. Returns false if an escape is
- * malformed or produces a NUL.
+ * of non-blanks. The words are C strings in the pool. Returns false if a quote is not
+ * closed, or if an escape is malformed or produces a NUL.
  */
 bool quoted_split(struct pool *pool, const char *line, char ***words, int *n);
 

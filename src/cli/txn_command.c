@@ -234,7 +234,8 @@ read_request(struct transaction *t, int part, const char *line, struct error *er
     etcdserverpb__request_op__init(op);
     if (!quoted_split(pool, line, &argv, &argc)) {
         error_set(error, T4_E_INVALID, "malformed quoted string in: %.200s", line);
-        return error_hint(error, "use Go's syntax: \"a\\nb\\x00\"");
+        return error_hint(error,
+                          "close each quote, and use Go's escapes: \"a\\nb\\x00\"");
     }
     for (size_t i = 0; argc > 0 && i < 3; i++) {
         struct command command = *request[i].command;
