@@ -22,7 +22,7 @@ name: 1.10
 segment_size: 8 MiB
 listen: [127.0.0.1:1, "unix:/a"]
 plugin-option:
-  - lmdb.map_size=1,5
+  - lmdb.map_size=8Gi
 """
 
 
@@ -52,6 +52,34 @@ def sources():
         TAP.equal(values(text), plain, "a file with " + name)
 
 
+def spellings():
+    wanted = {"quota-backend-bytes": ("8Gi", "8GiB"), "segment-size": ("500M", "500MiB"), "max-request-bytes": ("1.048576e+06", "1MiB"),
+              "election-timeout": ("1.5s", "1500"), "auth-token-ttl": ("1h30m", "5400"), "segment-max-size-mb": ("1Gi", "1024"),
+              "checkpoint-interval-min": ("2h", "120"), "segment-max-age-sec": ("30", "30")}
+    text = pki.must(check("".join("%s: %s\n" % (name, typed) for name, (typed, _) in wanted.items())))
+    found = dict(line.split()[:2] for line in text.splitlines())
+    TAP.equal({name: (typed, found[name]) for name, (typed, _) in wanted.items()}, wanted, "sizes and durations as in Kubernetes and Go")
+
+
+def fatal_settings():
+    pki.write("hush.txt", b'{"users": {},}')
+    os.mkdir(pki.path("modules"))
+    pki.write("modules/a.lua", b"return 1")
+    bucket = "object-store: s3://bucket/p\n"
+    for text, reason in (("initial-users: hush.txt", "invalid JSON\n  JSON allows no comments, and no comma"), ("object-store: https://127.0.0.1:1/b", "write s3://bucket/prefix"),
+                         ("object-store: 's3://bucket/p # primary'", "cannot use"), ("object-store: file://relative", "relative path"),
+                         (bucket + "s3-endpoint: localhost:9000", "does not begin with https://"), (bucket + "standby-of: ftp://a/b", "--standby-of"),
+                         (bucket + "object-store-encryption-key-file: hush.txt", "seal"), ("plugin-option: \n- lmdb.map_size=1,5", "map_size"),
+                         ("storage-engine: absent", "absent"), ("auth-plugin: absent", "absent"), ("auth-token: jwt", "sign-method"),
+                         ("client-tls-cert: hush.txt", "client-tls-cert"), ("script-dir: modules", "does not start with"),
+                         (bucket + "peer-listen: 127.0.0.1:1\npeer-tls-cert: hush.txt\npeer-tls-ca: hush.txt", "peer-tls-cert")):
+        done = check(text)
+        TAP.ok(done.returncode == 2 and reason in done.stdout, "--check refuses " + ascii(text), done.stdout)
+    before = os.listdir(pki.FOLDER)
+    pki.must(check("data-dir: data\nobject-store: file://%s\nobject-store-encryption-key-command: touch ran" % pki.path("new")))
+    TAP.equal(sorted(os.listdir(pki.FOLDER)), sorted(before), "--check creates no folder, and runs no key command")
+
+
 def refusals():
     for text, reason in (("name: a\ndata-dri: hush", 'line 2: "data-dri" is not a setting\n  did you mean data-dir?'),
                          ("T4_DATA_DIR: a", "did you mean data-dir?"), ("checkpoint-intervall: 1s", "mean checkpoint-interval?"),
@@ -72,15 +100,16 @@ def refusals():
 def secrets():
     os.chmod(pki.path("t4.yaml"), 0o644)
     for form in ("simple", "json"):
-        text = pki.must(check("object-store: s3://b/p\ns3-access-key-id: a\ns3-secret-access-key: hush\naccept-loss: true\n"
-                              "plugin-option: [s3.session_token=hush]\nmirror-user: a:hush\ns3-endpoint: http://a:hush@b", "-w", form))
+        text = pki.must(check("object-store: s3://bucket/p\ns3-access-key-id: a\ns3-secret-access-key: hush\naccept-loss: true\n"
+                              "plugin-option: [s3.session_token=hush]\nmirror-user: a:hush\ngcs-endpoint: http://a:hush@b", "-w", form))
         TAP.ok("hush" not in text and "every user can read" in text and "meant for one start" in text,
                "--check warns, and prints no secret as " + form, text)
     lines = ("plugin-option: [s3.a=hush]", "standby-plugin-option: [s3.a=hush]", "next-plugin-option: [s3.a=hush]", "mirror-user: a:hush",
              "s3-endpoint: http://a:hush@b", "s3-region: a")
     for mode, expected in ((0o644, lines[:-1]), (0o640, ())):
         os.chmod(pki.path("t4.yaml"), mode)
-        text = pki.must(check("\n".join(["object-store: s3://b/p", *lines])))
+        text = check("\n".join(["object-store: s3://bucket/p", *lines])).stdout
+        TAP.ok("hush" not in text, "a plugin's refusal shows no secret", text)
         TAP.equal(sorted(re.findall(r"every user can read (\S+)", text)), sorted(line.partition(":")[0] for line in expected),
                   "with mode %o, it warns of %d masked settings" % (mode, len(expected)))
     os.chmod(pki.path("t4.yaml"), 0o644)
@@ -104,6 +133,8 @@ def serving():
 
 
 sources()
+spellings()
+fatal_settings()
 refusals()
 secrets()
 serving()

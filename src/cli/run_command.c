@@ -10,7 +10,8 @@
 #include "cli/answer_table.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
-#include "server/options.h"
+#include "cli/users_file.h"
+#include "server/preflight.h"
 #include "server/run.h"
 
 struct run_flags {
@@ -97,7 +98,7 @@ print_sources(const struct invocation *v, const struct run_options *o)
     if (!wants_json(v)) {
         cells_print_columns(&cells, heading);
         puts("The settings are valid. All others have their defaults.\n"
-             "The store and the plugins were not opened; t4 plugin check tests them.");
+             "The store was not contacted; t4 plugin check URL tests it.");
     }
 }
 
@@ -112,6 +113,11 @@ check_only(const struct invocation *v, const struct given_settings *given)
         command_warn(v, "%s", o.warnings[i]);
     if (status == T4_OK)
         status = check_readable(&o, &error);
+    if (status == T4_OK)
+        status = preflight_run(&o, &error);
+    if (status == T4_OK && o.set.auth.initial_users != NULL)
+        status = users_file_read(v->pool, o.set.auth.initial_users,
+                                 &(struct users_file){0}, &error);
     if (status == T4_OK)
         print_sources(v, &o);
     run_options_free(&o);

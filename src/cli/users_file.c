@@ -290,13 +290,18 @@ users_file_read(struct pool *pool, const char *path, struct users_file *out,
         json_error_t why;
         json_t *json = json_loads((const char *)text.data, JSON_REJECT_DUPLICATES, &why);
 
-        if (json == NULL) /* why.text quotes the input, which may be a password file */
+        if (json == NULL) { /* why.text quotes the input, which may be a password file */
             status = error_set(
                 error, T4_E_INVALID, "%s:%d:%d: %s", path, why.line, why.column,
                 json_error_code(&why) == json_error_duplicate_key ? "duplicate name"
                                                                   : "invalid JSON");
-        else if (read_document(&r, json) != T4_OK)
+            if (json_error_code(&why) == json_error_invalid_syntax)
+                error_hint(
+                    error,
+                    "JSON allows no comments, and no comma before a closing bracket");
+        } else if (read_document(&r, json) != T4_OK) {
             status = error_wrap(error, "%s", path);
+        }
         json_decref(json);
     }
     buffer_free(&text);

@@ -209,3 +209,15 @@ server_scripts_start(struct service *service, const struct script_settings *set,
         service_submit_and_wait(service, &l->request);
     return finish(l, error);
 }
+
+t4_status
+server_scripts_check(const struct script_settings *set, struct error *error)
+{
+    struct loading *l;
+
+    if (set->dir == NULL)
+        return T4_OK;
+    l = read_directory(set->dir);
+    l->request.node.error = ETCD_NO_LEADER;
+    return finish(l, error);
+}

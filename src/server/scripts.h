@@ -14,6 +14,8 @@
  */
 t4_status server_scripts_start(struct service *service, const struct script_settings *set,
                                struct error *error);
+/* Reads the directory's files as a start does, but loads nothing. */
+t4_status server_scripts_check(const struct script_settings *set, struct error *error);
 /* If this server leads, loads the directory in the background and logs the result.  Any thread. */
 void server_scripts_reload(struct service *service, const struct script_settings *set);
 

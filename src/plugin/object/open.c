@@ -8,7 +8,7 @@
  * into one of our own size.  Members that the plugin lacks are NULL there, and the open
  * fails and names them.
  *
- * Entry points: object_open(), object_close().  Runs on: the main thread.
+ * Entry points: object_open(), object_dry_open(), object_close().  Runs on: the main thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,6 +19,7 @@
 #include "base/env/env.h"
 #include "base/memory.h"
 #include "base/slice.h"
+#include "plugin/object/dry_open.h"
 #include "plugin/object/object_int.h"
 
 #define MAX_URL 4096
@@ -152,6 +153,10 @@ load_plugin(struct layer *l, const struct object_options *o, struct error *error
     st = plugin_search(o->plugin_dir, name, settings, n, &l->plugin, error);
     if (st == T4_E_NOTFOUND)
         error_wrap(error, "there is no plugin for %s://", l->scheme);
+    if (st == T4_E_NOTFOUND && strncmp(name, "http", 4) == 0)
+        error_hint(
+            error,
+            "write s3://bucket/prefix, and give the service's address to --s3-endpoint");
     return st;
 }
 
@@ -305,6 +310,47 @@ object_open(const char *url, const struct object_options *options,
     return T4_OK;
 
 fail_store:
+    object_close(s);
+    return st;
+}
+
+/* The plugin "dir" cannot be asked, because it creates and tidies its folder when it opens. */
+static t4_status
+check_folder_url(const char *url, struct error *error)
+{
+    const char *path = url + strlen("file://");
+
+    if (path[0] != '/' && strncmp(path, "localhost/", strlen("localhost/")) != 0)
+        return refuse_url(error, "has a relative path");
+    return strpbrk(path, "?#") != NULL ? refuse_url(error, "has a ? or a # in its path")
+                                       : T4_OK;
+}
+
+t4_status
+object_dry_open(const char *url, const struct object_options *options,
+                struct error *error)
+{
+    struct object_store *s = object_new(options->env);
+    t4_status st = open_read_url(s, url, error);
+    bool runs_command = false;
+
+    for (size_t i = 0; i < options->n_settings; i++)
+        runs_command |= strcmp(options->settings[i].name, "seal.key_command") == 0;
+    for (size_t i = 0; st == T4_OK && i < s->n_layers; i++) {
+        struct layer *l = &s->layers[i];
+        bool is_innermost = i + 1 == s->n_layers;
+
+        if (!runs_command || strcmp(l->scheme, "seal") != 0)
+            st = open_plugin(l, options, is_innermost, error);
+        if (!is_innermost)
+            url += strlen(l->scheme) + 1;
+        else if (st == T4_OK && strcmp(l->scheme, "file") == 0)
+            st = check_folder_url(url, error);
+        else if (st == T4_OK &&
+                 (strcmp(l->scheme, "s3") == 0 || plugin_of(l->scheme) != l->scheme))
+            st = open_handle(l, NULL, url, s->cancel,
+                             error); /* these connect only later */
+    }
     object_close(s);
     return st;
 }
