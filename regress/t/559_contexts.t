@@ -82,9 +82,13 @@ def tenants(fleet):
            not any(path.stat().st_mode & 0o77 for path in [SECRETS, *SECRETS.iterdir()]), "a password goes into a private file")
     TAP.ok(t4("database create red --save-context=blue").returncode and fleet.show("red").status == 404, "a taken name creates nothing")
     says("database drop missing", "using context admin", "a drop names its context")
+    for line in ("database list", "database show green"):
+        says(line, "green", "t4 %s ignores the selected database" % line, T4_DATABASE="blue")
+    says("database list", "green", "and the selected branch", T4_BRANCH="trial")
     do("context use blue")
     says("get k", "blue", "the current context applies", ETCDCTL_USER="other:x")
-    says("database list", "this used the context blue", "and an error names it")
+    says("database list", "green", "its database does not apply to the catalog")
+    says("database show missing", "this used the context blue", "and an error names it")
     os.symlink("127.0.0.1", pki.path("db.invalid"))
     says(f"database list --endpoints=db.invalid:{fleet.port}", "green", "the system resolves names, so /etc/hosts works without DNS",
          HOSTS_DIR=pki.FOLDER, LD_PRELOAD=t4test.BUILD_DIR + "/regress/preload/hosts.so")

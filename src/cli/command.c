@@ -162,11 +162,12 @@ select_catalog(struct invocation *v, struct error *error)
     bool has_database = client_flag_typed(v, "database") &&
                         strcmp(v->client.database, FLEET_CATALOG) != 0;
 
+    /* A variable or a context selects the database for other commands. */
+    if (name_matches("database* backup*", v->name) && v->client.database != NULL &&
+        strcmp(v->client.database, FLEET_CATALOG) != 0)
+        v->client.database = NULL;
     if (strcmp(v->command->name, "list") == 0) {
-        if (has_database)
-            v->client.database = NULL;
-        if (has_branch)
-            v->client.branch = NULL;
+        v->branch_is_argument = name_matches(v->command->unused, "branch");
     } else if (has_database) {
         error_set(error, T4_E_INVALID, "this command cannot take --database");
         error_hint(error, (v->command->takes & TAKES_SETTINGS) != 0
