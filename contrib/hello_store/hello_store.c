@@ -3,7 +3,10 @@
  *
  * Use it as a starting point. It builds outside t4's tree and needs only t4_plugin.h (see
  * Makefile, and "Writing an object store" in the documentation). Its URL is
- * hello_store://anything. Closing the store discards the objects.
+ * hello_store://PATH. The objects last as long as the plugin is loaded.
+ *
+ * t4 may open one URL several times, and URLs below it. So all stores share one table, in which
+ * an object's name is PATH/KEY: "a/b" in hello_store://x is "b" in hello_store://x/a.
  *
  * One lock guards a sorted array. A conditional put checks and writes under that lock,
  * which makes it atomic. Tags are numbers that never repeat.
@@ -15,13 +18,16 @@
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "t4_plugin.h"
 
+#define NAME_BYTES 4096
+
 struct object {
-    struct t4_slice key, body; /* both are stored after the struct */
+    struct t4_slice name, body; /* both are stored after the struct */
     struct t4_object_info info;
     unsigned readers; /* calls that are reading the body */
     bool removed;     /* free it with its last reader */
@@ -36,12 +42,22 @@ struct hello { /* what load() makes: the plugin */
 struct t4_store { /* what open() makes: one store */
     const struct t4_host *host;
     uint64_t max_bytes;
+    size_t prefix_length;
+    uint8_t prefix[]; /* the URL's path, and a slash */
+};
+
+/*
+ * This stands for the storage service. It outlives each load(), so it uses malloc() and not
+ * host->alloc().
+ */
+static struct {
     pthread_mutex_t lock;
-    struct object **objects; /* [lock] in the order of their keys */
+    struct object **objects; /* [lock] in the order of their names */
     size_t n, capacity;      /* [lock] */
     uint64_t bytes;          /* [lock] of all bodies */
     uint64_t last_tag;       /* [lock] */
-};
+    unsigned loads;          /* [lock] */
+} table = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* --- helpers ------------------------------------------------------------------------ */
 
@@ -76,16 +92,29 @@ compare(struct t4_slice a, struct t4_slice b)
     return r != 0 ? r : a.len < b.len ? -1 : a.len > b.len;
 }
 
-/* Index of the first object whose key is not below `key`; lock held. */
-static size_t
-lower_bound(const struct t4_store *s, struct t4_slice key)
+/* Turns *key into the object's name, which it writes to `room`. */
+static t4_status
+add_prefix(const struct t4_store *s, struct t4_slice *key, uint8_t room[NAME_BYTES])
 {
-    size_t low = 0, high = s->n;
+    if (s->prefix_length + key->len > NAME_BYTES)
+        return T4_E_INVALID;
+    memcpy(room, s->prefix, s->prefix_length);
+    if (key->len > 0)
+        memcpy(room + s->prefix_length, key->data, key->len);
+    *key = (struct t4_slice){room, s->prefix_length + key->len};
+    return T4_OK;
+}
+
+/* Index of the first object whose name is not below `name`; lock held. */
+static size_t
+lower_bound(struct t4_slice name)
+{
+    size_t low = 0, high = table.n;
 
     while (low < high) {
         size_t middle = low + (high - low) / 2;
 
-        if (compare(s->objects[middle]->key, key) < 0)
+        if (compare(table.objects[middle]->name, name) < 0)
             low = middle + 1;
         else
             high = middle;
@@ -93,41 +122,41 @@ lower_bound(const struct t4_store *s, struct t4_slice key)
     return low;
 }
 
-/* Returns a key's object or NULL, and its position in *at. Call with the lock held. */
+/* Returns the object with this name or NULL, and its position in *at. Call with the lock held. */
 static struct object *
-find(const struct t4_store *s, struct t4_slice key, size_t *at)
+find(struct t4_slice name, size_t *at)
 {
-    *at = lower_bound(s, key);
-    if (*at < s->n && compare(s->objects[*at]->key, key) == 0)
-        return s->objects[*at];
+    *at = lower_bound(name);
+    if (*at < table.n && compare(table.objects[*at]->name, name) == 0)
+        return table.objects[*at];
     return NULL;
 }
 
 /* Releases an object that has left the array. Call with the lock held. */
 static void
-drop(struct t4_store *s, struct object *o)
+drop(struct object *o)
 {
-    s->bytes -= o->body.len;
+    table.bytes -= o->body.len;
     o->removed = true;
     if (o->readers == 0)
-        s->host->free(s->host, o);
+        free(o);
 }
 
 /* --- put ---------------------------------------------------------------------------- */
 
 static struct object *
-make_object(struct t4_store *s, const struct t4_put *put)
+make_object(struct t4_slice name, const struct t4_put *put)
 {
-    struct object *o = s->host->alloc(s->host, sizeof *o + put->key.len + put->body.len);
+    struct object *o = malloc(sizeof *o + name.len + put->body.len);
 
     if (o == NULL)
         return NULL;
     memset(o, 0, sizeof *o);
-    o->key = (struct t4_slice){o->bytes, put->key.len};
-    o->body = (struct t4_slice){o->bytes + put->key.len, put->body.len};
-    memcpy(o->bytes, put->key.data, put->key.len);
+    o->name = (struct t4_slice){o->bytes, name.len};
+    o->body = (struct t4_slice){o->bytes + name.len, put->body.len};
+    memcpy(o->bytes, name.data, name.len);
     if (put->body.len > 0)
-        memcpy(o->bytes + put->key.len, put->body.data, put->body.len);
+        memcpy(o->bytes + name.len, put->body.data, put->body.len);
     o->info.size = sizeof o->info;
     o->info.length = put->body.len;
     o->info.modified_ms = wall_ms();
@@ -152,21 +181,18 @@ check_condition(const struct t4_put *put, const struct object *there)
 
 /* Makes room for one more object. Call with the lock held. */
 static t4_status
-grow(struct t4_store *s)
+grow(void)
 {
-    size_t capacity = s->capacity > 0 ? 2 * s->capacity : 64;
+    size_t capacity = table.capacity > 0 ? 2 * table.capacity : 64;
     struct object **more;
 
-    if (s->n < s->capacity)
+    if (table.n < table.capacity)
         return T4_OK;
-    more = s->host->alloc(s->host, capacity * sizeof(struct object *));
+    more = realloc(table.objects, capacity * sizeof(struct object *));
     if (more == NULL)
         return T4_E_NOMEM;
-    if (s->n > 0)
-        memcpy(more, s->objects, s->n * sizeof(struct object *));
-    s->host->free(s->host, s->objects);
-    s->objects = more;
-    s->capacity = capacity;
+    table.objects = more;
+    table.capacity = capacity;
     return T4_OK;
 }
 
@@ -175,41 +201,43 @@ hello_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
           struct t4_object_info *info)
 {
     t4_status st = check_call(s, call);
+    struct t4_slice name = put->key;
+    uint8_t room[NAME_BYTES];
     struct object *o, *there;
     size_t at;
 
-    if (st != T4_OK)
+    if (st != T4_OK || (st = add_prefix(s, &name, room)) != T4_OK)
         return st;
-    o = make_object(s, put);
+    o = make_object(name, put);
     if (o == NULL)
         return T4_E_NOMEM;
-    pthread_mutex_lock(&s->lock);
-    there = find(s, put->key, &at);
+    pthread_mutex_lock(&table.lock);
+    there = find(name, &at);
     st = check_condition(put, there);
-    if (st == T4_OK && s->bytes + put->body.len > s->max_bytes)
+    if (st == T4_OK && table.bytes + put->body.len > s->max_bytes)
         st = s->host->fail(call, T4_E_NOSPACE, "the store is full", NULL,
                            "raise hello_store.max_bytes or remove something");
     if (st == T4_OK)
-        st = grow(s);
+        st = grow();
     if (st == T4_OK) {
         o->info.tag_length =
             (uint32_t)snprintf(o->info.tag, sizeof o->info.tag, "\"%llu\"",
-                               (unsigned long long)++s->last_tag);
+                               (unsigned long long)++table.last_tag);
         if (there != NULL) {
-            drop(s, there);
+            drop(there);
         } else {
-            memmove(s->objects + at + 1, s->objects + at,
-                    (s->n - at) * sizeof(struct object *));
-            s->n++;
+            memmove(table.objects + at + 1, table.objects + at,
+                    (table.n - at) * sizeof(struct object *));
+            table.n++;
         }
-        s->objects[at] = o;
-        s->bytes += put->body.len;
+        table.objects[at] = o;
+        table.bytes += put->body.len;
         *info = o->info;
         info->date_ms = wall_ms();
     }
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&table.lock);
     if (st != T4_OK)
-        s->host->free(s->host, o);
+        free(o);
     return st;
 }
 
@@ -220,16 +248,17 @@ hello_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_
           uint64_t length, t4_sink_fn *sink, void *arg, struct t4_object_info *info)
 {
     t4_status st = check_call(s, call);
+    uint8_t room[NAME_BYTES];
     struct object *o;
     size_t at;
 
-    if (st != T4_OK)
+    if (st != T4_OK || (st = add_prefix(s, &key, room)) != T4_OK)
         return st;
-    pthread_mutex_lock(&s->lock);
-    o = find(s, key, &at);
+    pthread_mutex_lock(&table.lock);
+    o = find(key, &at);
     if (o != NULL)
         o->readers++;
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&table.lock);
     if (o == NULL)
         return T4_E_NOTFOUND;
     *info = o->info;
@@ -242,11 +271,11 @@ hello_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_
             left = length;
         st = sink(arg, (struct t4_slice){o->body.data + offset, (size_t)left});
     }
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&table.lock);
     o->readers--;
     if (o->removed && o->readers == 0)
-        s->host->free(s->host, o);
-    pthread_mutex_unlock(&s->lock);
+        free(o);
+    pthread_mutex_unlock(&table.lock);
     return st;
 }
 
@@ -255,18 +284,19 @@ hello_head(struct t4_store *s, struct t4_call *call, struct t4_slice key,
            struct t4_object_info *info)
 {
     t4_status st = check_call(s, call);
+    uint8_t room[NAME_BYTES];
     struct object *o;
     size_t at;
 
-    if (st != T4_OK)
+    if (st != T4_OK || (st = add_prefix(s, &key, room)) != T4_OK)
         return st;
-    pthread_mutex_lock(&s->lock);
-    o = find(s, key, &at);
+    pthread_mutex_lock(&table.lock);
+    o = find(key, &at);
     if (o != NULL) {
         *info = o->info;
         info->date_ms = wall_ms();
     }
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&table.lock);
     return o != NULL ? T4_OK : T4_E_NOTFOUND;
 }
 
@@ -279,18 +309,22 @@ hello_remove(struct t4_store *s, struct t4_call *call, const struct t4_slice *ke
     t4_status st = check_call(s, call);
 
     for (size_t i = 0; i < n && st == T4_OK; i++) {
+        struct t4_slice name = keys[i];
+        uint8_t room[NAME_BYTES];
         struct object *o;
         size_t at;
 
-        pthread_mutex_lock(&s->lock);
-        o = find(s, keys[i], &at);
+        if ((st = add_prefix(s, &name, room)) != T4_OK)
+            break;
+        pthread_mutex_lock(&table.lock);
+        o = find(name, &at);
         if (o != NULL) {
-            memmove(s->objects + at, s->objects + at + 1,
-                    (s->n - at - 1) * sizeof(struct object *));
-            s->n--;
-            drop(s, o);
+            memmove(table.objects + at, table.objects + at + 1,
+                    (table.n - at - 1) * sizeof(struct object *));
+            table.n--;
+            drop(o);
         }
-        pthread_mutex_unlock(&s->lock);
+        pthread_mutex_unlock(&table.lock);
     }
     return st;
 }
@@ -304,31 +338,32 @@ hello_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
            struct t4_slice after, uint32_t max, t4_list_fn *fn, void *arg)
 {
     t4_status st = check_call(s, call);
-    uint8_t last[1024], next[1024];
+    uint8_t room[NAME_BYTES], last[NAME_BYTES], next[NAME_BYTES];
 
-    if (after.len > sizeof last)
+    if (add_prefix(s, &prefix, room) != T4_OK || add_prefix(s, &after, last) != T4_OK)
         return T4_E_INVALID;
     for (uint32_t given = 0; given < max && st == T4_OK; given++) {
         struct t4_slice key = {0};
         struct t4_object_info info;
         size_t at;
 
-        pthread_mutex_lock(&s->lock);
-        at = lower_bound(s, compare(after, prefix) < 0 ? prefix : after);
-        if (at < s->n && after.len > 0 && compare(s->objects[at]->key, after) == 0)
+        pthread_mutex_lock(&table.lock);
+        at = lower_bound(compare(after, prefix) < 0 ? prefix : after);
+        if (at < table.n && compare(table.objects[at]->name, after) == 0)
             at++;
-        if (at < s->n && s->objects[at]->key.len >= prefix.len &&
-            (prefix.len == 0 ||
-             memcmp(s->objects[at]->key.data, prefix.data, prefix.len) == 0)) {
-            key = (struct t4_slice){next, s->objects[at]->key.len};
-            memcpy(next, s->objects[at]->key.data, key.len);
-            info = s->objects[at]->info;
+        if (at < table.n && table.objects[at]->name.len >= prefix.len &&
+            memcmp(table.objects[at]->name.data, prefix.data, prefix.len) == 0) {
+            key = (struct t4_slice){next, table.objects[at]->name.len};
+            memcpy(next, table.objects[at]->name.data, key.len);
+            info = table.objects[at]->info;
             info.date_ms = wall_ms();
         }
-        pthread_mutex_unlock(&s->lock);
+        pthread_mutex_unlock(&table.lock);
         if (key.data == NULL)
             break;
-        st = fn(arg, key, &info);
+        st = fn(arg,
+                (struct t4_slice){next + s->prefix_length, key.len - s->prefix_length},
+                &info);
         memcpy(last, next, key.len);
         after = (struct t4_slice){last, key.len};
         if (st == T4_OK)
@@ -344,30 +379,29 @@ hello_open(void *plugin, struct t4_call *call, const struct t4_store_open *argum
            struct t4_store **out)
 {
     struct hello *hello = plugin;
-    struct t4_store *s = hello->host->alloc(hello->host, sizeof *s);
+    const uint8_t *path = arguments->url.data + strlen("hello_store://");
+    size_t n = arguments->url.len - strlen("hello_store://");
+    struct t4_store *s = hello->host->alloc(hello->host, sizeof *s + n + 1);
 
     (void)call;
-    (void)arguments; /* ->url is what the user wrote; we ignore it */
     *out = s;
     if (s == NULL)
         return T4_E_NOMEM;
     memset(s, 0, sizeof *s);
     s->host = hello->host;
     s->max_bytes = hello->max_bytes;
-    pthread_mutex_init(&s->lock, NULL);
+    while (n > 0 && path[n - 1] == '/')
+        n--;
+    memcpy(s->prefix, path, n);
+    s->prefix[n] = '/';
+    s->prefix_length = n + 1;
     return T4_OK;
 }
 
 static void
 hello_close(struct t4_store *s)
 {
-    const struct t4_host *host = s->host;
-
-    for (size_t i = 0; i < s->n; i++)
-        host->free(host, s->objects[i]);
-    host->free(host, s->objects);
-    pthread_mutex_destroy(&s->lock);
-    host->free(host, s);
+    s->host->free(s->host, s);
 }
 
 /* --- the plugin --------------------------------------------------------------------- */
@@ -390,6 +424,9 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
     hello->host = host;
     hello->max_bytes = (uint64_t)values->value[MAX_BYTES].number;
     *plugin = hello;
+    pthread_mutex_lock(&table.lock);
+    table.loads++;
+    pthread_mutex_unlock(&table.lock);
     return T4_OK;
 }
 
@@ -398,6 +435,15 @@ unload(void *plugin)
 {
     struct hello *hello = plugin;
 
+    pthread_mutex_lock(&table.lock);
+    if (--table.loads == 0) {
+        while (table.n > 0)
+            drop(table.objects[--table.n]);
+        free(table.objects);
+        table.objects = NULL;
+        table.capacity = 0;
+    }
+    pthread_mutex_unlock(&table.lock);
     hello->host->free(hello->host, hello);
 }
 

@@ -22,6 +22,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import enginetest  # noqa: E402
+import fleettest  # noqa: E402
 import t4test  # noqa: E402
 from enginetest import lines, t4  # noqa: E402
 
@@ -151,6 +152,15 @@ def hello():
     source = open(os.path.join(folder, "hello_store.c")).read()
     TAP.equal(re.findall(r'#include "(.*)"', source), ["t4_plugin.h"],
               "it includes nothing else of t4")
+    with fleettest.Fleet("--plugin-dir=" + folder, url="hello_store://x") as fleet:
+        for line in ("database create blue --no-auth", "put k kept --database=blue", "database sleep blue", "get k --database=blue"):
+            done = fleet.t4(*line.split(), "--command-timeout=60s")
+        TAP.equal(done, (0, "k\nkept\n"), "a fleet finds a database in it again")
+    with open(os.path.join(folder, "hello_store.c"), "w") as out:
+        out.write(re.sub(r" *\.(license|summary) = .*\n", "", source))
+    subprocess.run(["make", "-sB", "-C", folder, "CFLAGS=-O0", "T4_CFLAGS=-I" + os.path.join(t4test.SRC_DIR, "src", "include")], check=True)
+    output = t4("list", "--plugin-dir=" + folder)[1]
+    TAP.ok(", -): -\n" in output, "t4 plugin list shows a dash for a missing license or summary", output)
 
 
 def syncs():
@@ -239,6 +249,9 @@ def wrong_words():
     for words in (("--help",), ("list", "--help"), ("check", "--help")):
         status, output, _ = t4(*words)
         TAP.ok(status == 0 and output.startswith("t4 plugin"), "t4 plugin " + " ".join(words))
+    for words in (["--s3-endpoint=localhost:1"], ["--plugin-option=s3.endpoint=localhost:1"]):
+        status, output, _ = t4("check", *words, "s3://bucket")
+        TAP.ok(status == 1 and "endpoint does not begin with" in output, "the plugin gets " + words[0], output)
     status, output, _ = t4("check", "--set=s3.region=x", url())
     TAP.ok(status == 1 and "setting s3.region belongs to a plugin of the URL"
            in "".join(lines(output, "not ok")), "a setting of another plugin")

@@ -37,6 +37,8 @@ TAP.equal(libraries("contrib/debian/control"), libraries("configure.ac"),
 with tempfile.TemporaryDirectory() as stage:
     where = installed.install(stage)
     moved_library(where)
+    TAP.equal(HOST.run(f"cd {where}/share/t4/examples && for d in *; do make -sn -C $d T4_CFLAGS= >/dev/null && echo $d; done").split(),
+              ["hello_auth", "hello_engine", "hello_format", "hello_language", "hello_store"], "the example plugins are installed")
     own = installed.environment(where)["T4_PLUGIN_DIR"] + "/own.so"
     uninstall = f"make -C {BUILD} uninstall DESTDIR={stage} >/dev/null"
     TAP.equal(HOST.run(f"touch {own}; {uninstall}; find {stage} ! -type d"), own + "\n",

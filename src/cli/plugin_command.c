@@ -16,9 +16,11 @@
 #include "base/env/text.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
+#include "base/settings/settings.h"
 #include "cli/commands.h"
 #include "cli/output.h"
 #include "cli/words.h"
+#include "plugin/object/object.h"
 #include "plugin/plugin.h"
 #include "server/run.h"
 #include "tools/check/check.h"
@@ -84,6 +86,39 @@ read_setting(struct pool *pool, const char *text, struct plugin_setting *out,
     return out->value != NULL ? T4_OK : T4_E_INVALID;
 }
 
+/* Appends what the flags and variables of t4 run say about the plugins of `url`.  --set goes first. */
+static void
+add_store_settings(const struct invocation *v, const char *url,
+                   struct plugin_setting *all, size_t *n)
+{
+    static const char seal[] = "object-store-encryption";
+
+    for (const struct setting *s = settings_table; s < settings_table + settings_count;
+         s++) {
+        const char *value = setting_word(v, s->name);
+        bool is_seal = strncmp(s->name, seal, strlen(seal)) == 0, is_used;
+        char *name;
+
+        if (value == NULL || s->type == SETTING_LIST ||
+            !command_reads_setting(v->command, s->name) ||
+            strcmp(s->name, "plugin-dir") == 0)
+            continue;
+        name = pool_printf(v->pool, "%s%s", is_seal ? "seal" : "",
+                           s->name + (is_seal ? strlen(seal) : 0));
+        for (char *dash, mark = '.'; (dash = strchr(name, '-')) != NULL; mark = '_')
+            *dash = mark;
+        is_used = object_url_names(url, name, strcspn(name, "."));
+        for (size_t i = 0; i < *n; i++)
+            is_used &= strcmp(all[i].name, name) != 0;
+        if (is_used)
+            all[(*n)++] = (struct plugin_setting){name, value};
+        else if (flag_typed(v, s->name))
+            command_warn(
+                v, "--%s has no effect: --set replaces it, or its plugin is not checked",
+                s->name);
+    }
+}
+
 /* --- t4 plugin list ----------------------------------------------------------------- */
 
 static void
@@ -120,6 +155,12 @@ option_type(const struct t4_option *o)
     static const char *const types[] = {"", "TEXT", "BOOL", "NUMBER", "SIZE", "DURATION"};
 
     return types[o->type <= 5 ? o->type : 0];
+}
+
+static const char *
+or_dash(const char *text)
+{
+    return text != NULL ? text : "-";
 }
 
 static void
@@ -240,9 +281,10 @@ print_plugin(const char *dir, const char *name)
     if (output_is_json()) {
         print_plugin_json(dir, plugin_descriptor(p));
     } else {
-        printf("%s %s (ABI %u.%u, %s): %s\n", name, plugin_descriptor(p)->version,
-               plugin_descriptor(p)->abi_major, plugin_descriptor(p)->abi_minor,
-               plugin_descriptor(p)->license, plugin_descriptor(p)->summary);
+        printf("%s %s (ABI %u.%u, %s): %s\n", name,
+               or_dash(plugin_descriptor(p)->version), plugin_descriptor(p)->abi_major,
+               plugin_descriptor(p)->abi_minor, or_dash(plugin_descriptor(p)->license),
+               or_dash(plugin_descriptor(p)->summary));
         print_roles(plugin_descriptor(p));
         print_options(plugin_descriptor(p));
     }
@@ -383,7 +425,7 @@ check(struct invocation *v)
     const struct plugin_flags *w = v->flags;
     struct env *env = env_posix();
     struct plugin_setting *settings =
-        pool_alloc(v->pool, (w->settings.n + 1) * sizeof *settings);
+        pool_alloc(v->pool, (w->settings.n + settings_count) * sizeof *settings);
     struct check_options options = {.env = env,
                                     .out = stdout,
                                     .json = output_is_json(),
@@ -402,6 +444,7 @@ check(struct invocation *v)
     for (size_t i = 0; i < w->settings.n; i++)
         if (read_setting(v->pool, w->settings.text[i], &settings[i], &error) != T4_OK)
             return complain(v, &error, EXIT_USAGE);
+    add_store_settings(v, v->word[0], settings, &options.n_settings);
     if (w->samples != NULL &&
         read_samples(v->pool, w->samples, &options, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
@@ -442,6 +485,7 @@ static const struct flag check_flags[] = {
     FLAG(plugin_flags, settings, "set", LIST, "PLUGIN.NAME=VALUE",
          "a plugin setting; may be repeated. For secrets, a VALUE of @FILE reads the "
          "first line of that file"),
+    FLAG(plugin_flags, settings, "plugin-option", LIST, "PLUGIN.NAME=VALUE", NULL),
     FLAG(plugin_flags, rounds, "rounds", NUMBER, "N",
          "rounds of each race; also scales an engine's random history and crash tests",
          .default_text = "50", .valid = "1 to 100000"),
@@ -478,6 +522,9 @@ static const struct command check_command = {
         "server only, or not at all.\n",
     .flags = check_flags,
     .flags_bytes = sizeof(struct plugin_flags),
+    .takes = TAKES_SETTINGS,
+    .unused = "data-dir object-store object-store-timeout branch* parent-* next-* "
+              "*-bucket *-prefix config",
     .least = 1,
     .most = 1,
     .run = check,
