@@ -43,6 +43,9 @@ def flags_in(text):
 def screens():
     first, commands = on_terminal("help"), listed(pki.t4("help").stdout)
     TAP.equal(set(commands) - set(re.findall(r"[a-z-]+", first.split("How to")[0])), set(), "the first screen names every command")
+    headings = re.findall(r"^([A-Z][a-z ]+):\n  [a-z]", pki.t4("help").stdout, re.M)
+    TAP.ok(headings[:1] == ["Every day"] and headings == re.findall(r"^  ([A-Z][a-z ]+?)  ", first, re.M) and "put" in commands[:3],
+           "the full list has the same headings, with the everyday commands first", headings)
     texts = {name: on_terminal(name, "--help") for name in commands}
     for name in commands:
         if "For a subcommand's flags" in texts[name]:

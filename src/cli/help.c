@@ -117,7 +117,7 @@ print_usage(FILE *out, const char *name, const char *usage, bool first)
 }
 
 static void
-print_list(FILE *out, const struct command *c)
+print_list(FILE *out, const struct command *c, bool has_topics)
 {
     size_t width = 14;
 
@@ -127,6 +127,8 @@ print_list(FILE *out, const struct command *c)
     for (size_t i = 0; c->subcommand[i] != NULL; i++) {
         const struct command *sub = c->subcommand[i];
 
+        if (has_topics && (i == 0 || help_topic(sub) != help_topic(c->subcommand[i - 1])))
+            fprintf(out, "\n%s:\n", help_topic(sub));
         fprintf(out, "  %-*s %s", (int)width, sub->name, sub->what);
         if (sub->alias != NULL)
             fprintf(out, " (also: %s)", sub->alias);
@@ -139,10 +141,9 @@ print_program(FILE *out, const struct command *c)
 {
     fputs("t4 - a key-value database that speaks the etcd v3 API\n"
           "\n"
-          "Usage: t4 COMMAND [--FLAG=VALUE]...\n"
-          "\n",
+          "Usage: t4 COMMAND [--FLAG=VALUE]...\n",
           out);
-    print_list(out, c);
+    print_list(out, c, true);
     fputs("\nTry: t4 run --data-dir=./t4-data\n"
           "     t4 put greeting hello\n"
           "     t4 help run\n"
@@ -163,7 +164,7 @@ print_group(FILE *out, const struct invocation *v)
         print_usage(out, name, c->subcommand[i]->usage, i == 0);
     }
     fputc('\n', out);
-    print_list(out, c);
+    print_list(out, c, false);
     if (v->command->text != NULL)
         fprintf(out, "\n%s", v->command->text);
     help_print_examples(out, v->name);

@@ -28,6 +28,8 @@ void help_print_heading(FILE *out, const struct invocation *v);
 /* The word that selects each group in t4 help run GROUP. */
 extern const char *const help_group_word[SETTINGS_GROUPS];
 
+/* The heading under which the help lists a command. */
+const char *help_topic(const struct command *c);
 void help_brief_program(FILE *out, const struct command *c);
 void help_brief_command(FILE *out, const struct invocation *v);
 /* For a command with subcommands, it prints the first example of each. */

@@ -36,26 +36,26 @@ const char *const help_group_word[SETTINGS_GROUPS] = {
 static const struct {
     const char *title, *commands;
 } topics[] = {
-    {"Serve", "run etcd cert"},
-    {"Connect", "context"},
-    {"Keys", "put get del txn watch lease script"},
-    {"History", "log activity mark undo restore branch compact forget"},
-    {"Health", "doctor status endpoint alarm usage defrag"},
-    {"Clusters", "member move-leader recover standby"},
-    {"Tenants and users", "database user role quota auth"},
-    {"Backups and moves", "snapshot backup export import mirror"},
+    {"Every day", "run put get del watch log undo status doctor context"},
+    {"More about keys", "txn lease script"},
+    {"History", "activity mark restore branch compact forget"},
+    {"Health and space", "endpoint alarm usage defrag"},
+    {"Users and tenants", "user role quota auth database cert"},
+    {"Clusters", "member move-leader standby"},
+    {"Backup and recovery", "snapshot backup export import recover"},
+    {"Moving from etcd", "etcd mirror"},
     {"Buckets and disks", "store verify gc inspect wal"},
     {"Other", "*"},
 };
 
-static size_t
-topic_of(const struct command *c)
+const char *
+help_topic(const struct command *c)
 {
     size_t i = 0;
 
     while (!name_matches(topics[i].commands, c->name))
         i++;
-    return i;
+    return topics[i].title;
 }
 
 static void
@@ -91,7 +91,7 @@ help_brief_program(FILE *out, const struct command *c)
         struct buffer list = {0};
 
         for (size_t i = 0; c->subcommand[i] != NULL; i++)
-            if (topic_of(c->subcommand[i]) == topic)
+            if (help_topic(c->subcommand[i]) == topics[topic].title)
                 append_listed(&list, "", c->subcommand[i]->name);
         print_listed(out, topics[topic].title, &list);
     }
