@@ -60,6 +60,7 @@ def live_and_store():
         held = json.loads(out)
         TAP.equal((code, held["commit_rule"], held["durable_index"], held["released"]),
                   (0, "local", 0, False), "the store does not have it yet")
+        lines = status("--endpoint", instance.metrics_address)[1]
         instance.stop()
         code, out, err = status("--json", T4_OBJECT_STORE=plain)
         held = json.loads(out)
@@ -69,6 +70,9 @@ def live_and_store():
         code, out, err = status("--object-store=" + plain)
         TAP.ok(code == 0 and "durable revision      6\n" in out and "released the lock" in out,
                "the same as a table", out, err)
+        lines += out + command("verify", "--object-store=" + plain)[1]
+        TAP.ok(lines.count("acknowledged when     the server's disk has the write") == 2 and
+               not any(word in lines for word in ("commit rule", "slot", "lineage", "SST")), "reports use plain words", lines)
         client.close()
     with DirStore(on_another_disk=True) as store, server(store) as instance:
         instance.start()

@@ -1012,13 +1012,13 @@ static const struct row {
     {"new:T4wc.wacgw", "<manifest", 0, "BAD|leader holds the lock|list 2;"},
 
     {.past = "a lost end is named, and gets no fence"},
-    {"new:T4wwws", "-manifest -@3", 0, "BAD the log breaks off at slot 3, after revision 3|^fence 3|at 3/4"},
+    {"new:T4wwws", "-manifest -@3", 0, "BAD the log breaks off at segment 3, after revision 3|^fence 3|at 3/4"},
     {"", "-@3", FORCE, "BAD the log breaks off|^fence 3|local released at 3/4"},
-    {"", ROOTS "~@3", 0, "BAD the log breaks off at slot 3|^fence 3|at 3/3"},
-    {"", ROOTS "-@2", 0, "BAD the log breaks off at slot 2|^fence 2|at 3/2|barrier 3"},
-    {"", ROOTS ">@2", 0, "BAD the log breaks off at slot 2|^fence 2"},
+    {"", ROOTS "~@3", 0, "BAD the log breaks off at segment 3|^fence 3|at 3/3"},
+    {"", ROOTS "-@2", 0, "BAD the log breaks off at segment 2|^fence 2|at 3/2|barrier 3"},
+    {"", ROOTS ">@2", 0, "BAD the log breaks off at segment 2|^fence 2"},
     {"new:T4wwi", ROOTS "-@2", 0, "fence 2 of 1|barrier 3"},
-    {"new:T4wwT", ROOTS "-@2", 0, "BAD the log breaks off at slot 2|of 2 term 10010"},
+    {"new:T4wwT", ROOTS "-@2", 0, "BAD the log breaks off at segment 2|of 2 term 10010"},
 
     {.past = "a restore stays, unless it was cancelled"},
     {"new:T4wcwr", ROOTS, 0, "list 3r 2; log 0|generation 2|at 2/4"},

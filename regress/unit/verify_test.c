@@ -499,7 +499,7 @@ static const struct {
     {LIE_ARCHIVE_BEGIN, "log/", "the chain has another hash or index", false},
     {LIE_ARCHIVE_END, "log/", "the chain has another hash or index", false},
     {LIE_ARCHIVE_BESIDE, "log/", "the archive's index in hash or term", false},
-    {LIE_ARCHIVE_LINEAGE, "log/", "another cluster or lineage", false},
+    {LIE_ARCHIVE_LINEAGE, "log/", "another cluster or history", false},
     {LIE_RUN_OVERLAP, "run/", "overlaps the run below it", false},
     {LIE_RUN_BASE, "run/", "is not what the checkpoint says", false},
     {LIE_RUN_BYTES, "run/", "is not what the checkpoint says", false},
@@ -530,7 +530,7 @@ static const struct {
     {LIE_INLINED, "manifest/latest", "contains a newest checkpoint", false},
     {LIE_ORDER, "manifest/latest", "out of order", false},
     {LIE_FLOOR, "manifest/latest", "the chain has another hash or index", false},
-    {LIE_ARCHIVE_ABOVE_FLOOR, "manifest/latest", "above the floor", false},
+    {LIE_ARCHIVE_ABOVE_FLOOR, "manifest/latest", "but end before segment", false},
     {LIE_LOCK_TERM, "leader-lock", "an old version of it was put back", false},
     {LIE_LOCK_LINEAGE, "leader-lock", "belongs to cluster", false},
     {LIE_LOCK_RELEASED, "leader-lock", "its newest segments are missing", false},
@@ -894,7 +894,7 @@ test_fence_ahead(void **state)
     stock_put(w, key, buffer_slice(&object));
     assert_int_equal(run(w, &o, true, 4), T4_OK);
     assert_int_equal(o.result.bad, 0);
-    assert_true(is_told((const char *)o.notes.data, "", "a take-over was in progress"));
+    assert_true(is_told((const char *)o.notes.data, "", "a new leader was taking over"));
     assert_int_equal(o.result.final_index, w->n_entries);
     /* Entries after a free slot are a different matter. */
     slot_key(key, w->n_slots + 9);

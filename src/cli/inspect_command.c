@@ -1058,8 +1058,8 @@ report_directory(struct look *l, struct report *r, struct error *error)
     report_text(r, "data_dir", "data directory", l->f.data_dir);
     report_hex(r, "cluster_id", "cluster", d->cluster_id);
     report_hex(r, "member_id", "member", d->member_id);
-    report_hex(r, "lineage", "lineage", d->lineage);
-    report_u64(r, "generation", "generation", f->generation);
+    report_hex(r, "lineage", "history id", d->lineage);
+    report_u64(r, "generation", "history generation", f->generation);
     report_u64(r, "data_format", "data format", d->data_format);
     report_bool(r, "copied", d->copied ? "is a copy" : NULL, d->copied);
     report_u64(r, "term", "term", f->term);

@@ -26,6 +26,7 @@
 #include "cli/words.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
+#include "format/commit_rule.h"
 #include "format/entry.h"
 #include "plugin/backends/built_in_store.h"
 #include "plugin/object/fate.h"
@@ -52,8 +53,8 @@ static const struct {
     {"wal/", "segments", "segments"},
     {"log/", "archives", "archives"},
     {"checkpoint/", "checkpoints", "checkpoints"},
-    {"run/", "runs", "runs"},
-    {"sst/", "ssts", "SSTs"},
+    {"run/", "runs", "part lists"},
+    {"sst/", "ssts", "data files"},
     {"branches/", "branches", "branches"},
     {"moving", "moving", "unfinished move"},
     {"", "other", "other"},
@@ -235,18 +236,19 @@ static void
 report_lock(struct report *r, const struct lock_object *l)
 {
     report_hex(r, "cluster_id", "cluster", l->cluster_id);
-    report_hex(r, "lineage", "lineage", l->lineage);
+    report_hex(r, "lineage", "history id", l->lineage);
     report_u64(r, "data_format", "data format", l->data_format);
     report_u64(r, "term", "term", l->term);
-    report_hex(r, "holder", "holder", l->holder);
-    report_text(r, "holder_address", "holder's address", l->address);
-    report_text(r, "commit_rule", "commit rule", lock_rule_name(l));
+    report_hex(r, "holder", "lock holder", l->holder);
+    report_text(r, "holder_address", "lock holder's address", l->address);
+    report_text(r, "commit_rule", NULL, lock_rule_name(l));
+    report_text(r, NULL, "acknowledged when", commit_rule_meaning(lock_rule_name(l)));
     if (lock_has_votes(l)) {
         report_text(r, "elections", "elections", "majority");
         report_u64(r, "voters", "voters", l->n_members);
     }
     report_u64(r, "lease_ms", "leadership lease, ms", l->lease_ms);
-    report_bool(r, "released", "released", l->released);
+    report_bool(r, "released", "lock released", l->released);
     if (l->released) {
         report_u64(r, "released_index", "released at index", l->released_index);
         report_i64(r, "released_revision", "released at revision", l->released_revision);
@@ -289,7 +291,7 @@ report_checkpoints(struct report *r, const struct manifest_object *m)
     uint64_t bytes = 0;
 
     report_u64(r, "checkpoints_kept", "checkpoints kept", m->n_checkpoints);
-    report_u64(r, "floor_slot", "archived below slot", m->floor.next_slot);
+    report_u64(r, "floor_slot", "first not archived", m->floor.next_slot);
     report_u64(r, "kept_from_index", "log kept above index", m->archive.last_index);
     if (m->n_checkpoints == 0)
         return;
@@ -298,7 +300,7 @@ report_checkpoints(struct report *r, const struct manifest_object *m)
     report_u64(r, "checkpoint_index", "checkpoint, index", c->index);
     report_i64(r, "checkpoint_revision", "checkpoint, revision", c->revision);
     report_u64(r, "checkpoint_unix_ms", "checkpoint, unix ms", c->time_ms);
-    report_u64(r, "checkpoint_runs", "checkpoint, runs", c->n_runs);
+    report_u64(r, "checkpoint_runs", "checkpoint, parts", c->n_runs);
     report_u64(r, "checkpoint_bytes", "checkpoint, bytes", bytes);
     report_u64(r, "oldest_checkpoint_index", "oldest kept, index",
                m->checkpoint[m->n_checkpoints - 1].index);
@@ -379,9 +381,9 @@ look(struct object_store *s, struct report *r, struct error *error)
         report_text(r, "object_store", "object store", object_url(s));
         report_parent(r, s);
         report_lock(r, &lock);
-        report_u64(r, "generation", "generation", manifest.generation);
-        report_u64(r, "slots", "slots in the chain", l.slots);
-        report_u64(r, "last_slot", "newest slot", l.last_slot);
+        report_u64(r, "generation", "history generation", manifest.generation);
+        report_u64(r, "slots", "log segments", l.slots);
+        report_u64(r, "last_slot", "newest segment", l.last_slot);
         report_checkpoints(r, &manifest);
         report_listing(r, &l);
         report_newest(r, &lock, &newest);

@@ -98,8 +98,8 @@ report_checkpoints(struct report *r, const struct verify_result *x)
     report_u64(r, "checkpoints", "good checkpoints", x->checkpoints);
     if (x->retired > 0)
         report_u64(r, "retired", "retired during check", x->retired);
-    report_u64(r, "runs", "good runs", x->runs);
-    report_u64(r, "ssts", "good SSTs", x->files);
+    report_u64(r, "runs", "good checkpoint parts", x->runs);
+    report_u64(r, "ssts", "good data files", x->files);
     report_u64(r, "records", "records", x->records);
 }
 
@@ -108,7 +108,7 @@ report_chain(struct report *r, const struct verify_result *x)
 {
     report_u64(r, "archives", "archives", x->archives);
     report_u64(r, "segments", "segments", x->segments);
-    report_u64(r, "fences_and_leftovers", "fences, leftovers", x->skipped);
+    report_u64(r, "fences_and_leftovers", "skipped segments", x->skipped);
     report_u64(r, "entries", "log entries", x->entries);
     report_u64(r, "first_index", "from index", x->first_index);
     report_u64(r, "last_index", "to index", x->last_index);
@@ -149,7 +149,7 @@ print_summary(const struct printing *p, const char *url, bool deep,
 
     report_text(&r, "object_store", "object store", url);
     report_hex(&r, "cluster_id", "cluster", x->cluster_id);
-    report_hex(&r, "lineage", "lineage", x->lineage);
+    report_hex(&r, "lineage", "history id", x->lineage);
     report_checkpoints(&r, x);
     report_chain(&r, x);
     report_rest(&r, x);

@@ -17,6 +17,7 @@
 #include "base/usage/guests.h"
 #include "data/branch/branch.h"
 #include "data/hydrate/engine_copy.h"
+#include "format/commit_rule.h"
 #include "node/disk_int.h"
 #include "node/erasure_int.h"
 #include "node/intake_int.h"
@@ -526,18 +527,17 @@ void
 lead_announce(struct lead *l)
 {
     const struct node_options *o = &l->core->options;
+    const char *rule = o->store_is_built_in           ? "local (built-in store)"
+                       : o->commit_rule == RULE_LOCAL ? "local (asynchronous upload)"
+                       : o->clustered                 ? "members or object"
+                                                      : "object";
     char term[24], revision[24];
 
     snprintf(term, sizeof term, "%" PRIu64, atomic_load(&l->core->term));
     snprintf(revision, sizeof revision, "%" PRId64,
              publication_now(l->publication).revision);
     LOG_INFO("leading", "store", object_url(o->store), "term", term, "revision", revision,
-             "commit_rule",
-             o->store_is_built_in           ? "local (built-in store)"
-             : o->commit_rule == RULE_LOCAL ? "local (asynchronous upload)"
-             : o->clustered                 ? "members or object"
-                                            : "object",
-             NULL);
+             "commit_rule", rule, "acknowledged_when", commit_rule_meaning(rule), NULL);
     if (o->leading != NULL)
         o->leading(o->deposed_arg);
 }

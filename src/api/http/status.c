@@ -13,6 +13,7 @@
 #include "base/env/when.h"
 #include "base/json_writer.h"
 #include "base/report.h"
+#include "format/commit_rule.h"
 #include "node/cluster.h"
 #include "node/restore.h"
 #include "node/standby.h"
@@ -58,7 +59,8 @@ store(struct report *r, const struct node_status *s, const char *rule)
         report_u64(r, "disk_left_seconds", "disk full in, seconds", s->disk_lasts_s);
     if (rule == NULL) /* only the leader knows how far the store is */
         return;
-    report_text(r, "commit_rule", "commit rule", rule);
+    report_text(r, "commit_rule", NULL, rule);
+    report_text(r, NULL, "acknowledged when", commit_rule_meaning(rule));
     report_i64(r, "durable_revision", "durable revision", v->object_revision);
     report_u64(r, "durable_index", "durable index", v->object_index);
     report_u64(r, "lag_entries", "lag, entries", entries);
@@ -72,16 +74,16 @@ store(struct report *r, const struct node_status *s, const char *rule)
     report_text(r, "lag_seconds", "lag, seconds", seconds);
     report_u64(r, "checkpoint_index", "checkpoint, index", s->checkpoint.index);
     report_i64(r, "checkpoint_revision", "checkpoint, revision", s->checkpoint.revision);
-    report_u64(r, "checkpoint_runs", "checkpoint, runs", s->checkpoint.runs);
+    report_u64(r, "checkpoint_runs", "checkpoint, parts", s->checkpoint.runs);
     report_u64(r, "checkpoint_bytes", "checkpoint, bytes", s->checkpoint.bytes);
     report_u64(r, "checkpoints_kept", "checkpoints kept", s->checkpoint.kept);
-    report_u64(r, "archived_slots", "slots in archives", s->checkpoint.archived);
+    report_u64(r, "archived_slots", "archived segments", s->checkpoint.archived);
     report_u64(r, "checkpoint_lag_bytes", "checkpoint lag, bytes",
                s->checkpoint.pending_bytes);
     snprintf(seconds, sizeof seconds, "%.1f", (double)s->checkpoint.recovery_ms / 1e3);
     report_u64(r, "recovery_milliseconds", NULL, s->checkpoint.recovery_ms);
     report_text(r, "recovery_seconds", "recovery, seconds", seconds);
-    report_bool(r, "writes_paced", "writes paced", s->checkpoint.paces);
+    report_bool(r, "writes_paced", "writes slowed down", s->checkpoint.paces);
     if (s->checkpoint.failing)
         report_text(r, "checkpoint_reason", "checkpoints fail", s->checkpoint.why);
     report_bool(r, "degraded", "degraded", v->degraded);
@@ -106,7 +108,7 @@ other_site(struct report *r, struct service *service)
                     node_options_of(node)->standby->primary);
     if (v.leader[0] != '\0')
         report_text(r, "primary_leader", "primary's leader", v.leader);
-    report_text(r, "copier", "copier", v.name);
+    report_text(r, "copier", "copied by", v.name);
     report_u64(r, "standby_lag_milliseconds", NULL, v.lag_ms);
     report_text(r, "standby_lag_seconds", "standby lag, seconds", seconds);
     if (v.problem[0] != '\0')
@@ -132,13 +134,13 @@ hydration(struct report *r, const struct hydration_view *v)
 {
     char text[BAR + 64];
 
-    report_bool(r, "hydrated", "hydrated", v->complete);
+    report_bool(r, "hydrated", "download complete", v->complete);
     if (v->complete)
         return;
     progress_bar(v, text, sizeof text);
-    report_u64(r, "hydration_percent", "hydration, percent",
+    report_u64(r, "hydration_percent", "download, percent",
                v->bytes > 0 ? v->bytes_done * 100 / v->bytes : 0);
-    report_text(r, "hydration_progress", "hydration", text);
+    report_text(r, "hydration_progress", "download", text);
     report_u64(r, "hydration_bytes", NULL, v->bytes);
     report_u64(r, "hydration_done_bytes", NULL, v->bytes_done);
     report_u64(r, "hydration_fetched_bytes", NULL, v->fetched);
@@ -146,11 +148,11 @@ hydration(struct report *r, const struct hydration_view *v)
     report_u64(r, "hydration_failed_units", NULL, v->failed);
     if (v->bytes_done > 0)
         report_u64(
-            r, "hydration_seconds_left", "hydration, seconds left",
+            r, "hydration_seconds_left", "seconds left",
             (uint64_t)((double)v->elapsed_ns / 1e9 * (double)(v->bytes - v->bytes_done) /
                        (double)v->bytes_done));
     if (v->why[0] != '\0')
-        report_text(r, "hydration_reason", "hydration, reason", v->why);
+        report_text(r, "hydration_reason", "download, reason", v->why);
 }
 
 static void

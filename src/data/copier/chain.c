@@ -58,8 +58,9 @@ list_archives(struct round *r, uint64_t next, uint64_t from)
     object_cursor_free(&l);
     if (status != T4_OK || next >= floor)
         return status;
-    return error_set(r->error, T4_E_NOTFOUND, "no archive below %s of %s holds slot %llu",
-                     room, object_url(l.store), (unsigned long long)next);
+    return error_set(r->error, T4_E_NOTFOUND,
+                     "no archive below %s of %s holds segment %llu", room,
+                     object_url(l.store), (unsigned long long)next);
 }
 
 /* A day of history may have a hundred pages of archives. */

@@ -61,7 +61,7 @@ state_decode(struct mvcc *m, struct t4_slice value, struct mvcc_state *state,
     if (cluster_id != m->options.cluster_id || lineage != m->options.lineage) {
         error_set(
             error, T4_E_INVALID,
-            "the storage engine belongs to cluster %016llx (lineage %016llx), the data "
+            "the storage engine belongs to cluster %016llx (history %016llx), the data "
             "directory to %016llx (%016llx)",
             (unsigned long long)cluster_id, (unsigned long long)lineage,
             (unsigned long long)m->options.cluster_id,

@@ -226,7 +226,7 @@ walk_object(struct walk *w, const char *key, struct t4_slice object, bool *accep
         s.lineage != w->v->manifest.lineage) {
         w->joined = false;
         w->at.next_slot++;
-        return walk_wrong(w, key, error, "belongs to another cluster or lineage");
+        return walk_wrong(w, key, error, "belongs to another cluster or history");
     }
     status = T4_OK;
     if (s.fence || s.term < w->at.term) {

@@ -62,7 +62,7 @@ check_object(struct verify *v, uint32_t i, const struct checkpoint_object *c)
     const char *key = v->kept[i].key;
 
     if (c->cluster_id != v->manifest.cluster_id || c->lineage != v->manifest.lineage)
-        verify_bad(v, key, "belongs to another cluster or lineage");
+        verify_bad(v, key, "belongs to another cluster or history");
     else if (c->term != name->term || c->index != name->index ||
              c->revision != name->revision || c->time_ms != name->time_ms)
         verify_bad(v, key,

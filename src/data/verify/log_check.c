@@ -69,7 +69,7 @@ take_held(void *arg, struct fetched *f, struct error *error)
         return T4_OK;
     }
     return walk_wrong(&l->walk, f->key, error,
-                      "is not the object that %s has for that slot", archive);
+                      "is not the object that %s has in its place", archive);
 }
 
 static t4_status
@@ -85,8 +85,7 @@ check_held(struct log_walk *l, struct error *error)
 
     if (v->result->late > 0)
         verify_note(v,
-                    "%" PRIu64
-                    " slots below the floor hold late puts of deposed leaders: nothing "
+                    "%" PRIu64 " segments are late uploads of former leaders: nothing "
                     "reads them, and garbage collection removes them",
                     v->result->late);
     return status;
@@ -185,8 +184,8 @@ check_claim(struct log_walk *l, const struct claim *c, struct error *error)
         if (c->place.next_slot <= l->walk.at.next_slot)
             return T4_OK; /* in a part that could not be read: it was reported */
         return walk_wrong(&l->walk, c->key, error,
-                          "names slot %" PRIu64
-                          ", but the chain ends before slot %" PRIu64
+                          "names segment %" PRIu64
+                          ", but the log ends before segment %" PRIu64
                           ": its newest segments are missing",
                           c->place.next_slot, l->walk.at.next_slot);
     }
@@ -293,8 +292,8 @@ check_end(struct log_walk *l, struct error *error)
             lock->released_index, lock->released_revision, w->at.last_index, w->revision);
     if (l->hole != UINT64_MAX && l->behind > 0)
         verify_note(v,
-                    "slot %" PRIu64 " is free, and %" PRIu64
-                    " fences follow it: a take-over was in progress",
+                    "segment %" PRIu64 " does not exist, and %" PRIu64
+                    " empty ones follow it: a new leader was taking over",
                     l->hole, l->behind);
     return status;
 }

@@ -60,9 +60,9 @@ archive_misfit(const struct walk *w, const struct archive *a, uint64_t first,
 {
     if (a->cluster_id != w->v->manifest.cluster_id ||
         a->lineage != w->v->manifest.lineage)
-        return "belongs to another cluster or lineage";
+        return "belongs to another cluster or history";
     if (a->begin.next_slot != first || a->end.next_slot != last + 1)
-        return "holds other slots than its name says";
+        return "holds other segments than its name says";
     return NULL;
 }
 
@@ -84,14 +84,14 @@ walk_slot(struct walk *w, const char *key, const struct archive_slot *s,
         w->at.next_slot++;
         return T4_OK;
     }
-    snprintf(name, sizeof name, "%s (slot %" PRIu64 ")", key, s->slot);
+    snprintf(name, sizeof name, "%s (segment %" PRIu64 ")", key, s->slot);
     w->failed = false;
     status = walk_object(w, name, slice_of(object.data + s->offset, (size_t)s->length),
                          &accepted, error);
     if (status == T4_OK && !w->failed && !accepted)
-        status =
-            walk_wrong(w, name, error,
-                       "has a term below %" PRIu64 ", which an earlier slot has", seen);
+        status = walk_wrong(w, name, error,
+                            "has a term below %" PRIu64 ", which an earlier segment has",
+                            seen);
     else if (status == T4_OK && !w->failed &&
              (memcmp(w->at.hash, s->hash, HASH_BYTES) != 0 || w->at.term != s->term))
         status = walk_wrong(w, name, error,
@@ -137,7 +137,7 @@ walk_archive(struct walk *w, const char *key, const struct archive *a,
         status = walk_slot(w, key, &a->slot[i], object, error);
         if (status == T4_OK && f.wrong)
             status = walk_wrong(w, key, error,
-                                "says that slot %" PRIu64
+                                "says that segment %" PRIu64
                                 " begins with another entry or revision",
                                 a->slot[i].slot);
         walk_pass_marks(w);
@@ -195,7 +195,7 @@ jump(struct log_walk *l, const struct chain_floor *to, struct error *error)
             error, T4_E_NOTFOUND,
             "the leader removed old parts of the log while they were being read");
     verify_note(w->v,
-                "the leader removed slots %" PRIu64 " to %" PRIu64
+                "the leader removed segments %" PRIu64 " to %" PRIu64
                 " of the log, which were too old, while they were being read",
                 w->at.next_slot, to->next_slot - 1);
     w->at = *to;
@@ -218,8 +218,8 @@ no_archive(struct log_walk *l, const struct chain_floor *to, struct error *error
         return jump(l, to, error);
     if (status == T4_OK && to->next_slot > l->told)
         status = walk_wrong(w, "log/", error,
-                            "no archive holds slots %" PRIu64 " to %" PRIu64
-                            ", but the manifest's floor is above them",
+                            "no archive holds segments %" PRIu64 " to %" PRIu64
+                            ", but the manifest says that they are archived",
                             w->at.next_slot, to->next_slot - 1);
     w->at = *to;
     w->joined = true;
@@ -628,7 +628,7 @@ read_log(struct verify *v, const struct chain_floor *from, const struct chain_fl
         (l.walk.at.next_slot != to->next_slot || !l.walk.joined ||
          (to->last_index != 0 && l.walk.at.last_index != to->last_index)))
         status = error_set(error, T4_E_CORRUPT,
-                           "the log does not reach entry %" PRIu64 " in slot %" PRIu64,
+                           "the log does not reach entry %" PRIu64 " in segment %" PRIu64,
                            to->last_index, to->next_slot);
     log_walk_free(&l);
     return status;

@@ -111,8 +111,8 @@ check_manifest(struct verify *v)
 
     if (m->archive.next_slot > m->floor.next_slot)
         verify_bad(v, MANIFEST_KEY,
-                   "says that archives begin at slot %" PRIu64
-                   ", above the floor, slot %" PRIu64,
+                   "says that archives begin at segment %" PRIu64
+                   ", but end before segment %" PRIu64,
                    m->archive.next_slot, m->floor.next_slot);
     for (uint32_t i = 1; i < m->n_checkpoints; i++)
         if (m->checkpoint[i].index >= m->checkpoint[i - 1].index ||
@@ -129,8 +129,8 @@ check_ids(struct verify *v, const char *key, uint64_t cluster_id, uint64_t linea
 {
     if (cluster_id != v->result->cluster_id || lineage != v->result->lineage)
         verify_bad(v, key,
-                   "belongs to cluster %016" PRIx64 ", lineage %016" PRIx64
-                   ", but the manifest to %016" PRIx64 " (lineage %016" PRIx64 ")",
+                   "belongs to cluster %016" PRIx64 ", history %016" PRIx64
+                   ", but the manifest to %016" PRIx64 " (history %016" PRIx64 ")",
                    cluster_id, lineage, v->result->cluster_id, v->result->lineage);
 }
 

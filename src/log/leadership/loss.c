@@ -208,12 +208,12 @@ ask_places(const struct leadership *l, struct findings *f)
     if (m->n_checkpoints > 0 && m->newest.place.next_slot > f->free) {
         checkpoint_key(key, m->newest.term, m->newest.revision, m->newest.index);
         note_known(f, m->newest.index, m->newest.revision, m->newest.place.next_slot,
-                   "%s covers the log up to slot %" PRIu64, key,
+                   "%s covers the log up to segment %" PRIu64, key,
                    m->newest.place.next_slot - 1);
     }
     if (remembers_place(l) && own->next_slot > f->free)
         note_known(f, own->last_index, 0, own->next_slot,
-                   "this data directory has read the log up to slot %" PRIu64,
+                   "this data directory has read the log up to segment %" PRIu64,
                    own->next_slot - 1);
 }
 
@@ -229,7 +229,7 @@ ask_own_slots(const struct leadership *l, struct findings *f)
     if (end.term == l->chain_term && end.next_slot > f->free &&
         end.last_index > wal_last_index(l->wal) && end.last_index > l->local_end)
         note_known(f, end.last_index, 0, end.next_slot,
-                   "this data directory has filled slot %" PRIu64
+                   "this data directory has uploaded segment %" PRIu64
                    ", and no longer has its entries",
                    end.next_slot - 1);
 }
@@ -337,7 +337,7 @@ look(struct leadership *l, struct findings *f, struct error *error)
             return status;
     }
     return error_set(error, T4_E_UNAVAILABLE,
-                     "the listing of %s lacks slot %" PRIu64 ", although it exists",
+                     "the listing of %s lacks segment %" PRIu64 ", although it exists",
                      object_url(l->options.store), f->free);
 }
 

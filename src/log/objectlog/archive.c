@@ -80,8 +80,8 @@ none_holds(struct objectlog *c, uint64_t slot, struct error *error)
     if (slot < c->manifest.archive.next_slot)
         return objectlog_expired(c, error);
     error_set(error, T4_E_CORRUPT,
-              "no archive below log/ in %s holds slot %" PRIu64
-              ", although the manifest's floor is above it",
+              "no archive below log/ in %s holds segment %" PRIu64
+              ", although the manifest says that it is archived",
               object_url(c->options.store), slot);
     return error_hint(
         error, "restore the object from an older version or a backup, or start the "
@@ -205,7 +205,7 @@ open_archive(struct objectlog *c, const char *key, const struct found *f,
         return T4_OK;
     archive_free(a);
     return objectlog_broken(key, error,
-                            "it belongs to another cluster or lineage, or was renamed");
+                            "it belongs to another cluster or history, or was renamed");
 }
 
 /* Reads the slots of an archive from t->next_slot on. */

@@ -69,7 +69,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     t4_status status;
 
     if (s->cluster_id != c->leader.cluster_id || s->lineage != c->leader.lineage)
-        return objectlog_broken(key, error, "it belongs to another cluster or lineage");
+        return objectlog_broken(key, error, "it belongs to another cluster or history");
     if (c->term != 0 && s->term > c->term)
         return objectlog_led_by(key, s->term, error);
     if (c->term != 0 && s->term == c->term && s->fence &&

@@ -242,7 +242,7 @@ check_complete(struct objectlog *c, struct error *error)
         c->leader.lineage != c->cluster.lineage ||
         c->manifest.lineage != c->cluster.lineage)
         return error_set(error, T4_E_CORRUPT,
-                         "%s, %s and %s in %s do not belong to one cluster and lineage",
+                         "%s, %s and %s in %s do not belong to one cluster and history",
                          CLUSTER_KEY, LOCK_KEY, MANIFEST_KEY,
                          object_url(c->options.store));
     return objectlog_check_role(c, use_of(c), error);

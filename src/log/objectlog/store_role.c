@@ -154,8 +154,8 @@ refuse_foreign(const struct role_facts *f, struct error *error)
     }
     error_set(error, T4_E_INVALID,
               "the store %s holds another database: the data directory %s belongs to "
-              "cluster %016" PRIx64 " (lineage %016" PRIx64 "), the store to cluster "
-              "%016" PRIx64 " (lineage %016" PRIx64 ")",
+              "cluster %016" PRIx64 " (history %016" PRIx64 "), the store to cluster "
+              "%016" PRIx64 " (history %016" PRIx64 ")",
               f->url, f->data_dir, f->wanted.cluster_id, f->wanted.lineage,
               found.cluster_id, found.lineage);
     error_cause(error, CAUSE_WRONG_DIRECTORY);

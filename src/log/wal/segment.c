@@ -141,8 +141,8 @@ check_header(const struct wal *w, const struct segment_header *h, uint64_t numbe
         (h->cluster_id != w->options.cluster_id || h->lineage != w->options.lineage)) {
         status = error_set(
             error, T4_E_INVALID,
-            "it belongs to cluster %016" PRIx64 ", lineage %016" PRIx64
-            ", but this server is of cluster %016" PRIx64 ", lineage %016" PRIx64,
+            "it belongs to cluster %016" PRIx64 ", history %016" PRIx64
+            ", but this server is of cluster %016" PRIx64 ", history %016" PRIx64,
             h->cluster_id, h->lineage, w->options.cluster_id, w->options.lineage);
         error_hint(error,
                    "start the server with the data directory that this log belongs to");

@@ -429,7 +429,7 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
     /* A fence would take the slot of a segment that a disk or a backup may still have. */
     if (status == T4_OK && has_lost_end(s, &l))
         repair_tell(r, REPAIR_LOSS,
-                    "the log breaks off at slot %" PRIu64 ", after revision %" PRId64,
+                    "the log breaks off at segment %" PRIu64 ", after revision %" PRId64,
                     s->end.next_slot, s->revision);
     if (status == T4_OK && !r->options->dry_run)
         status = settle_log(r, &l, is_trusted,

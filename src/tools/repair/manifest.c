@@ -105,7 +105,7 @@ manifest_from_survey(struct repair *r, const struct survey *s, struct manifest_o
     oldest = list_checkpoints(r, s, lost_restore, m);
     if (oldest == NULL && !(has_start && has_first_entry(r, s))) {
         error_set(error, T4_E_CORRUPT,
-                  "too little is left: the log is complete only from slot %" PRIu64
+                  "too little is left: the log is complete only from segment %" PRIu64
                   " on, and no intact checkpoint leads up to it",
                   s->kept_from);
         return error_hint(error, RECOVER_HINT);

@@ -272,7 +272,8 @@ take_archived(struct reading *g, const struct archive_slot *a, struct t4_slice a
         g->s->end.next_slot++;
     } else if (segment_decode(bytes, &o) != T4_OK || !take(g, &o, bytes)) {
         error_set(error, T4_E_CORRUPT,
-                  "the archive of slot %" PRIu64 " does not continue the log", a->slot);
+                  "the archive of segment %" PRIu64 " does not continue the log",
+                  a->slot);
         return error_hint(error, RECOVER_HINT);
     }
     return T4_OK;
