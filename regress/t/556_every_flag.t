@@ -249,8 +249,9 @@ def main():
     with t4test.T4(["--bcrypt-cost=4"]) as server, t4test.T4(["--bcrypt-cost=4"]) as stopped:
         places = prepare(server, stopped)
         trial = Trial(Relay(server.address), places)
-        # Commands that would lock the others out come last. options_test.c and 915_etcd_flags.t have the servers' flags.
-        for command in sorted(all_commands(t4test.T4.binary), key=lambda name: name in ("auth enable", "auth apply", "store move")):
+        # These would remove what the others need, or lock them out. options_test.c and 915_etcd_flags.t have the servers' flags.
+        last = ["undo", "restore", "auth enable", "auth apply", "store move"]
+        for command in sorted(all_commands(t4test.T4.binary), key=lambda name: last.index(name) if name in last else -1):
             if command not in ("run", "etcd") and command in (sys.argv[1:] or [command]):
                 check(trial, command)
         trial.relay.server.stop(0)
