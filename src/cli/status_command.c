@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/commit_rule.h"
 #include "base/env/env.h"
 #include "base/hints.h"
 #include "base/memory.h"
@@ -26,7 +27,6 @@
 #include "cli/words.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
-#include "format/commit_rule.h"
 #include "format/entry.h"
 #include "plugin/backends/built_in_store.h"
 #include "plugin/object/fate.h"

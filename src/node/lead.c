@@ -12,12 +12,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/commit_rule.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/guests.h"
 #include "data/branch/branch.h"
 #include "data/hydrate/engine_copy.h"
-#include "format/commit_rule.h"
 #include "node/disk_int.h"
 #include "node/erasure_int.h"
 #include "node/intake_int.h"

@@ -9,11 +9,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/commit_rule.h"
 #include "base/env/task.h"
 #include "base/env/when.h"
 #include "base/json_writer.h"
 #include "base/report.h"
-#include "format/commit_rule.h"
 #include "node/cluster.h"
 #include "node/restore.h"
 #include "node/standby.h"

@@ -3,8 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#ifndef FORMAT_COMMIT_RULE_H
-#define FORMAT_COMMIT_RULE_H
+#ifndef BASE_COMMIT_RULE_H
+#define BASE_COMMIT_RULE_H
 
 #include <string.h>
 
@@ -15,7 +15,7 @@ commit_rule_meaning(const char *rule)
     return strcmp(rule, "object") == 0 ? "the object store has the write"
            : strncmp(rule, "local", strlen("local")) == 0
                ? "the server's disk has the write"
-           : strcmp(rule, "members or object") == 0
+           : strstr(rule, "object") != NULL
                ? "enough servers have the write, or else the object store"
                : "enough servers have the write";
 }
