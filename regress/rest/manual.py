@@ -14,8 +14,8 @@ from document import SRC_DIR, Json, element, operations, required
 FOLDER = pathlib.Path(SRC_DIR, "sql-like-docs", "ref", "rest")
 ACCESS = {"root": "Needs the role root{}.", "permission": "Needs permission for what it touches.",
           "user": "Needs a login.", "public": "Needs no login."}
-EVERYWHERE = ("pretty", "T4-Durability")  # the guide describes them once
-INTRODUCTION = """The [guide](../../guide/rest.md) has examples and the rules that all routes share. See also the
+EVERYWHERE = ("pretty", "T4-Durability")  # ref/http.md describes them once
+INTRODUCTION = """The [guide](../../guide/rest.md) has examples. See also the [rules that all routes share](../http.md#the-rest-api), the
 [types](types.md) and the [problems](problems.md). All paths start with `/t4/v1`. A route returns 200 on success,
 unless it names another status."""
 SCALARS = """| type | form |

@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import json
 import os
+import pathlib
 import shutil
 import sys
 
@@ -20,6 +21,7 @@ import t4test
 from buckettest import Directory
 from clustertest import retry, wait_for
 from etcdclient import api
+from resttest import Rest
 from sitetest import Site, pair, t4
 
 TAP = t4test.Tap()
@@ -82,6 +84,33 @@ def planned():
         a.first.stop()
         TAP.ok(wait_for("the address", lambda: "on the branch" in t4("get", "k", "--consistency=s", "--endpoints=" + address).stdout),
                "a branch has its address at the other site too")
+
+
+def over_rest():
+    def post(site, action, body=None):
+        return Rest(site.first).post("/standby:" + action, body)
+
+    with Site(1) as a, Site(1, "--audit-log=audit.log", "--audit-reads=false") as b, concurrent.futures.ThreadPoolExecutor() as pool:
+        pair(a, b)
+        TAP.equal([post(a, "switchover").problem, post(b, "abort")], ["conflict", {"changed": False}],
+                  "over REST, a primary refuses a switchover, and an idle standby has nothing to abort")
+        b.link.control("fail put site 1000 denied")
+        TAP.equal([post(b, "switchover", {"timeout": 600}).problem, b.line("site", "role")], ["unknown-outcome", "taking"],
+                  "one that can neither go on nor be undone has an unknown outcome")
+        b.link.control("hold put site")
+        a.put(b"last")
+        both = concurrent.futures.as_completed([pool.submit(post, b, "switchover", {"timeout": 600}) for _ in range(2)])
+        TAP.equal(next(both).result().problem, "limit-reached", "a server runs one at a time")
+        b.link.control()
+        TAP.equal(next(both).result(), {"changed": True}, "a repetition finishes it, and is answered before the server reopens")
+        TAP.ok(b.put(b"after") and b.has(b"last") and a.has(b"after"), "... and the roles are swapped without loss")
+        TAP.equal([post(b, "switchover"), post(b, "abort").problem], [{"changed": False}, "conflict"], "afterwards, nothing changes")
+        log = pathlib.Path(b.first.directory, "audit.log")
+        TAP.ok(wait_for("the audit log", lambda: "abort_standby_switchover" in log.read_text()) and "switch_to_standby" in log.read_text(),
+               "the audit log has both requests")
+        t4("branch", "fork", "side", "--object-store=" + b.url)
+        with t4test.T4(["--object-store=" + b.url, "--branch=side"]) as server:
+            TAP.equal(Rest(server.start()).post("/standby:switchover").status, 403, "a branch's own server has no say in it")
 
 
 def late_fork():
@@ -399,7 +428,7 @@ def unsealed():
         TAP.ok("in plain text" in said and "--object-store-encryption-key-file" in said, "... and doctor what to do", said)
 
 
-for case in (planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, old_disk,
+for case in (planned, over_rest, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, old_disk,
              sealed, unsealed):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()

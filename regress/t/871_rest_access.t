@@ -29,7 +29,7 @@ PREDEFINED = {
     "t4:monitor": {"list_settings", "list_plugins", "list_watches", "list_slow_calls", "list_calls", "list_checkpoints",
                    "list_branches", "get_branch", "get_mirror", "list_usage", "list_quotas", "get_diagnosis"},
     "t4:backup": {"get_snapshot", "get_hash", "list_checkpoints", "create_checkpoint", "verify_checkpoint", "verify_store",
-                  "list_operations", "get_operation"},
+                  "list_operations", "get_operation", "save_fleet_backup"},
     # The routes that name a module also need a permission for it.
     "t4:deploy": {"list_scripts", "load_scripts", "put_script", "list_triggers", "list_calls"}}
 
@@ -104,6 +104,14 @@ def permissions(root, maria):
     TAP.equal([u["name"] for u in root.items("/users")], ["nobody", "root"], "and lists the others")
 
 
+def library(root):
+    loaded = root.post("/scripts", {"library": ["counter", "counter"], "sources": ["#!t4 lua name=own\n"]})
+    TAP.equal(sorted(module["name"] for module in loaded.get("items", [])), ["counter", "own", "t4lib"],
+              "a library module is loaded by its name, with what it requires")
+    TAP.equal([root.post("/scripts", {"library": [name]}).problem for name in ("missing", "../lua/queue")], ["not-found"] * 2,
+              "a name is not a path")
+
+
 def audit():
     def text():
         with open(os.path.join(FOLLOWER.directory, "audit.log")) as log:
@@ -113,6 +121,7 @@ def audit():
     lines = [json.loads(line) for line in text().splitlines()]
     TAP.equal([(e["user"], e["checks"][0]["key"]) for e in lines if e.get("request_id") == "r-1"], [("team:a/maria", "app/x")],
               "the audit log has the write")
+    TAP.ok(any("counter" in e.get("modules", []) for e in lines), "and the library module")
     TAP.ok(any(e.get("action") == "add_user" and e.get("user") == "nobody" and not e["allowed"] for e in lines)
            and "secret" not in text(), "and the refusals, but no secret")
 
@@ -131,6 +140,7 @@ with Cluster("--election-timeout=60000", "--bcrypt-cost=4", "--audit-log=audit.l
     set_up(client)
     every_route(client, client.log_in("nobody", "secret"))
     predefined_roles(client.log_in("root", "secret"), client.log_in("nobody", "secret"))
+    library(client.log_in("root", "secret"))
     permissions(client.log_in("root", "secret"), client.log_in("team:a/maria", "secret"))
     audit()
     origin()

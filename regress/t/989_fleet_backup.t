@@ -143,6 +143,32 @@ def saving():
     TAP.ok("t4 backup save" in t4("restore", "--from=%s/catalog" % FLEET.store.plain_url, "--into=file://%s/c" % HOME), "and so does a copy")
 
 
+def over_rest():
+    job = Rest(FLEET, FLEET.rest("catalog").post("/login", {"user": "job", "password": "job"})["token"])
+    revision = put("blue", "over REST")
+    SECOND.control("fail put backups/0 1000 after")
+    TAP.equal(job.post("/backups").problem, "unknown-outcome", "over REST, a backup whose last write gets no answer has an unknown outcome")
+    SECOND.control()
+    TAP.equal([job.post("/backups", {"url": "file://%s/elsewhere" % HOME}).status, client("blue").post("/backups").status], [400, 403],
+              "a client cannot choose the place, and a tenant's root cannot ask")
+    saved = job.post("/backups")
+    TAP.equal((saved.get("complete"), saved.get("databases"), listed(SECOND.plain_url, saved.get("number"))["blue"]), (True, 5, revision),
+              "the role t4:backup saves the fleet, with writes that were not uploaded")
+    TAP.ok("is intact" in t4("backup", "verify", SECOND.plain_url, KEYS), "and the command can verify that")
+    with missing(folder("sealed")):
+        partial = job.post("/backups")
+    TAP.equal((partial["complete"], [text.split(":")[0] for text in partial["problems"]]), (False, ["sealed"]), "the response names a failed database")
+    TAP.ok(wait_for("the audit log", lambda: "save_fleet_backup" in pathlib.Path(HOME, "audit.log").read_text()), "the audit log has it")
+    before = set(pathlib.Path(SECOND.path).rglob("wal*/0*"))
+    SECOND.control("hold-answer put wal")
+    job.post("/backups", {"full": True}, {"Prefer": "respond-async"})
+    wait_for("its first upload", lambda: set(pathlib.Path(SECOND.path).rglob("wal*/0*")) - before)
+    TAP.equal(FLEET.stop(), 0, "a backup whose store hangs does not keep the server from stopping")
+    SECOND.control()
+    FLEET.start()
+    log_in()
+
+
 def schedule():
     clock = clocktest.Clock()
     fleet = Fleet()
@@ -437,12 +463,15 @@ def tokens():
                       "a copied fleet and its original accept only their own tokens: " + name)
 
 
-with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
+with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP, storetest.DirStore() as SECOND:
     key_file(HOME + "/key")
     URL, KEYS = BACKUP.plain_url, "--database-key-dir=" + HOME
-    with Fleet("--bcrypt-cost=4", "--wal-sync-upload=false", "--upload-max-age=1h", "--auth-token-ttl=3600", "--sleep-after=1h", "--segment-size=1MiB", KEYS) as FLEET:
+    with Fleet("--bcrypt-cost=4", "--wal-sync-upload=false", "--upload-max-age=1h", "--auth-token-ttl=3600", "--sleep-after=1h", "--segment-size=1MiB", KEYS,
+               "--backup-store=fault+" + SECOND.plain_url, "--backup-plugin-option=fault.control=" + SECOND.control_path,
+               "--audit-log=%s/audit.log" % HOME, "--audit-reads=false", "--object-store-timeout=10m") as FLEET:
         fill()
         saving()
+        over_rest()
         damage()
         lost_bucket()
         one_database()

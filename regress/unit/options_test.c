@@ -484,6 +484,8 @@ static const struct {
     {"fleet", "false", {"maybe"}},
     {"drop-retention", "1h", {"soon"}},
     {"database-key-dir", "/etc/t4/keys", {""}},
+    {"backup-store", NULL, {"", "bucket", "s3://without/own-store"}},
+    {"backup-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},
     {"peer-tls-cert", NULL, {"peer.pem"}},
     {"peer-tls-key", NULL, {""}},
     {"peer-tls-ca", NULL, {""}},

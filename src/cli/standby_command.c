@@ -51,13 +51,7 @@ show_site_wait(void *arg, const char *what)
 static t4_status
 read_role(struct site_job *j, struct object_store *store, struct site_object *out)
 {
-    struct objectlog *root = sites_handle(&j->sites, store);
-    t4_status status = site_read(root, out, &j->error);
-
-    if (status == T4_OK)
-        status = site_restore(root, out, &j->error);
-    objectlog_close(root);
-    return status;
+    return role_read(&j->sites, store, out, &j->error);
 }
 
 static t4_status

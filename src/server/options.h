@@ -29,6 +29,7 @@ struct run_options {
     enum setting_source source[SETTINGS_MAX]; /* indexed like settings_table */
     struct backends_options backends;
     struct object_options other_site; /* for the store of --standby-of, or its standby */
+    struct object_options backups;    /* for --backup-store */
     const struct etcd_flags *etcd;    /* NULL unless this is t4 etcd */
 
     /* Derived from the settings. */
@@ -47,7 +48,7 @@ struct run_options {
     size_t n_warnings;
     bool branch_is_empty; /* T4_BRANCH is set to nothing, and no branch is selected */
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
-    char *texts[3 * SETTING_LIST_MAX + 16]; /* owned strings that settings point into */
+    char *texts[5 * SETTING_LIST_MAX + 32]; /* owned strings that settings point into */
     size_t n_texts;
     char *followed[2]; /* the URLs of run_options_follow_store() */
 };
@@ -99,6 +100,8 @@ void run_options_follow_store(struct run_options *o);
 void run_options_free(struct run_options *o);
 /* Points the store and the other site at the catalogs of those two fleets. */
 void run_options_enter_fleet(struct run_options *o);
+/* Sets the level and the format of the log. */
+void run_options_configure_log(const struct run_options *o);
 /* The client commands read these, often from the same environment as the server. */
 bool run_options_is_client_variable(const char *name);
 

@@ -538,6 +538,34 @@ run_options_enter_fleet(struct run_options *o)
         o->set.standby.source = options_keep(o, catalog_url_below(other, FLEET_CATALOG));
 }
 
+/* Only the operator chooses this place, and a sealed fleet gets sealed backups. */
+static t4_status
+make_backup_store(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    struct fleet_settings *set = &o->set.fleet;
+    const char *url = set->backup_store, *own = o->set.place.object_store;
+    t4_status st;
+
+    if (o->backends.for_command)
+        return T4_OK;
+    st = make_second_store(r, "backup-plugin-option", &set->backup_plugin_options,
+                           &o->backups);
+    if (st != T4_OK || url == NULL)
+        return st;
+    if (!backends_is_url(url) || object_url_is_branch(url))
+        return options_refuse(r, "backup-store", "is not the URL of a whole store");
+    if (own == NULL)
+        return options_refuse(r, "backup-store", "needs --fleet and --object-store");
+    /* With other settings, the same URL may name a bucket of another provider. */
+    if (set->backup_plugin_options.n == 0 &&
+        (reseed_lies_in(url, own) || reseed_lies_in(own, url)))
+        return options_refuse(r, "backup-store",
+                              "overlaps --object-store; keep backups in another bucket");
+    set->backup_store = options_keep(o, seal_copy_url(own, url, false));
+    return T4_OK;
+}
+
 /* The server's own database is then the catalog, below the directory and the store. */
 static t4_status
 make_fleet(struct options_reader *r)
@@ -678,6 +706,8 @@ options_make(struct options_reader *r)
         st = make_standby(r);
     if (st == T4_OK)
         st = make_next_store(r);
+    if (st == T4_OK)
+        st = make_backup_store(r);
     if (st == T4_OK)
         st = make_fleet(r);
     if (st == T4_OK)

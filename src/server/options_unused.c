@@ -77,6 +77,9 @@ check_features(struct options_reader *r)
     warn_unless(r, s->begin.from_snapshot != NULL, "skip-hash-check",
                 "without --from-snapshot");
     warn_unless(r, s->mirror.endpoints != NULL, "mirror-*", "without --mirror");
+    warn_unless(r, s->fleet.enabled, "backup-store", "without --fleet");
+    warn_unless(r, s->fleet.backup_store != NULL, "backup-plugin-option",
+                "without --backup-store");
     warn_unless(r, s->auth.audit_log != NULL, "audit-*", "without --audit-log");
     warn_unless(r, s->tls.cert_file != NULL,
                 "tls-*-version cipher-suites client-tls-key-password-file",

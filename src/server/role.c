@@ -44,7 +44,7 @@ struct site_watch {
     struct lazy_thread thread, other_thread;
     struct mutex lock;
     struct condition looked;
-    /* [thread] The own store, and --next-object-store.  `url` is set under the lock. */
+    /* [thread] The own store, and --next-object-store.  `url` and `objects` are set under the lock. */
     char *url, *next_url;
     struct object_options objects;
     struct sites sites;           /* [thread] its stores are set under the lock */
@@ -100,9 +100,9 @@ role_open_other(const struct run_options *o, const char *url, struct object_stor
                : object_open(url, &o->other_site, out, error);
 }
 
-static t4_status
-open_sites_at(const struct run_options *o, const char *url, struct object_options options,
-              struct sites *out, struct error *error)
+t4_status
+role_open_sites_at(const struct run_options *o, const char *url,
+                   struct object_options options, struct sites *out, struct error *error)
 {
     t4_status status;
 
@@ -121,8 +121,8 @@ open_sites_at(const struct run_options *o, const char *url, struct object_option
 t4_status
 role_open_sites(const struct run_options *o, struct sites *out, struct error *error)
 {
-    return open_sites_at(o, o->backends.place.object_store,
-                         backends_object_options(&o->backends), out, error);
+    return role_open_sites_at(o, o->backends.place.object_store,
+                              backends_object_options(&o->backends), out, error);
 }
 
 /*
@@ -189,6 +189,19 @@ role_close_sites(struct sites *s)
     object_close(s->other);
     object_close(s->own);
     s->own = s->other = NULL;
+}
+
+t4_status
+role_read(const struct sites *s, struct object_store *store, struct site_object *out,
+          struct error *error)
+{
+    struct objectlog *root = sites_handle(s, store);
+    t4_status status = site_read(root, out, error);
+
+    if (status == T4_OK)
+        status = site_restore(root, out, error);
+    objectlog_close(root);
+    return status;
 }
 
 /* [lock] */
@@ -464,25 +477,49 @@ adopt_site(struct site_watch *w, struct site_object *site)
         w->events.outdated(w->events.arg);
 }
 
-/* A reseed or an online move gives a running server's store another URL. */
+/* A reseed or an online move gives a running server's store another URL.  NULL: it has not. */
+static char *
+moved_url(const struct site_watch *w, const char *old, struct object_options *objects)
+{
+    char *url = reseed_follow(env_posix(), w->options->set.place.data_dir, old);
+
+    if (url == NULL || w->next_url == NULL || !reseed_lies_in(w->next_url, url))
+        return url;
+    mem_free(url);
+    *objects = w->options->backends.next;
+    return mem_strdup(w->next_url);
+}
+
+char *
+role_own_url(struct site_watch *w, struct object_options *objects)
+{
+    char *known, *url;
+
+    mutex_lock(&w->lock);
+    known = mem_strdup(w->url);
+    *objects = w->objects;
+    mutex_unlock(&w->lock);
+    if ((url = moved_url(w, known, objects)) == NULL) /* our thread may be asleep */
+        return known;
+    mem_free(known);
+    return url;
+}
+
 static void
 follow_own_store(struct site_watch *w)
 {
-    char *url = reseed_follow(env_posix(), w->options->set.place.data_dir, w->url);
+    struct object_options objects = w->objects;
+    char *url = moved_url(w, w->url, &objects);
     struct sites old = w->sites;
 
     if (url == NULL)
         return;
-    if (w->next_url != NULL && reseed_lies_in(w->next_url, url)) {
-        mem_free(url);
-        url = mem_strdup(w->next_url);
-        w->objects = w->options->backends.next;
-    }
     set_sites(w, &(struct sites){0});
     role_close_sites(&old);
     mutex_lock(&w->lock);
     mem_free(w->url);
     w->url = url;
+    w->objects = objects;
     mutex_unlock(&w->lock);
 }
 
@@ -539,7 +576,7 @@ read_site(struct site_watch *w, struct site_object *out, struct error *error)
 
     follow_own_store(w);
     if (w->sites.own == NULL) {
-        if ((status = open_sites_at(o, w->url, w->objects, &sites, error)) != T4_OK)
+        if ((status = role_open_sites_at(o, w->url, w->objects, &sites, error)) != T4_OK)
             return status;
         set_sites(w, &sites);
     }

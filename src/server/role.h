@@ -46,6 +46,8 @@ bool role_explains_failure(struct site_watch *w);
 void role_doubt(struct site_watch *w);
 /* Passes on the marked lock of the store that a re-seed has replaced.  Any thread. */
 void role_note_former_lock(void *watch, const struct lock_object *lock);
+/* The store's URL after any move, which the caller frees, and its options.  Any thread. */
+char *role_own_url(struct site_watch *w, struct object_options *objects);
 
 /* --- also for commands -------------------------------------------------------------- */
 
@@ -61,6 +63,12 @@ t4_status role_reach_other(const struct run_options *o, const struct site_object
 /* Fills *out, and opens `own`.  Call role_close_sites() in any case. */
 t4_status role_open_sites(const struct run_options *o, struct sites *out,
                           struct error *error);
+t4_status role_open_sites_at(const struct run_options *o, const char *url,
+                             struct object_options options, struct sites *out,
+                             struct error *error);
 void role_close_sites(struct sites *s);
+/* Reads the object `site` of one of those stores, and restores it if it was lost. */
+t4_status role_read(const struct sites *s, struct object_store *store,
+                    struct site_object *out, struct error *error);
 
 #endif

@@ -84,6 +84,7 @@
 #include "server/role.h"
 #include "server/scripts.h"
 #include "server/systemd.h"
+#include "server/tasks.h"
 #include "service/service.h"
 #include "standby/standby.h"
 
@@ -124,6 +125,7 @@ struct server {
     struct addresses *addresses; /* of the fleet's databases */
     struct catalog *catalog;     /* NULL without --fleet */
     struct rest *rest;
+    struct rest_tasks *tasks;
     struct grpc_api *api;
     struct peers *peers;     /* NULL without --peer-listen */
     struct mirror *mirror;   /* NULL unless the database mirrors etcd */
@@ -1153,6 +1155,8 @@ stop_grpc(struct server *s)
     answered = grpc_api_drain(s->api, grace_ns);
     if (!grpc_api_hang_up(s->api, answered))
         listen_cut_grpc(s->listen, answered);
+    if (tasks_have_switched(s->tasks)) /* its response must get out */
+        grace_ns = (uint64_t)s->options.set.process.shutdown_grace_ns;
     http_finish_drain(s->http, grace_ns);
     grpc_api_stop(s->api);
 }
@@ -1162,6 +1166,7 @@ static void
 stop_serving(struct server *s)
 {
     role_watch(s->role, NULL);
+    tasks_stop(s->tasks);
     if (s->listen != NULL)
         listen_close(s->listen, LISTEN_FOR_CLIENTS);
     addresses_stop(s->addresses);
@@ -1198,6 +1203,8 @@ stop_serving(struct server *s)
     }
     rest_free(s->rest);
     s->rest = NULL;
+    tasks_free(s->tasks);
+    s->tasks = NULL;
     atomic_store(&s->has_service, false);
     catalog_close(s->catalog);
     s->catalog = NULL;
@@ -1325,8 +1332,9 @@ start_serving(struct server *s, struct error *error)
         http_add_metrics(s->http, peers_render_metrics, s->peers);
     if (st == T4_OK) {
         http_set_doctor(s->http, s->doctor);
-        s->rest = rest_start(&(struct rest_options){
-            .http = s->http, .fleet = s->fleet, .settings = {&o->set, o->source}});
+        s->tasks = tasks_new(o, s->role);
+        s->rest = rest_start(
+            &(struct rest_options){s->http, s->fleet, {&o->set, o->source}, s->tasks});
         console_mount(s->http);
     }
     if (st == T4_OK && !atomic_exchange(&s->has_service, true))
@@ -1433,23 +1441,6 @@ serve(struct server *s)
     return st == T4_OK ? EXIT_OK : EXIT_FAILED;
 }
 
-/* A server that was meant for a branch can take over production, so no level hides that. */
-static void
-configure_log(const struct run_options *o)
-{
-    enum log_format format =
-        o->set.process.log_format == LOG_FORM_JSON ? LOG_FORMAT_JSON : LOG_FORMAT_TEXT;
-
-    log_configure(LOG_LEVEL_WARN, format);
-    if (o->branch_is_empty)
-        LOG_WARN("T4_BRANCH IS EMPTY: THIS SERVER WILL SERVE MAIN, NOT A BRANCH", "risk",
-                 "it takes over main as soon as main has no other leader", "remedy",
-                 "stop it now if you meant a branch; for main, unset T4_BRANCH or set it "
-                 "to main",
-                 NULL);
-    log_configure((enum log_level)o->set.process.log_level, format);
-}
-
 int
 server_run(const struct given_settings *given, char *const *environment,
            users_applier *apply_users)
@@ -1467,7 +1458,7 @@ server_run(const struct given_settings *given, char *const *environment,
         run_options_free(o);
         return EXIT_USAGE;
     }
-    configure_log(o);
+    run_options_configure_log(o);
     umask(077);
     prepare_signals();
     log_writer_start();

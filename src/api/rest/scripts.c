@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "api/rest/route.h"
+#include "api/rest/rest_int.h"
 #include "base/parse.h"
 #include "data/script/header.h"
 #include "pb/t4pb/script.pb-c.h"
@@ -130,10 +130,38 @@ delete_script(struct rest_call *c)
 }
 
 static void
+add_source(void *call, struct t4_slice source)
+{
+    rest_add_bytes(((struct rest_call *)call)->in, "sources", source);
+}
+
+/* Turns the names in `library` into further `sources`. */
+static bool
+add_library_sources(struct rest_call *c)
+{
+    const json_t *list = json_object_get(c->in, "library");
+    size_t n = json_array_size(list);
+    struct t4_slice *names = owned_add(c->memory, (n + 1) * sizeof *names);
+    struct error error = {0};
+
+    for (size_t i = 0; i < n; i++)
+        names[i] = rest_slice(json_array_get(list, i));
+    return c->rest->options.tasks->read_library(names, n, add_source, c, &error) ==
+               T4_OK ||
+           rest_fail_error(c, &error);
+}
+
+static void
 load_scripts(struct rest_call *c)
 {
     T4__V1__LoadRequest q = T4__V1__LOAD_REQUEST__INIT;
 
+    if (!rest_has(c->in, "sources") && !rest_has(c->in, "library")) {
+        rest_fail(c, PROBLEM_INVALID, "send sources, library or both");
+        return;
+    }
+    if (!add_library_sources(c))
+        return;
     q.sources = read_list(c, "sources", &q.n_sources);
     q.dry_run = c->dry_run;
     show_all(c,
@@ -396,7 +424,10 @@ const struct rest_route rest_script_routes[] = {
     ROUTE(GET, "/scripts", list_scripts, "List the modules", .roles = ROLE_DEPLOY, .response = modules_fields),
     ROUTE(POST, "/scripts", load_scripts, "Load several modules atomically",
           .roles = ROLE_DEPLOY, .dry_run = true,
-          .body = FIELDS(REQUIRED("sources", BYTES, "Each names its module in its first line.", .list = true)),
+          .body = FIELDS(
+              OPTIONAL("sources", BYTES, "Each names its module in its first line.", .list = true),
+              OPTIONAL("library", TEXT, "Names of modules in the server's library, such as `queue`. `t4lib` is loaded with them.",
+                       .list = true)),
           .response = modules_fields),
     ROUTE(GET, "/scripts/{module}", get_script, "Read a module", .roles = ROLE_DEPLOY,
           .params = FIELDS(INCLUDE(name_fields),

@@ -457,6 +457,12 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
     return T4_OK;
 }
 
+void
+object_cancel_with_host(struct object_store *guest)
+{
+    guest->cancel = guest->host->own->cancel;
+}
+
 bool
 object_lacks_folder(const struct error *error)
 {

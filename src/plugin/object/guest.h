@@ -34,7 +34,9 @@ struct object_host *object_host(struct object_store *own, const char *plugin_dir
  */
 t4_status object_open_guest(struct object_host *h, const char *url, const char *key_file,
                             struct object_store **out, struct error *error);
-/* True if that has failed because the folder above the store does not exist. */
+/* Lets object_cancel() of the server's own store end the calls of this unused guest too. */
+void object_cancel_with_host(struct object_store *guest);
+/* True if object_open_guest() has failed because the folder above the store does not exist. */
 bool object_lacks_folder(const struct error *error);
 /* Gives an unused view a database's own turns, counts and object_cancel(). */
 void object_make_guest(struct object_host *h, struct object_store *view);

@@ -1,7 +1,7 @@
 /*
  * backup.h - saves a fleet in another store, checks that, and brings it back.
  *
- * One thread calls these functions.
+ * One thread calls these functions, except backup_cancel().
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -71,6 +71,8 @@ struct backup;
 /* Close *out even after a failure.  It serves for one of the calls below. */
 t4_status backup_open(const struct backup_options *o, struct backup **out,
                       struct error *error);
+/* Makes the running call and all later ones fail soon.  Only after backup_open() has succeeded. */
+void backup_cancel(struct backup *b);
 void backup_close(struct backup *b, struct backup_result *result);
 
 /* A database that fails is told and counted, and does not make these three fail. */

@@ -48,6 +48,14 @@ backup_open(const struct backup_options *o, struct backup **out, struct error *e
     return status;
 }
 
+void
+backup_cancel(struct backup *b)
+{
+    object_cancel(b->indexes);
+    if (b->catalog != NULL)
+        object_cancel(b->catalog);
+}
+
 static void
 close_store(struct backup *b, struct object_store *s)
 {
@@ -89,6 +97,8 @@ open_guest(const struct backup *b, struct object_store *host, char *url,
     url[strcspn(url, "?")] = '\0';
     status = fleet_open_store_beside(host, b->options.set, url, seal_key, out, error);
     mem_free(url);
+    if (status == T4_OK)
+        object_cancel_with_host(*out);
     if (seal_key[0] == '\0' || b->options.set->fleet.key_dir != NULL)
         return status;
     error_set(error, T4_E_INVALID, "it has a seal key of its own");

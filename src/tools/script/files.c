@@ -124,6 +124,16 @@ add_directory(struct script_files *files, const char *dir, unsigned kinds,
     return status;
 }
 
+/* This also keeps a script or a client from naming a file elsewhere. */
+static t4_status
+check_module_name(struct t4_slice name, struct error *error)
+{
+    return script_name_is_valid(name)
+               ? T4_OK
+               : error_set(error, T4_E_NOTFOUND, "\"%.*s\" is not a module name",
+                           SLICE_ARGS(name));
+}
+
 static t4_status
 add_from_library(struct script_files *files, struct t4_slice name, struct error *error)
 {
@@ -148,13 +158,20 @@ has_file_named(const struct script_files *files, const char *name)
 }
 
 /* Every module of the library requires t4lib, and nothing else. */
-static t4_status
-add_with_t4lib(struct script_files *files, const char *name, struct error *error)
+t4_status
+script_files_add_library(struct script_files *files, struct t4_slice name,
+                         struct error *error)
 {
-    t4_status status = strcmp(name, "t4lib") == 0
-                           ? T4_OK
-                           : add_from_library(files, slice_str(name), error);
+    char buffer[PATH_MAX], path[2 * PATH_MAX];
+    t4_status status = check_module_name(name, error);
+    bool is_there = slice_equal(name, slice_str("t4lib"));
 
+    /* A name that is repeated must not multiply the memory. */
+    snprintf(path, sizeof path, "%s/%.*s.lua", library_dir(buffer), SLICE_ARGS(name));
+    for (size_t i = 0; i < files->n; i++)
+        is_there |= strcmp(files->file[i].path, path) == 0;
+    if (status == T4_OK && !is_there)
+        status = add_from_library(files, name, error);
     if (status != T4_OK || has_file_named(files, "t4lib.lua"))
         return status;
     return add_from_library(files, slice_str("t4lib"), error);
@@ -168,7 +185,7 @@ script_files_add(struct script_files *files, const char *path, unsigned kinds,
         return add_directory(files, path, kinds, error);
     if ((kinds & SCRIPT_MODULES) && access(path, F_OK) != 0 &&
         script_name_is_valid(slice_str(path)))
-        return add_with_t4lib(files, path, error);
+        return script_files_add_library(files, slice_str(path), error);
     return add_file(files, path, error);
 }
 
@@ -178,10 +195,8 @@ script_files_add_module(struct script_files *files, const char *neighbor,
 {
     char path[2 * PATH_MAX];
 
-    /* This also keeps a script from naming a file elsewhere. */
-    if (!script_name_is_valid(name))
-        return error_set(error, T4_E_NOTFOUND, "\"%.*s\" is not a module name",
-                         SLICE_ARGS(name));
+    if (check_module_name(name, error) != T4_OK)
+        return T4_E_NOTFOUND;
     snprintf(path, sizeof path, "%.*s%.*s.%s", (int)(basename(neighbor) - neighbor),
              neighbor, SLICE_ARGS(name), script_extension(neighbor));
     return access(path, F_OK) == 0 ? add_file(files, path, error)

@@ -1,5 +1,5 @@
 /*
- * files.h - finds and reads module files.  Main thread only.
+ * files.h - finds and reads module files.  Any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -27,6 +27,9 @@ enum script_file_kind { SCRIPT_MODULES = 1, SCRIPT_TESTS = 2 };
  */
 t4_status script_files_add(struct script_files *files, const char *path, unsigned kinds,
                            struct error *error);
+/* Adds a module of the library and t4lib, which it requires.  It reads no other file. */
+t4_status script_files_add_library(struct script_files *files, struct t4_slice name,
+                                   struct error *error);
 /* Adds the module `name` from the directory of `neighbor`, or else from the library. */
 t4_status script_files_add_module(struct script_files *files, const char *neighbor,
                                   struct t4_slice name, struct error *error);
