@@ -22,21 +22,15 @@ function add(el, children) {
     if (child != null && child !== false && child !== "") el.append(child instanceof Node ? child : String(child));
 }
 
-// h("button.link", { onclick }, "Save")
-export function h(spec, props, ...children) {
-  const [tag, ...classes] = spec.split(".");
-  const el = document.createElement(tag || "div");
-  if (classes.length) el.className = classes.join(" ");
-  return build(el, props, children);
-}
-
-// The same for SVG.
-export function s(spec, props, ...children) {
-  const [tag, ...classes] = spec.split(".");
-  const el = document.createElementNS(SVG, tag);
-  if (classes.length) el.setAttribute("class", classes.join(" "));
-  return build(el, props, children);
-}
+const maker =
+  create =>
+  (spec, props, ...children) => {
+    const [tag, ...classes] = spec.split(".");
+    return build(create(tag || "div"), { class: classes.join(" ") || null, ...props }, children);
+  };
+// h("button.link", { onclick }, "Save"), and the same for SVG.
+export const h = maker(tag => document.createElement(tag));
+export const s = maker(tag => document.createElementNS(SVG, tag));
 
 export function fill(el, ...children) {
   el.replaceChildren();

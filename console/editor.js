@@ -8,7 +8,7 @@ import { diff } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { go, route } from "./router.js";
-import { button, errorBox, toast } from "./ui.js";
+import { button, errorBox, toast, toolbar } from "./ui.js";
 import { highlight } from "./value.js";
 
 const LUA_COLORS =
@@ -43,7 +43,7 @@ export function editor(module, onsaved) {
     const isChanged = area.value !== module.source.replace(/\r\n?/g, "\n");
     if (isChanged) draft.keep({ source: area.value, version: start.version }, area);
     else draft.drop();
-    fill(state, isChanged && ["Not saved. ", button("Discard changes", discard, "link")]);
+    fill(state, isChanged && ["Unsaved changes. ", button("Discard changes", discard, "link")]);
     fill(
       colored,
       area.value.split("\n").map(line => h("div", {}, highlight(line, LUA_COLORS))),
@@ -67,11 +67,7 @@ export function editor(module, onsaved) {
         detail: "Nothing was saved. Below, − is the server's source and + is yours.",
       }),
       diff(current.source, area.value),
-      h(
-        "p.actions",
-        {},
-        button("Overwrite with mine", () => send(current.version)),
-      ),
+      toolbar(button("Overwrite with mine", () => send(current.version))),
     ];
   }
 
@@ -100,9 +96,7 @@ export function editor(module, onsaved) {
   redraw();
   return [
     h("div.editor", {}, colored, area),
-    h(
-      "p.actions",
-      {},
+    toolbar(
       saveButton,
       button("Check", () => send(start.version, true)),
       state,

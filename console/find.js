@@ -7,15 +7,17 @@ import { fill, h } from "./dom.js";
 import { ago, clock, count, labelOf, parseTime, selectionName, when } from "./format.js";
 import { readMoment } from "./revisions.js";
 import { href, keyQuery, navigate, route } from "./router.js";
-import { homePrefix } from "./session.js";
+import { readableParts, readablePrefixes } from "./session.js";
 import { coalesce } from "./ui.js";
 
 const hit = (text, note, page, q) => ({ text, note, to: href(page, q) });
 
 function momentHits(name, note, moment) {
-  const prefix = route().q.prefix ?? homePrefix();
+  const { prefix } = route().q;
+  const prefixes = readableParts(prefix ?? "").flatMap(part => part.prefix ?? []);
+  const under = p => (prefixes.length > 1 ? ` under ${escaped(p)}` : "");
   return [
-    hit(`Changes since ${name}`, note, "changes", { from: moment, prefix }),
+    ...prefixes.map(p => hit(`Changes since ${name}${under(p)}`, note, "changes", { from: moment, prefix: p })),
     hit(`Keys as they were at ${name}`, note, "keys", { at: moment, prefix }),
   ];
 }
@@ -27,12 +29,12 @@ const keyHit = ({ key, object }, more) =>
 function selectionsOf(text) {
   const [, object, namespace] = /^([\w.-]+(?:\/\S+)?)(?: +(?:-n|in) +(\S+))?$/.exec(text) ?? [];
   const all = object ? [{ object, namespace }, !namespace && !object.includes("/") && { namespace: object }] : [];
-  return all.filter(Boolean).map(selection => ({ ...selection, prefix: homePrefix() }));
+  return all.filter(Boolean).flatMap(selection => readablePrefixes().map(prefix => ({ ...selection, prefix })));
 }
 
 async function objectHits(range) {
   const { items = [] } = (await optional(get("/keys", { ...range, limit: 8, keys_only: true }))) ?? {};
-  const name = selectionName(range);
+  const name = selectionName(range) + (range.prefix && ` under ${escaped(range.prefix)}`);
   if (!items.length) return [];
   return [
     range.object?.includes("/") ? items.map(i => keyHit(i)) : hit(`Objects of ${name}`, "objects", "keys", range),
@@ -55,12 +57,20 @@ async function dataHits(text) {
 }
 
 async function keyHits(text) {
-  const where = text.startsWith("/") ? { prefix: text, delimiter: "/" } : { prefix: homePrefix(), match: text };
+  const isPath = text.startsWith("/");
+  const parts = readableParts(isPath ? text : "");
+  // The server looks for `match` only after the prefix.
+  const how = part =>
+    isPath || part.prefix?.toLowerCase().includes(text.toLowerCase()) ? { delimiter: "/" } : { match: text };
+  return (await Promise.all(parts.map(part => partHits({ ...part, ...how(part) })))).flat();
+}
+
+async function partHits(where) {
   const { items, next } = await get("/keys", { ...where, limit: 12, keys_only: true });
   const hits = items.map(i =>
     i.prefix ? hit(escaped(i.prefix), count(i.count, "key"), "keys", { prefix: i.prefix }) : keyHit(i),
   );
-  return next ? [...hits, hit("Search further", "", "keys", { ...where, delimiter: null })] : hits;
+  return next ? [...hits, hit("Search further", "", "keys", { prefix: where.prefix, match: where.match })] : hits;
 }
 
 async function search(text, pages, marks) {

@@ -13,17 +13,17 @@ import {
   restore,
 } from "./actions.js";
 import { asOf, get, keyPath, optional, previous, request } from "./api.js";
-import { escaped, escapedLines, plainLines, unescaped } from "./bytes.js";
+import { escaped, escapedLines, plain, plainLines, unescaped } from "./bytes.js";
 import { diff } from "./diff.js";
-import { fill, h } from "./dom.js";
+import { $, fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { ago, author, bytes, num, timeTag, userOf } from "./format.js";
 import { changeBody, DECODE, decodeError, fieldsText, maskable, objectTitle, textOf } from "./objects.js";
 import { originsOf, resolve, routineNote } from "./revisions.js";
 import { go, href, keyQuery, set } from "./router.js";
-import { homePrefix, mayWrite } from "./session.js";
-import { button, empty, errorBox, facts, keyTitle, link, load } from "./ui.js";
-import { isJson, kindOf, showValue, showYaml } from "./value.js";
+import { mayWrite, prefixAround } from "./session.js";
+import { ask, button, empty, errorBox, facts, keyTitle, link, load, toolbar } from "./ui.js";
+import { kindOf, showValue, showYaml } from "./value.js";
 
 const HISTORY_PAGE = 100;
 
@@ -100,7 +100,7 @@ function valueTab(item, q, signal) {
   // An object is long, so its facts come first.
   return [
     objectTitle(item.object),
-    h("p.actions", {}, actions, downloadButton(item, q.at)),
+    toolbar(actions, downloadButton(item, q.at)),
     item.object ? [about, value] : [value, about],
   ];
 }
@@ -108,18 +108,18 @@ function valueTab(item, q, signal) {
 // Shows what version `v` changed. Its values are read only when the user opens it.
 function versionItem(v, isNewest, q, signal) {
   const before = { revision: previous(v.revision) };
+  const prefix = prefixAround(q.key);
   const body = h("div");
   const wayBack = older =>
     (isNewest && bringBackButton(older, "primary")) || restoreButton(q.key, before, "Restore the deleted value");
   const show = change => {
     const { after, before: older } = change;
     const parts = [
-      h(
-        "p.actions",
-        {},
+      toolbar(
         after ? !isNewest && restoreButton(q.key, v) : older && wayBack(older),
         (after ?? older) && downloadButton(after ?? older, after ? v.revision : before.revision),
-        link("The whole change", "changes", { from: before.revision, to: v.revision, prefix: homePrefix() }, "button"),
+        prefix !== undefined &&
+          link("The whole change", "changes", { from: before.revision, to: v.revision, prefix }, "button"),
         link("All keys at this time", "keys", { ...q, at: v.revision, tab: null, v: null }, "button"),
         branchButton(v),
       ),
@@ -174,15 +174,7 @@ function historyTab(el, q, signal, token) {
             {},
             items.map((v, i) => isShown(v, i) && versionItem(v, !token && i === 0, q, signal)),
           ),
-          next &&
-            fill(
-              older,
-              h(
-                "p.actions",
-                {},
-                button("Show older versions", () => historyTab(older, q, signal, next)),
-              ),
-            ),
+          next && fill(older, toolbar(button("Show older versions", () => historyTab(older, q, signal, next)))),
         ]
       : empty("No history", "The kept history has no write to this key."),
   );
@@ -197,6 +189,10 @@ function jsonComplaint(text) {
   }
 }
 
+// A number or a word may be JSON only by chance, so they count only under a name that says so.
+const holdsJson = item =>
+  item && (item.key.endsWith(".json") || /^\s*[[{]/.test(item.value)) && !jsonComplaint(item.value);
+
 const keyDraft = key => draftOf(`the key ${escaped(key)}`, () => go("keys", keyQuery(key, { tab: "edit" })));
 
 // A draft remembers the version that it started from, so Save still notices other writes.
@@ -206,8 +202,9 @@ function editTab(stored, q) {
   // A textarea would silently change carriage returns and invalid UTF-8.
   const isEscaped = plainLines(item.value) !== item.value;
   const original = isEscaped ? escapedLines(item.value) : item.value;
-  const wantsJson = item.key.endsWith(".json") || isJson(item.value);
+  const wantsJson = item.key.endsWith(".json") || holdsJson(item);
   const value = () => (isEscaped ? unescaped(area.value) : area.value);
+  let accepted = null; // invalid JSON that the user has confirmed
   const hint = h("p.note");
   const failure = h("div");
   const saveButton = button("Save", () => save(item), "primary");
@@ -224,7 +221,7 @@ function editTab(stored, q) {
     else draft.keep({ item, text: area.value }, area);
     fill(
       hint,
-      draft.get() && h("b", {}, "Not saved. "),
+      draft.get() && h("b", {}, "Unsaved changes. "),
       (wantsJson && jsonComplaint(value())) || `Ctrl+Enter saves. ${isEscaped ? ESCAPE_HINT : ""}`,
     );
   }
@@ -240,16 +237,30 @@ function editTab(stored, q) {
     return [
       errorBox({ status: 412, title: heading, detail: "Nothing was saved. Below, − is their value and + is yours." }),
       diff(current?.value, value()),
-      h(
-        "p.actions",
-        {},
+      toolbar(
         button("Overwrite with mine", () => save(current), "primary"),
         button("Discard mine", cancel),
       ),
     ];
   }
 
-  async function save(base) {
+  function save(base) {
+    const complaint = holdsJson(base) && value() !== accepted && jsonComplaint(value());
+    if (!complaint) return write(base);
+    ask({
+      heading: "Replace valid JSON with invalid JSON?",
+      text: `${plain(complaint)}. Programs that read this key may fail.`,
+      action: "Save anyway",
+      danger: true,
+      submit() {
+        accepted = value();
+        return write(base);
+      },
+    });
+    $("dialog .actions [type=button]").focus(); // a second Enter must not save it
+  }
+
+  async function write(base) {
     try {
       const options = {
         body: { value: value() },
@@ -268,7 +279,7 @@ function editTab(stored, q) {
 
   oninput();
   queueMicrotask(() => area.focus());
-  return [area, hint, failure, h("p.actions", {}, saveButton, button("Cancel", cancel))];
+  return [area, hint, failure, toolbar(saveButton, button("Cancel", cancel))];
 }
 
 function editGate(item, q) {

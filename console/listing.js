@@ -3,6 +3,7 @@
 
 import { get, optional, rangeOf } from "./api.js";
 import { originsOf, readDiff, resolve } from "./revisions.js";
+import { readableParts } from "./session.js";
 
 // Browsers limit the height of an element.
 export const MAX_ROWS = 350000;
@@ -25,8 +26,26 @@ export class Listing {
 
   async open(moment) {
     this.moment = moment ? await resolve(moment, this.signal) : null;
-    await Promise.all([this.#readPage({ limit: 500, rev: this.moment?.revision }), this.moment && this.#readChanges()]);
+    const page = { limit: 500, rev: this.moment?.revision };
+    await Promise.all([this.#readPage(page).catch(e => this.#readParts(page, e)), this.moment && this.#readChanges()]);
     return this;
+  }
+
+  // For a folder that the user may read only in part. Each of the user's prefixes becomes a folder in it.
+  async #readParts(page, refusal) {
+    const parts = refusal.status === 403 ? readableParts(this.query.prefix) : [];
+    if (!parts.length) throw refusal;
+    const read = async part => {
+      const isFolder = part.prefix && this.query.delimiter;
+      const query = { ...this.query, prefix: null, delimiter: null, ...page, ...part, count_only: Boolean(isFolder) };
+      const r = await get("/keys", query, this.signal);
+      this.revision = r.revision;
+      this.isCut ||= r.next;
+      return isFolder ? [{ prefix: part.prefix, count: r.count }] : r.items;
+    };
+    const rows = (await Promise.all(parts.map(read))).flat();
+    this.items = rows.filter(row => (row.prefix ?? row.key).startsWith(this.query.prefix));
+    this.rowCount = this.items.length;
   }
 
   async #readPage(page) {

@@ -2,12 +2,12 @@
 // The frame around the pages: navigation, the user and the server's status.
 
 import { auth, get, optional, Problem } from "./api.js";
-import { plain } from "./bytes.js";
+import { escaped, plain } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
 import { find } from "./find.js"; // not lazy, or a fast typist would lose the first keystrokes
 import { clock, hms, setClock } from "./format.js";
-import { href, route } from "./router.js";
-import { hasRole, homePrefix, logOut, me, server, startSession, switchUser } from "./session.js";
+import { href, route, set } from "./router.js";
+import { hasRole, homePrefix, logOut, me, readablePrefixes, server, startSession, switchUser } from "./session.js";
 import { help, pageKeys, setup } from "./shortcuts.js";
 import { button, errorBox, poll } from "./ui.js";
 
@@ -17,30 +17,35 @@ const PHONE_BAR = ["overview", "keys", "changes", "branches"];
 const FLEET_BAR = ["overview", "databases", "members", "log"];
 // `scoped` pages take a prefix.
 const page = (name, key, more) => ({ id: name.toLowerCase(), name, key, ...more });
-const GROUPS = [
-  [page("Overview", "o"), page("Databases", "f", { role: "root", shown: isCatalog })],
-  [
+const GROUPS = {
+  "": [page("Overview", "o"), page("Databases", "f", { role: "root", shown: isCatalog })],
+  Data: [
     page("Keys", "k", { scoped: true }),
     page("Changes", "c", { scoped: true }),
     page("Marks", "r"),
     page("Branches", "b", { role: "root" }),
     page("Watch", "w", { scoped: true }),
   ],
-  [
+  Monitoring: [
     page("Durability", "d"),
     page("Members", "m"),
     page("Contents", "n", { scoped: true }),
     page("Traffic", "t"),
     page("Usage", "u", { role: "t4:monitor" }),
     page("Log", "l", { role: "root" }),
+  ],
+  Administration: [
+    page("Scripts", "s", { role: "t4:deploy" }),
+    page("Access", "a"),
     page("Settings", "e", { role: "t4:monitor", shown: () => !server.hosted }),
   ],
-  [page("Scripts", "s", { role: "t4:deploy" }), page("Access", "a")],
-];
+};
+const PAGES = Object.values(GROUPS).flat();
 const main = $("#main");
 const nav = $("#nav");
 const more = button("More", () => openMenu(!nav.classList.contains("open")), "", { id: "more" });
 let current = null;
+let pages = []; // those in this user's menu
 let titlePrefix = "";
 let isCritical = false; // another server or a tenant may be in trouble without an alarm here
 
@@ -49,21 +54,37 @@ function openMenu(open) {
   more.setAttribute("aria-expanded", open);
 }
 
+// Most pages show one prefix at a time, so a user with several gets a choice.
+function prefixChoice() {
+  const prefixes = readablePrefixes();
+  const onchange = e => set({ prefix: prefixes[e.target.selectedIndex], key: null, match: null });
+  const options = prefixes.map(prefix => h("option", {}, escaped(prefix)));
+  return prefixes.length > 1 && h("p.switch", {}, h("select", { "aria-label": "Your prefixes", onchange }, options));
+}
+
+// Points the menu at the prefix that the user is working in. Keys starts with the list of all of them.
+function followPrefix(prefix) {
+  const prefixes = readablePrefixes();
+  const home = homePrefix(prefix);
+  for (const p of pages) {
+    p.q = { prefix: p.scoped && (p.id !== "keys" || prefixes.length < 2) && home };
+    $(`[data-page=${p.id}]`, nav).href = href(p.id, p.q);
+  }
+  if (prefixes.length > 1) $("select", nav).selectedIndex = prefixes.indexOf(home);
+}
+
 function buildFrame() {
-  const groups = GROUPS.map(group =>
-    group
-      .filter(p => (!p.role || hasRole(p.role)) && p.shown?.() !== false)
-      .map(p => ({ ...p, q: { prefix: p.scoped && homePrefix() } })),
-  );
-  const search = () => find(groups.flat());
+  const isShown = p => (!p.role || hasRole(p.role)) && p.shown?.() !== false;
+  pages = PAGES.filter(isShown);
+  const search = () => find(pages);
   const bar = isCatalog() ? FLEET_BAR : PHONE_BAR;
   const item = p =>
     h(
       bar.includes(p.id) ? "li.main" : "li",
       {},
-      h("a", { href: href(p.id, p.q), "data-page": p.id }, h("span", {}, p.name), h("kbd", {}, p.key)),
+      h("a", { "data-page": p.id }, h("span", {}, p.name), h("kbd", {}, p.key)),
     );
-  setup(groups.flat(), { "/": [search, "Find a key, a moment or a page"], "?": [help, "Show this help"] });
+  setup(pages, { "/": [search, "Find a key, a moment or a page"], "?": [help, "Show this help"] });
   $("#open-find").onclick = search;
   fill(
     nav,
@@ -73,7 +94,11 @@ function buildFrame() {
         {},
         button("Switch branch", async () => (await import("./switcher.js")).switchBranch(), "link"),
       ),
-    groups.map(group => h("ul", {}, group.map(item))),
+    prefixChoice(),
+    Object.entries(GROUPS).map(([heading, group]) => [
+      heading && h("h2", {}, heading),
+      h("ul", {}, group.filter(isShown).map(item)),
+    ]),
     me.user &&
       h(
         "p.user",
@@ -86,7 +111,7 @@ function buildFrame() {
 }
 
 async function openPage(id) {
-  const entry = GROUPS.flat().find(p => p.id === id);
+  const entry = PAGES.find(p => p.id === id);
   const visit = { id, controller: new AbortController() };
   const { signal } = visit.controller;
   current?.controller.abort();
@@ -116,6 +141,7 @@ async function openPage(id) {
 function show() {
   const { page: id, q } = route();
   openMenu(false);
+  followPrefix(q.prefix);
   if (current?.id === id && current.update) return current.update(q);
   for (const dialog of document.querySelectorAll("dialog[open]:not(.login)")) dialog.close();
   openPage(id);

@@ -9,7 +9,7 @@ import { author, count, when } from "./format.js";
 import { changeBody, plannedBody } from "./objects.js";
 import { accepting, kubectlTools, PLAN_QUERY, plannedItem, reviewOf } from "./plan.js";
 import { server } from "./session.js";
-import { button, choice, field, load, toast } from "./ui.js";
+import { button, choice, field, load, setChoice, toast } from "./ui.js";
 
 function changeItem(c, branch, decision, reread) {
   const side = (name, note, body) => h("div", {}, h("h3", {}, `In ${name}`), h("p.minor", {}, note), body);
@@ -67,7 +67,7 @@ function review(plan, branch, { merge, reread, print }) {
 
   function decideAll(side) {
     strategy = side;
-    for (const el of decisions.values()) for (const radio of el.elements) radio.checked = radio.value === side;
+    for (const el of decisions.values()) setChoice(el, side);
     showProgress();
   }
 

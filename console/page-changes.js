@@ -14,7 +14,20 @@ import { countsText, momentName, momentTag, readDiff, resolve, resolveOrOldest }
 import { href, keyQuery, set } from "./router.js";
 import { mayWrite } from "./session.js";
 import { timebar } from "./timebar.js";
-import { button, choice, coalesce, code, empty, errorBox, keyTitle, link, load, skeleton } from "./ui.js";
+import {
+  button,
+  choice,
+  coalesce,
+  code,
+  empty,
+  errorBox,
+  keyTitle,
+  link,
+  load,
+  searchBox,
+  skeleton,
+  toolbar,
+} from "./ui.js";
 import { undoChanges } from "./undo.js";
 import { recentWrites } from "./writes.js";
 
@@ -126,9 +139,7 @@ function changeView({ from, to, items }, q, signal) {
           timeTag(change.time),
           change.operations > 1 && h("span.minor", {}, ` (the last of ${num(change.operations)} writes)`),
         ),
-      h(
-        "p.actions",
-        {},
+      toolbar(
         (values.before && !values.after && bringBackButton(values.before, "primary")) ||
           (mayWrite(q.key) &&
             button(`Restore to ${momentName(from)}`, () => restore({ keys: [q.key] }, from), "primary")),
@@ -179,10 +190,8 @@ export default function start(main, q, signal) {
   const chip = h("div");
   const note = h("div.note", {}, skeleton(8));
   const side = h("aside.detail");
-  const prefixInput = h("input", {
-    type: "search",
+  const prefixInput = searchBox("Prefix", {
     placeholder: "Type a prefix, or select keys below",
-    "aria-label": "Prefix",
     onchange: () => set({ prefix: unescaped(prefixInput.value), key: null }),
   });
   const bounds = () => ({ from: q.from ?? anHourAgo, to: q.to });

@@ -7,7 +7,7 @@ import { fill, h } from "./dom.js";
 import { bytes, count, duration, num, selectionName } from "./format.js";
 import { keyQuery, set } from "./router.js";
 import { homePrefix } from "./session.js";
-import { button, choice, code, link, load, table, title } from "./ui.js";
+import { button, choice, code, link, load, setChoice, table, title } from "./ui.js";
 
 const LIMIT = 20;
 const CHOICES = {
@@ -87,8 +87,7 @@ export default function start(main, q, signal) {
     q = query;
     const { prefix, object, namespace, by, period } = q;
     const seconds = 60 * (Number.parseInt(period, 10) || 1);
-    for (const [i, id] of Object.keys(CHOICES).entries())
-      for (const radio of choices[i].elements) radio.checked = radio.value === (q[id] ?? "");
+    for (const [i, id] of Object.keys(CHOICES).entries()) setChoice(choices[i], q[id] ?? "");
     load(
       body,
       () => get("/contents", { prefix, object, namespace, by, seconds, limit: LIMIT }, signal),

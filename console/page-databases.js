@@ -21,10 +21,12 @@ import {
   load,
   poll,
   refresh,
+  searchBox,
   select,
   table,
   title,
   toast,
+  toolbar,
   words,
 } from "./ui.js";
 
@@ -352,7 +354,7 @@ function summary({ items, fleet, findings, failure }, q) {
     own.map(f =>
       h("p", {}, h(`b.is-${f.severity}`, {}, f.severity), ` ${plain(f.text)} `, link("What to do", "overview")),
     ),
-    problems.size > 0 && h("p.actions", {}, "Need attention:", [...problems].map(toggle)),
+    problems.size > 0 && toolbar("Need attention:", [...problems].map(toggle)),
   ];
 }
 
@@ -373,8 +375,7 @@ function listing(state, q, reload) {
     q.dropped
       ? table(["Database", "Deleted after", "Action"], cut(items).map(dropped), "None was dropped.")
       : [summary(state, q), sortedTable(items, q, cut)],
-    pages > 1 &&
-      h("p.actions", {}, turn("Previous page", page - 1), turn("Next page", page + 1), `Page ${page} of ${pages}`),
+    pages > 1 && toolbar(turn("Previous page", page - 1), turn("Next page", page + 1), `Page ${page} of ${pages}`),
   ];
 }
 
@@ -408,10 +409,7 @@ async function readFleet(q, signal) {
 
 export default function start(main, q, signal) {
   const [tabs, body] = [h("div"), h("div")];
-  const filter = h("input", {
-    type: "search",
-    placeholder: "Name or label",
-    "aria-label": "Name or label",
+  const filter = searchBox("Name or label", {
     oninput: () => set({ match: filter.value, prefix: null, page: null, d: null }, true),
   });
   const kinds = [

@@ -8,7 +8,7 @@ import { fill, h, s } from "./dom.js";
 import { bytes, count, duration, timeTag, when } from "./format.js";
 import { diskLoss } from "./risk.js";
 import { hasRole, me } from "./session.js";
-import { after, button, code, link, load, poll, table, title, toast } from "./ui.js";
+import { after, button, code, glossary, link, load, poll, table, title, toast } from "./ui.js";
 
 function stages(d) {
   const stage = (name, revision, text, note) =>
@@ -94,6 +94,7 @@ const verdict = v => [
     ? h("p", {}, h("b.good", {}, "The store is intact."), ` Checked ${count(v.objects, "object")}, ${bytes(v.bytes)}.`)
     : h("p", {}, h("b.bad", {}, `The store has ${count(v.count, "problem")}.`)),
   v.problems.map(problem => h("p", {}, h("code", {}, plain(problem)))),
+  glossary(v.problems),
 ];
 
 function checkpoints(items, reload) {

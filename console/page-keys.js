@@ -12,14 +12,15 @@ import { Listing, MAX_ROWS, timeOf } from "./listing.js";
 import { selectionChip } from "./objects.js";
 import { countsText, momentTag } from "./revisions.js";
 import { href, set } from "./router.js";
-import { mayWrite } from "./session.js";
+import { mayWrite, readableParts } from "./session.js";
 import { timebar } from "./timebar.js";
-import { attempt, button, choice, coalesce, empty, errorBox, link, poll, skeleton } from "./ui.js";
+import { attempt, button, choice, coalesce, empty, errorBox, link, poll, searchBox, skeleton } from "./ui.js";
 import { preview } from "./value.js";
 import { recentWrites } from "./writes.js";
 
 const inFolder = prefix => ({ prefix, key: null, tab: null, v: null, match: null, object: null, namespace: null });
 const selects = q => q.object || q.namespace;
+const isPartlyReadable = ({ prefix = "" }) => readableParts(prefix).some(part => part.prefix !== prefix);
 const newKeyButton = (q, kind) => mayWrite(q.prefix ?? "") && button("New key", () => createKey(q.prefix), kind);
 
 // What has happened to a row since the moment that is shown.
@@ -61,7 +62,8 @@ function noKeys(listing, q) {
   return empty("There are no keys here", "Create one here, or run: t4 put greeting hello", newKeyButton(q, "primary"));
 }
 
-function hintFor({ moment, changes, rowCount }) {
+function hintFor({ moment, changes, rowCount, isCut }) {
+  if (isCut) return "This list is incomplete. Open one of your prefixes.";
   if (rowCount === MAX_ROWS) return `The list ends after ${num(MAX_ROWS)} rows. Use the filter to find other keys.`;
   if (!moment) return "Drag the timeline to see the keys as they were.";
   if (!changes) return "The changes since then are not available.";
@@ -96,12 +98,7 @@ export default function start(main, q, signal) {
   const crumbs = h("nav.crumbs", { "aria-label": "Folder" });
   const note = h("div.note", {}, skeleton(8));
   const side = h("aside.detail");
-  const filter = h("input", {
-    type: "search",
-    placeholder: "Filter",
-    "aria-label": "Filter",
-    oninput: () => set({ match: unescaped(filter.value), key: null }, true),
-  });
+  const filter = searchBox("Filter", { oninput: () => set({ match: unescaped(filter.value), key: null }, true) });
   const readers = ["readRows", "readTimes"].map(name =>
     coalesce((first, end) =>
       attempt(async () => (await listing?.[name](first, end)) && rows.set(listing?.rowCount ?? 0, true)),
@@ -211,7 +208,9 @@ export default function start(main, q, signal) {
         side,
         q.key
           ? keyView(q, signal)
-          : recentWrites("Recent writes here", { ...rangeOf(q), routine: q.routine, to: q.at, limit: 8 }, signal),
+          : isPartlyReadable(q)
+            ? h("p.note", {}, "This list has only what you may read.")
+            : recentWrites("Recent writes here", { ...rangeOf(q), routine: q.routine, to: q.at, limit: 8 }, signal),
       );
   }
 

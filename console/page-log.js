@@ -6,7 +6,7 @@ import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { timeTag } from "./format.js";
 import { set } from "./router.js";
-import { button, choice, empty, load, title } from "./ui.js";
+import { button, choice, empty, glossary, load, setChoice, title } from "./ui.js";
 
 const LEVELS = [
   ["", "everything"],
@@ -25,13 +25,13 @@ export default function start(main, q, signal) {
   const levels = choice("Level", LEVELS, q.level || "", level => set({ level }, true));
   function update(query) {
     q = query;
-    for (const radio of levels.elements) radio.checked = radio.value === (q.level || "");
+    setChoice(levels, q.level || "");
     load(
       body,
       () => get("/events", { level: q.level, limit: 500 }, signal),
       ({ items }) =>
         items.length
-          ? h("ol.events", {}, items.map(event))
+          ? [glossary(items.map(e => e.text)), h("ol.events", {}, items.map(event))]
           : empty("No such events", "The server keeps its last 500 events until it restarts."),
     );
   }

@@ -21,7 +21,7 @@ const SECTIONS = [
     note: "A stopped server stays in this list until you remove it.",
     path: "/members",
     isLive: true,
-    heads: ["Name", "State", "Role", "In the sync set", ">Lag", "Address", "ID"],
+    heads: ["Name", "State", "Role", "Writes wait for it", ">Lag", "Address", "ID"],
     row: m => [
       [
         m.started ? h("b", {}, plain(m.name)) : h("span.minor", {}, "not started"),

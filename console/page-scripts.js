@@ -23,6 +23,7 @@ import {
   table,
   title,
   toast,
+  toolbar,
 } from "./ui.js";
 import { preview } from "./value.js";
 
@@ -84,7 +85,7 @@ function trial(module) {
       ),
     ),
     field("Arguments, as JSON", "args", "{}", { rows: 3 }),
-    h("p.actions", {}, h("button", {}, "Run without writing")),
+    toolbar(h("button", {}, "Run without writing")),
     outcome,
   );
 }
@@ -111,7 +112,7 @@ function versionList({ name, functions }, versions, open) {
   return [
     h("h2", {}, "Versions"),
     table(["Version", "Saved", ""], versions.toSorted((a, b) => b.version - a.version).map(row)),
-    h("p.actions", {}, button("Remove module", remove)),
+    toolbar(button("Remove module", remove)),
   ];
 }
 

@@ -5,7 +5,7 @@ import { get } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { set } from "./router.js";
-import { load, table, title } from "./ui.js";
+import { load, searchBox, table, title } from "./ui.js";
 
 const SOURCES = { flag: "flag", env: "environment", file: "settings file", derived: "derived" };
 const isGiven = s => ["flag", "env", "file"].includes(s.source);
@@ -43,13 +43,7 @@ function show(settings, plugins, match = "") {
 
 export default function start(main, q, signal) {
   const body = h("div");
-  const filter = h("input", {
-    type: "search",
-    value: q.match,
-    placeholder: "Filter",
-    "aria-label": "Filter",
-    oninput: () => set({ match: filter.value }, true),
-  });
+  const filter = searchBox("Filter", { value: q.match, oninput: () => set({ match: filter.value }, true) });
   let responses = null;
   async function read() {
     responses ??= await Promise.all([get("/config", {}, signal), get("/plugins", {}, signal)]);

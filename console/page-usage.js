@@ -7,7 +7,7 @@ import { fill, h } from "./dom.js";
 import { bytes, count, duration, num } from "./format.js";
 import { set } from "./router.js";
 import { me } from "./session.js";
-import { ask, button, choice, code, load, poll, table, title, toast } from "./ui.js";
+import { ask, button, choice, code, load, poll, setChoice, table, title, toast } from "./ui.js";
 
 const ORDERS = [
   ["", "largest share"],
@@ -119,7 +119,7 @@ export default function start(main, q, signal) {
     );
   function update(query) {
     q = query;
-    for (const radio of orders.elements) radio.checked = radio.value === (q.sort || "");
+    setChoice(orders, q.sort || "");
     refresh();
   }
   fill(main, title("h1", "Usage", "Rates cover the last few seconds. 100% busy is one thread.", orders), body);

@@ -10,7 +10,7 @@ import { list } from "./list.js";
 import { DECODE, fieldsText, selectionChip } from "./objects.js";
 import { routineNote } from "./revisions.js";
 import { go, keyQuery, set } from "./router.js";
-import { button, empty, errorBox, title } from "./ui.js";
+import { button, empty, errorBox, searchBox, title } from "./ui.js";
 import { preview } from "./value.js";
 
 const KEPT = 5000;
@@ -41,12 +41,7 @@ export default function start(main, q, signal) {
   const summary = h("p.summary");
   const routine = h("p.minor");
   const note = h("div.note");
-  const input = h("input", {
-    type: "search",
-    placeholder: "Prefix",
-    "aria-label": "Prefix",
-    onchange: () => set({ prefix: unescaped(input.value) }, true),
-  });
+  const input = searchBox("Prefix", { onchange: () => set({ prefix: unescaped(input.value) }, true) });
   const pause = button("Pause", togglePause, "primary");
   const open = i => shown[i] && go("keys", keyQuery(shown[i].key, { tab: "history", v: shown[i].mod_revision }));
   const rows = list({ label: "Events", row: i => eventRow(shown[i]), onpick: (i, moving) => moving || open(i) });

@@ -5,7 +5,7 @@ import { auth, get, post, request } from "./api.js";
 import { plain, toBinary } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
 import { here, storageKey } from "./place.js";
-import { button, choice, field } from "./ui.js";
+import { button, choice, field, toolbar } from "./ui.js";
 
 export let me = null;
 let pendingLogin = null;
@@ -91,7 +91,7 @@ function showLogin(done, isOptional) {
       choice("Method", methods, "password", method => fill(fields, loginFields(method))),
       fields,
       error,
-      h("p.actions", {}, h("button.primary", {}, "Log in"), isOptional && button("Cancel", () => dialog.close())),
+      toolbar(h("button.primary", {}, "Log in"), isOptional && button("Cancel", () => dialog.close())),
     ),
   );
   document.body.append(dialog);
@@ -119,14 +119,30 @@ function covers(p, key) {
 
 // Root may do whatever a predefined role may.
 export const hasRole = (...roles) => me.admin || roles.some(role => me.roles.includes(role));
-export const permissionsTo = op => me.permissions.filter(p => p.op.includes(op));
+const permissionsTo = op => me.permissions.filter(p => p.op.includes(op));
 export const mayWrite = key => me.admin || permissionsTo("write").some(p => covers(p, key));
 
-// Where pages start for a user who cannot read every key.
-export const homePrefix = () =>
-  me.admin
-    ? ""
-    : (permissionsTo("read")
-        .filter(p => p.key === undefined)
-        .map(p => p.prefix ?? "")
-        .sort()[0] ?? "");
+// The prefixes that the user may read, without those that lie within another one.
+export function readablePrefixes() {
+  const all = me.admin ? [""] : permissionsTo("read").flatMap(p => (p.key === undefined ? [p.prefix ?? ""] : []));
+  return [...new Set(all)].filter(p => !all.some(other => other !== p && p.startsWith(other))).sort();
+}
+export const prefixAround = key => readablePrefixes().find(p => key.startsWith(p));
+
+// The server refuses a range unless the user may read all of it. Returns the readable parts of a prefix.
+export function readableParts(prefix) {
+  if (prefixAround(prefix) !== undefined) return [{ prefix }];
+  const isApart = p => p.key !== undefined && (p.range_end || !prefixAround(p.key));
+  const ranges = permissionsTo("read")
+    .filter(isApart)
+    .map(({ key, range_end }) => ({ key, range_end }));
+  const parts = [...readablePrefixes().map(p => ({ prefix: p })), ...ranges];
+  return parts.filter(r => (r.prefix ?? r.key).startsWith(prefix));
+}
+
+// Most pages show one prefix. It is the one that the user has last worked in.
+let home;
+export function homePrefix(visited = "") {
+  home = prefixAround(visited) ?? home ?? readablePrefixes()[0] ?? "";
+  return home;
+}

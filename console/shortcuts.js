@@ -3,7 +3,7 @@
 
 import { h } from "./dom.js";
 import { go } from "./router.js";
-import { attempt } from "./ui.js";
+import { attempt, toolbar } from "./ui.js";
 
 let pages = [],
   own = {},
@@ -92,7 +92,7 @@ export function help() {
           pages.map(p => row(`g ${p.key}`, p.name)),
         ),
       ),
-      h("p.actions", {}, h("button.primary", {}, "Close")),
+      toolbar(h("button.primary", {}, "Close")),
     ),
   );
   document.body.append(box);

@@ -7,7 +7,7 @@ import { fill, h, s } from "./dom.js";
 import { ago, clock, hms, when } from "./format.js";
 import { routineNote, upTo } from "./revisions.js";
 import { set } from "./router.js";
-import { attempt, choice, coalesce, poll } from "./ui.js";
+import { attempt, choice, coalesce, poll, setChoice } from "./ui.js";
 
 const MINUTE = 6e4;
 const HOUR = 36e5;
@@ -161,7 +161,7 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
     );
     if (held >= 0) return;
     scale = next;
-    for (const radio of spans.elements) radio.checked = radio.value === scale.id;
+    setChoice(spans, scale.id);
     fill(
       background,
       activity?.complete

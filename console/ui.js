@@ -21,11 +21,27 @@ export function button(text, action, kind, more) {
 }
 
 export const link = (text, page, q, kind) => h(withClass("a", kind), { href: href(page, q) }, text);
+export const toolbar = (...controls) => h("p.actions", {}, controls);
 export const code = key => h("code", {}, escaped(key));
 // Browsers would break a command's line after the dashes of a flag.
 export const words = text => text.split(" ").map((word, i) => [i > 0 && " ", h("span.whole", {}, plain(word))]);
 export const title = (level, text, note, ...tools) =>
   h("header.title", {}, h(level, {}, text), note && h("p.minor", {}, note), tools);
+
+const TERMS = {
+  commit_rule:
+    "says where a write must be to count: on this disk (local), other disks (members) or the bucket (object)",
+  term: "grows with each new leader",
+  slot: "is a numbered position in the bucket's log",
+  lineage: "is the ID of one history of revisions",
+  "sync set": "is the group of servers whose disks a write waits for",
+};
+// Explains those of the server's own words that occur in its messages.
+export const glossary = texts =>
+  Object.entries(TERMS)
+    .filter(([term]) => texts.some(text => new RegExp(`\\b${term}s?\\b`).test(text)))
+    .map(([term, meaning]) => h("p.minor.term", {}, h("b", {}, term), ` ${meaning}.`));
+
 export const facts = (...pairs) =>
   h(
     "dl.facts",
@@ -57,6 +73,13 @@ export function choice(label, options, value, onchange) {
   return h("fieldset.choice", { "aria-label": label }, options.map(option));
 }
 
+export function setChoice(el, value) {
+  for (const radio of el.elements) radio.checked = radio.value === value;
+}
+
+export const searchBox = (label, more) =>
+  h("input", { type: "search", placeholder: label, "aria-label": label, ...more });
+
 export const field = (label, name, value = "", more = {}) =>
   h(
     "label.field",
@@ -79,7 +102,7 @@ export const select = (label, name, options) =>
   );
 
 export const empty = (heading, text, ...actions) =>
-  h("div.empty", {}, h("h2", {}, heading), text && h("p", {}, text), actions.length > 0 && h("p.actions", {}, actions));
+  h("div.empty", {}, h("h2", {}, heading), text && h("p", {}, text), actions.length > 0 && toolbar(actions));
 
 // Only problems from the API have a status. Anything else is a bug in the console.
 const logIfBug = e => e.status === undefined && console.error(e);
@@ -92,9 +115,7 @@ export function errorBox(e, retry) {
     h("h2", {}, e.title || "This page failed"),
     h("p", {}, plainLines(e.detail || e.message)),
     retry &&
-      h(
-        "p.actions",
-        {},
+      toolbar(
         button("Try again", retry),
         e.status === 410 && link("Back to now", "keys", {}, "button"),
         e.status === 403 && link("Show my permissions", "access", {}, "button"),
@@ -212,9 +233,7 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
     }
     ok.disabled = false;
   }
-  const actions = h(
-    "p.actions",
-    {},
+  const actions = toolbar(
     ok,
     submit &&
       button("Cancel", () => {

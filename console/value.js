@@ -11,7 +11,7 @@ const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:]+/g;
 
 export const isBinary = value => !isUtf8(value) || value.includes("\0");
 
-export function isJson(value) {
+function isJson(value) {
   try {
     return value.length <= FORMAT_LIMIT && JSON.parse(value) instanceof Object;
   } catch {

@@ -85,6 +85,8 @@ def pages(ui, api):
             ui.press("g", shortcut)
             ui.shows(text, "main." + name)
             ui.lacks(".problem, main img, main script")
+    with ui.test("the menu has headings"):
+        expect(ui.find("#nav h2")).to_have_text(["Data", "Monitoring", "Administration"])
     with ui.test("a key that is not UTF-8 can be edited"):
         ui.press("j", "e")
         ui.fill("Value", "edited")
@@ -108,6 +110,37 @@ def pages(ui, api):
         assert user.get("/whoami").status == 401
 
 
+def several_prefixes(ui, api):
+    """It ends as another user."""
+    api.post("/users", {"name": "two", "password": "pw"})
+    api.post("/roles", {"name": "two"})
+    api.put("/users/two/roles/two")
+    for where in ({"prefix": "east/"}, {"prefix": "west/"}, {"key": "north/pole"}):
+        api.post("/roles/two/permissions", {"op": "read", **where})
+    for key in ("east/a", "west/pole", "north/pole", "south/pole"):
+        api.put(key_path(key), b"v")
+    with ui.test("the Log page explains the server's own words"):
+        ui.open("log")
+        ui.shows("grows with each new leader", ".term")
+    with ui.test("Find covers all that a user may read, and All lists it"):
+        ui.open("keys")
+        ui.click("Log out")
+        ui.log_in("two", "pw")
+        expect(ui.find(".row .name")).to_have_text(["east/", "west/", "north/pole"])
+        ui.lacks(".problem")
+        ui.fill("Filter", "pole")
+        expect(ui.find(".row .name")).to_have_text(["west/pole", "north/pole"])
+        ui.find("#open-find").click()
+        ui.fill("Find", "pole")
+        expect(ui.find("#hits span")).to_have_text(["west/pole", "north/pole"])
+    with ui.test("the other pages follow the prefix that the user works in, or chooses"):
+        ui.press("Enter")
+        ui.find("[data-page=overview]").click()
+        ui.shows("1 key under west/")
+        ui.page.get_by_label("Your prefixes").select_option("east/")
+        ui.shows("1 key under east/")
+
+
 def editing(ui, api):
     binary = bytes(range(256)) + b"\xef\xbb\xbf\r\n\xc3"
     revision = api.put("/keys/file", binary)["revision"]
@@ -124,7 +157,7 @@ def editing(ui, api):
         ui.click("Continue editing")
         ui.click("Cancel")
         ui.click("Undo")
-        ui.shows("Not saved", ".note")
+        ui.shows("Unsaved changes", ".note")
         api.put("/keys/file", b"theirs")
         ui.page.reload()
         assert ui.complaints.pop() == "the page opened a dialog: beforeunload"
@@ -132,6 +165,18 @@ def editing(ui, api):
         ui.click("Overwrite with mine")
         ui.shows("Saved as", "#toast")
         assert api.get("/keys/file")["value"] == "unsaved"
+    with ui.test("the editor asks before it replaces valid JSON with invalid JSON"):
+        api.put("/keys/file", b'{"a": 1}')
+        ui.open("keys", key="file", tab="edit")
+        ui.fill("Value", '{"a": 1,}')
+        ui.press("Control+Enter")
+        ui.shows("Replace valid JSON with invalid JSON?", "dialog")
+        ui.press("Enter")
+        ui.lacks("dialog")
+        assert api.get("/keys/file")["value"] == '{"a": 1}'
+        ui.click("Save")
+        ui.click("Save anyway")
+        ui.shows('{"a": 1,}', "pre")
 
 
 def going_back(ui, api):
@@ -380,7 +425,7 @@ def main():
         delivery(server)
         with chromium(LIGHT_CHROMIUM) as browser:
             ui, root = Console(browser, server, tls=True), api.log_in("root", "pw")
-            for part in (pages, editing, going_back, objects, accounts, branches):
+            for part in (pages, editing, going_back, objects, accounts, branches, several_prefixes):
                 if not TAP.failed:
                     part(ui, root)
             lost_object(browser)
