@@ -124,7 +124,8 @@ def several_prefixes(ui, api):
         ui.shows("grows with each new leader", ".term")
     with ui.test("Find covers all that a user may read, and All lists it"):
         ui.open("keys")
-        ui.click("Log out")
+        with ui.page.expect_event("load"):
+            ui.click("Log out")
         ui.log_in("two", "pw")
         expect(ui.find(".row .name")).to_have_text(["east/", "west/", "north/pole"])
         ui.lacks(".problem")
