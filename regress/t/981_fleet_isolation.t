@@ -33,6 +33,7 @@ from resttest import Rest
 TAP = t4test.Tap()
 PUBLIC_ROUTES = {"list_routes", "get_openapi", "list_problems", "get_problem", "log_in"}
 SERVER_ROUTES = {"list_settings", "list_plugins", "remove_member", "promote_member", "transfer_leader", "get_fleet", "list_databases",
+                 "save_fleet_backup", "switch_to_standby", "abort_standby_switchover",
                  "upload_snapshot", *(verb + "_database" for verb in "create get set drop undrop sleep wake attach detach".split())}
 OWN_ROUTES = set("""
     whoami check_permission set_authentication list_users add_user get_user delete_user set_password grant_role revoke_role
