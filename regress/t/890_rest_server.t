@@ -9,6 +9,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import http2
 import storetest
 import t4test
 from clustertest import Cluster
@@ -59,6 +60,36 @@ def slow_upload(api, client, store):
     calls = [(c["request"], c["client"]) for c in reply["items"] if c.get("subject_base64") == "c2xvd/8="]
     TAP.equal(calls, [("Put", "127.0.0.1")], "the slow put is listed once, with its key")
     TAP.ok(SECRET.encode() not in reply.body, "but without its value")
+
+
+def many_slow_calls(api, server, store):
+    def put_all(source, keys):
+        connection = http2.Connection(server.port, source=source)
+        head = http2.request("/etcdserverpb.KV/Put", [(b"t4-durability", b"object")])
+        waiting = api.get("/durability")["lag"]["revisions"] + len(keys)
+        for number, key in enumerate(keys):
+            body = http2.message(rpc.PutRequest(key=key.encode()).SerializeToString())
+            connection.send(http2.frame(http2.HEADERS, http2.END_HEADERS, 2 * number + 1, head),
+                            http2.frame(http2.DATA, http2.END_STREAM, 2 * number + 1, body))
+        until(lambda: api.get("/durability")["lag"]["revisions"] == waiting)
+        return connection
+
+    def listed():
+        return [call.get("subject", "") for call in api.items("/slowlog")]
+
+    flood = ["flood/%03d" % number for number in range(200)]
+    store.control("outage")
+    connections = [put_all("127.0.0.2", ["modest"]), put_all("127.0.0.3", flood)]
+    then = api.get("/durability")["lag"]["ms"]
+    until(lambda: api.get("/durability")["lag"]["ms"] > then + 200)
+    store.control()
+    until(lambda: flood[-1] in listed() and alarms(api) == [])
+    subjects = listed()
+    kept = [subject for subject in subjects if subject in flood]
+    TAP.ok(len(subjects) == 128 and "modest" in subjects, "a flood of slow calls does not displace those of others", subjects)
+    TAP.ok(kept and kept == flood[::-1][:len(kept)], "its own newest calls remain, newest first", kept)
+    for connection in connections:
+        connection.close()
 
 
 def events(api):
@@ -149,6 +180,7 @@ def main():
         settings_and_plugins(api)
         slow_upload(api, client, store)
         recent_requests(api, client)
+        many_slow_calls(api, server, store)
         events(api)
         watches(api, client)
         client.call("Maintenance/Alarm", rpc.AlarmRequest(action=1, memberID=1, alarm=1))

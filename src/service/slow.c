@@ -15,9 +15,11 @@
 
 struct slow_log {
     struct mutex lock;
-    /* [lock] The oldest comes first. */
+    /* [lock] In an overload every call is slow, so adding one must not move the others. */
     struct slow_call call[SLOW_CALLS_KEPT];
-    uint32_t owner[SLOW_CALLS_KEPT];
+    struct kept_call {
+        uint16_t owner, slot;
+    } by_age[SLOW_CALLS_KEPT]; /* the oldest comes first */
     size_t n;
     struct tally tally;
 };
@@ -52,19 +54,26 @@ subject_of(const struct service_request *r)
     }
 }
 
-/* [lock] Forgets the oldest call of the account that has the most. */
-static void
+/* [lock] Forgets the oldest call of the account that has the most, and returns its slot. */
+static uint16_t
 make_room(struct slow_log *log, uint32_t newcomer)
 {
-    uint32_t loser = tally_loser(&log->tally, newcomer);
-    size_t i = 0;
+    uint64_t *amount = log->tally.amount;
+    uint32_t loser = newcomer;
+    uint16_t slot;
+    size_t i;
 
-    while (log->owner[i] != loser)
-        i++;
-    log->tally.amount[loser]--;
+    /* Like tally_loser(), which would visit eight times as many owners. */
+    for (i = 0; i < log->n && 2 * amount[loser] < log->n; i++)
+        if (amount[log->by_age[i].owner] > amount[loser])
+            loser = log->by_age[i].owner;
+    for (i = 0; log->by_age[i].owner != loser; i++)
+        ASSERT(i + 1 < log->n);
+    slot = log->by_age[i].slot;
+    amount[loser]--;
     log->n--;
-    memmove(log->call + i, log->call + i + 1, (log->n - i) * sizeof *log->call);
-    memmove(log->owner + i, log->owner + i + 1, (log->n - i) * sizeof *log->owner);
+    memmove(log->by_age + i, log->by_age + i + 1, (log->n - i) * sizeof *log->by_age);
+    return slot;
 }
 
 static void
@@ -74,6 +83,7 @@ add(const struct service_request *r, uint64_t duration_ns)
     struct env *env = node_env(r->service->node);
     struct t4_slice subject = subject_of(r);
     uint32_t owner = tally_owner(usage_account_name(r->node.account));
+    uint16_t slot;
     struct slow_call c = {.time_ms = env->wall_ns(env->state) / MILLISECOND,
                           .duration_ms = duration_ns / MILLISECOND,
                           .request = service_op_name(r->op),
@@ -86,11 +96,10 @@ add(const struct service_request *r, uint64_t duration_ns)
     if (c.subject_len > 0)
         memcpy(c.subject, subject.data, c.subject_len);
     mutex_lock(&log->lock);
-    if (log->n == SLOW_CALLS_KEPT)
-        make_room(log, owner);
+    slot = log->n < SLOW_CALLS_KEPT ? (uint16_t)log->n : make_room(log, owner);
     log->tally.amount[owner]++;
-    log->owner[log->n] = owner;
-    log->call[log->n++] = c;
+    log->by_age[log->n++] = (struct kept_call){(uint16_t)owner, slot};
+    log->call[slot] = c;
     mutex_unlock(&log->lock);
 }
 
@@ -117,7 +126,7 @@ service_slow_calls(struct service *s, struct slow_call out[SLOW_CALLS_KEPT])
 
     mutex_lock(&log->lock);
     for (n = 0; n < log->n; n++)
-        out[n] = log->call[log->n - 1 - n];
+        out[n] = log->call[log->by_age[log->n - 1 - n].slot];
     mutex_unlock(&log->lock);
     return n;
 }
