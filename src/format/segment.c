@@ -36,10 +36,8 @@
 static const char magic[8] = {'t', '4', 'c', 'h', 'a', 'i', 'n', '\n'};
 
 void
-segment_encode(struct buffer *out, const struct segment *s)
+segment_encode_head(struct buffer *out, const struct segment *s)
 {
-    size_t start = out->len;
-
     buffer_append(out, magic, sizeof magic);
     buffer_append_u32(out, FORMAT);
     buffer_append_u8(out, s->fence ? KIND_FENCE : KIND_DATA);
@@ -57,9 +55,26 @@ segment_encode(struct buffer *out, const struct segment *s)
     buffer_append_u64(out, s->committed);
     buffer_append(out, s->previous, HASH_BYTES);
     buffer_append_u32(out, s->raw_bytes);
-    buffer_append_u32(out, (uint32_t)s->payload.len);
+    buffer_append_u32(out, 0); /* the payload's length */
+}
+
+void
+segment_encode_end(struct buffer *out, size_t start)
+{
+    uint8_t *head = out->data + start;
+
+    put_u32le(head + HEAD_BYTES - 4, (uint32_t)(out->len - start - HEAD_BYTES));
+    buffer_append_u32(out, crc32c(0, head, out->len - start));
+}
+
+void
+segment_encode(struct buffer *out, const struct segment *s)
+{
+    size_t start = out->len;
+
+    segment_encode_head(out, s);
     buffer_append_slice(out, s->payload);
-    buffer_append_u32(out, crc32c(0, out->data + start, out->len - start));
+    segment_encode_end(out, start);
 }
 
 static bool

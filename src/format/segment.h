@@ -33,6 +33,9 @@ struct segment {
 
 /* Appends s->payload as it is. */
 void segment_encode(struct buffer *out, const struct segment *s);
+/* The same in two steps, between which the caller appends the payload.  `start`: of the head. */
+void segment_encode_head(struct buffer *out, const struct segment *s);
+void segment_encode_end(struct buffer *out, size_t start);
 /*
  * Returns OK, CORRUPT, or UNSUPPORTED (a newer format).  s->payload points into `object`.
  */

@@ -166,11 +166,17 @@ objectlog_append_fits(struct objectlog *c)
 }
 
 /* Nothing is random, so that any server can rebuild a lost segment from its own log. */
-void
-objectlog_encode_segment(struct buffer *out, struct segment *s)
+static void
+set_put_id(struct segment *s)
 {
     put_u64be(s->put_id, s->term);
     put_u64be(s->put_id + 8, s->first_index);
+}
+
+void
+objectlog_encode_segment(struct buffer *out, struct segment *s)
+{
+    set_put_id(s);
     buffer_clear(out);
     segment_encode(out, s);
 }
@@ -183,13 +189,13 @@ static void
 encode(struct objectlog *c, struct flight *f, struct segment *s, struct t4_slice raw)
 {
     memcpy(s->previous, c->end.hash, HASH_BYTES);
-    buffer_clear(&c->raw);
-    compress_append(&c->raw, raw);
-    s->payload = buffer_slice(&c->raw);
-    objectlog_encode_segment(&f->body, s);
+    set_put_id(s);
+    buffer_clear(&f->body);
+    segment_encode_head(&f->body, s);
+    compress_append(&f->body, raw);
+    segment_encode_end(&f->body, 0);
     sha256(buffer_slice(&f->body), f->hash);
     f->head = *s;
-    f->head.payload = (struct t4_slice){0};
     memcpy(c->end.hash, f->hash, HASH_BYTES);
     c->end.last_index = f->head.last_index;
 }
