@@ -113,6 +113,28 @@ def over_rest():
             TAP.equal(Rest(server.start()).post("/standby:switchover").status, 403, "a branch's own server has no say in it")
 
 
+def promoted_over_rest():
+    def serve_heir(site):
+        shutil.rmtree(site.first.data_dir)
+        site.first.options.append("--branch=heir")
+        site.first.start(wait=False)
+
+    with Site(1) as a, Site(1) as b:
+        a.launch().put(b"first")
+        a.first.stop()
+        for action in "fork", "promote":
+            t4("branch", action, "heir", "--object-store=" + a.url).check_returncode()
+        serve_heir(a)
+        a.put(b"last")
+        b.launch(a)
+        wait_for("the copy of the branch", lambda: b.ask("get", "last", "--consistency=s", "--branch=heir").startswith("last\n"))
+        b.first.stop()
+        serve_heir(b)
+        b.has(b"last")
+        TAP.equal(Rest(b.first).post("/standby:switchover", {"timeout": 600}), {"changed": True},
+                  "the server of a branch that has replaced main can switch over")
+
+
 def late_fork():
     with Site(1) as a, Site(1) as b:
         pair(a, b)
@@ -428,8 +450,8 @@ def unsealed():
         TAP.ok("in plain text" in said and "--object-store-encryption-key-file" in said, "... and doctor what to do", said)
 
 
-for case in (planned, over_rest, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, old_disk,
-             sealed, unsealed):
+for case in (planned, over_rest, promoted_over_rest, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit,
+             lost_bucket, old_disk, sealed, unsealed):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -10,6 +10,7 @@
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "catalog/catalog.h"
+#include "data/branch/branch.h"
 #include "tools/backup/backup.h"
 #include "tools/script/files.h"
 
@@ -89,6 +90,35 @@ expose_sites(struct server_tasks *t, enum task_kind kind, const struct sites *si
     mutex_unlock(&t->lock);
 }
 
+/* A branch has its own root, who has a say over the store only if the branch has replaced main. */
+static t4_status
+check_production(const struct sites *sites, struct rest_switchover *s,
+                 struct error *error)
+{
+    const struct branch_options family = {
+        .env = sites->env, .store = sites->own, .timeout_ns = sites->timeout_ns};
+    char *name = mem_strdup(s->branch);
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && strcmp(name, BRANCH_MAIN) != 0) {
+        char *parent = branch_parent_name(name);
+        struct object_store *store = NULL;
+        struct branch_line line;
+
+        status = branch_open_ready(&family, name, &store, &line, NULL, error);
+        if (status == T4_OK && line.state != BRANCH_PROMOTED) {
+            s->is_denied = true;
+            error_set(error, T4_E_DENIED, "this server serves a branch");
+            status = error_hint(error, "send the request to a server of main");
+        }
+        object_close(store);
+        mem_free(name);
+        name = parent;
+    }
+    mem_free(name);
+    return status;
+}
+
 /* A failed switchover undoes itself if it can, and the last step of that makes us a standby. */
 static t4_status
 judge_failure(const struct sites *sites, const struct site_object *before,
@@ -143,6 +173,8 @@ task_switch_over(struct rest_tasks *table, struct rest_switchover *s, struct err
         return error->status;
     url = role_own_url(t->role, &objects);
     status = role_open_sites_at(t->options, url, objects, &sites, error);
+    if (status == T4_OK)
+        status = check_production(&sites, s, error);
     if (status == T4_OK)
         status = role_read(&sites, sites.own, &site, error);
     if (status == T4_OK && site.counter == 0) {

@@ -15,7 +15,10 @@ struct rest;
 struct rest_switchover {
     bool aborts;
     uint64_t patience_ns;
-    bool has_changed; /* the outcome: false if there was nothing to do */
+    const char *branch; /* the full name of the one that this server serves, or main */
+    /* The rest is the outcome. */
+    bool has_changed; /* false if there was nothing to do */
+    bool is_denied;   /* that branch has not replaced main */
 };
 
 struct rest_backup {

@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "pb/t4pb/database.pb-c.h"
 #include "plugin/object/object.h"
+#include "plugin/object/place.h"
 
 #define NOTES_MAX 100u /* problems of one backup, and as many warnings */
 
@@ -36,14 +37,13 @@ ask_switchover(struct rest_call *c, struct rest_switchover *s)
     struct error error = {0};
     t4_status status;
 
-    /* A branch has its own root, who has no say over main and the other branches. */
-    if (store != NULL && object_folder(store).id != 0)
-        rest_fail(c, PROBLEM_DENIED,
-                  "this server serves a branch; send the request to a server of main");
-    else if ((status = tasks->switch_over(tasks, s, &error)) != T4_OK)
-        fail_task(c, status, &error);
-    else
+    s->branch = object_place(store).branch;
+    if ((status = tasks->switch_over(tasks, s, &error)) == T4_OK)
         rest_set_bool(c->out, "changed", s->has_changed);
+    else if (s->is_denied)
+        rest_fail(c, PROBLEM_DENIED, "%s; %s", error.message, error.hint);
+    else
+        fail_task(c, status, &error);
 }
 
 static void
