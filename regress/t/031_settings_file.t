@@ -69,6 +69,7 @@ def fatal_settings():
     for text, reason in (("initial-users: hush.txt", "invalid JSON\n  JSON allows no comments, and no comma"), ("object-store: https://127.0.0.1:1/b", "write s3://bucket/prefix"),
                          ("object-store: 's3://bucket/p # primary'", "cannot use"), ("object-store: file://relative", "relative path"),
                          (bucket + "s3-endpoint: localhost:9000", "does not begin with https://"), (bucket + "standby-of: ftp://a/b", "--standby-of"),
+                         (bucket + "fleet: true\nbackup-store: file://relative", "--backup-store"),
                          (bucket + "object-store-encryption-key-file: hush.txt", "seal"), ("plugin-option: \n- lmdb.map_size=1,5", "map_size"),
                          ("storage-engine: absent", "absent"), ("auth-plugin: absent", "absent"), ("auth-token: jwt", "sign-method"),
                          ("client-tls-cert: hush.txt", "client-tls-cert"), ("script-dir: modules", "does not start with"),

@@ -72,5 +72,7 @@ preflight_run(const struct run_options *o, struct error *error)
                          error);
     if (st == T4_OK)
         st = check_store("standby-of", o->set.standby.source, &o->other_site, error);
+    if (st == T4_OK)
+        st = check_store("backup-store", o->set.fleet.backup_store, &o->backups, error);
     return st == T4_OK ? server_scripts_check(&o->set.script, error) : st;
 }
