@@ -269,6 +269,23 @@ def exposure():
                       "a start beyond loopback with %d TLS flags advises %s" % (len(options), advice))
 
 
+def folder():
+    """The guide's cluster in 020_docs.t runs with such a folder."""
+    t4("cert", "--dir=folder", "--client=ann", "--client=bob")
+    TAP.equal([openssl("x509 -noout -subject -in folder/%s.pem" % name).split()[-1][-3:] for name in ("ann", "bob")], ["ann", "bob"],
+              "t4 cert issues several clients at once")
+    for flags, address in (([], ":3379"), (["--listen=127.0.0.1:1"], "127.0.0.1:1")):
+        shown = t4("run", "--client-tls-dir=folder", "--check", *flags).stdout
+        TAP.ok(re.search("^listen +%s " % address, shown, re.M), "with --client-tls-dir and %s, it listens on %s" % (flags, address), shown)
+    for name in ("ca.pem", "server.pem", "server.key"):
+        os.rename(path("folder/" + name), path("aside"))
+        done = t4("run", "--client-tls-dir=folder", "--data-dir=data", "--metrics-addr=off", "--listen=unix:socket")
+        TAP.ok(done.returncode == 2 and "cannot read " + name in done.stdout, "a folder without %s is refused" % name, done.stdout)
+        os.rename(path("aside"), path("folder/" + name))
+    os.remove(path("folder/ca.pem"))
+    TAP.equal(t4("run", "--client-tls-dir=folder", MUTUAL, "--check").returncode, 0, "unless another flag names that file")
+
+
 def renewal():
     write("p12-password", b"secret\n")
     cert("--client=browser", "--p12-password-file=p12-password")
@@ -311,8 +328,8 @@ def cert_command():
     TAP.ok(read("server.pem") != first and "DNS:db.example, IP Address:10.1.2.3" in names,
            "renewing it keeps its hosts", names)
     renewal()
-    for flag in ("--host=db:3379", "--host=10.1.2", "--client=ca", "--client=../x"):
-        TAP.ok(t4("cert", "--dir=other", flag).returncode == 2 and not os.path.exists(path("other")),
+    for flag in ("--host=db:3379", "--host=10.1.2", "--client=ca", "--client=../x", "--client=good --client=server"):
+        TAP.ok(t4("cert", "--dir=other", *flag.split()).returncode == 2 and not os.path.exists(path("other")),
                flag + " is refused before anything is written")
     os.mkdir(path("other"))
     write("other/ca.key", b"precious")
@@ -320,6 +337,6 @@ def cert_command():
               "another tool's ca.key is not overwritten")
 
 
-for part in (cert_command, served, refused, chains, renewed, protocols, exposure, wrong_settings):
+for part in (cert_command, served, refused, chains, renewed, protocols, folder, exposure, wrong_settings):
     part()
 TAP.done()

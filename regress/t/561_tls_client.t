@@ -66,6 +66,18 @@ def flags_and_variables(server):
     expect("--cacert replaces the system's CAs",
            t4(*get, "--cacert=foreign.pem", SSL_CERT_FILE="ca.pem"), 1, "cannot verify")
     expect("--insecure-skip-tls-verify", t4(*get, "--insecure-skip-tls-verify"), 0, VALUE)
+    alone = ["get", "k", "--endpoints=" + bare]
+    expect("--cert finds the key and the CA beside it", t4(*alone, "--cert=client.pem"), 0, VALUE)
+    expect("--cacert overrides that CA", t4(*alone, "--cert=client.pem", "--cacert=foreign.pem"), 1, "cannot verify")
+    os.mkdir(path("part"))
+    for name in ("client.pem", "client.key"):
+        write("part/" + name, read(name))
+    expect("a folder without ca.pem does not fall back to the system's CAs",
+           t4(*alone, "--cert=part/client.pem", SSL_CERT_FILE="ca.pem"), 2, "part/ca.pem")
+    write("part/client.pem", read("client.pem") + read("client.key"))
+    write("part/ca.pem", read("foreign.pem"))
+    expect("a certificate that contains its key ignores the files beside it",
+           t4(*alone, "--cert=part/client.pem", SSL_CERT_FILE="ca.pem"), 0, VALUE)
     expect("t4 status", t4("status", *server.flags()), 0, "leading")
     expect("t4 status on the address of probes",
            t4("status", "--cacert=ca.pem", "--endpoints=https://%s/" % server.metrics_address), 0, "leading")

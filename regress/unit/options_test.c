@@ -386,6 +386,7 @@ static const struct {
     {"read-consistency",
      "serializable",
      {"", "eventual", "linear", "linearizable|serializable"}},
+    {"client-tls-dir", NULL, {"", "/an/empty/folder"}},
     {"client-tls-cert", "server.pem", {""}},
     {"client-tls-key", NULL, {"without-a-certificate"}},
     {"client-tls-ca", NULL, {"without-a-certificate"}},

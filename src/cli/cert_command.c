@@ -25,9 +25,18 @@
 #define RENEWAL_S (30 * DAY_S) /* around the end; at most a third of the lifetime */
 
 struct cert_flags {
-    const char *dir, *hosts, *client, *password_file;
+    const char *dir, *hosts, *password_file;
+    struct text_list clients;
     int64_t days;
 };
+
+static struct text_list
+clients_of(const struct cert_flags *f)
+{
+    static const char *usual[] = {"client"};
+
+    return f->clients.n > 0 ? f->clients : (struct text_list){usual, 1};
+}
 
 /* Lists this machine's names, followed by the given ones. */
 static void
@@ -47,21 +56,19 @@ add_own_names(const char *given, char *out, size_t n)
 static void
 print_usage(const struct invocation *v, const struct cert_flags *f)
 {
-    const char *d = shell_word(v, f->dir), *client = shell_word(v, f->client);
+    const char *d = shell_word(v, f->dir), *client = shell_word(v, clients_of(f).text[0]);
     const char *host = f->hosts != NULL ? f->hosts : "127.0.0.1";
     bool is_wildcard = host[0] == '*'; /* which no client can connect to */
     int n = (int)strcspn(host, ", ") - is_wildcard;
     bool v6 = memchr(host, ':', (size_t)n) != NULL;
 
-    printf("\nserver:  t4 run %s--client-tls-cert=%s/server.pem "
-           "--client-tls-key=%s/server.key --client-tls-ca=%s/ca.pem\n",
-           f->hosts != NULL ? "--listen=0.0.0.0:3379 " : "", d, d, d);
-    printf("client:  t4 --endpoints=https://%s%.*s%s:3379 --cacert=%s/ca.pem "
-           "--cert=%s/%s.pem --key=%s/%s.key get KEY\n",
+    printf("\nserver:  t4 run %s--client-tls-dir=%s\n",
+           f->hosts != NULL ? "" : "--listen=127.0.0.1:3379 ", d);
+    printf("client:  t4 --endpoints=https://%s%.*s%s:3379 --cert=%s/%s.pem get KEY\n",
            v6            ? "["
            : is_wildcard ? "NAME"
                          : "",
-           n, host + is_wildcard, v6 ? "]" : "", d, d, client, d, client);
+           n, host + is_wildcard, v6 ? "]" : "", d, client);
 }
 
 /* Clients that use a name which the new certificate lacks can no longer connect. */
@@ -146,10 +153,12 @@ renew_client(const struct invocation *v, struct authority *a,
 {
     const struct cert_flags *f = v->flags;
     const struct certificate_request r = {c->name, NULL, c->days, NULL};
+    const struct text_list named = clients_of(f);
     int64_t left = c->end - (int64_t)time(NULL);
 
-    if (strcmp(c->name, f->client) == 0)
-        return T4_OK;
+    for (size_t i = 0; i < named.n; i++)
+        if (strcmp(c->name, named.text[i]) == 0)
+            return T4_OK;
     if (flag_given(v, "client") || llabs(left) > MIN(RENEWAL_S, c->days * DAY_S / 3)) {
         if (left < SOON_S)
             command_warn(v, "%s/%s.pem %s; renew it with --client=%s --days=%d", f->dir,
@@ -203,7 +212,7 @@ file_path(const struct invocation *v, const char *name, const char *ending)
 static void
 print_files(const struct invocation *v, bool new_ca)
 {
-    const char *client = ((const struct cert_flags *)v->flags)->client;
+    const char *client = clients_of(v->flags).text[0];
 
     PRINT_FACTS(TEXT_FACT("ca", file_path(v, "ca", "pem")), BOOL_FACT("new_ca", new_ca),
                 TEXT_FACT("server_cert", file_path(v, "server", "pem")),
@@ -219,21 +228,26 @@ cert(struct invocation *v)
     const struct cert_flags *f = v->flags;
     char hosts[1500];
     const struct certificate_request server = {"server", hosts, (int)f->days, NULL};
-    struct certificate_request client = {f->client, NULL, (int)f->days, NULL};
+    const struct text_list clients = clients_of(f);
+    struct certificate_request client = {.days = (int)f->days};
     struct authority *authority;
     struct error error = {0};
     t4_status status;
     bool made = false;
 
-    if (strcmp(f->client, server.name) == 0)
-        return misused(v, "choose another name",
-                       "--client: \"server\" is the server's name");
+    for (size_t i = 0; i < clients.n; i++) {
+        client.name = clients.text[i];
+        if (strcmp(client.name, server.name) == 0)
+            return misused(v, "choose another name",
+                           "--client: \"server\" is the server's name");
+        if (certificate_request_check(&client, &error) != T4_OK)
+            return complain(v, &error, EXIT_USAGE);
+    }
     if (f->hosts != NULL && strlen(f->hosts) > 1100)
         return misused(v, "list fewer, or use a wildcard",
                        "--host: there are too many names");
     add_own_names(f->hosts, hosts, sizeof hosts);
     if (certificate_request_check(&server, &error) != T4_OK ||
-        certificate_request_check(&client, &error) != T4_OK ||
         (f->password_file != NULL &&
          password_read_new(v, f->password_file, &client.bundle_password, &error) !=
              T4_OK))
@@ -242,12 +256,16 @@ cert(struct invocation *v)
     if (status == T4_OK && made)
         printf("created the CA %s/ca.pem; keep ca.key away from servers and clients\n",
                f->dir);
-    if (status == T4_OK)
+    for (size_t i = 0; i < clients.n && status == T4_OK; i++) {
+        client.name = clients.text[i];
         status = authority_check_bundle(authority, &client, &error);
+    }
     if (status == T4_OK)
         status = issue_server(v, authority, made, server, &error);
-    if (status == T4_OK)
+    for (size_t i = 0; i < clients.n && status == T4_OK; i++) {
+        client.name = clients.text[i];
         status = issue(v, authority, &client, &error);
+    }
     if (status == T4_OK)
         status = renew_clients(v, authority, &error);
     authority_free(authority);
@@ -264,8 +282,9 @@ static const struct flag cert_flags[] = {
     FLAG(cert_flags, hosts, "host", TEXT, "NAME[,NAME...]",
          "names and addresses that clients connect to, in addition to localhost and this "
          "machine's name"),
-    FLAG(cert_flags, client, "client", TEXT, "NAME",
-         "the client's common name, and the name of its files", .default_text = "client"),
+    FLAG(cert_flags, clients, "client", LIST, "NAME",
+         "a client's user name, and the name of its files; repeat it for more clients "
+         "(default client)"),
     FLAG(cert_flags, days, "days", NUMBER, "N", "how long the certificates are valid",
          .default_text = "365", .valid = "1 to 3650"),
     FLAG(cert_flags, password_file, "p12-password-file", PATH, "FILE",
@@ -277,7 +296,7 @@ static const struct flag cert_flags[] = {
 const struct command cert_command = {
     .name = "cert",
     .what = "make certificates for a server and its clients",
-    .usage = "[--dir=DIR] [--host=NAME[,NAME...]] [--client=NAME] [--days=N]",
+    .usage = "[--dir=DIR] [--host=NAME[,NAME...]] [--client=NAME]... [--days=N]",
     .text =
         "Run it again to renew the server and the clients that are near their end, or\n"
         "with --client to add a client.  The CA stays, and a running server picks up\n"

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/env/env.h"
 #include "catalog/record.h"
@@ -23,6 +24,7 @@
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "server/run.h"
+#include "tools/cert/cert.h"
 
 /* etcdctl's global flags with its defaults, plus selectors and secrets in files. */
 const struct flag client_flags[] = {
@@ -60,7 +62,9 @@ const struct flag client_flags[] = {
     FLAG(client_flags, cacert, "cacert", PATH, "FILE",
          "verify the server against these CAs instead of the system's",
          .variable = "T4_CACERT", .not_with = "insecure-skip-tls-verify"),
-    FLAG(client_flags, cert, "cert", PATH, "FILE", "the client certificate",
+    FLAG(client_flags, cert, "cert", PATH, "FILE",
+         "the client certificate; for NAME.pem from t4 cert, --key and --cacert default "
+         "to the files beside it",
          .variable = "T4_CERT"),
     FLAG(client_flags, key, "key", PATH, "FILE",
          "its private key, unless --cert contains it", .variable = "T4_KEY"),
@@ -201,12 +205,33 @@ warn_if_plain(const struct invocation *v)
                 flags[i]);
 }
 
+/*
+ * Finds NAME.key and ca.pem beside NAME.pem, where t4 cert puts them.  This applies only to a
+ * certificate that is unusable alone, so it changes no command that works without it.  If
+ * ca.pem is missing, loading fails instead of trusting the system's CAs.
+ */
+static void
+complete_certificate(struct invocation *v)
+{
+    struct client_flags *f = &v->client;
+    const char *key, *slash;
+
+    if (f->cert == NULL || f->key != NULL || !name_matches("*.pem", f->cert))
+        return;
+    key = pool_printf(v->pool, "%.*skey", (int)(strlen(f->cert) - 3), f->cert);
+    if (access(key, F_OK) != 0 || !certificate_lacks_key(f->cert))
+        return;
+    f->key = key;
+    slash = strrchr(f->cert, '/');
+    if (f->cacert == NULL && !f->skip_verify)
+        f->cacert = pool_printf(v->pool, "%.*sca.pem",
+                                slash != NULL ? (int)(slash + 1 - f->cert) : 0, f->cert);
+}
+
 int
 client_credentials_load(struct invocation *v)
 {
     struct client_flags *f = &v->client;
-    const struct tls_client_options tls = {
-        f->cacert, f->cert, f->key, f->key_password_file, f->skip_verify, NULL};
     struct error error = {0};
     t4_status status = T4_OK;
 
@@ -218,9 +243,13 @@ client_credentials_load(struct invocation *v)
         ((f->password != NULL && client_flag_typed(v, "password")) ||
          client_flag_typed(v, "password-file")))
         return misused(v, "add --user=NAME", "a password needs a user");
+    complete_certificate(v);
     if (f->cacert != NULL || f->cert != NULL || f->key != NULL || f->skip_verify ||
         !f->insecure_transport)
-        status = tls_client_new(&tls, &f->tls, &error);
+        status = tls_client_new(&(struct tls_client_options){f->cacert, f->cert, f->key,
+                                                             f->key_password_file,
+                                                             f->skip_verify, NULL},
+                                &f->tls, &error);
     if (status == T4_OK && f->tls != NULL)
         warn_if_plain(v);
     if (status == T4_OK && f->user != NULL && f->password == NULL)

@@ -510,7 +510,8 @@ settle_auto_tls(struct translation *t)
     if (is_off(pair_value(t, "auto-tls")))
         return;
     if (setting_text(t, "client-tls-cert") != NULL ||
-        setting_text(t, "client-tls-key") != NULL) {
+        setting_text(t, "client-tls-key") != NULL ||
+        setting_text(t, "client-tls-dir") != NULL) {
         ignore_flag(t->out, "auto-tls", "a certificate is given");
         return;
     }

@@ -47,7 +47,7 @@ struct run_options {
     size_t n_warnings;
     bool branch_is_empty; /* T4_BRANCH is set to nothing, and no branch is selected */
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
-    char *texts[3 * SETTING_LIST_MAX + 16]; /* owned strings that settings point into */
+    char *texts[4 * SETTING_LIST_MAX + 32]; /* owned strings that settings point into */
     size_t n_texts;
     char *followed[2]; /* the URLs of run_options_follow_store() */
 };

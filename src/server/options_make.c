@@ -89,6 +89,49 @@ choose_tls(struct options_reader *r)
     return T4_OK;
 }
 
+/*
+ * A missing file is an error, because no setting may depend on what happens to be in the folder.
+ * It is safe to listen beyond loopback, because every client then needs a certificate.
+ */
+static t4_status
+apply_tls_dir(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    struct tls_settings *set = &o->set.tls;
+    struct env *env = env_posix();
+    const struct {
+        const char **path, *name;
+    } files[] = {{&set->cert_file, "server.pem"},
+                 {&set->key_file, "server.key"},
+                 {&set->ca_file, "ca.pem"}};
+
+    if (set->dir == NULL)
+        return T4_OK;
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        struct env_file *file;
+
+        if (*files[i].path != NULL)
+            continue;
+        *files[i].path = options_keep(o, env_path(set->dir, files[i].name));
+        if (o->backends.for_command)
+            continue;
+        if (env->open(env->state, *files[i].path, ENV_READONLY, &file,
+                      &(struct error){0}) != T4_OK) {
+            error_set(r->error, T4_E_INVALID,
+                      "--client-tls-dir: cannot read %s in that folder", files[i].name);
+            return error_hint(r->error,
+                              "copy server.pem, server.key and ca.pem from the folder of "
+                              "t4 cert, and let the server's user read them");
+        }
+        env->close(env->state, file);
+    }
+    if (options_is_default(r, "client-cert-auth"))
+        set->client_certificates = true;
+    if (options_is_default(r, "listen"))
+        o->set.clients.listen = ":3379";
+    return T4_OK;
+}
+
 static t4_status
 check_tls(struct options_reader *r)
 {
@@ -686,6 +729,8 @@ options_make(struct options_reader *r)
         st = check_mirror(r);
     if (st == T4_OK)
         st = check_start_without_store(r);
+    if (st == T4_OK)
+        st = apply_tls_dir(r);
     if (st == T4_OK)
         st = make_listen_and_http(r);
     if (st == T4_OK)

@@ -567,8 +567,8 @@ warn_of_exposure(const struct run_options *o, bool has_users)
                         "everything, "
                         "and the traffic is not encrypted",
             "remedy",
-            "make certificates with t4 cert and give them to --client-tls-cert, "
-            "--client-tls-key and --client-tls-ca; or listen on 127.0.0.1 or unix:/path",
+            "make certificates with t4 cert and give their folder to "
+            "--client-tls-dir; or listen on 127.0.0.1 or unix:/path",
             NULL);
     }
 }

@@ -290,8 +290,10 @@ failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice deta
                    may_write ? "; a write may still have been applied" : "",
                    c->options.flag_prefix[0] == '\0' ? "; try t4 doctor" : "");
     else if (etcd_error_in(error->message, ETCD_USER_EMPTY))
-        error_hint(error, "authentication is on: log in with --%suser",
-                   c->options.flag_prefix);
+        error_hint(error,
+                   "authentication is on: log in with --%suser, or with --%scert if the "
+                   "server has --client-tls-dir or --client-cert-auth",
+                   c->options.flag_prefix, c->options.flag_prefix);
     return code;
 }
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -570,4 +571,18 @@ int64_t
 authority_end(const struct authority *a)
 {
     return certificate_end(a->certificate);
+}
+
+bool
+certificate_lacks_key(const char *path)
+{
+    struct material m = {0};
+    struct stat found;
+    bool lacks = stat(path, &found) == 0 && S_ISREG(found.st_mode) &&
+                 material_read(&m, MATERIAL_CERTIFICATE, (struct tls_file){"cert", path},
+                               (struct tls_file){0}, &(struct error){0}) == T4_OK &&
+                 m.key == NULL;
+
+    material_free(&m);
+    return lacks;
 }

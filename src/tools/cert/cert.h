@@ -57,4 +57,7 @@ t4_status authority_clients(const struct authority *a, struct buffer *out,
                             struct error *error);
 int64_t authority_end(const struct authority *a);
 
+/* Tells whether a file has a certificate but no key.  It does not read a pipe. */
+bool certificate_lacks_key(const char *path);
+
 #endif
