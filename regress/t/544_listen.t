@@ -374,7 +374,7 @@ def hung_disk():
 
 
 def units():
-    """systemd accepts the unit files, and their flags exist."""
+    """systemd accepts the unit files, and they leave the settings to the administrator."""
     source = os.path.join(t4test.SRC_DIR, "contrib", "systemd")
     tool = shutil.which("systemd-analyze")
     if tool is None:
@@ -394,11 +394,12 @@ def units():
                "systemd-analyze verify takes %d units" % len(names), out.stdout)
         with open(os.path.join(folder, "t4.service")) as unit:
             line = [line for line in unit.read().splitlines() if line.startswith("ExecStart=")][0]
-        flags = [word for word in line.split() if word.startswith("--")]
-        known = subprocess.run([t4test.T4.binary, "help", "run", "--table"],
-                               stdout=subprocess.PIPE, text=True).stdout
-        TAP.equal([f for f in flags if f.split("=")[0] + "\t" not in known], [],
-                  "and the server accepts their flags")
+        for variables, expected in (({}, "/var/lib/t4"), ({"T4_DATA_DIR": "/ssd/t4"}, "/ssd/t4")):
+            shown = subprocess.run([*line.removeprefix("ExecStart=").split(), "--check"], env=t4test.SANITIZER_OPTIONS | variables,
+                                   stdout=subprocess.PIPE, text=True, timeout=60, check=False).stdout
+            TAP.ok(["data-dir", expected] in [row.split()[:2] for row in shown.splitlines()],
+                   "with %s, the service keeps its data in %s" % (variables or "no settings", expected), shown)
+        TAP.equal(line.split()[1:], ["run"], "the unit has no flag that would override another setting")
         with open(os.path.join(folder, "t4.service")) as unit:
             keys = dict(line.split("=", 1) for line in unit.read().splitlines() if line[:1].isalpha())
     name, final = keys["Environment"].split("=")
