@@ -48,6 +48,7 @@ import api  # noqa: E402
 import commands  # noqa: E402
 import generate  # noqa: E402
 import kubevalues  # noqa: E402
+import productionguide  # noqa: E402
 import quiettest  # noqa: E402
 import t4test  # noqa: E402
 from etcdclient import Client  # noqa: E402
@@ -285,10 +286,10 @@ class Shell:
 
     END = "--end-of-the-command--"
 
-    def __init__(self, environment, folder=None):
+    def __init__(self, environment, folder=None, program="/bin/sh"):
         environment = dict(environment, ETCDCTL_DIAL_TIMEOUT="20s", ETCDCTL_COMMAND_TIMEOUT="20s")
         self.process = subprocess.Popen(
-            ["/bin/sh"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            [program], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, bufsize=1, env=environment,
             cwd=folder, start_new_session=True)
         self.lines = queue.Queue()
@@ -437,28 +438,41 @@ def service():
 
 
 def production():
-    """Follows guide/production.md on loopback, with a folder as the bucket."""
-    text = page("guide/production.md")
-    certificates, users, settings, check, backup = re.findall(r"^```\w+\n(.*?)^```", text, re.M | re.S)
+    """Follows guide/production.md on loopback, with a folder as the bucket. make check-production has real machines."""
+    steps = productionguide.set_up()
+    TAP.ok(productionguide.count_commands(steps) <= 15, "production.md takes at most 15 commands", productionguide.count_commands(steps))
+    TAP.ok(productionguide.count_settings(steps) <= 7, "and 7 settings", productionguide.count_settings(steps))
+    TAP.equal(productionguide.count_commands([(None, "for h in a b c; do\n x $h 'y && z'\ndone\nu | v\n"), ("file", "a\nb\n")]), 9,
+              "a command counts each time it runs, and a file counts as one")
     with tempfile.TemporaryDirectory() as root, contextlib.closing(
-            Shell(dict(os.environ, PATH=t4test.BUILD_DIR + ":" + os.environ["PATH"]), root)) as shell:
-        shell.run(certificates + "echo '%s' >t4-certs/users.json" % users)
-        settings = settings.replace("/etc/t4", "t4-certs").replace("s3://bucket", "file://" + root)
-        settings = re.sub(r"T4_S3_.*", "", settings)
+            Shell(dict(os.environ, PATH=t4test.BUILD_DIR + ":" + os.environ["PATH"], T4CONTEXTS=root + "/contexts"), root, "bash")) as shell:
+        address = {name: "127.0.0.1:%d" % t4test.free_port() for name in ("db1:3379", "db2:3379", "db3:3379", "127.0.0.1:13379")}
+
+        def run(script):
+            for old, new in (*address.items(), ("s3://bucket", "file://%s/bucket" % root), (" --s3-region=eu-central-1", ""),
+                             ("s3-region: eu-central-1\n", ""), (": /etc/t4", ": etc")):
+                script = script.replace(old, new)
+            return shell.run(script.strip())
+
+        # A server sees only the files that the guide copies to it.
+        run("""mkdir bucket; sudo() { :; }; rsync() { mkdir -p $host/etc; cp "${@:1:$#-1}" $host/etc; }; ssh() { start_$host; }""")
         for name in ("db1", "db2", "db3"):
-            own = re.sub(r"=:\d+", lambda _: "=127.0.0.1:%d" % t4test.free_port(), settings).replace("/var/lib/t4/cluster", name)
-            check = check.replace(name + ":3379", re.search(r"T4_LISTEN=(.*)", own)[1])
-            shell.run("%s t4 run --name=%s --election-timeout=60000 >%s.log 2>&1 &" % (" ".join(own.split()), name, name))
-        shell.run(check)
-        shell.run("until t4 endpoint health; do sleep 0.2; done")
+            run(f"start_{name}() {{ env -C {name} t4 run --config=etc/t4.yaml --data-dir=data --name={name} --listen={name}:3379 "
+                f"--peer-listen=127.0.0.1:{t4test.free_port()} --metrics-addr=off --election-timeout=60000 >{name}.log 2>&1 & }}")
+        for script in map(productionguide.as_script, steps):
+            printed = run(re.sub("t4 plugin check.*", "", script).replace("t4 doctor", "until t4 endpoint health; do sleep 0.2; done"))
+        TAP.ok(any(line.startswith("Snapshot saved at") for line in printed), "production.md: the backup user takes a snapshot", *printed)
         expect_quiet("production.md", shell, root)
+        restore, get = productionguide.blocks("Restore a backup")
         for command, expected in (
                 ("t4 doctor | grep -o '[0-9] of [0-9] servers'", ["3 of 3 servers"]),
-                ("for key in /shop/a /b; do t4 get $key --count-only --consistency=s --command-timeout=50s "
-                 "--cert=t4-certs/shop.pem --key=t4-certs/shop.key 2>&1 | head -1; done", ["0", "...permission denied"]),
-                (backup.strip() + " 2>&1 | grep saved", ["Snapshot saved at ..."])):
-            lines = shell.run(command)
-            TAP.ok(matches(lines, expected), "production.md: " + command, *lines, read(root, "db1.log"))
+                ("for key in /shop/a /b; do t4 put $key 1 --command-timeout=50s --cert=t4-certs/shop.pem 2>&1 | head -1; done",
+                 ["OK", "...permission denied"]),
+                ("t4 get /b --endpoints=db1:3379 --cacert=t4-certs/ca.pem 2>&1 | head -1", ["...certificate required"]),
+                ("{ %s & } >drill.out 2>&1; until grep -q 'INFO ready' drill.out || ! kill -0 $!; do sleep 0.1; done; %s"
+                 % (restore.strip(), get), ["/shop/a", "1"])):
+            lines = run(command)
+            TAP.ok(matches(lines, expected), "production.md: " + command.splitlines()[0], *lines, read(root, "db1.log"))
 
 
 def matcher():
