@@ -280,7 +280,7 @@ def folder():
     for name in ("ca.pem", "server.pem", "server.key"):
         os.rename(path("folder/" + name), path("aside"))
         done = t4("run", "--client-tls-dir=folder", "--data-dir=data", "--metrics-addr=off", "--listen=unix:socket")
-        TAP.ok(done.returncode == 2 and "cannot read " + name in done.stdout, "a folder without %s is refused" % name, done.stdout)
+        TAP.ok(done.returncode == 2 and "has no readable " + name in done.stdout, "a folder without %s is refused" % name, done.stdout)
         os.rename(path("aside"), path("folder/" + name))
     os.remove(path("folder/ca.pem"))
     TAP.equal(t4("run", "--client-tls-dir=folder", MUTUAL, "--check").returncode, 0, "unless another flag names that file")

@@ -117,11 +117,10 @@ apply_tls_dir(struct options_reader *r)
             continue;
         if (env->open(env->state, *files[i].path, ENV_READONLY, &file,
                       &(struct error){0}) != T4_OK) {
-            error_set(r->error, T4_E_INVALID,
-                      "--client-tls-dir: cannot read %s in that folder", files[i].name);
-            return error_hint(r->error,
-                              "copy server.pem, server.key and ca.pem from the folder of "
-                              "t4 cert, and let the server's user read them");
+            char why[64];
+
+            snprintf(why, sizeof why, "has no readable %s", files[i].name);
+            return options_refuse(r, "client-tls-dir", why);
         }
         env->close(env->state, file);
     }
