@@ -4,29 +4,10 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
-import contextlib
-import subprocess
-
-from packagetest import APT, BUILD, CLEAN_ENV, HOST, SRC, TAP, VERSION, Shell, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, VERSION, booted, fresh_debian, need
 
 INSTALL = APT + "install /srv/new/*.deb"
 GET = "t4 get greeting"
-
-
-@contextlib.contextmanager
-def booted(root):
-    """Runs the folder's own systemd, without a network."""
-    container = subprocess.Popen(["systemd-nspawn", "-qbD", root, "--machine=t4-test", "--private-network",
-                                  "--register=no", "--keep-unit", "--link-journal=no", "--console=passive"],
-                                 stdout=subprocess.DEVNULL)
-    try:
-        init = HOST.wait(f"pgrep -x -P {container.pid} systemd").strip()
-        shell = Shell("nsenter", "--all", "--target", init, *CLEAN_ENV)
-        shell.wait("systemctl is-active multi-user.target")
-        yield shell
-    finally:
-        container.terminate()
-        container.wait()
 
 
 def copy_packages(root):
@@ -88,11 +69,11 @@ def three_servers(debian):
                 --listen=127.0.0.1:${n}3379 --peer-listen=127.0.0.1:${n}3380 --metrics-addr=off
         done
         sed -Ei "s|s3://bucket/prefix|$store|; s/192.0.2.1/127.0.0.1/
-            s/^#(T4_(OBJECT_STORE|PEER_LISTEN|DATA_DIR|ADVERTISE_PEER|LISTEN|CLIENT_TLS))/\\1/" /etc/default/t4
+            s/^#(T4_(OBJECT_STORE|PEER_LISTEN|DATA_DIR|ADVERTISE_PEER|CLIENT_TLS))/\\1/" /etc/default/t4
         cd; t4 cert; install -g t4 -m 640 t4-certs/{ca.pem,server.pem,server.key} /etc/t4""")
     debian.wait("t4 put greeting cluster --endpoints=127.0.0.1:23379")
     debian.check("the service joins a cluster and serves TLS with the commented settings",
-                 f"systemctl restart t4; cd ~/t4-certs; {GET} --cacert=ca.pem --cert=client.pem --key=client.key", "cluster")
+                 f"systemctl restart t4; cd ~/t4-certs; {GET} --cert=client.pem", "cluster")
     debian.check("a preseeded purge deletes the data", f"""systemctl stop peer1 peer2
         echo t4 t4/purge-data boolean true | debconf-set-selections; {APT} purge t4; test ! -e /var/lib/t4""")
 
@@ -121,7 +102,7 @@ HOST.check("lintian has no errors or warnings", f"lintian --fail-on error,warnin
 with fresh_debian() as (folder, online):
     copy_packages(folder)
     online.run(INSTALL + " --download-only")
-    with booted(folder) as system:
+    with booted(folder, "t4-test", "--private-network") as system:
         for step in (first_install, upgrade, remove_and_purge, three_servers, replace_manual_install):
             step(system)
     develop(online)

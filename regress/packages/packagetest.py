@@ -50,8 +50,8 @@ class Shell:
         worked, output = self.attempt(script)
         TAP.ok(worked and expected in output, name, script, output[-4000:])
 
-    def wait(self, script):
-        deadline = time.monotonic() + 120
+    def wait(self, script, seconds=120):
+        deadline = time.monotonic() + seconds
         while not self.attempt(script)[0] and time.monotonic() < deadline:
             time.sleep(0.5)
         return self.run(script)
@@ -81,6 +81,41 @@ def fresh_debian(suite=None, packages=("systemd", "systemd-sysv", "dbus")):
         shell = Shell(*bare_debian.enter(Path(root)))
         shell.run(APT + "update")
         yield root, shell
+
+
+@contextlib.contextmanager
+def own_cgroups():
+    """Yields new cgroups below ours, so that a container's systemd manages nothing of this machine."""
+    groups, name = [], "t4-test-" + os.urandom(4).hex()  # systemd-nspawn expects the same name in both hierarchies
+    try:
+        for line in Path("/proc/self/cgroup").read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            top = {"": "unified" if os.path.isdir("/sys/fs/cgroup/unified") else "", "name=systemd": "systemd"}.get(controllers)
+            if top is not None:
+                groups.append(f"/sys/fs/cgroup/{top}{path}/{name}")
+                os.mkdir(groups[-1])
+        yield groups
+    finally:
+        for group in groups:
+            HOST.wait(f"test ! -e {group} || find {group} -depth -type d -delete")
+
+
+@contextlib.contextmanager
+def booted(root, name, network, target="multi-user.target"):
+    """Runs the folder's own systemd, and cuts its power at the end. `network` is a flag of systemd-nspawn."""
+    with own_cgroups() as groups:
+        enter = "".join(f"echo 0 >{group}/cgroup.procs; " for group in groups) + 'mount -t tmpfs none /run; exec "$@"'
+        container = subprocess.Popen(["unshare", "--mount", "sh", "-ec", enter, "-", "systemd-nspawn", "-qbD", root,
+                                      "--machine=" + name, network, "--register=no", "--keep-unit", "--link-journal=no",
+                                      "--console=passive"], stdout=subprocess.DEVNULL)
+        try:
+            init = HOST.wait(f"pgrep -x -P {container.pid} systemd").strip()
+            shell = Shell("nsenter", "--all", "--target", init, *CLEAN_ENV)
+            shell.wait("systemctl is-active " + target)
+            yield shell
+        finally:
+            subprocess.run(["pkill", "-KILL", "-P", str(container.pid)], check=False)
+            container.wait()
 
 
 def isolated(shell):
