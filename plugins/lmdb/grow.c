@@ -97,5 +97,6 @@ map_grow(struct t4_engine *e, bool is_full)
     if (readers_mind(e) != 0 || e->current->guard != NULL ||
         environment_open(e, "data.mdb", &larger, &state) != 0)
         return false;
+    paging_take_over(larger, e->current);
     return change_over(e, larger, is_full ? WAIT_FULL_MS : WAIT_MS);
 }

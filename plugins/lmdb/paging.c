@@ -6,10 +6,16 @@
  * are far apart, and reading around only floods the disk and the cache.  There we turn it
  * off, and whoever needs a value requests its pages.  The host does so for its scans.
  *
+ * LMDB writes with system calls, so a new page is in the cache but not in our map.  To the kernel
+ * it looks like a page of a file that was written once, and those are the first that it drops,
+ * on some hosts even while memory is free.  Each would then come back with a fault of its own.  So
+ * the writer of a large file maps its pages.  Unlike a lock, this needs no privilege, and the
+ * kernel can still take them when memory is short.
+ *
  * A reader that must not wait asks the kernel whether a page is in memory.  That takes longer
  * than the read, so it asks about a group of pages, and all readers trust a yes for a few seconds.
  *
- * Runs on: paging_adjust(): the writer's thread; the rest: any.
+ * Runs on: paging_*(): the writer's thread; the rest: any.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,9 +31,17 @@
 #define LARGE_FILE ((size_t)256 << 20)
 /* Linux cuts a request off at the device's read-ahead, and this is the default. */
 #define REQUEST_BYTES ((size_t)128 << 10)
+#define STEP_BYTES ((size_t)512 << 10) /* mapped at a time */
+#define STEPS_MAX 128u                 /* after a commit */
+#define TAKEN_OVER_STEPS_MAX 8192u     /* for a larger map of the same file */
+#define SYSTEM_PAGE_MIN 4096u
 #define GROUP_PAGES 32u
 #define GROUP_BITS 16 /* the table covers 8 GiB */
 #define PERIOD_SECONDS 4
+
+#ifndef MADV_POPULATE_READ /* Linux refuses it before 5.14, which does no harm */
+#define MADV_POPULATE_READ 22
+#endif
 
 /* The high half stands for the map, the group and the period.  The low half has a bit per page. */
 static _Atomic uint64_t groups[1u << GROUP_BITS];
@@ -94,6 +108,77 @@ lock_pages(const struct view *v)
         store->host, T4_LOG_WARN,
         "cannot lock more of the engine's file in memory, so reads may wait for "
         "the disk: raise the limit (ulimit -l, LimitMEMLOCK=) to lmdb.lock_memory");
+}
+
+/* Maps the pages of a step that are in memory, and returns the first of them, or NULL. */
+static void *
+map_step(uint8_t *step)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), n = STEP_BYTES / page;
+    unsigned char state[STEP_BYTES / SYSTEM_PAGE_MIN];
+    void *first = NULL;
+
+    if (mincore(step, STEP_BYTES, state) != 0)
+        return NULL;
+    for (size_t from = 0, to; from < n; from = to + 1) {
+        for (to = from; to < n && (state[to] & 1u);)
+            to++;
+        if (to > from &&
+            madvise(step + from * page, (to - from) * page, MADV_POPULATE_READ) == 0 &&
+            first == NULL)
+            first = step + from * page;
+    }
+    return first;
+}
+
+/* The kernel drops a mapped page only when it needs the memory. */
+static bool
+memory_is_short(const struct environment *environment)
+{
+    for (size_t i = 0; i < WITNESSES; i++) {
+        unsigned char state;
+
+        if (environment->witness[i] != NULL &&
+            (mincore(environment->witness[i], 1, &state) != 0 || !(state & 1u)))
+            return true;
+    }
+    return false;
+}
+
+/*
+ * Goes through a large file once, and then follows its end.  It reads nothing from the disk.  It
+ * stops when the file no longer fits into memory, whatever sets that limit: new pages would then
+ * push out those that readers use, and their page tables would grow without a bound.
+ */
+static void
+map_pages(struct environment *environment, size_t most_steps)
+{
+    size_t end = environment->view.pages * environment->page_bytes,
+           steps = MIN(end / STEP_BYTES, environment->mapped_steps + most_steps);
+
+    if (end <= LARGE_FILE || steps <= environment->mapped_steps ||
+        memory_is_short(environment))
+        return;
+    while (environment->mapped_steps < steps) {
+        size_t step = environment->mapped_steps++;
+        void *page = map_step((uint8_t *)(uintptr_t)environment->map + step * STEP_BYTES);
+
+        /* Each witness is replaced half as often as the one before, so they have all ages. */
+        if (page != NULL)
+            environment->witness[(size_t)__builtin_ctzl(step + 1) % WITNESSES] = page;
+    }
+}
+
+void
+paging_keep(struct environment *environment)
+{
+    map_pages(environment, STEPS_MAX);
+}
+
+void
+paging_take_over(struct environment *larger, const struct environment *old)
+{
+    map_pages(larger, MIN(old->mapped_steps, TAKEN_OVER_STEPS_MAX));
 }
 
 void

@@ -117,6 +117,8 @@ struct store { /* the plugin's state, which load() returns */
     bool network_disk;      /* may a new file be on a network file system? */
 };
 
+#define WITNESSES 20u /* see map_pages() */
+
 /*
  * An open file: the current one, an old one that snapshots still read, or an unfinished
  * copy.
@@ -139,6 +141,8 @@ struct environment {
     size_t free_txn;                  /* [free_lock] of the view that they belong to */
     bool cannot_lock;                 /* [writer] the system has refused */
     _Atomic size_t locked_bytes;      /* in memory, from the start of the map */
+    size_t mapped_steps;              /* [writer] that paging.c has gone through */
+    void *witness[WITNESSES];         /* [writer] pages that it has mapped, or NULL */
     _Atomic bool is_scattered;        /* a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
@@ -436,6 +440,10 @@ bool file_is_large(const struct environment *environment);
 void request_value(const struct environment *environment, struct t4_slice value);
 /* Tells the kernel whether to read around page faults. */
 void paging_adjust(const struct view *v, const struct state *s);
+/* Maps the pages that a commit has added, so that they stay in memory while there is room. */
+void paging_keep(struct environment *environment);
+/* Does that for the pages of a map that is about to end. */
+void paging_take_over(struct environment *larger, const struct environment *old);
 
 /* Reads the state record. */
 int state_load(const struct view *v, struct state *out);

@@ -424,6 +424,8 @@ writer_commit(struct writer *w)
     rc = mdb_txn_commit(w->txn);
     if (rc == 0)
         rc = verify_commit(w);
+    if (rc == 0)
+        paging_keep(w->environment);
     free(w->verified);
     w->verified = NULL;
     return rc;

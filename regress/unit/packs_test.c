@@ -1,5 +1,5 @@
 /*
- * packs_test.c - LMDB's packs and journal: content, space, a full map, and damage.
+ * packs_test.c - LMDB's packs and journal: content, space, a full map, damage, and paging.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -494,6 +494,75 @@ test_damaged_journal(void **unused)
     bed.engine = NULL;
 }
 
+/* The engine's file in this process. */
+struct mapping {
+    void *at;
+    size_t bytes, cached, mapped;
+};
+
+static struct mapping
+look_at_mapping(void)
+{
+    struct mapping m = {.bytes = stats().file_bytes};
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), pages = m.bytes / page;
+    unsigned char *state = test_malloc(pages);
+    FILE *f = fopen("/proc/self/smaps", "r");
+    char line[PATH_MAX + 100];
+
+    assert_non_null(f);
+    while (fgets(line, sizeof line, f) != NULL && strstr(line, "/data.mdb\n") == NULL)
+        continue;
+    assert_int_equal(sscanf(line, "%p", &m.at), 1);
+    while (fgets(line, sizeof line, f) != NULL &&
+           sscanf(line, "Rss: %zu", &m.mapped) != 1)
+        continue;
+    fclose(f);
+    m.mapped <<= 10;
+    assert_int_equal(mincore(m.at, pages * page, state), 0);
+    for (size_t i = 0; i < pages; i++)
+        m.cached += (state[i] & 1u) * page;
+    test_free(state);
+    return m;
+}
+
+/* Adds 4 MiB of new keys in one transaction. */
+static void
+grow_file(size_t *key)
+{
+    for (int i = 0; i < 64; i++)
+        put((*key)++, 65000);
+    commit();
+}
+
+static void
+test_written_pages_are_mapped_while_memory_lasts(void **unused)
+{
+    const int populate_read = 22, page_out = 21; /* older C libraries lack the names */
+    size_t key = 0;
+    struct mapping first, m;
+
+    (void)unused;
+    if (madvise(NULL, 0, populate_read) != 0)
+        skip();
+    begin("72 GB"); /* the map grows at 288 MiB */
+    while (stats().file_bytes < 280 * MIB)
+        grow_file(&key);
+    m = first = look_at_mapping();
+    while (m.at == first.at) {
+        grow_file(&key);
+        m = look_at_mapping();
+        assert_in_range(m.cached, 0, m.mapped + 4 * MIB);
+    }
+
+    madvise(m.at, m.bytes, page_out);
+    first = look_at_mapping();
+    if (first.cached > 4 * MIB) /* a tmpfs keeps its pages */
+        return;
+    for (int i = 0; i < 6; i++)
+        grow_file(&key);
+    assert_in_range(look_at_mapping().mapped, 0, first.mapped + 16 * MIB);
+}
+
 static int
 use_journal(void **unused)
 {
@@ -518,6 +587,7 @@ main(void)
         cmocka_unit_test_teardown(test_cleaning_goes_on_after_a_full_map, end),
         cmocka_unit_test_teardown(test_damaged_reference, end),
         cmocka_unit_test_teardown(test_cleaning_finds_a_damaged_entry, end),
+        cmocka_unit_test_teardown(test_written_pages_are_mapped_while_memory_lasts, end),
         WITH_JOURNAL(test_mixed_writes_match_a_model),
         WITH_JOURNAL(test_survivors_do_not_hold_space),
         WITH_JOURNAL(test_deletes_make_room_in_a_full_map),
