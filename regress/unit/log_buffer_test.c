@@ -11,9 +11,11 @@
 #include <cmocka.h>
 #include <sched.h>
 
+#include "node/gather_int.h"
 #include "node/log_buffer_int.h"
 
 #define FOREVER_NS UINT64_C(86400000000000)
+#define MS UINT64_C(1000000)
 
 static struct log_buffer buffer;
 static _Atomic uint32_t
@@ -101,11 +103,55 @@ test_only_many_writers_wait_for_each_other(void **unused)
     log_buffer_free(&buffer);
 }
 
+/* Returns the wait that writes at a steady rate settle on, after a burst of 12. */
+static uint64_t
+settled_ns(uint64_t per_second, uint64_t sync_ns, uint64_t most_ns)
+{
+    uint64_t apart_ns = 1000 * MS / per_second, ns = 0;
+    uint32_t writers = 12;
+
+    for (int i = 0; i < 1000; i++) {
+        uint64_t during_sync = sync_ns / apart_ns,
+                 until_gathered_ns = (writers - during_sync) * apart_ns;
+
+        ns = gather_writes_ns(writers, sync_ns, most_ns);
+        if (ns > until_gathered_ns)
+            ns = until_gathered_ns;
+        writers = (uint32_t)(2 * during_sync + ns / apart_ns);
+    }
+    return ns;
+}
+
+static void
+test_the_wait_follows_the_load(void **unused)
+{
+    (void)unused;
+    assert_int_equal(settled_ns(100, MS, 8 * MS), 0);
+    assert_in_range(settled_ns(1000, MS, 8 * MS), 0, 2 * MS);
+    assert_int_equal(settled_ns(2500, MS / 2, 8 * MS), 8 * MS);
+    assert_int_equal(settled_ns(13000, MS / 10, 8 * MS), 8 * MS);
+}
+
+static void
+test_the_wait_has_limits(void **unused)
+{
+    (void)unused;
+    for (uint32_t writers = 0; writers < 100; writers++) {
+        assert_int_equal(gather_writes_ns(writers, 5 * MS, 0), 0);
+        assert_int_equal(gather_writes_ns(writers, 5 * MS, MS), MS);
+    }
+    assert_int_equal(gather_writes_ns(9, MS / 10, 8 * MS), 4 * MS / 10);
+    assert_int_equal(gather_writes_ns(9, 5 * MS, 8 * MS), 2 * MS);
+    assert_int_equal(gather_writes_ns(1000, MS, 50 * MS), 50 * MS);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_only_many_writers_wait_for_each_other),
+        cmocka_unit_test(test_the_wait_follows_the_load),
+        cmocka_unit_test(test_the_wait_has_limits),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

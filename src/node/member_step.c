@@ -12,6 +12,7 @@
 #include "format/epoch.h"
 #include "format/segment.h"
 #include "node/erasure_int.h"
+#include "node/gather_int.h"
 #include "node/member_int.h"
 
 #define FLIGHT_BYTES (4u << 20) /* unacknowledged per peer, plus one entry of any size */
@@ -405,12 +406,12 @@ gather_readers(struct member *m)
 {
     const struct cluster *c = &m->machine;
     uint64_t most = m->core->options.database.commit_delay_ns;
-    uint64_t ns = 4 * (c->now - m->read_sent) * 1000;
+    uint64_t took_ns = (c->now - m->read_sent) * 1000;
 
     m->readers = m->n_asked + m->n_unasked;
     m->n_asked = 0;
     if (m->readers >= READERS_MIN && most > 0)
-        m->gather_until_ns = c->now * 1000 + (ns < most ? ns : most);
+        m->gather_until_ns = c->now * 1000 + gather_briefly_ns(took_ns, most);
 }
 
 bool

@@ -8,12 +8,10 @@
  */
 #include "base/env/pace.h"
 #include "base/memory.h"
+#include "node/gather_int.h"
 #include "node/member_int.h"
 #include "node/outage_int.h"
 #include "node/sync_int.h"
-
-#define MANY_WRITERS 10u /* see gather_ns() */
-#define WRITER_NS 250000u
 
 static void
 roll_old_segment(struct sync *s, uint64_t now)
@@ -133,19 +131,11 @@ fail(struct sync *s, struct error *error)
     core_fatal(s->core, error);
 }
 
-/*
- * A fast disk has little to gain from larger groups, so it waits less for them.  But each group
- * also costs packets and wake-ups.  So above one write per WRITER_NS, the wait grows to its limit.
- */
 static uint64_t
 gather_ns(const struct sync *s)
 {
-    uint64_t most = s->core->options.database.commit_delay_ns, ns = 4 * s->took_ns;
-    uint64_t shared_ns = (uint64_t)s->log_buffer->writers * WRITER_NS;
-
-    if (ns < shared_ns && s->log_buffer->writers >= MANY_WRITERS)
-        ns = shared_ns;
-    return ns < most ? ns : most;
+    return gather_writes_ns(s->log_buffer->writers, s->took_ns,
+                            s->core->options.database.commit_delay_ns);
 }
 
 static void *
