@@ -9,8 +9,8 @@
  * LMDB writes with system calls, so a new page is in the cache but not in our map.  To the kernel
  * it looks like a page of a file that was written once, and those are the first that it drops,
  * on some hosts even while memory is free.  Each would then come back with a fault of its own.  So
- * the writer of a large file maps its pages.  Unlike a lock, this needs no privilege, and the
- * kernel can still take them when memory is short.
+ * the writer maps them.  Unlike a lock, this needs no privilege, and the kernel can still take them
+ * when memory is short.
  *
  * A reader that must not wait asks the kernel whether a page is in memory.  That takes longer
  * than the read, so it asks about a group of pages, and all readers trust a yes for a few seconds.
@@ -31,9 +31,10 @@
 #define LARGE_FILE ((size_t)256 << 20)
 /* Linux cuts a request off at the device's read-ahead, and this is the default. */
 #define REQUEST_BYTES ((size_t)128 << 10)
-#define STEP_BYTES ((size_t)512 << 10) /* mapped at a time */
-#define STEPS_MAX 128u                 /* after a commit */
-#define TAKEN_OVER_STEPS_MAX 8192u     /* for a larger map of the same file */
+#define MAPPED_ABOVE ((size_t)64 << 20) /* a smaller file is soon read again */
+#define STEP_BYTES ((size_t)512 << 10)  /* mapped at a time */
+#define STEPS_MAX 128u                  /* after a commit */
+#define TAKEN_OVER_STEPS_MAX 8192u      /* for a larger map of the same file */
 #define SYSTEM_PAGE_MIN 4096u
 #define GROUP_PAGES 32u
 #define GROUP_BITS 16 /* the table covers 8 GiB */
@@ -146,7 +147,7 @@ memory_is_short(const struct environment *environment)
 }
 
 /*
- * Goes through a large file once, and then follows its end.  It reads nothing from the disk.  It
+ * Goes through the file once, and then follows its end.  It reads nothing from the disk.  It
  * stops when the file no longer fits into memory, whatever sets that limit: new pages would then
  * push out those that readers use, and their page tables would grow without a bound.
  */
@@ -156,7 +157,7 @@ map_pages(struct environment *environment, size_t most_steps)
     size_t end = environment->view.pages * environment->page_bytes,
            steps = MIN(end / STEP_BYTES, environment->mapped_steps + most_steps);
 
-    if (end <= LARGE_FILE || steps <= environment->mapped_steps ||
+    if (end <= MAPPED_ABOVE || steps <= environment->mapped_steps ||
         memory_is_short(environment))
         return;
     while (environment->mapped_steps < steps) {

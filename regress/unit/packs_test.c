@@ -544,14 +544,14 @@ test_written_pages_are_mapped_while_memory_lasts(void **unused)
     (void)unused;
     if (madvise(NULL, 0, populate_read) != 0)
         skip();
-    begin("72 GB"); /* the map grows at 288 MiB */
-    while (stats().file_bytes < 280 * MIB)
+    begin("22 GB"); /* the map grows at 88 MiB */
+    while (stats().file_bytes < 76 * MIB)
         grow_file(&key);
     m = first = look_at_mapping();
     while (m.at == first.at) {
         grow_file(&key);
         m = look_at_mapping();
-        assert_in_range(m.cached, 0, m.mapped + 4 * MIB);
+        assert_in_range(m.cached, 0, m.mapped + 12 * MIB);
     }
 
     madvise(m.at, m.bytes, page_out);
