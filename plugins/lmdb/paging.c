@@ -22,6 +22,7 @@
 #include "store.h"
 
 #include <stdatomic.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/param.h>
 #include <sys/stat.h>
@@ -35,6 +36,7 @@
 #define STEP_BYTES ((size_t)512 << 10)  /* mapped at a time */
 #define STEPS_MAX 128u                  /* after a commit */
 #define TAKEN_OVER_STEPS_MAX 8192u      /* for a larger map of the same file */
+#define SKIPPED_STEPS_MIN 64u
 #define SYSTEM_PAGE_MIN 4096u
 #define GROUP_PAGES 32u
 #define GROUP_BITS 16 /* the table covers 8 GiB */
@@ -132,9 +134,8 @@ map_step(uint8_t *step)
     return first;
 }
 
-/* The kernel drops a mapped page only when it needs the memory. */
 static bool
-memory_is_short(const struct environment *environment)
+has_lost_pages(const struct environment *environment)
 {
     for (size_t i = 0; i < WITNESSES; i++) {
         unsigned char state;
@@ -147,9 +148,12 @@ memory_is_short(const struct environment *environment)
 }
 
 /*
- * Goes through the file once, and then follows its end.  It reads nothing from the disk.  It
- * stops when the file no longer fits into memory, whatever sets that limit: new pages would then
- * push out those that readers use, and their page tables would grow without a bound.
+ * Goes through the file once, and then follows its end.  It reads nothing from the disk.
+ *
+ * In a file that no longer fits into memory, whatever sets that limit, new pages would push out
+ * those that readers use, and their page tables would grow without a bound.  So each time that the
+ * kernel has taken mapped pages back, we leave out twice as much as the time before.  A shortage
+ * that passes costs little, and a lasting one soon ends the mapping.
  */
 static void
 map_pages(struct environment *environment, size_t most_steps)
@@ -157,9 +161,12 @@ map_pages(struct environment *environment, size_t most_steps)
     size_t end = environment->view.pages * environment->page_bytes,
            steps = MIN(end / STEP_BYTES, environment->mapped_steps + most_steps);
 
-    if (end <= MAPPED_ABOVE || steps <= environment->mapped_steps ||
-        memory_is_short(environment))
+    if (end <= MAPPED_ABOVE || steps <= environment->mapped_steps)
         return;
+    if (has_lost_pages(environment)) {
+        memset(environment->witness, 0, sizeof environment->witness);
+        environment->mapped_steps += (size_t)SKIPPED_STEPS_MIN << environment->losses++;
+    }
     while (environment->mapped_steps < steps) {
         size_t step = environment->mapped_steps++;
         void *page = map_step((uint8_t *)(uintptr_t)environment->map + step * STEP_BYTES);

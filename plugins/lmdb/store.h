@@ -143,6 +143,7 @@ struct environment {
     _Atomic size_t locked_bytes;      /* in memory, from the start of the map */
     size_t mapped_steps;              /* [writer] that paging.c has gone through */
     void *witness[WITNESSES];         /* [writer] pages that it has mapped, or NULL */
+    unsigned losses;                  /* [writer] how often a witness has left memory */
     _Atomic bool is_scattered;        /* a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`

@@ -534,33 +534,52 @@ grow_file(size_t *key)
     commit();
 }
 
+/* Grows the file until it gets a larger map.  False: some cached pages were not in the map. */
+static bool
+maps_what_it_writes(size_t *key)
+{
+    struct mapping first, m;
+
+    while (stats().file_bytes < 76 * MIB)
+        grow_file(key);
+    first = look_at_mapping();
+    do {
+        grow_file(key);
+        m = look_at_mapping();
+        if (m.cached > m.mapped + 12 * MIB)
+            return false;
+    } while (m.at == first.at);
+    return true;
+}
+
 static void
 test_written_pages_are_mapped_while_memory_lasts(void **unused)
 {
     const int populate_read = 22, page_out = 21; /* older C libraries lack the names */
     size_t key = 0;
-    struct mapping first, m;
+    struct mapping m;
 
-    (void)unused;
-    if (madvise(NULL, 0, populate_read) != 0)
+    if (madvise(NULL, 0, populate_read) != 0) {
+        begin(NULL); /* for the teardown */
         skip();
-    begin("22 GB"); /* the map grows at 88 MiB */
-    while (stats().file_bytes < 76 * MIB)
-        grow_file(&key);
-    m = first = look_at_mapping();
-    while (m.at == first.at) {
-        grow_file(&key);
-        m = look_at_mapping();
-        assert_in_range(m.cached, 0, m.mapped + 12 * MIB);
+    }
+    /* The kernel may take pages back at any time, and some hosts do that now and then. */
+    for (int attempt = 1;; attempt++, key = 0) {
+        begin("22 GB"); /* the map grows at 88 MiB */
+        if (maps_what_it_writes(&key))
+            break;
+        assert_in_range(attempt, 1, 4);
+        end(unused);
     }
 
+    m = look_at_mapping();
     madvise(m.at, m.bytes, page_out);
-    first = look_at_mapping();
-    if (first.cached > 4 * MIB) /* a tmpfs keeps its pages */
+    m = look_at_mapping();
+    if (m.cached > 4 * MIB) /* a tmpfs keeps its pages */
         return;
     for (int i = 0; i < 6; i++)
         grow_file(&key);
-    assert_in_range(look_at_mapping().mapped, 0, first.mapped + 16 * MIB);
+    assert_in_range(look_at_mapping().mapped, 0, m.mapped + 16 * MIB);
 }
 
 static int
