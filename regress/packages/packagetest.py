@@ -105,9 +105,10 @@ def booted(root, name, network, target="multi-user.target"):
     """Runs the folder's own systemd, and cuts its power at the end. `network` is a flag of systemd-nspawn."""
     with own_cgroups() as groups:
         enter = "".join(f"echo 0 >{group}/cgroup.procs; " for group in groups) + 'mount -t tmpfs none /run; exec "$@"'
+        # Without CAP_IPC_LOCK, systemd-nspawn forbids mlock(). The unit still drops that capability.
         container = subprocess.Popen(["unshare", "--mount", "sh", "-ec", enter, "-", "systemd-nspawn", "-qbD", root,
                                       "--machine=" + name, network, "--register=no", "--keep-unit", "--link-journal=no",
-                                      "--console=passive"], stdout=subprocess.DEVNULL)
+                                      "--console=passive", "--capability=CAP_IPC_LOCK"], stdout=subprocess.DEVNULL)
         try:
             init = HOST.wait(f"pgrep -x -P {container.pid} systemd").strip()
             shell = Shell("nsenter", "--all", "--target", init, *CLEAN_ENV)
