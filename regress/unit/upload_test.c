@@ -278,8 +278,9 @@ test_the_log_is_removed_before_its_upload(void **unused)
     here.options.store_is_built_in = true;
     start();
     write_key(1, 10);
-    AWAIT(!wal_wants_segment(here.node->core.wal));
     AWAIT(here.node->limits.log_folder.inode != 0); /* the keeper has seen it */
+    /* This also waits for a segment that the keeper has begun to prepare. */
+    assert_int_equal(wal_prepare(here.node->core.wal, &(struct error){0}), T4_OK);
     snprintf(log, sizeof log, "%s/wal", here.node->core.data_dir);
     snprintf(aside, sizeof aside, "%s/aside", here.node->core.data_dir);
     assert_int_equal(rename(log, aside), 0);
