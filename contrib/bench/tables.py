@@ -91,7 +91,8 @@ TABLES: dict[str, list[list[str | Cell]]] = {
             "CPU per loaded key, µs", "CPU per update, µs", "written to the disk per update, KB", "p99 of a write, ms",
             "longest wait of a write, ms", "first read after a restart, s")),
         ["peak memory during the updates, MiB", large("peak anonymous memory during updates, MiB")],
-        *([figure, large(figure, has_etcd=False)] for figure in ("first read on an empty disk, s", "first page there, s more"))],
+        ["first read on an empty disk, s", large("first read on an empty disk, s", has_etcd=False)],
+        ["first 500 keys after that read, s", large("first page there, s more", has_etcd=False)]],
     "fleets": [
         ["", "result"],
         ["an idle control plane: CPU, ms a second", fleet("planes", "CPU, ms a second")],
