@@ -51,7 +51,7 @@ def grow(cluster, a, b, c):
         start(server)
     cluster.settle()
     tap.equal(keys(b), {b"single"}, "a write that only a single server's disk had reaches the cluster")
-    tap.ok("members" in lock(cluster), "t4 status shows the rule")
+    tap.ok("enough servers have the write" in lock(cluster), "t4 status shows the rule")
 
 
 def uncommitted_tail(cluster):
