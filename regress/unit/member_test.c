@@ -12,6 +12,7 @@
 #include "node/settle.h"
 
 #define PEER 42u
+#define FOREIGN_TERM 30000000u /* as after the promotion of a standby */
 
 static struct peer_news news; /* what the peer tells */
 static struct t4_slice value; /* of the keys that it puts */
@@ -556,6 +557,89 @@ test_a_leader_steps_down(void **unused)
     clean_up(0);
 }
 
+/* Returns true if the server still leads after the peer has refused it with a higher term. */
+static bool
+outlasts_refusal(bool has_forked)
+{
+    struct buffer encoded = {0};
+    struct era_list eras;
+
+    core_read_eras(&here.node->core, &eras);
+    assert_true(eras.n > 0);
+    news.applied = status_now().index + 5;
+    eras.era[eras.n++] = (struct era){.id = {1}, .cause = ERA_PROMOTION};
+    eras.era[eras.n - 1].after = eras.era[eras.n - 1].committed =
+        has_forked ? 1 : status_now().index;
+    eras_encode(&encoded, &eras);
+    news.eras = buffer_slice(&encoded);
+    say((struct cluster_msg){MSG_ACK, .term = FOREIGN_TERM, .end = news.applied,
+                             .compares = true, .synced = news.applied,
+                             .synced_term = FOREIGN_TERM},
+        0);
+    news.eras = (struct t4_slice){0};
+    buffer_free(&encoded);
+    return member_accepts(here.node->core.member);
+}
+
+static void
+await_second_election(void)
+{
+    for (int i = 0; i < 11; i++) { /* one long step would count as a pause */
+        clock_ahead += SECOND / 10;
+        AWAIT(has_looked_at_progress(here.node->core.member));
+    }
+    AWAIT(elections == 2);
+}
+
+/* An old disk has promised a term that the lock of a restored database never reaches. */
+static void
+test_another_history_deposes_a_leader_only_once(void **unused)
+{
+    (void)unused;
+    for (uint64_t generation = 0; generation <= 2; generation += 2) {
+        prepare_member();
+        start();
+        join(true);
+        AWAIT(elections == 1);
+        assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
+        news.generation = generation;
+        assert_false(outlasts_refusal(true));
+        await_second_election();
+        assert_true(outlasts_refusal(true));
+        assert_int_equal(put(&here, 2, 10, 0), ETCD_OK);
+        /* A peer that is merely ahead may have what a store that was set back lacks. */
+        assert_false(outlasts_refusal(false));
+        clean_up(0);
+    }
+}
+
+/* The old disk has discarded its own history, but not its promise. */
+static void
+test_a_leader_goes_above_a_promise_without_entries(void **unused)
+{
+    enum { SAME, LONGER, LATER_ENTRY, UNSYNCED, LOGS };
+
+    (void)unused;
+    for (int log = SAME; log < LOGS; log++) {
+        struct cluster_msg refusal = {MSG_ACK, .term = FOREIGN_TERM, .compares = true};
+        uint64_t term;
+
+        prepare_member();
+        start();
+        join(true);
+        AWAIT(elections == 1);
+        assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
+        term = stored_lock().term;
+        refusal.end = status_now().index + (log == LONGER);
+        refusal.synced = refusal.end - (log == UNSYNCED);
+        refusal.synced_term = log == LATER_ENTRY ? FOREIGN_TERM : term;
+        say(refusal, 0);
+        await_second_election();
+        assert_int_equal(stored_lock().term, (log == SAME ? FOREIGN_TERM : term) + 1);
+        clean_up(0);
+    }
+}
+
 /* --- the lock ----------------------------------------------------------------------- */
 
 enum trait {
@@ -1029,6 +1113,8 @@ main(void)
         cmocka_unit_test(test_a_long_write_is_announced),
         cmocka_unit_test(test_a_leader_without_its_keys_hands_over),
         cmocka_unit_test(test_a_leader_steps_down),
+        cmocka_unit_test(test_another_history_deposes_a_leader_only_once),
+        cmocka_unit_test(test_a_leader_goes_above_a_promise_without_entries),
         cmocka_unit_test(test_what_a_server_makes_of_the_lock),
         cmocka_unit_test(test_a_source_sends_what_is_committed),
         cmocka_unit_test(test_a_flawed_copy_leaves_nothing_behind),

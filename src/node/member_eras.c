@@ -80,6 +80,17 @@ has_foreign_engine(struct member *m, uint64_t fork)
            eras_tag(&of_log) != eras_tag(&of_engine);
 }
 
+/*
+ * A higher term deposes us once, because ours may be the history that was given up.  If we have
+ * won a lower term since, the peer's term is not from our lock, and would depose us for ever.
+ */
+static bool
+repeats_refusal(const struct cluster *c, const struct cluster_msg *msg)
+{
+    return msg->kind == MSG_ACK && c->role != CLUSTER_FOLLOWER && msg->term > c->term &&
+           msg->term <= c->outbid;
+}
+
 /* A leader of another generation sends us to the store, where a join decides. */
 bool
 member_admit_history(struct member *m, const struct peer_message *p)
@@ -88,7 +99,9 @@ member_admit_history(struct member *m, const struct peer_message *p)
     uint64_t fork;
 
     m->peer[p->msg.from].era_tag = p->news.era_tag;
-    if (p->news.eras.len == 0 || p->news.generation != m->own.generation ||
+    if (p->news.eras.len == 0 ||
+        (p->news.generation != m->own.generation &&
+         !repeats_refusal(&m->machine, &p->msg)) ||
         !has_forked(m, &p->news, &fork))
         return true;
     /* Once we have followed another leader, a deposed one says nothing about our data. */

@@ -121,6 +121,7 @@ cluster_check_state(const struct cluster *c)
     ASSERT(c->term == 0 || c->term == c->promise); /* (1), (3) */
     ASSERT(c->role == CLUSTER_LEADER || (!c->has_next && c->change.phase == SWITCH_NONE));
     ASSERT(c->pledge.term <= c->promise); /* (7) */
+    ASSERT(c->empty_promise <= c->outbid);
     check_log(c);
     check_lock(c);
     if (c->role != CLUSTER_FOLLOWER)

@@ -341,6 +341,19 @@ on_yield(struct cluster *c, const struct cluster_msg *m)
     step_action(c, ACT_BEGIN_UNFENCED)->term = c->term;
 }
 
+/*
+ * A disk that has given up another history keeps its promise, which our lock may never reach.  So
+ * our next campaign goes above it.  If the peer's log is ahead, the lock may have been set back.
+ */
+static void
+on_refusal(struct cluster *c, const struct cluster_msg *m)
+{
+    c->outbid = higher(c->outbid, m->term);
+    if (m->synced == m->end && m->end <= c->log.last && m->synced_term <= c->term)
+        c->empty_promise = higher(c->empty_promise, m->term);
+    step_follow(c, 0, CLUSTER_MAX);
+}
+
 void
 leader_on_ack(struct cluster *c, const struct cluster_msg *m)
 {
@@ -349,8 +362,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     if (c->role == CLUSTER_FOLLOWER || m->term < c->term)
         return;
     if (m->term > c->term) {
-        c->outbid = higher(c->outbid, m->term);
-        step_follow(c, 0, CLUSTER_MAX);
+        on_refusal(c, m);
         return;
     }
     if (m->seq == 0)

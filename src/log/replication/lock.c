@@ -212,7 +212,7 @@ had_votes(const struct cluster *c)
 static void
 campaign(struct cluster *c, bool drop_holder)
 {
-    uint64_t used = had_votes(c) ? higher(c->promise, c->outbid) : 0;
+    uint64_t used = had_votes(c) ? higher(c->promise, c->outbid) : c->empty_promise;
     struct cluster_lock want = lock_for_term(c, higher(c->lock.term, used) + 1);
 
     c->suspect = drop_holder ? c->lock.holder : 0;

@@ -461,8 +461,9 @@ struct cluster {
     uint64_t needed_until;      /* it has lately refused a candidate with a worse log */
     struct cluster_poll trial, ballot;
     uint64_t trial_at,
-        name_at;     /* the earliest times for a trial, and to name a process */
-    uint64_t outbid; /* the highest promise of another server */
+        name_at;            /* the earliest times for a trial, and to name a process */
+    uint64_t outbid;        /* the highest promise of another server */
+    uint64_t empty_promise; /* the same, among those whose logs were not ahead of ours */
     struct {
         uint64_t id; /* 0: none */
         uint32_t to;
