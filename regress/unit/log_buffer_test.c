@@ -95,11 +95,16 @@ test_only_many_writers_wait_for_each_other(void **unused)
     append(6); /* two writers have left */
     assert_int_equal(commit(1000), 6);
 
-    append(1);
+    append(1); /* the burst has ended */
+    assert_int_equal(commit(FOREVER_NS), 1);
+
+    append(6);
+    commit(0);
+    append(2);
     assert_true(starts_to_gather(&thread));
     log_buffer_stop(&buffer);
     thread_join(&thread);
-    assert_int_equal(committed, 1);
+    assert_int_equal(committed, 2);
     log_buffer_free(&buffer);
 }
 

@@ -9,6 +9,8 @@
  */
 #include "node/log_buffer_int.h"
 
+#include "node/gather_int.h"
+
 #define PAUSE_NS 1000000000u
 #define WRITERS_MIN 5u            /* fewer never wait for each other */
 #define GATHER_BYTES (256u << 10) /* a larger group gains little from sharing its sync */
@@ -118,11 +120,16 @@ log_buffer_stop(struct log_buffer *b)
 static void
 gather(struct log_buffer *b, uint64_t most_ns)
 {
-    if (b->writers >= WRITERS_MIN && most_ns > 0 && !is_gathered(b) && !b->stop) {
-        b->thread = SYNC_GATHERING;
-        condition_wait_for(&b->filled, &b->lock, most_ns);
-        b->thread = SYNC_AWAKE;
-    }
+    bool is_alone = b->filling->wal.entries == 1 && most_ns > GATHER_BRIEF_NS;
+
+    if (b->writers < WRITERS_MIN || most_ns == 0 || is_gathered(b) || b->stop)
+        return;
+    b->thread = SYNC_GATHERING;
+    /* A write that stays alone has come after a burst, so a long wait would gain nothing. */
+    condition_wait_for(&b->filled, &b->lock, is_alone ? GATHER_BRIEF_NS : most_ns);
+    if (is_alone && b->filling->wal.entries > 1 && !is_gathered(b) && !b->stop)
+        condition_wait_for(&b->filled, &b->lock, most_ns - GATHER_BRIEF_NS);
+    b->thread = SYNC_AWAKE;
 }
 
 /* [lock] Sleeps until a signal. Returns true if quiet_ns have passed without any entry. */
