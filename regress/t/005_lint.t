@@ -69,16 +69,18 @@ def is_python(path):
 DEFINITION = re.compile(r"""^(?: \#\s*define\ (\w+) | static\ .*\n(\w+)\( | \}\ \*?(\w+)
                               | (?:static|typedef)\ [^=(;{\n]*?(?:\(\*)?(\w+)\)?(?:[\[;(,]|\ =)
                               | (?:static\ )?(?:const\ )?(?:struct|union|enum)\ (\w+)\ \{ )""", re.M | re.X)
+PROTOTYPE = re.compile(r"^(?!static|typedef)[a-z_][^(;{}\n]*[ *](\w+)\(", re.M)
+GLOBAL = "a global function"
 BATCH_LINES = 8000
 
 
 @functools.cache
 def definitions(path):
-    """Maps each private name of a file and its headers to the file that defines it."""
+    """Maps each private name of a file and its headers to the file that defines it, and each declared function to GLOBAL."""
     text = Path(TOP, path).read_text()
     names = [name for match in DEFINITION.findall(text) for name in match if name]
     names += re.findall(r"\b[A-Z]\w+", " ".join(re.findall(r"\benum\b[ \w]*\{(.*?)\}", text, re.S)))
-    found = dict.fromkeys(names, path)
+    found = dict.fromkeys(PROTOTYPE.findall(text), GLOBAL) | dict.fromkeys(names, path)
     for name in re.findall(r'^#include "(.*\.[ch])"', text, re.M):
         for folder in os.path.dirname(path), "src", "src/include", "regress/simulation":
             if Path(TOP, folder, name).exists():
@@ -95,7 +97,7 @@ def batches(paths):
     found = []
     for path in paths:
         text = Path(TOP, path).read_text()
-        names = dict.fromkeys(re.findall(r"(?<![\w.>])(\w+)\(", text), "a global function") | definitions(path)
+        names = dict.fromkeys(re.findall(r"(?<![\w.>])(\w+)\(", text), GLOBAL) | definitions(path)
         alone = re.search(r'^#include ".*\.c"|^#define (?s:.*)^#include', text, re.M)
         folder, lines = path if alone else path.split("/")[0], text.count("\n")
         for batch in found:
