@@ -16,7 +16,7 @@
 static void
 explain(struct node_health *h, const char *subject, const char *reason)
 {
-    snprintf(h->why, sizeof h->why, "%s%s", subject, reason);
+    snprintf(h->why, sizeof h->why, "%s%.512s", subject, reason);
 }
 
 /* Returns true if this server is slow. */
