@@ -115,10 +115,9 @@ TABLES: dict[str, list[list[str | Cell]]] = {
 RUN = ("Measured on {date}: t4 {t4}, beside etcd {etcd}, with kube-apiserver {kubernetes}.\n"
        "Servers and clients shared an otherwise idle machine with {machine}.\n"
        "CPU steal was at most {stolen}% in each benchmark.")
-SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers {}.\n"
-           "Of 13,333 writes a second from 100,000 simulated nodes, one t4 server with asynchronous uploads "
-           "completes {}, and etcd {}.\n"
-           "At 10 GB, the first page of a list takes {} ms, and in etcd {}.")
+SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers need {} µs.\n"
+           "Under the simulated load of 100,000 nodes on two cores, one t4 server completes {} writes a second, and one etcd server completes {}.\n"
+           "With 10 GB of data, the first page of a list takes {} ms in t4, and {} ms in etcd.")
 QUOTED = [api(CPU), giant("writes_per_s")[0], large("first page, ms")]
 
 
