@@ -669,6 +669,43 @@ def lost_twice(d):
     yield serves(d, machine, "blue"), "a tenant goes on above a write that both its log and its store have lost"
 
 
+def damage_before_intact_slots(d):
+    """Returns the revision before the damaged write."""
+    east = d.world.primary
+    machine, = east.machines
+    before = max(d.ledger.books["blue"].meaning)
+    d.ledger.write(machine, "blue", durable=True)
+    slot = max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*"))
+    state = d.ledger.write(machine, "blue", durable=True)
+    d.must("the copy", lambda: all((d.ledger.read(m, "blue") or set()) >= state for m in d.world.running()))
+    east.kill()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    zero(slot)
+    return before
+
+
+@case("single", standby=True, hosted="fleet")
+def damaged_middle_with_standby(d):
+    damage_before_intact_slots(d)
+    east, west = d.world.sites
+    plan = look(d, east.store, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "repair")] and not plan["steps"][0]["gives_up"], \
+        "a tenant's damaged slot comes back from the standby", plan
+    d.operator.recover()
+    yield serves(d, east.machines[0], "blue"), "and the tenant has every write"
+
+
+@case("single", hosted="fleet")
+def damaged_middle(d):
+    before = damage_before_intact_slots(d)
+    plan = look(d, d.world.primary.store)
+    yield [loss["after_revision"] for loss in plan["steps"][0]["gives_up"]] == [before], \
+        "without another copy, the plan gives up a damaged slot and the intact ones after it", plan
+    d.operator.recover()
+    yield serves(d, d.world.primary.machines[0], "blue"), "and the tenant goes on"
+
+
 @case("single")
 def lost_fence(d):
     east = d.world.primary

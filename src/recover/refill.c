@@ -671,6 +671,21 @@ is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby)
     return !check->has_failed && check->repairs == 0 && check->problems > 0;
 }
 
+static bool
+refill_end_from_standby(struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *copied =
+        p->standby != NULL ? copy_find(p->standby, stored->name) : NULL;
+
+    if (!stored->has_lost_end || !database_counts(copied) ||
+        database_contains(stored, copied) ||
+        inventory_check_store(p->inventory, p->primary, p->standby)->repairs == 0)
+        return false;
+    repair(p, p->primary, p->standby, false,
+           "Copy the end of the log back from the standby.");
+    return true;
+}
+
 bool
 refill_primary(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -699,12 +714,7 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
                "Copy the lost objects from the standby.");
     else if (!is_ours || own->state != STATE_SOUND)
         replace_store(p, keep);
-    else if (own->has_lost_end && database_counts(copied) &&
-             !database_contains(own, copied) &&
-             inventory_check_store(p->inventory, p->primary, p->standby)->repairs > 0)
-        repair(p, p->primary, p->standby, false,
-               "Copy the end of the log back from the standby.");
-    else if (!refill_set_back(p, own)) {
+    else if (!refill_end_from_standby(p, own) && !refill_set_back(p, own)) {
         if (remembered_end(p, own) > own->stored_index) {
             own->stored_index = remembered_end(p, own);
             own->looks_complete = !own->has_lost_end;
@@ -774,7 +784,8 @@ refill_hosted(struct recovery_plan *p)
     EACH_DATABASE (d, p->primary) {
         const struct found_database *best = best_directory(p, d->name);
 
-        if (d->name[0] != '\0' && d->state == STATE_SOUND && refill_set_back(p, d))
+        if (d->name[0] != '\0' && d->state == STATE_SOUND &&
+            (refill_end_from_standby(p, d) || refill_set_back(p, d)))
             return true;
         needs_repair |=
             d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);

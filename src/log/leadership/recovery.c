@@ -135,16 +135,17 @@ recovery_publish_eras(struct objectlog *chain, const struct recovery *r,
 
 /* Lets the chain end before any damaged slots at its end. */
 static t4_status
-survey_end(struct objectlog *chain, struct chain_end *end, struct error *error)
+read_to_intact_end(struct objectlog *chain, uint64_t down_to, struct chain_end *end,
+                   struct recovery *r, struct error *error)
 {
-    t4_status status = objectlog_survey_end(chain, UINT64_MAX, end, error);
+    t4_status status = objectlog_survey_end(chain, down_to, end, error);
 
     if (status == T4_OK && chain_end_is_lost(end))
         objectlog_accept_loss(chain,
                               &(struct objectlog_loss){.last_slot = end->last,
                                                        .has_damaged_end = true,
                                                        .damaged_from = end->first});
-    return status;
+    return status == T4_OK ? recovery_find_end(chain, r, error) : status;
 }
 
 /* The lock, or a segment after a missing one, shows that the log went further. */
@@ -224,9 +225,12 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
         status = error_hint(
             error, "check the bucket and the prefix; if they are right, " RECOVER_HINT);
     } else if (out->is_needed || o->gives_up_lost_end) {
-        status = survey_end(chain, &end, error);
-        if (status == T4_OK)
-            status = recovery_find_end(chain, out, error);
+        status = read_to_intact_end(chain, UINT64_MAX, &end, out, error);
+        /* The segments after a damaged one cannot be applied, so they belong to the lost end. */
+        if (status == T4_E_CORRUPT && o->gives_up_lost_end && o->accept_loss &&
+            objectlog_failed_slot(chain) != 0)
+            status =
+                read_to_intact_end(chain, objectlog_failed_slot(chain), &end, out, error);
         /* The segments that a leader has on their way look like a hole too. */
         out->is_needed |= end.n_damaged > 0 || (o->accept_loss && has_hole(&end, out));
     }

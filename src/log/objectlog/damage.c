@@ -331,6 +331,12 @@ objectlog_stray_slot(const struct objectlog *c)
     return c->stray_slot;
 }
 
+uint64_t
+objectlog_failed_slot(const struct objectlog *c)
+{
+    return c->failed_slot;
+}
+
 /* The end may hide jumps.  Each takes a slot, and a term has one at most. */
 struct jump
 objectlog_end_jump(const struct objectlog *c, const struct chain_end *e)

@@ -68,6 +68,8 @@ t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct cha
 t4_status objectlog_check_chain(struct objectlog *c, struct error *error);
 /* The slot at which the last objectlog_read() has met an intact segment of another chain, or 0. */
 uint64_t objectlog_stray_slot(const struct objectlog *c);
+/* The slot at which the last objectlog_read() has failed with CORRUPT, or 0. */
+uint64_t objectlog_failed_slot(const struct objectlog *c);
 /* The jump of a leader that continues without that end, and has no log that tells of it. */
 struct jump objectlog_end_jump(const struct objectlog *c, const struct chain_end *e);
 

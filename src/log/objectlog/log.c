@@ -247,6 +247,8 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         if (status == T4_OK)
             status =
                 objectlog_accept(c, key, buffer_slice(&c->object), fn, arg, t, error);
+        if (status == T4_E_CORRUPT)
+            c->failed_slot = t->next_slot;
         if (status != T4_OK)
             return status;
     }
@@ -265,6 +267,7 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
 
     ONE_THREAD(&c->caller);
     c->stray_slot = 0;
+    c->failed_slot = 0;
     memcpy(t.hash, c->begin.hash, HASH_BYTES);
     /* The floor may move above us while we read: then continue in the archives. */
     while (status == T4_OK && !at_tail) {

@@ -84,7 +84,7 @@ struct objectlog {
     uint64_t term;      /* our own; 0: not taken over */
     uint64_t fence_slot;
     bool term_was_used;
-    uint64_t stray_slot;
+    uint64_t stray_slot, failed_slot;
     uint64_t ahead_to; /* slots below this are already being fetched */
     /* No object of a lower term can reach this slot or a later one. */
     uint64_t settled;
