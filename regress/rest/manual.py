@@ -12,16 +12,18 @@ from typing import NamedTuple
 from document import SRC_DIR, Json, element, operations, required
 
 FOLDER = pathlib.Path(SRC_DIR, "sql-like-docs", "ref", "rest")
-ACCESS = {"root": "Needs the role root{}.", "permission": "Needs permission for what it touches.",
-          "user": "Needs a login.", "public": "Needs no login."}
+ACCESS = {"root": "the role root", "permission": "permission for what it touches", "user": "a login", "public": "no login"}
+LARGEST = 2**53 - 1  # SCALARS names this bound once
 EVERYWHERE = ("pretty", "T4-Durability")  # ref/http.md describes them once
 INTRODUCTION = """The [guide](../../guide/rest.md) has examples. See also the [rules that all routes share](../http.md#the-rest-api), the
 [types](types.md) and the [problems](problems.md). All paths start with `/t4/v1`. A route returns 200 on success,
-unless it names another status."""
+unless it names another status. With the header `Prefer`, it can also return [202](long-operations.md).
+A parameter in a path, such as `{name}`, is described at the first route that has it."""
 SCALARS = """| type | form |
 |---|---|
 | text | a UTF-8 string |
 | bytes | a string; `NAME_base64` replaces `NAME` if the bytes are not UTF-8 |
+| integer | a number below 2^53 |
 | int64 | a decimal string, because JavaScript's numbers have only 53 bits; a request may send a number |
 | id | up to 16 hexadecimal digits |
 | time | milliseconds since 1970; a request may also send RFC 3339, `10m ago`, or `14:03` in the server's time zone |
@@ -45,7 +47,9 @@ def type_of(schema: Json) -> str:
         text = ", ".join(f"`{word}`" for word in schema["enum"])
     else:
         text = schema.get("x-t4-type", "object")
-    if "maximum" in schema:
+    if schema.get("maximum") == LARGEST:
+        text += f" from {schema['minimum']:,}"
+    elif "maximum" in schema:
         text += f", {schema['minimum']:,} to {schema['maximum']:,}"
     if "maxLength" in schema:
         text += f", up to {schema['maxLength']:,}"
@@ -77,6 +81,10 @@ def members(schema: Json, prefix: str = "") -> list[Row]:
 def parameters(operation: Json) -> list[Row]:
     return [row for p in operation["parameters"] if p["name"] not in EVERYWHERE
             for row in rows(p["name"], p["schema"], p["description"], "required" in p, " (header)" * (p["in"] == "header"))]
+
+
+def access(operation: Json) -> str:
+    return " or ".join([ACCESS[operation["x-t4-access"]], *(f"`{role}`" for role in operation.get("x-t4-roles", []))])
 
 
 def common_parameters(document: Json) -> list[Row]:
@@ -111,6 +119,17 @@ class Tables:
     def __init__(self, common: list[Row]):
         self.common = common
         self.earlier: list[Table] = []
+        self.in_paths: set[tuple[str, Row]] = set()
+
+    def new_parameters(self, path: str, operation: Json) -> list[Row]:
+        """Leaves out those in the path that an earlier route to the same resource has described."""
+        found = []
+        for row in parameters(operation):
+            start, is_in_path, _ = path.partition("{%s}" % row.label.strip("*`"))
+            if not is_in_path or (start, row) not in self.in_paths:
+                found.append(row)
+            self.in_paths.add((start, row))
+        return found
 
     def borrow(self, heading: str, fields: list[Row]) -> tuple[str, list[Row]]:
         """A phrase that stands for as many of these rows as possible, and those rows."""
@@ -122,7 +141,10 @@ class Tables:
             if len(other.fields) >= 2 and set(other.fields) <= set(fields):
                 choices.append((f"as in {other.link}", other.fields))
             elif len(shared := [row for row in fields if row in other.written or row.meaning() in meanings]) >= 3:
-                choices.append((f"{names(shared)} as in {other.link}", shared))
+                absent = [row for row in other.fields if row not in fields]
+                is_shorter = len(absent) + 1 < len(shared) and set(shared) == set(other.fields) - set(absent)
+                choices.append((f"as in {other.link} without {names(absent)}" if is_shorter
+                                else f"{names(shared)} as in {other.link}", shared))
         return max(choices, key=lambda choice: len(choice[1]))
 
     def write(self, heading: str, fields: list[Row], link: str) -> Iterator[str]:
@@ -135,24 +157,27 @@ class Tables:
         self.earlier.append(Table(heading, link, fields, own))
         title = heading.capitalize()
         if phrase:
-            yield f"{title}{'s' * (heading in ('parameter', 'member'))}: {phrase}{', and these:' if own else '.'}"
-        if len(own) == 1 and not phrase:
-            yield f"{title}: {own[0].label} ({own[0].type}). {own[0].text}".strip()
+            title += "s" * (heading in ("parameter", "member"))
+        if len(own) == 1:
+            yield f"{title}: {phrase and phrase + '; also '}{own[0].label} ({own[0].type}). {own[0].text}".strip()
         else:
+            yield phrase and f"{title}: {phrase}{', and these:' if own else '.'}"
             yield table(heading, own)
         if common:
             yield f"[Common parameters](README.md#common-parameters): {names(common)}."
 
 
-def describe(method: str, path: str, operation: Json, tables: Tables, target: str) -> Iterator[str]:
+def describe(method: str, path: str, operation: Json, tables: Tables, target: str, usual_access: str) -> Iterator[str]:
     successes = {status: response for status, response in operation["responses"].items() if status < "4"}
     link = f"[`{method} {path.removeprefix('/t4/v1')}`]({target})"
     yield "## " + operation["summary"]
     yield f"`{method} {path}`"
-    roles = "".join(f" or `{role}`" for role in operation.get("x-t4-roles", []))
-    yield " ".join([operation.get("description", ""), ACCESS[operation["x-t4-access"]].format(roles),
-                    "" if list(successes) == ["200"] else f"Returns {' or '.join(successes)}."]).strip()
-    yield from tables.write("parameter", parameters(operation), link)
+    takes_prefer = any(p["name"] == "Prefer" for p in operation["parameters"])
+    statuses = [status for status in successes if status != "202" or not takes_prefer]
+    yield " ".join(filter(None, [operation.get("description", ""),
+                                 "" if access(operation) == usual_access else f"Needs {access(operation)}.",
+                                 "" if statuses == ["200"] else f"Returns {' or '.join(statuses)}."]))
+    yield from tables.write("parameter", tables.new_parameters(path, operation), link)
     for body in operation.get("requestBody", {}).get("content", {}).values():
         if fields := members(body["schema"]):
             yield from tables.write("body", fields, link)
@@ -168,7 +193,7 @@ def describe(method: str, path: str, operation: Json, tables: Tables, target: st
 def pages(document: Json, problems: Json) -> dict[str, str]:
     """Maps file names to their text."""
     tables = Tables(common_parameters(document))
-    index: dict[str, list[str]] = {}
+    index: dict[str, dict[str, None]] = {}
     blocks = {"types.md": ["# REST: types", SCALARS],
               "problems.md": ["# REST: problems", "Every error is a [Problem](types.md#problem) of one of these types."]}
     for name, schema in sorted(document["components"]["schemas"].items()):
@@ -177,11 +202,17 @@ def pages(document: Json, problems: Json) -> dict[str, str]:
         chapter = operation["tags"][0]
         name = slug(chapter) + ".md"
         target = f"{name}#{slug(operation['summary'])}"
-        blocks.setdefault(name, ["# REST: " + chapter]).extend(describe(method, path, operation, tables, target))
-        index.setdefault(f"[{chapter}]({name})", []).append(f"[`{method} {path.removeprefix('/t4/v1') or '/'}`]({target})")
+        needs = Counter(access(other) for _, _, other in operations(document) if other["tags"][0] == chapter)
+        usual, count = needs.most_common(1)[0]
+        if count == 1:
+            usual = ""
+        top = usual and f"Each route needs {usual}{', unless it says otherwise' * (len(needs) > 1)}."
+        blocks.setdefault(name, ["# REST: " + chapter, top]).extend(describe(method, path, operation, tables, target, usual))
+        resource = re.split("[/:]", path.removeprefix("/t4/v1").removeprefix("/"))[0]
+        index.setdefault(f"[{chapter}]({name})", {})[f"`/{resource}`"] = None
     for p in problems["items"]:
         blocks["problems.md"] += ["## " + p["type"].rpartition("/")[2], f"**{p['status']}: {p['title']}.** {p['detail']}"]
-    routes = "| topic | routes |\n|---|---|" + "".join(f"\n| {topic} | {', '.join(links)} |" for topic, links in index.items())
+    routes = "| topic | paths |\n|---|---|" + "".join(f"\n| {topic} | {', '.join(paths)} |" for topic, paths in index.items())
     blocks["README.md"] = ["# REST reference", INTRODUCTION, routes, "## Common parameters",
                            "Each route lists those that it takes.", table("parameter", tables.common)]
     notice = "<!-- Generated by `make manual` from the routes in src/api/rest. -->\n"

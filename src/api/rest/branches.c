@@ -234,7 +234,7 @@ const struct rest_route rest_branch_routes[] = {
                        .choices = LEASES, .preset = "keep"),
               OPTIONAL("listen", TEXT, "Serve it at these addresses. Only the server's own root may choose them.",
                        .list = true),
-              OPTIONAL("certificate_names", TEXT, "Send clients with these certificate names to it. The same holds.",
+              OPTIONAL("certificate_names", TEXT, "Certificate names that select it. Only that root may choose them.",
                        .list = true),
               OPTIONAL("outside", BOOL, "Only keep the files for a branch that will live in a store of its own."),
               OPTIONAL("root_password", TEXT, "Make root the branch's only user, with this password.",
@@ -243,7 +243,7 @@ const struct rest_route rest_branch_routes[] = {
     ROUTE(GET, "/branches/{name}", get_branch, "Describe a branch", .roles = ROLE_MONITOR,
           .params = name_fields, .response = branch_fields),
     ROUTE(PATCH, "/branches/{name}", change_branch, "Change when a branch expires",
-          .doc = "Give exactly one of the two. A branch's own server cannot change its expiry.",
+          .doc = "Give `ttl` or `never_expires`. A branch's own server cannot change its expiry.",
           .params = name_fields,
           .body = FIELDS(
               OPTIONAL("ttl", INT, "Remove the branch this many seconds from now.", .min = 1, .max = 315360000),

@@ -134,7 +134,7 @@ static const struct rest_field setting_fields[] = {
     {0}};
 
 static const struct rest_field load_fields[] = {
-    REQUIRED("size_bytes", INT, "The size. A sleeper has the one that it last had."),
+    REQUIRED("size_bytes", INT, "Its size, or the last known one if it sleeps."),
     REQUIRED("requests_per_minute", INT, "Requests to this server."),
     REQUIRED("cost_cents_per_month", INT, "This server's requests to the bucket, at S3's list prices."),
     {0}};
@@ -160,7 +160,7 @@ static const struct rest_field database_fields[] = {
     OPTIONAL("branch_names", TEXT, "Their names, if you get this database alone.", .list = true),
     OPTIONAL("awake_branches", TEXT, "Those of them that are awake on this server.", .list = true),
     OPTIONAL("branch_bytes", INT, "What they have added since their forks."),
-    OPTIONAL("uncounted_branches", INT, "Those from t4 0.4.0 or older, which do not count against the quota."),
+    OPTIONAL("uncounted_branches", INT, "Branches that are too old to count against the quota."),
     OPTIONAL("revision", INT64, "Its revision, while it is awake."),
     OPTIONAL("leader", TEXT, "The member id of its leader, while it is awake."),
     INCLUDE(setting_fields),
