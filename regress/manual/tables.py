@@ -16,6 +16,9 @@ GRPC_CODES = """OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound Al
     ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable DataLoss
     Unauthenticated""".split()
 ERROR_TOPICS = ("requests", "history", "leases", "cluster", "users", "locks", "server")
+OBVIOUS = {"a file in PEM, DER or PKCS#12", "a URL, as for --object-store", "a number", "a duration", "a secret", "a token",
+           "a text file", "any text", "an access key", "a prefix of keys", "the name of a bucket", "a shell command",
+           "the name of an environment variable", "domain names, separated by commas"}
 RETRY = {"": "", "retry": "; retry later", "unknown": "; **outcome unknown**"}
 
 
@@ -37,7 +40,10 @@ def setting_rows(macro: str) -> list[list[str]]:
 
 
 def setting_facts(kind: str, default: str, valid: str) -> list[str]:
-    return [default and f"default `{default}`", code(valid.replace("|", ", ")) if kind != "PATH" else ""]
+    """Leaves out what the page says once: that a switch is off, and what an argument such as FILE or ID stands for."""
+    says_nothing = kind == "PATH" or valid in OBVIOUS
+    return [f"default `{default}`" if default not in ("", "false") else "",
+            "" if says_nothing else code(re.sub(r"^PLUGIN.NAME=VALUE, ", "", valid).replace("|", ", "))]
 
 
 def settings(group: str) -> str:
@@ -45,7 +51,8 @@ def settings(group: str) -> str:
     entries = []
     for _, _, kind, in_group, takers, name, argument, default, valid, text, more in setting_rows("SETTING"):
         if in_group == group and takers != "LIBRARY":
-            facts = [f"`T4_{name.upper().replace('-', '_')}{argument and '=' + argument}`", *setting_facts(kind, default, valid),
+            facts = [f"`T4_{name.upper().replace('-', '_')}{argument and '=' + argument}`",
+                     *(setting_facts(kind, default, valid) if group != "WITHOUT_EFFECT" else []),
                      f"in etcd `--{aliases[name]}`" if name in aliases else ""]
             entries.append(f"#### `--{name}`\n\n{' · '.join(filter(None, facts))}\n\n{code(text)} {more}".rstrip())
     return "\n\n".join(entries)
@@ -77,6 +84,13 @@ def library_options() -> str:
     return ",\n".join(shared) + ".\n\nOnly the library has these:\n\n" + table(["option", "values", "meaning"], own)
 
 
+def metric_table(found: list[tuple[str, str, str]]) -> str:
+    """Names the kind only where the name does not imply it."""
+    return table(["name", "meaning"], [
+        [f"`{name}`", text if kind == ("counter" if name.endswith("_total") else "gauge") else f"{text} ({kind})"]
+        for name, kind, text in found])
+
+
 def database_metrics() -> str:
     found: dict[str, tuple[str, str, dict[str, dict[str, None]]]] = {}
     for _, kind, name, labels, text, _ in rows("base/metrics.tbl", "METRIC|ALIAS"):
@@ -89,8 +103,8 @@ def database_metrics() -> str:
         same = first.setdefault(text.removesuffix(", under etcd's name"), name)
         return f"As `{same}`" if same != name and name.startswith("etcd_") else code(text)
 
-    return table(["name", "kind", "meaning"], [
-        [f"`{name}`", kind, meaning(name, text) + "".join(f". `{label}`: {', '.join(words)}" for label, words in values.items())]
+    return metric_table([
+        (name, kind, meaning(name, text) + "".join(f". `{label}`: {', '.join(words)}" for label, words in values.items()))
         for name, (kind, text, values) in found.items()])
 
 
@@ -98,7 +112,7 @@ def metrics(topic: str) -> str:
     """Outside the database, code prints its own metrics. It names each with its kind and help."""
     if topic == "database":
         return database_metrics()
-    found: dict[str, list[str]] = {}
+    found: dict[str, tuple[str, str, str]] = {}
     for path in sorted(SRC.rglob("*.c")):
         source = path.read_text()
         heads = [(name, kind, value(text)) for name, kind, text in
@@ -106,16 +120,16 @@ def metrics(topic: str) -> str:
         heads += [(name, kind, text) for name, text, kind in re.findall(r'"# HELP (\w+) (.*)\\n"\s+"# TYPE \w+ (\w+)', source)]
         for name, kind, text in heads:
             if topic == ({"grpc": "calls", "fleet": "fleet"}.get(path.parent.name) or ("peers" if "_peer" in name else "process")):
-                found[name] = [f"`{name}`", kind, code(text)]
-    return table(["name", "kind", "meaning"], sorted(found.values()))
+                found[name] = (name, kind, code(text))
+    return metric_table(sorted(found.values()))
 
 
 def errors(topic: str) -> str:
     lines = []
     for name, status, text, comment in rows("format/wire/etcd_errors.tbl", "ETCD_ERROR"):
-        parts = re.fullmatch(rf"({'|'.join(ERROR_TOPICS)})(?:, (retry|unknown))?: (.+)", comment)
+        parts = re.fullmatch(rf"({'|'.join(ERROR_TOPICS)})(?:, (retry|unknown))?(?:: (.+))?", comment)
         if not parts:
             raise ValueError(f"etcd_errors.tbl: {name} needs a comment as the top of that file describes")
         if parts[1] == topic:
-            lines.append([f"`{text}`", GRPC_CODES[int(status)] + RETRY[parts[2] or ""], parts[3]])
+            lines.append([f"`{text}`", GRPC_CODES[int(status)] + RETRY[parts[2] or ""], parts[3] or ""])
     return table(["message", "code", "cause and remedy"], lines)
