@@ -82,20 +82,27 @@ def flags(name: str) -> str:
         for row in table_of(*command):
             if row[6] == "own":
                 rows.setdefault(tuple(row), []).append(word)
-        for sign, link in (("\nFlags common", "the [client flags](../guide/client.md#flags-of-all-of-them)"),
-                           ("\nThe flags and variables", "the [store and plugin flags](t4-run.md#object-store) of `t4 run`")):
+        for sign, link in (("\nFlags common", "[client flags](../guide/client.md#flags-of-all-of-them)"),
+                           ("\nThe flags and variables", "[store flags](t4-run.md#object-store)")):
             if sign in help_of(*command):
                 shared.setdefault(link, []).append(word)
 
-    def only(takers: list[str]) -> str:
-        return "" if takers == words else f" (*{', '.join(takers)}*)"
+    def only(takers: tuple[str, ...]) -> str:
+        others = [word for word in words if word not in takers]
+        return "" if not others else f" (except *{', '.join(others)}*)" if len(others) + 1 < len(takers) else f" (*{', '.join(takers)}*)"
 
-    common = [f"`{row[0]}`{only(rows.pop(row))}" for row in list(rows) if row in common_rows()]
-    also = [link + only(takers) for link, takers in shared.items()]
+    common: dict[tuple[str, ...], list[str]] = {}
+    for key in [key for key in rows if key in common_rows()]:
+        common.setdefault(tuple(rows.pop(key)), []).append(f"`{key[0]}`")
+    start, comma, semicolon = "[Common flags](README.md#common-flags):", ", ", "; "
+    if not common:
+        start, comma, semicolon = "It also takes the" if rows else "It takes the", " and the ", " and the "
+    for link, takers in shared.items():
+        common.setdefault(tuple(takers), []).append(link)
+    groups = semicolon.join(comma.join(names) + only(takers) for takers, names in common.items())
     return "\n\n".join(filter(None, [
         table(["flag", "meaning"], [flag_row(list(row), [] if takers == words else takers) for row, takers in rows.items()]),
-        f"[Common flags](README.md#common-flags): {', '.join(common)}." if common else "",
-        ("It also takes " if rows or common else "It takes ") + " and ".join(also) + "." if also else ""]))
+        groups and f"{start} {groups}."]))
 
 
 def client_flags() -> str:
