@@ -313,6 +313,7 @@ static void
 log_elections(struct member *m, const struct node_cluster_view *v, uint64_t now)
 {
     struct logged *said = &m->said;
+    uint32_t listed = 0;
     bool is_as_wanted;
 
     if (v->by_majority != said->by_majority)
@@ -322,7 +323,11 @@ log_elections(struct member *m, const struct node_cluster_view *v, uint64_t now)
     said->by_majority = v->by_majority;
     mutex_lock(&m->lock);
     is_as_wanted = v->by_majority == m->options.wants_majority || m->machine.o.needs_lock;
+    for (uint32_t i = 0; i < CLUSTER_MAX; i++)
+        listed += m->machine.o.may_vote[i];
     mutex_unlock(&m->lock);
+    /* t4 etcd sets --elections by itself, even on one machine, where it makes no difference. */
+    is_as_wanted |= listed < 2 && !v->by_majority;
     if (is_as_wanted || !v->is_ready || v->is_replica || said->unmet_ns == 0)
         said->unmet_ns = now + UNMET_NS;
     if (now < said->unmet_ns)
