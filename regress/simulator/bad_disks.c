@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "scenarios.h"
+#include "world_int.h"
 
 /* ---- disks that are damaged, old or copied ---- */
 
@@ -343,6 +344,72 @@ clone_leads(uint64_t seed)
     finish();
 }
 
+/* ---- promises that the lock never reaches ---- */
+
+#define FAR_TERMS 10000u
+
+/* The disk has discarded another history, but has kept its promise. */
+static void
+foreign_promise(uint64_t seed)
+{
+    int i;
+
+    cluster_of(seed, 2 + (int)(seed % 2));
+    i = (int)random_below((uint64_t)S.nodes);
+    run_past_snapshot(i);
+    S.slow_chain = 0;
+    node_set_back(i);
+    S.n[i].disk.promise += FAR_TERMS;
+    sim_run(random_below(3 * SEC));
+    node_start(i);
+    sim_run(random_below(5 * SEC));
+    finish();
+    if (!sim_until(all_members, 30 * SEC) || S.lock.term <= FAR_TERMS)
+        sim_fail("the old disk does not become a member");
+    expect_no_jump();
+}
+
+/*
+ * A member of an old lock lacks committed entries.  Only the fence of a later term stops it, so it
+ * must not go above that term for a peer that has promised it, but has none of its entries.
+ */
+static void
+old_lock_and_promise(uint64_t seed)
+{
+    struct cluster_lock old;
+    int a, stale, empty;
+
+    S.mode = CLUSTER_WAIT_ALL;
+    cluster_of(seed, 5);
+    a = leader();
+    stale = (a + 1) % 5;
+    empty = (a + 2) % 5;
+    old = S.lock;
+    node_power_cut(empty);
+    sim_run(50 * MS);
+    node_pause(stale, 20 * SEC);
+    node_isolate(stale, true);
+    sim_run(3 * SEC);
+    node_kill(a);
+    S.lock.term += FAR_TERMS; /* as in a repair */
+    S.etag = etag_of(&S.lock);
+    node_start(a);
+    expect_write_within(8 * SEC);
+    sim_run(3 * SEC);
+    run_past_snapshot(a);
+    for (int i = 0; i < S.nodes; i++)
+        if (i != stale)
+            node_power_cut(i);
+    S.slow_chain = 0;
+    sim_run(SEC);
+    S.n[empty].disk.promise = S.lock.term;
+    S.lock = old;
+    S.etag = etag_of(&old);
+    node_isolate(stale, false);
+    node_start(empty);
+    expect_no_writes(40 * SEC);
+}
+
 /* ---- t4 0.3.0 ---- */
 
 static void
@@ -437,6 +504,8 @@ const struct scenario BAD_DISK_SCENARIOS[] = {
     {"clone-apart", clone_apart},
     {"clone-follows", clone_follows},
     {"clone-leads", clone_leads},
+    {"foreign-promise", foreign_promise},
+    {"old-lock-and-promise", old_lock_and_promise},
     {"old-version-answers", old_version_answers},
     {"old-version-set-back", old_version_set_back},
     {"old-version-leads", old_version_leads},

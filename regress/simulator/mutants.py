@@ -54,6 +54,8 @@ MUTANTS = {
     "a-stale-sync-counts": ("step.c", "ev->seq >= c->cut_seq &&", ""),
     "follow-past-a-newer-chain": ("follower.c", "ev->writer > c->promise", "false"),
     "ignore-a-rolled-back-disk": ("leader.c", "p->reset = true;", ";"),
+    "ignore-a-foreign-promise": ("leader.c", "c->empty_promise = higher(c->empty_promise, m->term);", ";"),
+    "pass-a-promise-unfenced": ("leader.c", "if (c->role == CLUSTER_JOINING) return; c->empty", "c->empty"),
     "ignore-a-hung-disk": ("leader.c", "&& !is_busy", ""),
     "read-before-the-first-commit": ("leader.c", "|| c->commit < c->base", ""),
     "read-without-a-round": ("leader.c", "proof > c->read[i].after", "true"),

@@ -582,13 +582,13 @@ outlasts_refusal(bool has_forked)
 }
 
 static void
-await_second_election(void)
+await_election(unsigned n)
 {
     for (int i = 0; i < 11; i++) { /* one long step would count as a pause */
         clock_ahead += SECOND / 10;
         AWAIT(has_looked_at_progress(here.node->core.member));
     }
-    AWAIT(elections == 2);
+    AWAIT(elections == n);
 }
 
 /* An old disk has promised a term that the lock of a restored database never reaches. */
@@ -604,7 +604,7 @@ test_another_history_deposes_a_leader_only_once(void **unused)
         assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
         news.generation = generation;
         assert_false(outlasts_refusal(true));
-        await_second_election();
+        await_election(2);
         assert_true(outlasts_refusal(true));
         assert_int_equal(put(&here, 2, 10, 0), ETCD_OK);
         /* A peer that is merely ahead may have what a store that was set back lacks. */
@@ -630,12 +630,43 @@ test_a_leader_goes_above_a_promise_without_entries(void **unused)
         AWAIT(elections == 1);
         assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
         term = stored_lock().term;
-        refusal.end = status_now().index + (log == LONGER);
-        refusal.synced = refusal.end - (log == UNSYNCED);
-        refusal.synced_term = log == LATER_ENTRY ? FOREIGN_TERM : term;
-        say(refusal, 0);
-        await_second_election();
-        assert_int_equal(stored_lock().term, (log == SAME ? FOREIGN_TERM : term) + 1);
+        for (unsigned n = 2; n <= 3; n++) {
+            AWAIT(put(&here, n, 10, 0) == ETCD_OK);
+            refusal.end = status_now().index + (log == LONGER);
+            refusal.synced = refusal.end - (log == UNSYNCED);
+            refusal.synced_term = log == LATER_ENTRY ? FOREIGN_TERM : term;
+            say(refusal, 0);
+            await_election(n);
+            term = (log == SAME && n == 3 ? FOREIGN_TERM : term) + 1;
+            assert_int_equal(stored_lock().term, term);
+        }
+        clean_up(0);
+    }
+}
+
+/* kubeadm begins with one machine, and t4 etcd asks for elections by majority there too. */
+static void
+test_a_lone_server_does_not_warn_of_its_elections(void **unused)
+{
+    (void)unused;
+    for (uint32_t listed = 1; listed <= 2; listed++) {
+        struct member *m;
+
+        prepare_member();
+        start();
+        m = here.node->core.member;
+        node_cluster_start(here.node, &(struct node_cluster_options){
+                                          .wants_majority = true, .send = hear});
+        node_cluster_set_servers(
+            here.node, (uint64_t[]){here.node->core.identity.member_id, PEER}, listed);
+        AWAIT(elections == 1 && put(&here, 1, 10, 0) == ETCD_OK);
+        for (int i = 0; i < 17; i++) {
+            clock_ahead += SECOND;
+            AWAIT(has_looked_at_progress(m));
+            AWAIT(put(&here, 1, 10, 0) == ETCD_OK); /* so it stays ready */
+        }
+        timer_stop(&m->timer); /* the field belongs to the timer */
+        assert_int_equal(m->said.unmet_ns == UINT64_MAX, listed == 2);
         clean_up(0);
     }
 }
@@ -760,6 +791,66 @@ test_what_a_server_makes_of_the_lock(void **unused)
         AWAIT(elections == (expected == TAKES));
         assert_int_equal(stored_lock().released, traits & RELEASED && elections == 0);
         clean_up(expected == EXITS);
+    }
+}
+
+static void
+fence_manifest(uint64_t term)
+{
+    struct manifest_object manifest;
+    struct buffer text = {0};
+
+    assert_int_equal(object_get(bucket, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                                OBJECT_TEXT_MAX, 0, &text, NULL, NULL),
+                     T4_OK);
+    assert_int_equal(manifest_decode(buffer_slice(&text), &manifest), T4_OK);
+    manifest.term = term;
+    manifest.counter++;
+    buffer_clear(&text);
+    manifest_encode(&text, &manifest);
+    store_object(MANIFEST_KEY, buffer_slice(&text));
+    buffer_free(&text);
+}
+
+/* It has promised a term above the lock's.  Only a promise from another history lets it campaign. */
+static void
+test_an_old_disk_goes_above_its_own_promise(void **unused)
+{
+    enum { OTHER_HISTORY, OLD_LOCK, OLD_STORE, STILL_RUNS, CASES };
+
+    (void)unused;
+    for (int n = OTHER_HISTORY; n < CASES; n++) {
+        struct lock_object lock;
+        enum reaction seen;
+        uint64_t last;
+
+        prepare_member();
+        start();
+        join(true);
+        AWAIT(elections == 1 && put(&here, 1, 10, 0) == ETCD_OK);
+        last = position(status_now().term, status_now().index);
+        append(FOREIGN_TERM, last, n == OLD_STORE, 0);
+        AWAIT(acknowledged == position(FOREIGN_TERM, last % 1000 + (n == OLD_STORE)) &&
+              status_now().term == FOREIGN_TERM);
+        lock = stored_lock();
+        stop_in_term(lock.term);
+        start();
+        lock = stored_lock();
+        lock.released = true;
+        store_lock(lock);
+        if (n == OLD_LOCK)
+            fence_manifest(FOREIGN_TERM);
+        join(n != STILL_RUNS);
+        if (n == STILL_RUNS) {
+            append(FOREIGN_TERM, last, 0, 0);
+            await_election(1);
+        }
+        AWAIT(has_judged(here.node->core.member, &seen));
+        assert_int_equal(seen, n == OTHER_HISTORY ? TAKES : WAITS);
+        AWAIT(seen != TAKES || put(&here, 2, 10, 0) == ETCD_OK);
+        assert_int_equal(stored_lock().term,
+                         seen == TAKES ? FOREIGN_TERM + 1 : lock.term);
+        clean_up(0);
     }
 }
 
@@ -1115,7 +1206,9 @@ main(void)
         cmocka_unit_test(test_a_leader_steps_down),
         cmocka_unit_test(test_another_history_deposes_a_leader_only_once),
         cmocka_unit_test(test_a_leader_goes_above_a_promise_without_entries),
+        cmocka_unit_test(test_a_lone_server_does_not_warn_of_its_elections),
         cmocka_unit_test(test_what_a_server_makes_of_the_lock),
+        cmocka_unit_test(test_an_old_disk_goes_above_its_own_promise),
         cmocka_unit_test(test_a_source_sends_what_is_committed),
         cmocka_unit_test(test_a_flawed_copy_leaves_nothing_behind),
         cmocka_unit_test(test_what_stays_of_the_old_log),

@@ -187,6 +187,38 @@ must_reopen(const struct member *m, const struct lock_object *l)
            lease_of(m, l) == CLUSTER_FOREVER;
 }
 
+/*
+ * An old disk keeps its promise when it discards another history.  Returns that promise, or 0.  If
+ * the store had been set back instead, the manifest or our own log would show a later term.
+ */
+static uint64_t
+find_foreign_promise(struct member *m, const struct lock_object *l, uint64_t timeout_ns)
+{
+    const struct cluster *c = &m->machine;
+    struct manifest_object manifest;
+    struct buffer text = {0};
+    uint64_t promise, last, last_term;
+    bool is_foreign;
+
+    mutex_lock(&m->lock);
+    promise = c->promise;
+    last = c->log.last;
+    last_term = log_term(&c->log, last); /* a checkpoint does not tell it */
+    /* This process must not have made the promise, nor have heard from that term's leader. */
+    is_foreign = promise > l->term && last_term <= l->term && !lock_has_votes(l) &&
+                 c->disk_seq == 0 && m->heard_term == 0;
+    mutex_unlock(&m->lock);
+    is_foreign = is_foreign &&
+                 object_get(m->core->options.store, slice_str(MANIFEST_KEY), 0,
+                            T4_TO_THE_END, OBJECT_TEXT_MAX, OBJECT_ONCE(timeout_ns),
+                            &text, NULL, NULL) == T4_OK &&
+                 manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
+                 manifest.lineage == l->lineage && manifest.term <= l->term &&
+                 (last_term != 0 || last <= manifest.newest.index);
+    buffer_free(&text);
+    return is_foreign ? promise : 0;
+}
+
 uint64_t
 member_lock_turn(void *worker)
 {
@@ -199,6 +231,7 @@ member_lock_turn(void *worker)
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
     struct object_version known;
+    uint64_t foreign_promise;
     struct error error = {0};
     t4_status status;
 
@@ -239,7 +272,10 @@ member_lock_turn(void *worker)
                          USE_WRITE, &error) != T4_OK &&
         (v.body.move != MOVE_STANDBY || !expects_mark))
         core_fatal(m->core, &error);
+    foreign_promise =
+        !swaps && status == T4_OK ? find_foreign_promise(m, &v.body, timeout_ns) : 0;
     mutex_lock(&m->lock);
+    m->machine.o.foreign_promise = foreign_promise;
     m->store_error = error;
     report(m, event, status, &v);
     is_unattached = member_leads(m) && m->must_attach;

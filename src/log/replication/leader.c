@@ -343,14 +343,19 @@ on_yield(struct cluster *c, const struct cluster_msg *m)
 
 /*
  * A disk that has given up another history keeps its promise, which our lock may never reach.  So
- * our next campaign goes above it.  If the peer's log is ahead, the lock may have been set back.
+ * our next campaign goes above it.  But the lock may have been set back instead, and then only the
+ * later term's fence stops us.  So the store must first accept a lower term that we have won since.
  */
 static void
 on_refusal(struct cluster *c, const struct cluster_msg *m)
 {
-    c->outbid = higher(c->outbid, m->term);
-    if (m->synced == m->end && m->end <= c->log.last && m->synced_term <= c->term)
+    if (!c->by_votes && m->term <= c->outbid && m->synced == m->end &&
+        m->end <= c->log.last && m->synced_term <= c->term) {
+        if (c->role == CLUSTER_JOINING)
+            return;
         c->empty_promise = higher(c->empty_promise, m->term);
+    }
+    c->outbid = higher(c->outbid, m->term);
     step_follow(c, 0, CLUSTER_MAX);
 }
 

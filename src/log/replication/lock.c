@@ -212,7 +212,7 @@ had_votes(const struct cluster *c)
 static void
 campaign(struct cluster *c, bool drop_holder)
 {
-    uint64_t used = had_votes(c) ? higher(c->promise, c->outbid) : c->empty_promise;
+    uint64_t used = higher(c->promise, had_votes(c) ? c->outbid : c->empty_promise);
     struct cluster_lock want = lock_for_term(c, higher(c->lock.term, used) + 1);
 
     c->suspect = drop_holder ? c->lock.holder : 0;
@@ -265,7 +265,8 @@ consider_campaign(struct cluster *c)
 
     if (votes_decide(c)) /* (9) */
         return;
-    if (c->promise > l->term && !had_votes(c)) /* the response predates that term */
+    /* The response predates the term that we have promised, or the lock was set back. */
+    if (c->promise > higher(l->term, c->o.foreign_promise) && !had_votes(c))
         return;
     if (c->leaving && !vouches) {
         step_action(c, ACT_LEFT)->alone = was_member;

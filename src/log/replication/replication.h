@@ -308,7 +308,9 @@ struct cluster_options {
     /* And these: the operator's choice; something needs the other rule for now; the servers. */
     bool wants_votes, needs_lock, may_vote[CLUSTER_MAX];
     bool needs_fence; /* this too: a handover must read the store before writes resume */
-    bool take_over;   /* campaign as soon as that is safe */
+    /* This too: our promise, if it comes from another history than the lock; or 0. */
+    uint64_t foreign_promise;
+    bool take_over;     /* campaign as soon as that is safe */
     uint64_t heartbeat; /* the longest interval between appends */
     uint64_t wait;      /* election timeout */
     uint64_t jitter;    /* the most that is added to `wait` at random */
@@ -461,9 +463,10 @@ struct cluster {
     uint64_t needed_until;      /* it has lately refused a candidate with a worse log */
     struct cluster_poll trial, ballot;
     uint64_t trial_at,
-        name_at;            /* the earliest times for a trial, and to name a process */
-    uint64_t outbid;        /* the highest promise of another server */
-    uint64_t empty_promise; /* the same, among those whose logs were not ahead of ours */
+        name_at;     /* the earliest times for a trial, and to name a process */
+    uint64_t outbid; /* the highest promise of another server */
+    uint64_t
+        empty_promise; /* the same, if neither its log nor the store shows that term */
     struct {
         uint64_t id; /* 0: none */
         uint32_t to;
