@@ -3,7 +3,7 @@
  *
  * Invariants:
  *  (1) A put is one request, or, for large bodies, one request that makes the object
- *      appear (multipart.c).  It is never repeated here.
+ *      appear (multipart.c).  It is only repeated here after the store has refused it.
  *  (2) get() passes on exactly the bytes of the requested range.  It checks them against
  *      the range and length in the answer.  A mismatch is CORRUPT, not a short object.
  *  (3) The answer to HEAD has no body, so it does not say why a request failed.  A GET of
@@ -19,7 +19,7 @@
 #include "store.h"
 
 #define LARGE_BODY 16384u
-#define CHECKSUMS_AFTER_FAILURE 1000
+#define PUTS_AFTER_FAILURE 1000 /* large puts that then take no shortcut */
 
 #define BODY_MOST ((uint64_t)5 << 30)
 #define TRIES 3 /* for reads while an object changes */
@@ -110,6 +110,31 @@ object_encryption(const struct t4_store *s, struct request *r)
 }
 
 /*
+ * Signs a CRC-32 instead of the SHA-256, as Amazon's SDKs do over TLS.  Some stores ignore the
+ * CRC, so the body stays signed until an answer has confirmed one.  Others refuse it, and a
+ * policy may refuse unsigned bodies.  Such a refusal may get lost, so any failure brings the
+ * SHA-256 back for a while.
+ */
+static t4_status
+send_with_crc(struct t4_store *s, struct t4_call *call, const struct request *plain,
+              struct reply *reply)
+{
+    struct request r = *plain;
+    t4_status st;
+
+    r.crc = true;
+    r.is_unsigned = s->checks_crc;
+    st = request_run(s, call, &r, reply);
+    if (st == T4_OK && reply->head.has_crc)
+        s->checks_crc = true;
+    else if (st == T4_OK)
+        s->signatures_due = INT64_MAX;
+    else if (st != T4_E_PRECONDITION)
+        s->signatures_due = PUTS_AFTER_FAILURE;
+    return st;
+}
+
+/*
  * MD5 takes longer than all the rest of a large put, whose bytes TLS and the signed SHA-256
  * already protect.  But a bucket with Object Lock demands it.  Its refusal may get lost if it
  * comes before the end of the body, so any failure brings MD5 back for a while.
@@ -117,14 +142,26 @@ object_encryption(const struct t4_store *s, struct request *r)
 static t4_status
 send_put(struct t4_store *s, struct t4_call *call, struct request *r, struct reply *reply)
 {
+    bool was_refused = false;
     t4_status st;
 
     r->checksum = r->body.len < LARGE_BODY ||
                   strncmp(s->address.origin, "https:", 6) != 0 || s->checksums_due-- > 0;
+    if (!r->checksum && request_known_hash(s->host, call, r->body) == NULL &&
+        s->signatures_due-- <= 0) {
+        st = send_with_crc(s, call, r, reply);
+        was_refused = reply->http.status >= 400 &&
+                      (st == T4_E_INVALID || st == T4_E_DENIED || st == T4_E_UNSUPPORTED);
+        if (!was_refused)
+            return st;
+        request_end(reply);
+    }
     st = request_run(s, call, r, reply);
+    if (was_refused && st == T4_OK)
+        s->signatures_due = INT64_MAX;
     if (r->checksum || st == T4_OK || st == T4_E_PRECONDITION)
         return st;
-    s->checksums_due = CHECKSUMS_AFTER_FAILURE;
+    s->checksums_due = PUTS_AFTER_FAILURE;
     if (reply->http.status != 400 || st == T4_E_UNKNOWN)
         return st;
     request_end(reply);

@@ -14,9 +14,11 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include <zlib.h>
 
 #include "store.h"
 
@@ -182,17 +184,37 @@ add_field(struct form *f, const char *name, const char *value)
     f->field[f->n_field++] = (struct sign_field){name, value};
 }
 
+const uint8_t *
+request_known_hash(const struct t4_host *host, const struct t4_call *call,
+                   struct t4_slice body)
+{
+    return T4_HAS(host, known_sha256) ? host->known_sha256(call, body) : NULL;
+}
+
 static bool
-hash_body(const struct t4_host *host, const struct t4_call *call, struct t4_slice body,
+hash_body(const struct t4_host *host, const struct t4_call *call, const struct request *r,
           char hex[SIGN_HEX])
 {
-    const uint8_t *known =
-        T4_HAS(host, known_sha256) ? host->known_sha256(call, body) : NULL;
+    const uint8_t *known = request_known_hash(host, call, r->body);
 
-    if (known == NULL)
-        return sign_hash(body, hex);
-    sign_hex(known, hex);
+    if (r->is_unsigned)
+        snprintf(hex, SIGN_HEX, "UNSIGNED-PAYLOAD");
+    else if (known != NULL)
+        sign_hex(known, hex);
+    else
+        return sign_hash(r->body, hex);
     return true;
+}
+
+static void
+add_crc(struct form *f, struct t4_slice body)
+{
+    uLong crc = crc32_z(0, body.data, body.len);
+    uint8_t big_endian[] = {(uint8_t)(crc >> 24), (uint8_t)(crc >> 16),
+                            (uint8_t)(crc >> 8), (uint8_t)crc};
+
+    EVP_EncodeBlock((uint8_t *)f->checksum, big_endian, sizeof big_endian);
+    add_field(f, "x-amz-checksum-crc32", f->checksum);
 }
 
 static bool
@@ -229,7 +251,7 @@ form_make(struct form *f, const struct t4_store *s, const struct t4_call *call,
 
     text_amz_date(http_wall_ms(), f->date);
     if (f->path.failed || f->query.failed || f->url.failed || checksum == NULL ||
-        !hash_body(s->host, call, r->body, f->hash))
+        !hash_body(s->host, call, r, f->hash))
         return false;
     add_field(f, "host", a->authority);
     add_field(f, "x-amz-content-sha256", f->hash);
@@ -238,6 +260,8 @@ form_make(struct form *f, const struct t4_store *s, const struct t4_call *call,
         add_field(f, "x-amz-security-token", c->token);
     if (r->checksum)
         add_field(f, checksum, f->checksum);
+    else if (r->crc)
+        add_crc(f, r->body);
     for (size_t i = 0; i < r->n_header; i++)
         add_field(f, r->header[i].name, r->header[i].value);
     sign.path = str_text(&f->path);

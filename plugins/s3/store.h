@@ -33,6 +33,8 @@ struct t4_store {
     struct credentials_keeper *keeper; /* [const] */
     _Atomic bool no_bulk_remove;       /* the store has no DeleteObjects */
     _Atomic int64_t checksums_due;     /* large puts that must have one; see send_put() */
+    _Atomic int64_t signatures_due;    /* large puts that must not try send_with_crc() */
+    _Atomic bool checks_crc;           /* the store has confirmed a CRC */
 };
 
 /* --- request.c ---------------------------------------------------------------------- */
@@ -50,6 +52,8 @@ struct request {
     bool conditional; /* for hints */
     /* Send a checksum of the body: Object Lock and DeleteObjects need one. */
     bool checksum;
+    bool crc;         /* send the body's CRC-32; never together with `checksum` */
+    bool is_unsigned; /* the signature covers that CRC instead of the body's SHA-256 */
     enum explain_effect effect;
     size_t limit; /* largest body of a 2xx without a sink; 0: a small one */
     t4_sink_fn *sink;
@@ -75,6 +79,9 @@ struct reply {
  */
 t4_status request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
                       struct reply *reply);
+/* Returns the body's SHA-256 if the host has it anyway, else NULL. */
+const uint8_t *request_known_hash(const struct t4_host *host, const struct t4_call *call,
+                                  struct t4_slice body);
 /* Reports the reply's message. */
 t4_status request_fail(struct t4_store *s, struct t4_call *call, t4_status status,
                        const struct reply *reply);

@@ -267,6 +267,8 @@ head_line(struct text_head *h, struct t4_slice line)
             h->modified_ms = 0;
     } else if (IS("content-range")) {
         content_range(h, value);
+    } else if (IS("x-amz-checksum-crc32")) {
+        h->has_crc = value.len > 0;
     } else if (IS("x-amz-bucket-region")) {
         if (!text_is_plain(value) || !http_copy(value, h->region, sizeof h->region))
             h->region[0] = '\0';

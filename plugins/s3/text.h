@@ -68,6 +68,7 @@ struct text_head {
     char region[64];         /* x-amz-bucket-region */
     char request_id[96];     /* x-amz-request-id */
     int64_t modified_ms;
+    bool has_crc; /* x-amz-checksum-crc32 */
     bool has_range, has_total;
     uint64_t first, last, total; /* Content-Range; first and last if has_range */
 };

@@ -30,6 +30,7 @@ import time
 import types
 import urllib.parse
 import xml.etree.ElementTree
+import zlib
 from xml.sax.saxutils import escape
 
 import gcs_servers
@@ -37,6 +38,7 @@ import t4test
 
 SERVERS = gcs_servers.SERVERS
 SECONDS = gcs_servers.SECONDS
+UNSIGNED, CRC = "UNSIGNED-PAYLOAD", "x-amz-checksum-crc32"
 REQUESTS = itertools.count(1)  # each response has its own ID
 ID, SECRET = "testid", "test+secret/0123456789"
 
@@ -145,7 +147,7 @@ def wrong_signature(request, secrets, service="s3"):
     name, day, region, signed, signature = match.groups()
     if name not in secrets:
         return "InvalidAccessKeyId"
-    if request.headers.get("x-amz-content-sha256") != digest("sha256", request.body).hex():
+    if request.headers.get("x-amz-content-sha256") not in (digest("sha256", request.body).hex(), UNSIGNED):
         return "XAmzContentSHA256Mismatch"
     must = [n.lower() for n in request.headers if n.lower().startswith(("x-amz-", "if-")) or
             n.lower() in ("host", "range", "content-md5")]
@@ -246,6 +248,7 @@ class Amazon:
         self.container_token = "container/token"
         self.roles = {}              # "arn": access key id that may assume it
         self.locked = False          # Object Lock's default retention: puts need a checksum
+        self.checks_crc = False      # False: ignore a put's CRC, as some servers do
         self.encryption = {}         # headers that a policy demands of every put
         self.clock_ahead = 0
         self.modified = 784111777    # of every object, in a GET or a HEAD
@@ -426,6 +429,9 @@ class Amazon:
                 return 403, "AccessDenied", "Access Denied"
         if h.command != "PUT":
             return None
+        if self.checks_crc and CRC in h.headers:
+            is_right = base64.b64decode(h.headers[CRC]) == zlib.crc32(h.body).to_bytes(4, "big")
+            return None if is_right else (400, "BadDigest", "The CRC32 you specified did not match")
         if h.headers.get("Content-MD5") is None:
             if not self.locked:
                 return None
@@ -469,7 +475,8 @@ class Amazon:
             return h.refuse(*lost)
         self.objects[key] = body
         if headers is None:
-            return h.answer(200, b"", [("ETag", self.tag(body))])
+            confirmed = [(CRC, h.headers[CRC])] if self.checks_crc and CRC in h.headers else []
+            return h.answer(200, b"", [("ETag", self.tag(body))] + confirmed)
         return h.answer(200, "<CompleteMultipartUploadResult><ETag>%s</ETag>"
                         "</CompleteMultipartUploadResult>" % escape(self.tag(body)))
 

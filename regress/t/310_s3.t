@@ -167,6 +167,34 @@ def large_bodies():
             TAP.equal(checksums(1, 50000), [True, False], "over TLS, a large put spares the time for MD5")
             amazon.locked = True
             TAP.equal(checksums(50000, 50000), [False, True, True], "unless the bucket demands it")
+            amazon.locked = False
+            unsigned_bodies(amazon, {"AWS_CA_BUNDLE": pair[0]})
+
+
+def unsigned_bodies(amazon, environment):
+    def puts(count, then=None):
+        """Lists each request's protection and each put's status. `then` answers the second put."""
+        seen = []
+        with Tool("s3://bucket", settings(amazon), environment) as tool:
+            for i in range(count):
+                amazon.clear()
+                if then and i == 1:
+                    amazon.rule("PUT", then)
+                status = tool.status("put any a 50000 1")
+                seen += ["crc" * (servers.CRC in request.headers) +
+                         "+sha" * (request.headers["x-amz-content-sha256"] != servers.UNSIGNED)
+                         for request in amazon.requests] + [status]
+        return " ".join(seen)
+
+    TAP.equal(puts(2), "crc+sha OK +sha OK", "a store that ignores the CRC never gets an unsigned body")
+    amazon.checks_crc = True
+    TAP.equal(puts(3), "crc+sha OK crc OK crc OK", "once a store has confirmed a CRC, that replaces the SHA-256")
+    for status, code in ((403, "AccessDenied"), (400, "InvalidArgument"), (501, "NotImplemented")):
+        TAP.equal(puts(3, amazon.status(status, code)), "crc+sha OK crc +sha OK +sha OK",
+                  "after %s the put succeeds with a signed body, and later bodies are signed" % code)
+    for what, action in (("a lost answer", amazon.cut()), ("a damaged body", amazon.status(400, "BadDigest"))):
+        TAP.equal(puts(3, action), "crc+sha OK crc UNKNOWN +sha OK",
+                  "after %s the plugin does not repeat the put, and the next body is signed" % what)
 
 
 def as_ceph(header):
