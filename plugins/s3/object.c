@@ -135,7 +135,7 @@ send_with_crc(struct t4_store *s, struct t4_call *call, const struct request *pl
 }
 
 /*
- * MD5 takes longer than all the rest of a large put, whose bytes TLS and the signed SHA-256
+ * MD5 takes longer than all the rest of a large put, whose bytes TLS and a signed SHA-256 or CRC
  * already protect.  But a bucket with Object Lock demands it.  Its refusal may get lost if it
  * comes before the end of the body, so any failure brings MD5 back for a while.
  */
