@@ -728,6 +728,40 @@ def damaged_witness(d):
     yield commands(plan) == [("run", "store", "reseed")], "revisions jump if only a damaged directory knows of a lost write", plan
 
 
+@case("single", hosted="fleet")
+def tenant_only_in_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    d.must("its upload", lambda: d.ledger.write(machine, "blue", durable=True))
+    machine.stop()
+    machine.swap_disk()  # nothing opens blue on this one
+    machine.start()
+
+    def put():
+        return machine.ask("catalog", "/v3/kv/put", {"key": "L3cveA=="}, 5, True)  # /w/x
+    d.must("a write", put)
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    for _ in range(2):
+        d.must("a write", put)
+    seen = int(machine.ask("catalog", "/v3/kv/range", {"key": "eA=="})["header"]["revision"])
+    machine.kill()
+    set_store_back(d)
+    damage_last_write(machine.disk)
+    machine.start()
+    d.must("its refusal", lambda: not machine.runs)
+    damage_last_write(machine.disk)
+    plan = look(d, machine.disk.path)
+    lost = [loss["text"] for step in plan["steps"] for loss in step["gives_up"]]
+    yield commands(plan) == [("run", "store", "reseed")] and "blue" not in str(lost), "a re-seed keeps a tenant that only the store has", plan
+    if "blue" in str(lost):
+        return
+    yield all(d.operator.do(step) for step in plan["steps"]), "its steps succeed", plan
+    machine.start()
+    yield serves(d, machine, "blue") and int(put()["header"]["revision"]) > seen + 1, "the tenant has its writes, and the catalog's revisions jump"
+
+
 @case("lock")
 def lost_restore_after_repair(d):
     east = d.world.primary

@@ -9,6 +9,8 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/memory.h"
+#include "catalog/catalog.h"
 #include "format/segment.h"
 #include "recover/recover_int.h"
 
@@ -72,7 +74,7 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
         stored != NULL && stored->state != STATE_EMPTY && stored->state != STATE_SILENT;
 
     if (is_in_place && stored != NULL && stored->lock.counter > 0 &&
-        stored->standing == STANDING_KEPT)
+        stored->standing == STANDING_KEPT && !stored->is_cleared)
         return false;
     if (best == NULL) {
         step_loses(
@@ -250,16 +252,66 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     p->can_start = true;
 }
 
-/* A tenant has a prefix of its own, so the rest of its fleet need not stop. */
+/* Returns a tenant with writes that a new store would not get from the directories, or NULL. */
+static const struct found_database *
+tenant_only_in_store(const struct recovery_plan *p)
+{
+    const struct found_database *own = own_database(p->primary);
+
+    /* A catalog that lacks some of the store's entries may not list that tenant. */
+    if (!database_counts(own) || p->primary->is_built_in ||
+        !database_contains(best_directory(p, ""), own))
+        return NULL;
+    EACH_DATABASE (d, p->primary)
+        if (database_is_tenant(d) && database_counts(d) &&
+            !database_contains(best_directory(p, d->name), d))
+            return d;
+    return NULL;
+}
+
+/*
+ * Replaces the server's own database.  A fleet's servers hold only the tenants that they have
+ * opened, so it may have to keep its store, and replace only the catalog's prefix.
+ */
+static void
+reseed_own_database(struct recovery_plan *p)
+{
+    const struct found_database *tenant = tenant_only_in_store(p);
+    char *url;
+
+    if (tenant == NULL) {
+        refill_by_reseed(p, false);
+        return;
+    }
+    if (!stop_donors(p, true))
+        return;
+    url = catalog_url_below(p->primary->url, FLEET_CATALOG);
+    step_add(p, ACTION_CLEAR, p->primary,
+             "Move all objects of %.*s to another place, and go on with this plan. Leave "
+             "the rest of the store as it is: no data directory has all of %s, so a new "
+             "store would lack it.",
+             (int)strcspn(url, "?"), url, tenant->name)
+        ->place = inventory_text(p->inventory, "%s", url);
+    mem_free(url);
+    EACH_DATABASE (d, p->primary)
+        d->is_cleared =
+            d->name[0] == '\0' ||
+            slice_has_prefix(slice_str(d->name), slice_str(FLEET_CATALOG "/"));
+    refill_by_reseed(p, true);
+    p->can_start = false; /* the tenants may need steps of their own */
+}
+
+/* A tenant or a branch has a prefix of its own, so the rest of its fleet need not stop. */
 void
 refill_from_directories(struct recovery_plan *p, const struct found_database *stored)
 {
-    if (database_is_tenant(stored))
+    if (database_is_tenant(stored) ||
+        (stored->name[0] != '\0' && tenant_only_in_store(p) != NULL))
         step_loses(step_clear(p, stored,
                               "so that it can be filled again from the data directories"),
                    NULL, HISTORY_LOSS);
     else
-        refill_by_reseed(p, false);
+        reseed_own_database(p);
 }
 
 /* --- from a backup ------------------------------------------------------------------ */
@@ -496,8 +548,10 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         refill_from_standby(p);
     else if (has_standby && !directories_contain(p, p->standby))
         promote(p);
-    else if (directory != NULL && database_contains(directory, p->best))
-        refill_by_reseed(p, is_empty);
+    else if (is_empty && database_contains(directory, p->best))
+        refill_by_reseed(p, true);
+    else if (database_contains(directory, p->best))
+        reseed_own_database(p);
     else if (database_counts(copied) && p->best == copied)
         promote(p);
     else if ((p->best != NULL || backup == NULL) && free_last_directory(p))
