@@ -279,8 +279,6 @@ test_the_log_is_removed_before_its_upload(void **unused)
     start();
     write_key(1, 10);
     AWAIT(here.node->limits.log_folder.inode != 0); /* the keeper has seen it */
-    /* This also waits for a segment that the keeper has begun to prepare. */
-    assert_int_equal(wal_prepare(here.node->core.wal, &(struct error){0}), T4_OK);
     snprintf(log, sizeof log, "%s/wal", here.node->core.data_dir);
     snprintf(aside, sizeof aside, "%s/aside", here.node->core.data_dir);
     assert_int_equal(rename(log, aside), 0);
@@ -294,6 +292,35 @@ test_the_log_is_removed_before_its_upload(void **unused)
     pass(10 * SECOND);
     await_uploads(1);
     write_key(2, 10);
+    clean_up(0);
+}
+
+static void
+test_the_log_is_removed_before_its_next_segment(void **unused)
+{
+    char log[PATH_MAX + 32], aside[PATH_MAX + 32];
+    struct call waiting;
+    int outcome;
+
+    (void)unused;
+    prepare(RULE_LOCAL);
+    here.options.store_is_built_in = true;
+    start();
+    write_key(1, 10);
+    AWAIT(here.node->limits.log_folder.inode != 0);
+    snprintf(log, sizeof log, "%s/wal", here.node->core.data_dir);
+    snprintf(aside, sizeof aside, "%s/aside", here.node->core.data_dir);
+    assert_int_equal(rename(log, aside), 0);
+    wal_roll(here.node->core.wal);
+    put_begin(&waiting, 2, false);
+    AWAIT(here.node->limits.log_is_gone || here.fatals > 0);
+    assert_int_equal(here.fatals, 0);
+    assert_int_equal(rename(aside, log), 0);
+    outcome = call_end(&waiting); /* it is refused if the keeper has noticed first */
+    assert_true(outcome == ETCD_OK || outcome == ETCD_LOG_IS_GONE);
+    AWAIT(!here.node->limits.log_is_gone);
+    write_key(3, 10);
+    assert_int_equal(here.fatals, 0);
     clean_up(0);
 }
 
@@ -403,6 +430,7 @@ main(void)
         cmocka_unit_test(test_a_deposed_server_ends_its_waits),
         cmocka_unit_test(test_a_write_is_damaged_before_its_upload),
         cmocka_unit_test(test_the_log_is_removed_before_its_upload),
+        cmocka_unit_test(test_the_log_is_removed_before_its_next_segment),
         cmocka_unit_test(test_the_built_in_store_may_be_full),
         cmocka_unit_test(test_segments_of_the_log_end_by_age),
         cmocka_unit_test(test_a_write_waits_for_its_disk),

@@ -197,7 +197,7 @@ static void
 many_threads(void **state)
 {
     struct thread threads[2 + FOLLOWERS + OPENERS];
-    char dir[SCRATCH_ROOM], log[SCRATCH_ROOM + 8];
+    char dir[SCRATCH_ROOM], log[SCRATCH_ROOM + 8], aside[SCRATCH_ROOM + 8];
     struct wal_options options = {.env = env_posix(),
                                   .dir = log,
                                   .cluster_id = 1,
@@ -218,6 +218,12 @@ many_threads(void **state)
     assert_int_equal(wal_open(&options, 0, NULL, NULL, &s.wal, &recovered, &error),
                      T4_OK);
     assert_int_equal(wal_start(s.wal, 1, 1, &error), T4_OK);
+    /* A folder that is missing for a while does not end the log. */
+    snprintf(aside, sizeof aside, "%s/aside", dir);
+    assert_int_equal(rename(log, aside), 0);
+    assert_int_equal(wal_prepare(s.wal, &error), T4_E_NOTFOUND);
+    assert_true(wal_wants_segment(s.wal));
+    assert_int_equal(rename(aside, log), 0);
     assert_int_equal(wal_prepare(s.wal, &error), T4_OK);
     thread_start(&threads[n++], "writer", write_entries, &s);
     thread_start(&threads[n++], "prepare", prepare_segments, &s);

@@ -214,6 +214,9 @@ prepare_segment(struct keeper *k, uint64_t now)
     wal_grow_to(k->core->wal, limits_used(k->limits));
     if (wal_wants_segment(k->core->wal))
         status = wal_prepare(k->core->wal, &error);
+    /* The folder has gone since that look, or is being emptied.  The next look reports it. */
+    if (status == T4_E_NOTFOUND && k->core->options.store_is_built_in)
+        return SECOND;
     if (status != T4_OK && status != T4_E_NOSPACE) {
         error_wrap(&error, "cannot prepare a segment of the log");
         core_fatal(k->core, &error);

@@ -167,6 +167,32 @@ limits_look_at_disk(struct limits *l, struct disk_view *out)
     }
 }
 
+/* Returns NOTFOUND only if the folder is gone. */
+static t4_status
+stat_log(struct limits *l, const char *path, struct env_stat *st)
+{
+    struct env *env = l->core->options.env;
+    t4_status status = env->stat(env->state, path, st, NULL);
+
+    /* A program that embeds us may have changed its working directory. */
+    return status == T4_E_NOTFOUND && working_directory(l->core) != l->working_directory
+               ? T4_E_IO
+               : status;
+}
+
+bool
+limits_lacks_log(struct limits *l)
+{
+    char *path = env_path(l->core->data_dir, "wal");
+    struct env_stat st;
+    bool lacks =
+        l->core->options.store_is_built_in &&
+        (atomic_load(&l->log_is_gone) || stat_log(l, path, &st) == T4_E_NOTFOUND);
+
+    mem_free(path);
+    return lacks;
+}
+
 /*
  * The open files of a removed folder still take writes, but no restart would find them, and only
  * a bucket would have a copy.  The folder may come back, but a new one of that name is not ours.
@@ -174,7 +200,6 @@ limits_look_at_disk(struct limits *l, struct disk_view *out)
 bool
 limits_find_log(struct limits *l)
 {
-    struct env *env = l->core->options.env;
     bool was_gone = atomic_load(&l->log_is_gone);
     struct env_stat st;
     t4_status status;
@@ -183,10 +208,8 @@ limits_find_log(struct limits *l)
     if (!l->core->options.store_is_built_in)
         return true;
     path = env_path(l->core->data_dir, "wal");
-    status = env->stat(env->state, path, &st, NULL);
-    /* A program that embeds us may have changed its working directory. */
-    if (status == T4_E_NOTFOUND && !was_gone &&
-        working_directory(l->core) == l->working_directory) {
+    status = stat_log(l, path, &st);
+    if (status == T4_E_NOTFOUND && !was_gone) {
         atomic_store(&l->log_is_gone, true);
         LOG_ERROR("the log's folder was removed or moved; refusing further writes",
                   "path", path, "hint",

@@ -103,6 +103,8 @@ t4_status limits_sync_log(struct limits *l, struct error *error);
 void limits_look_at_disk(struct limits *l, struct disk_view *out);
 /* Sets or clears log_is_gone, and returns false while it is set.  [keeper] */
 bool limits_find_log(struct limits *l);
+/* As !limits_find_log(), but it changes nothing.  Any thread. */
+bool limits_lacks_log(struct limits *l);
 /* Raises or clears the full-disk alarm.  Set engine_full or wal_full first. */
 void limits_settle_space(struct limits *l);
 /* Measures the engine for the quota.  [engine thread, or before it runs] */

@@ -28,6 +28,34 @@ roll_old_segment(struct sync *s, uint64_t now)
 }
 
 /*
+ * Returns true once the log's missing folder is back.  An exit would lose the last copy of the
+ * data.  Returns false if we stop, or if the folder was not what is missing.
+ */
+static bool
+await_folder(struct sync *s)
+{
+    bool has_waited = false;
+
+    for (; limits_lacks_log(s->limits); has_waited = true) {
+        core_stir(s->core); /* the keeper reports it, and refuses further writes */
+        if (!log_buffer_pause(s->log_buffer))
+            return false;
+    }
+    return has_waited;
+}
+
+static t4_status
+write_to_folder(struct sync *s, struct log_group *g, struct error *error)
+{
+    t4_status status;
+
+    do
+        status = wal_write(s->core->wal, &g->wal, error);
+    while (status == T4_E_NOTFOUND && await_folder(s));
+    return status;
+}
+
+/*
  * Writes and syncs one group. NOSPACE leaves the log in a known state. The group has been
  * evaluated and can no longer be refused, so we retry until there is space or we stop.
  */
@@ -40,7 +68,7 @@ write_group(struct sync *s, struct log_group *g, struct error *error)
 
     core_note_write(s->core);
     roll_old_segment(s, began);
-    while ((status = wal_write(wal, &g->wal, error)) == T4_E_NOSPACE) {
+    while ((status = write_to_folder(s, g, error)) == T4_E_NOSPACE) {
         atomic_store(&s->limits->wal_full, true);
         limits_settle_space(s->limits);
         intake_resume(s->intake); /* on a full disk deletes go on */

@@ -289,11 +289,14 @@ segment_create(struct wal *w, uint64_t number, uint64_t bytes, struct segment **
         status = env->rename(env->state, temporary, path, error);
     if (status != T4_OK)
         goto fail_file;
-    /* The new name may or may not be durable now, so there is no way back. */
+    /*
+     * After a failed sync, the new name may or may not be durable, so there is no way back.
+     * NOTFOUND means that no sync was tried.  The next attempt replaces the file.
+     */
     status = env->sync_dir(env->state, w->options.dir, error);
     if (status != T4_OK) {
         segment_free(w, s);
-        return wal_dead(w, error);
+        return status == T4_E_NOTFOUND ? status : wal_dead(w, error);
     }
     *out = s;
     return T4_OK;
@@ -304,7 +307,8 @@ fail_file:
     env->unlink(env->state, temporary, NULL);
 fail_segment:
     segment_free(w, s);
-    return status == T4_E_NOSPACE ? status : wal_dead(w, error);
+    return status == T4_E_NOSPACE || status == T4_E_NOTFOUND ? status
+                                                             : wal_dead(w, error);
 }
 
 t4_status

@@ -254,6 +254,10 @@ make_ready(struct wal *w, size_t position, uint64_t bytes, struct segment **out,
         s->file = NULL;
         install(w, position, s);
         *out = s;
+    } else if (status == T4_E_NOTFOUND && *out != NULL) {
+        mutex_lock(&w->lock);
+        (*out)->clean = false; /* its file may have been replaced */
+        mutex_unlock(&w->lock);
     }
     return status;
 }
@@ -440,6 +444,8 @@ wal_prepare(struct wal *w, struct error *error)
         atomic_store(&w->nospace, false);
     else if (status == T4_E_NOSPACE)
         reserve_give_up(w);
+    else if (status == T4_E_NOTFOUND)
+        atomic_store(&w->wants, true);
     else
         status = wal_dead(w, error);
     mutex_unlock(&w->create_lock);
