@@ -126,11 +126,14 @@ def promoted_over_rest():
             t4("branch", action, "heir", "--object-store=" + a.url).check_returncode()
         serve_heir(a)
         a.put(b"last")
+        b.first.options.append("--branch=typo")
         b.launch(a)
-        wait_for("the copy of the branch", lambda: b.ask("get", "last", "--consistency=s", "--branch=heir").startswith("last\n"))
-        b.first.stop()
+        TAP.ok(b.first.wait(120) == 1 and "typo" in b.first.log_tail(1), "a standby refuses a branch that the primary lacks", b.first.log())
+        b.first.options.remove("--branch=typo")
+        shutil.rmtree(b.path)
         serve_heir(b)
-        b.has(b"last")
+        wait_for("its verdict", lambda: not b.first.running() or "INFO ready" in b.first.log())
+        TAP.ok(b.first.running() and b.has(b"last"), "on an empty store, it waits for the copy of its branch", b.first.log())
         TAP.equal(Rest(b.first).post("/standby:switchover", {"timeout": 600}), {"changed": True},
                   "the server of a branch that has replaced main can switch over")
 

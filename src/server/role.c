@@ -16,9 +16,11 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "catalog/catalog.h"
+#include "data/branch/branch.h"
 #include "fleet/forks.h"
 #include "log/leadership/leadership.h"
 #include "node/standby.h"
+#include "plugin/object/place.h"
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
 #include "reseed/reseed.h"
@@ -180,6 +182,54 @@ role_reach_other(const struct run_options *o, const struct site_object *site,
         return T4_OK;
     object_close(*out);
     *out = NULL;
+    return status;
+}
+
+/* Returns NOTFOUND if the primary answers, and lacks the branch too. */
+static t4_status
+find_branch_at_primary(const struct run_options *o, const struct site_object *site,
+                       struct error *error)
+{
+    struct object_store *store = NULL;
+    const char *url;
+    t4_status status = role_other_url(o, site, &url, error);
+
+    if (status == T4_OK)
+        status = role_open_other(o, url, &store, error);
+    if (status == T4_OK)
+        status = object_head(store, slice_str(LOCK_KEY), OBJECT_ONCE(OTHER_LOOK_NS), NULL,
+                             error);
+    status = status == T4_OK
+                 ? branch_select(&o->backends.place, &o->other_site, &store, error)
+                 : T4_E_UNAVAILABLE;
+    object_close(store);
+    return status;
+}
+
+t4_status
+role_await_branch(const struct run_options *o, const struct site_object *site,
+                  struct object_store **store, void (*waiting)(void *, const char *),
+                  void *arg, struct error *error)
+{
+    const struct object_options options = backends_object_options(&o->backends);
+    const struct timespec pause = {.tv_nsec = 250000000};
+    bool is_at_primary = false;
+    t4_status status;
+
+    while ((status = branch_select(&o->backends.place, &options, store, error)) ==
+               T4_E_NOTFOUND ||
+           object_is_passing(status)) {
+        if (!is_at_primary &&
+            (status = find_branch_at_primary(o, site, error)) == T4_E_NOTFOUND)
+            return status;
+        is_at_primary |= status == T4_OK;
+        error_set(error, T4_E_BUSY, "waiting for the copy of the branch %s",
+                  o->backends.place.branch);
+        waiting(arg, error->message);
+        nanosleep(&pause, NULL);
+    }
+    if (status == T4_OK)
+        object_find_place(*store, o->backends.place.data_dir);
     return status;
 }
 

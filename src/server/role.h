@@ -66,6 +66,11 @@ t4_status role_open_sites(const struct run_options *o, struct sites *out,
 t4_status role_open_sites_at(const struct run_options *o, const char *url,
                              struct object_options options, struct sites *out,
                              struct error *error);
+/* For a standby that copies.  Points *store at --branch, once that has been copied. */
+t4_status role_await_branch(const struct run_options *o, const struct site_object *site,
+                            struct object_store **store,
+                            void (*waiting)(void *, const char *), void *arg,
+                            struct error *error);
 void role_close_sites(struct sites *s);
 /* Reads the object `site` of one of those stores, and restores it if it was lost. */
 t4_status role_read(const struct sites *s, struct object_store *store,

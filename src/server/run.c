@@ -129,6 +129,7 @@ struct server {
     struct grpc_api *api;
     struct peers *peers;     /* NULL without --peer-listen */
     struct mirror *mirror;   /* NULL unless the database mirrors etcd */
+    bool lacks_branch;       /* a standby has not copied --branch yet */
     struct standby *standby; /* NULL on a primary */
     struct site_watch *role;
     struct site_object site; /* as of the last opening */
@@ -813,7 +814,10 @@ open_backends(struct server *s, struct error *error)
     if (st != T4_OK)
         return st;
     set_state(s, HTTP_STARTING, "opening the object store");
-    return backends_open_store(&s->backends, options, error);
+    st = backends_open_store(&s->backends, options, error);
+    s->lacks_branch = st == T4_E_NOTFOUND && s->backends.store != NULL &&
+                      options->place.branch != NULL && site_follows(&s->site);
+    return s->lacks_branch ? T4_OK : st;
 }
 
 static void
@@ -1301,6 +1305,8 @@ start_serving(struct server *s, struct error *error)
         start_standby(s);
     else if (st == T4_OK && !s->returns)
         st = prepare_data(s, error);
+    if (st == T4_OK && s->lacks_branch)
+        st = role_await_branch(o, &s->site, &s->backends.store, show_wait, s, error);
     if (st == T4_OK)
         st = open_node(s, error);
     /* Clients are about to be served, so from here a signal must stop us gracefully. */
