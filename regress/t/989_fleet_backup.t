@@ -295,7 +295,11 @@ def one_database():
     BACKUP.control("readonly")
     words = ["backup", "restore", "fault+" + URL, "--only=blue", "--number=1", ADMIN, "--backup-plugin-option=fault.control=" + BACKUP.control_path]
     TAP.ok("--above-revision" in ask(*words, status=1), "a read-only backup cannot remember a restore")
+    ENVIRONMENT["T4_BACKUP_PLUGIN_OPTION"] = words.pop().partition("=")[2] + ",s3.region=elsewhere"
+    said = ask(*words, status=1)
+    TAP.ok("--above-revision" in said and "ignoring s3.region" in said, "the variable works like the flag, and may be meant for another store", said)
     ask(*words, "--above-revision=%d" % 2**52)
+    del ENVIRONMENT["T4_BACKUP_PLUGIN_OPTION"]
     TAP.equal((value("blue"), int(FLEET.show("blue")["quota_bytes"]), put("blue", "x") > 2**52), ("saved", 1 << 30, True),
               "one without a record gets the backup's settings")
 

@@ -535,7 +535,8 @@ restore(struct client_session *s)
 /* clang-format off */
 #define WHICH(help) FLAG(backup_flags, number, "number", NUMBER, "N", help, .valid = "1 to 9999999999")
 #define OPTIONS FLAG(backup_flags, options, "backup-plugin-option", LIST, "PLUGIN.NAME=VALUE", \
-                     "a setting for the backup's store; that plugin then gets none of the fleet's")
+                     "a setting for the backup's store; that plugin then gets none of the fleet's", \
+                     .variable = "T4_BACKUP_PLUGIN_OPTION")
 #define KEYS SHOWN_SETTING("database-key-dir", "DIR", "the seal keys of the fleet's databases")
 #define TMP FLAG(backup_flags, tmp, "tmp", PATH, "DIR", "directory for temporary files", .default_text = "/tmp", .variable = "TMPDIR")
 

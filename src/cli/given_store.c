@@ -249,6 +249,7 @@ given_second_store(const struct invocation *v, const struct run_options *o,
     const struct backends_options *first = &o->backends;
     struct plugin_setting *all =
         pool_alloc(v->pool, (own->n + first->n_store_settings + 1) * sizeof *all);
+    size_t n_own = 0;
 
     for (size_t i = 0; i < own->n; i++) {
         const char *text = own->text[i];
@@ -261,6 +262,16 @@ given_second_store(const struct invocation *v, const struct run_options *o,
                       flag);
             return error_hint(error, "for example: --%s=s3.region=eu-west-1", flag);
         }
+        /* The servers' variable describes their --backup-store, which need not be this store. */
+        if (!object_url_names(url, text, dot) && name_matches("backup*", flag) &&
+            !flag_typed(v, flag)) {
+            command_warn(v,
+                         "ignoring %.*s in T4_BACKUP_PLUGIN_OPTION, because %.*s does "
+                         "not use that plugin",
+                         (int)(equals < 64 ? equals : 64), text, (int)strcspn(url, "?"),
+                         url);
+            continue;
+        }
         if (!object_url_names(url, text, dot)) {
             error_set(error, T4_E_INVALID, "--%s: %.*s does not use plugin %.*s", flag,
                       (int)strcspn(url, "?"), url, (int)(dot < 64 ? dot : 64), text);
@@ -268,9 +279,9 @@ given_second_store(const struct invocation *v, const struct run_options *o,
                               name_matches("backup*", flag) ? "fleet" : "source");
         }
         copy[equals] = '\0';
-        all[i] = (struct plugin_setting){copy, copy + equals + 1};
+        all[n_own++] = (struct plugin_setting){copy, copy + equals + 1};
     }
-    *out = backends_second_options(first, all, own->n);
+    *out = backends_second_options(first, all, n_own);
     return T4_OK;
 }
 
