@@ -132,7 +132,7 @@ levels(void **state)
     LOG_INFO("hidden", NULL);
     LOG_DEBUG("hidden", NULL);
     log_printf(LOG_LEVEL_INFO, "hidden %d", 1);
-    LOG_WARN("shown", NULL);
+    LOG_WARN("shown", "hint", "", NULL); /* an empty hint is left out */
     log_printf(LOG_LEVEL_ERROR, "shown %d", 2);
     const char *text = captured();
 

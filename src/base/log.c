@@ -295,6 +295,9 @@ put_pairs(struct line *l, bool json, va_list ap)
         const char *value = va_arg(ap, const char *);
         struct renamed_text room;
 
+        /* Many callers pass an error's hint, and not every error has one. */
+        if ((value == NULL || value[0] == '\0') && strcmp(key, "hint") == 0)
+            continue;
         if (value != NULL && is_prose(key))
             value = flag_names_apply(value, &room);
         put_pair(l, json, key, value != NULL ? value : "");

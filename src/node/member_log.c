@@ -600,8 +600,7 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
         return start_over_as_latecomer(m);
     if (status == T4_E_UNAVAILABLE)
         LOG_WARN("cannot fetch the log from the object store; retrying", "reason",
-                 error->message, error->hint[0] != '\0' ? "hint" : NULL, error->hint,
-                 NULL);
+                 error->message, "hint", error->hint, NULL);
     else if (!is_done)
         return status;
     status = is_done && t->kind != ACT_INSTALL ? T4_OK : write_start(m, a.term, error);

@@ -38,8 +38,7 @@ is_news(const struct leadership *l, t4_status status, const struct error *why)
 static void
 warn_of(const char *message, const struct error *why)
 {
-    LOG_WARN(message, "reason", why->message, why->hint[0] != '\0' ? "hint" : NULL,
-             why->hint, NULL);
+    LOG_WARN(message, "reason", why->message, "hint", why->hint, NULL);
 }
 
 void

@@ -46,7 +46,7 @@ on_degraded(void *arg, const struct error *why)
     m->degraded = why != NULL;
     if (why != NULL && !before)
         LOG_WARN("the object store does not answer properly; trying again", "reason",
-                 why->message, why->hint[0] != '\0' ? "hint" : NULL, why->hint, NULL);
+                 why->message, "hint", why->hint, NULL);
 }
 
 void
