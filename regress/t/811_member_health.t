@@ -114,7 +114,7 @@ def failures(a, b, c):
         tap.ok(until(lambda unsent=unsent, before=before: unsent() > before), "and that of etcdMembersDown keeps rising")
         tap.equal([server.page(path)[0] for path in ("/readyz", "/livez", "/health")], [200] * 3, "the probes stay good")
     listed, status = t4(b, "member", "list"), t4(b, "status").stdout
-    tap.ok(summary in listed.stderr and summary in status and "unreachable, not in the sync set, lag " in listed.stdout,
+    tap.ok(summary in listed.stderr and summary in status and "unreachable, not confirming writes, lag " in listed.stdout,
            "the commands say so in words", listed, status)
 
     b.store.control("outage")
@@ -139,7 +139,7 @@ def failing_leader(cluster):
 def promotion_and_branch(cluster):
     a, _ = cluster.settle()
     replica = cluster.add("--replica").start()
-    tap.ok(until(lambda: ", true, replica, healthy, not in the sync set" in t4(a, "member", "list").stdout), "a replica shows")
+    tap.ok(until(lambda: ", true, replica, healthy, not confirming writes" in t4(a, "member", "list").stdout), "a replica shows")
     said = t4(a, "member", "promote", "%x" % replica.id())
     tap.ok(re.fullmatch(r"Member +%x promoted in cluster +\w+\n" % replica.id(), said.stdout), "promote works", said)
     replica.kill()

@@ -62,7 +62,7 @@ def copying(east, west):
     refusals = [west.rest("blue").put("/keys/a", b""), west.admin.delete("/databases/blue")]
     TAP.ok(all("primary" in reply["detail"] for reply in refusals) and "blue" in must(west, "database list"), "it only reads", refusals)
     wait_for("the first copy", lambda: WEST.report().get("complete"))
-    TAP.ok("copier" in WEST.command("status", "--plugin-option=fault.control=%s/faults" % HOME), "one failed request does not hide the fleet")
+    TAP.ok("copied by" in WEST.command("status", "--plugin-option=fault.control=%s/faults" % HOME), "one failed request does not hide the fleet")
     for name in ("sealed", "blue/fix"):
         put(east, name, "brief")
         east.act(name.split("/")[0], "sleep")

@@ -163,7 +163,7 @@ change_number(struct settings_request *r, const char *flag, const char *limit,
     if (strcmp(text, "none") == 0)
         n = limit == NULL ? -1 : 0;
     else if (!resets(text) && (!value_parse_size(text, &n) || n <= 0))
-        return misused(r->v, "the word none removes a limit",
+        return misused(r->v, "to remove the limit, write none",
                        "--%s must be a number or a size above 0", flag);
     change(r, limit != NULL ? "limits" : "quota_bytes", limit, json_integer(n));
     return EXIT_OK;
@@ -198,7 +198,8 @@ change_labels(struct settings_request *r, const struct text_list *labels)
         char *key = pool_alloc(r->v->pool, strlen(text) + 1);
 
         if (equals == NULL || !utf8_valid(slice_str(text)))
-            return misused(r->v, "KEY= removes a label", "--label must be KEY=VALUE");
+            return misused(r->v, "to remove a label, write --label=KEY=",
+                           "--label must be KEY=VALUE");
         memcpy(key, text, (size_t)(equals - text));
         change(r, "labels", key, equals[1] != '\0' ? json_string(equals + 1) : NULL);
     }
@@ -370,7 +371,7 @@ read_password(const struct invocation *v, const char *path, json_t *request)
     if (password_read_new(v, path, &password, &error) != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     if (password[0] == '\0')
-        return misused(v, "put one there, or leave the flag out",
+        return misused(v, "write a password into that file, or leave out the flag",
                        "the password in --root-password-file is empty");
     set_text(request, "root_password", password);
     return EXIT_OK;
@@ -407,8 +408,9 @@ set(struct client_session *s)
         status = read_password(s->v, f->password_file, request);
     else if (status == EXIT_OK && !f->disarm &&
              json_array_size(json_object_get(request, "fields")) == 0)
-        status = misused(s->v, "add one, such as --quota=8GiB", "no setting is given");
-    return finish(s, "Set", request, status, "set");
+        status = misused(s->v, "for example: --quota=8GiB",
+                         "name at least one setting to change");
+    return finish(s, "Set", request, status, "updated");
 }
 
 static int
@@ -464,7 +466,7 @@ list(struct client_session *s)
 
     if (!label_selectors_are_valid(f->labels))
         return misused(s->v, "write KEY=VALUE, KEY!=VALUE, KEY or !KEY",
-                       "--label is malformed");
+                       "--label is not a valid selector");
     found = json_array();
 
     do {
@@ -497,26 +499,26 @@ list(struct client_session *s)
 /* clang-format off */
 #define TEXT(member, name, argument, help) FLAG(database_flags, member, name, NAME, argument, help)
 #define JSON SWITCH(database_flags, json, "json", "print one JSON object per database")
-#define ID FLAG(database_flags, id, "id", NAME, "ID", "only the database with this id, in case its name was reused")
-#define SEAL_KEY FLAG(database_flags, seal_key, "seal-key", NAME, "FILE", "its own key file, in the servers' --database-key-dir")
+#define ID FLAG(database_flags, id, "id", NAME, "ID", "act only if the database has this id, in case its name was reused")
+#define SEAL_KEY FLAG(database_flags, seal_key, "seal-key", NAME, "FILE", "encrypt its objects with this key file from the servers' --database-key-dir")
 #define SETTINGS \
     FLAG(database_flags, labels, "label", LIST, "KEY=VALUE", "add a label; KEY= removes one"), \
-    TEXT(quota, "quota", "SIZE", "its size limit, such as 8GiB; or none"), \
+    TEXT(quota, "quota", "SIZE", "limit its size, such as 8GiB; none removes the limit"), \
     TEXT(history_retention, "history-retention", "DURATION", "how far back it can be restored"), \
     TEXT(compaction_mode, "auto-compaction-mode", "MODE", "periodic or revision"), \
     TEXT(compaction_retention, "auto-compaction-retention", "RETENTION", "how much history its clients can read"), \
-    TEXT(upload_max_age, "upload-max-age", "DURATION", "how long a cluster may keep a write from the bucket"), \
-    TEXT(sleep, "sleep", "WHEN", "auto, or never"), \
+    TEXT(upload_max_age, "upload-max-age", "DURATION", "how long a cluster may wait before it uploads a write"), \
+    TEXT(sleep, "sleep", "WHEN", "auto closes it while it is idle; never keeps it open"), \
     TEXT(etcd_prefix, "etcd-prefix", "PREFIX", "where its Kubernetes API server stores objects, if not in /registry"), \
     SWITCH(database_flags, lua, "lua", "let it run scripts and triggers"), \
     SWITCH(database_flags, no_auth, "no-auth", "serve it without authentication"), \
-    TEXT(listen, "listen", "ADDRESS[,ADDRESS...]", "its own addresses"), \
-    TEXT(certificate_names, "certificate-names", "NAME[,NAME...]", "common names that select it, under the server's CAs"), \
-    TEXT(client_ca, "client-ca", "FILE", "accept only clients with a certificate of these CAs"), \
-    TEXT(connections, "max-connections", "N", "its connections to each server; or none"), \
-    TEXT(watchers, "max-watchers", "N", "its watchers on each server; or none"), \
-    TEXT(requests, "max-requests-per-second", "N", "its requests to each server; or none"), \
-    TEXT(bytes_in_flight, "max-bytes-in-flight", "SIZE", "the memory of its requests on each server; or none")
+    TEXT(listen, "listen", "ADDRESS[,ADDRESS...]", "serve it at these addresses of its own"), \
+    TEXT(certificate_names, "certificate-names", "NAME[,NAME...]", "send clients to it if their certificate has one of these common names, and one of the server's CAs"), \
+    TEXT(client_ca, "client-ca", "FILE", "accept only clients with a certificate from one of these CAs"), \
+    TEXT(connections, "max-connections", "N", "limit its connections on each server; none removes the limit"), \
+    TEXT(watchers, "max-watchers", "N", "limit its watchers on each server; none removes the limit"), \
+    TEXT(requests, "max-requests-per-second", "N", "limit its request rate on each server; none removes the limit"), \
+    TEXT(bytes_in_flight, "max-bytes-in-flight", "SIZE", "limit the memory of its requests on each server; none removes the limit")
 
 static const struct flag create_flags[] = {
     FLAG(database_flags, password_file, "root-password-file", PATH, "FILE",
@@ -527,20 +529,20 @@ static const struct flag create_flags[] = {
     FLAG(database_flags, snapshot, "from-snapshot", PATH, "FILE", "start from this snapshot of t4 or etcd"),
     SWITCH(database_flags, keep_users, "keep-users", "keep the users and roles of the template or snapshot"),
     SWITCH(database_flags, replace, "replace", "put the snapshot in place of an existing database's data, and keep its settings"),
-    SWITCH(database_flags, keep_revisions, "keep-revisions", "continue at the snapshot's revision, with its history; only if no client has seen a later one"),
+    SWITCH(database_flags, keep_revisions, "keep-revisions", "keep the snapshot's revision and history; use it only if no client has seen a later revision"),
     SEAL_KEY, SETTINGS, JSON, FLAGS_END};
 static const struct flag set_flags[] = {
     FLAG(database_flags, password_file, "root-password-file", PATH, "FILE",
          "give its root the password in this file, or - for standard input"),
-    SWITCH(database_flags, disarm, "disarm", "end its alarms, and those of its branches"),
+    SWITCH(database_flags, disarm, "disarm", "clear its alarms, and those of its branches"),
     SETTINGS, ID, JSON, FLAGS_END};
 static const struct flag attach_flags[] = {
-    SWITCH(database_flags, force, "force", "even if its last server was killed, or its fleet is gone"),
+    SWITCH(database_flags, force, "force", "attach it even if its last server was killed, or its fleet is gone"),
     SWITCH(database_flags, dry_run, "dry-run", "only check that this fleet can read it"),
     SEAL_KEY, SETTINGS, JSON, FLAGS_END};
 static const struct flag list_flags[] = {
     FLAG(database_flags, labels, "label", LIST, "SELECTOR",
-         "only those that match KEY=VALUE, KEY!=VALUE, KEY or !KEY; with several, all must match", .letter = 'l'),
+         "list only the databases whose labels match KEY=VALUE, KEY!=VALUE, KEY or !KEY; with several, all must match", .letter = 'l'),
     FLAG(database_flags, order, "sort-by", CHOICE, "COLUMN",
          "name, state, size, requests, cost, quota, branches or created; the largest or newest comes first", .valid = DATABASE_ORDERS),
     SWITCH(database_flags, reverse, "reverse", "reverse the order"),
@@ -548,11 +550,11 @@ static const struct flag list_flags[] = {
     SWITCH(database_flags, urls, "urls", "print only the URLs of their stores"),
     SWITCH(database_flags, json, "json", "print one JSON object per database", .not_with = "urls"), FLAGS_END};
 static const struct flag drop_flags[] = {
-    SWITCH(database_flags, force, "force", "even if it is damaged, or another server has it"), ID, JSON, FLAGS_END};
+    SWITCH(database_flags, force, "force", "drop it even if it is damaged, or another server is serving it"), ID, JSON, FLAGS_END};
 static const struct flag undrop_flags[] = {
     FLAG(database_flags, new_name, "as", NAME, "NAME", "give it another name"), ID, JSON, FLAGS_END};
 static const struct flag detach_flags[] = {
-    SWITCH(database_flags, force, "force", "even if it cannot be read or closed; the bucket may then lack its newest writes"),
+    SWITCH(database_flags, force, "force", "detach it even if it cannot be read or closed; the bucket may then lack its newest writes"),
     ID, JSON, FLAGS_END};
 static const struct flag plain_flags[] = {ID, JSON, FLAGS_END};
 
@@ -569,13 +571,13 @@ const struct command database_command = {
         SUBCOMMAND(create, "create", "NAME", 1, 1, create_flags, "create a database, and print its endpoints"),
         SUBCOMMAND(list, "list", "[PREFIX]", 0, 1, list_flags, "list the databases, without waking them"),
         SUBCOMMAND(show, "show", "NAME", 1, 1, plain_flags, "show its settings, endpoints and state"),
-        SUBCOMMAND(set, "set", "NAME", 1, 1, set_flags, "change the given settings; the word default resets one"),
+        SUBCOMMAND(set, "set", "NAME", 1, 1, set_flags, "change its settings; the value default resets a setting"),
         SUBCOMMAND(drop, "drop", "NAME", 1, 1, drop_flags, "stop serving it, and later delete its data"),
         SUBCOMMAND(undrop, "undrop", "NAME", 1, 1, undrop_flags, "bring a dropped database back"),
         SUBCOMMAND(put_to_sleep, "sleep", "NAME", 1, 1, plain_flags, "close it until its next request"),
-        SUBCOMMAND(wake, "wake", "NAME", 1, 1, plain_flags, "open it now, even after it has crashed the server"),
-        SUBCOMMAND(attach, "attach", "NAME URL", 2, 2, attach_flags, "adopt an existing database where it is"),
-        SUBCOMMAND(detach, "detach", "NAME", 1, 1, detach_flags, "let it go, and print its URL"),
+        SUBCOMMAND(wake, "wake", "NAME", 1, 1, plain_flags, "open it now, even if it was kept closed for crashing the server"),
+        SUBCOMMAND(attach, "attach", "NAME URL", 2, 2, attach_flags, "add an existing database to the fleet, without copying it"),
+        SUBCOMMAND(detach, "detach", "NAME", 1, 1, detach_flags, "remove it from the fleet, keep its data, and print its URL"),
         NULL},
 };
 /* clang-format on */

@@ -47,25 +47,26 @@ print_cost(const t4_report *r, bool is_done)
     printf("%s all history before revision %" PRId64 " (%s)\n",
            is_done ? "Forgetting" : "Would forget", r->at.revision,
            when_format((uint64_t)r->at.time_ms, to));
-    printf("  Until now, the history has reached back to revision %" PRId64 " (%s).\n",
-           r->before.revision, when_format((uint64_t)r->before.time_ms, from));
+    printf("  The history now begins at revision %" PRId64 " (%s).\n", r->before.revision,
+           when_format((uint64_t)r->before.time_ms, from));
     if (kept->first.revision > r->at.revision)
-        printf(
-            "  Up to revision %" PRId64 " (%s), t4 log and restores of the whole "
-            "database are lost too.\n"
-            "  In between, keys can be read only by a revision that is not compacted.\n",
-            kept->first.revision, when_format((uint64_t)kept->first.time_ms, from));
-    printf("  Checkpoints to delete: %" PRId64 ". Marks that lose their moment: %zu.\n",
+        printf("  t4 log and restores of the whole database will only reach back to "
+               "revision %" PRId64 " (%s).\n"
+               "  Between these two revisions, you can read keys only at a revision that "
+               "is not compacted.\n",
+               kept->first.revision, when_format((uint64_t)kept->first.time_ms, from));
+    printf("  Checkpoints to delete: %" PRId64
+           ". Marks that can no longer be restored: %zu.\n",
            r->objects, marks);
-    printf("  The leader rewrites up to %s in the store, and each server copies its "
-           "engine's file.\n",
+    printf("  The leader rewrites up to %s in the store, and each server rewrites its "
+           "database file.\n",
            size_text((uint64_t)r->bytes).text);
 }
 
 static void
 print_holders(const t4_report *r)
 {
-    static const char *const heading[] = {"STILL IN", "NAME", "WHAT TO KNOW", NULL};
+    static const char *const heading[] = {"STILL IN", "NAME", "DETAILS", NULL};
     struct rows rows;
 
     if (r->n_warnings == 0)
@@ -93,12 +94,13 @@ print_outcome(const t4_report *r)
     }
     printf("The history before revision %" PRId64 " (%s) %s\n", r->at.revision,
            when_format((uint64_t)r->at.time_ms, time),
-           r->n_warnings == 0 ? "is gone from this site's store and servers"
-                              : "is refused, but not gone everywhere");
+           r->n_warnings == 0
+               ? "is gone from this site's store and servers"
+               : "can no longer be read, but these places still hold its bytes:");
     print_holders(r);
     puts(
-        "It may also be in places that this server cannot see:\n"
-        "  a standby           follows by itself; check with t4 forget --status there\n"
+        "Copies may remain in places that this server cannot see:\n"
+        "  a standby           forgets it too; check with t4 forget --status there\n"
         "  backups, snapshots  make a new backup with --full, and delete the older ones\n"
         "  a versioned bucket  delete the noncurrent versions, at both sites\n"
         "  outside branches    delete their stores and disks, even after an unfork\n"
@@ -180,7 +182,8 @@ report_outcome(struct travel_link *l, const t4_report *cost)
     if (cost != NULL && r->at.revision < cost->at.revision) {
         owned_free(r);
         error_set(&error, T4_E_UNAVAILABLE,
-                  "the store has lost the request, and was repaired");
+                  "the object store was repaired meanwhile, and has lost the request to "
+                  "forget");
         error_hint(&error, "run the command again");
         return complain(l->v, &error, EXIT_FAILED);
     }
@@ -229,10 +232,10 @@ run_forget(struct invocation *v)
     int status;
 
     if (!f->status && f->before == NULL)
-        return misused(v, "--before=now gives up all history",
+        return misused(v, "for example, --before=now gives up all history",
                        "name a moment with --before");
     if (!f->status && !f->yes && flag_given(v, "wait"))
-        return misused(v, "without them there is nothing to wait for",
+        return misused(v, "without one of them, the command only shows a preview",
                        "--wait needs --yes or --status");
     if (f->before != NULL &&
         travel_parse_moment(f->before, &q.at, &q.at_mark, &error) != T4_OK)
@@ -247,16 +250,18 @@ run_forget(struct invocation *v)
 static const struct flag forget_flags[] = {
     FLAG(forget_flags, before, "before", TEXT, "MOMENT",
          "the oldest state to keep: now, " MOMENT_HELP, .not_with = "status"),
-    SWITCH(forget_flags, yes, "yes", "do it; without this, only show what it costs",
+    SWITCH(forget_flags, yes, "yes",
+           "forget for good; without this flag, only show what would be lost",
            .not_with = "status"),
     SWITCH(forget_flags, with_unapplied, "with-unapplied",
-           "also delete the files with writes that were never applied",
+           "also delete the files in which servers have set aside writes that they never "
+           "applied",
            .only_with = "yes"),
     SWITCH(forget_flags, status, "status",
-           "only show what still holds forgotten history"),
+           "only show which places still hold forgotten history"),
     FLAG(forget_flags, wait_ns, "wait", DURATION, "DURATION",
-         "wait this long for the store and the servers; --status waits only if this is "
-         "given",
+         "wait this long for the store and the servers to finish; --status waits only "
+         "with this flag",
          .default_text = "1h"),
     SWITCH(forget_flags, json, "json", "print one JSON object"),
     FLAGS_END,
@@ -267,8 +272,9 @@ const struct command forget_command = {
     .what = "give up all history before a moment, and delete its bytes",
     .usage = "[--FLAG=VALUE]... --before=MOMENT [--yes]\n"
              "[--FLAG=VALUE]... --status",
-    .text = "It removes deleted and overwritten values, and changes no present key.\n"
-            "Nothing can undo it. It needs root.\n",
+    .text =
+        "It erases deleted and overwritten values. The current keys and values stay.\n"
+        "You cannot undo it. If authentication is on, it needs the role root.\n",
     .flags = forget_flags,
     .flags_bytes = sizeof(struct forget_flags),
     .takes = TAKES_CLIENT_FLAGS,

@@ -161,11 +161,11 @@ add_row(struct cells *c, const struct roll *r, const Etcdserverpb__Member *m,
     cells_add(c, "%s", h != NULL ? h->role : "");
     cells_add(c, "%s", h != NULL ? h->state : "");
     if (h == NULL || !r->health->knows_sync_set)
-        cells_add(c, "%s", is_line ? "sync set unknown" : "");
+        cells_add(c, "%s", is_line ? "may be confirming writes" : "");
     else if (is_line && r->health->by_majority)
         cells_add(c, "%s", h->in_sync_set ? "voter" : "not a voter");
     else if (is_line)
-        cells_add(c, "%sin the sync set", h->in_sync_set ? "" : "not ");
+        cells_add(c, "%sconfirming writes", h->in_sync_set ? "" : "not ");
     else
         cells_add(c, "%s", h->in_sync_set ? "true" : "false");
     if (h == NULL || h->lag < 0)
@@ -196,9 +196,10 @@ print_trouble(const T4__V1__DescribeResponse *d)
 static void
 print_list(const struct answer_style *style, const struct roll *r)
 {
-    const char *heading[] = {"ID",           "STATUS",     "NAME", "PEER ADDRS",
-                             "CLIENT ADDRS", "IS LEARNER", "ROLE", "STATE",
-                             "IN SYNC SET",  "LAG",        NULL};
+    const char *heading[] = {
+        "ID",         "STATUS", "NAME",  "PEER ADDRS",      "CLIENT ADDRS",
+        "IS LEARNER", "ROLE",   "STATE", "CONFIRMS WRITES", "LAG",
+        NULL};
     struct cells cells = {0};
 
     if (r->health == NULL)
@@ -422,7 +423,7 @@ static const struct flag update_flags[] = {PEER_URLS_FLAG, FLAGS_END};
 
 static const struct command list_command = {
     .name = "list",
-    .what = "list the members, with their state, sync set and lag",
+    .what = "list the members, with their role, state and lag",
     .usage = "[--FLAG=VALUE]...",
     .takes = TAKES_CLIENT_FLAGS | PRINTS_IDS | PRINTS_TABLE,
     .flags = list_flags,

@@ -34,7 +34,7 @@ print_status(const struct client_session *s, const T4__V1__MirrorResponse *m)
     report_i64(&r, "lag", "lag", m->lag);
     report_hex(&r, "etcd_cluster_id", "etcd cluster", m->etcd_cluster_id);
     if (strcmp(m->state, "promoted") == 0) {
-        report_bool(&r, "fenced", "etcd was fenced", m->fenced);
+        report_bool(&r, "fenced", "etcd refuses writes", m->fenced);
     } else {
         report_text(&r, "endpoint", "etcd endpoint", m->endpoint);
         report_u64(&r, "silence_ms", "etcd silent for (ms)", m->silence_ms);
@@ -99,13 +99,13 @@ promote(struct client_session *s)
     if (s->style.form != ANSWER_SIMPLE)
         print_status(s, m);
     else
-        printf(
-            "Promoted: t4 continues from etcd's revision %" PRId64 ".\n%s\n",
-            m->etcd_revision,
-            m->fenced
-                ? "etcd is fenced. Stop it, because it still answers reads with old data."
-                : "etcd is NOT fenced, and t4 lacks any later write. Never let it serve "
-                  "clients again.");
+        printf("Promoted: t4 continues from etcd's revision %" PRId64 ".\n%s\n",
+               m->etcd_revision,
+               m->fenced ? "etcd is fenced, so it refuses writes. Stop it, because it "
+                           "still answers reads with old data."
+                         : "etcd is NOT fenced: it may still accept writes, which t4 "
+                           "would lack. Never let it serve "
+                           "clients again.");
     client_free_answer(m);
     return EXIT_OK;
 }
@@ -149,7 +149,8 @@ run_back(const struct invocation *v, struct way_back *b)
     show_progress(b);
     if (result == T4_OK) {
         PRINT_FACTS(TEXT_FACT("state", "finished"), NUMBER_FACT("revision", b->revision));
-        printf("t4 is fenced at revision %" PRId64 ". Point the clients at etcd now.\n",
+        printf("t4 refuses writes after revision %" PRId64
+               ". Point the clients at etcd now.\n",
                b->revision);
         return EXIT_OK;
     }
@@ -162,7 +163,8 @@ run_back(const struct invocation *v, struct way_back *b)
     }
     complain(v, &error, EXIT_FAILED);
     if (b->t4_may_be_fenced)
-        fputs("  t4 has all the data, but may be fenced: repeat this command, or reopen "
+        fputs("  t4 has all the data, but may refuse writes: repeat this command, or "
+              "reopen "
               "t4 with t4 alarm disarm\n",
               stderr);
     return EXIT_FAILED;
@@ -212,7 +214,7 @@ static const struct command mirror_status_command = {
 
 static const struct flag promote_flags[] = {
     SWITCH(promote_flags, force, "force",
-           "take over even if etcd is gone, and so cannot be fenced"),
+           "take over even if etcd is gone, so that its writes cannot be stopped"),
     FLAG(promote_flags, bump_revision, "bump-revision", NUMBER, "N",
          "with --force, skip N revisions so that watchers must resynchronize",
          .valid = "0 to 1000000000000000"),
@@ -221,7 +223,7 @@ static const struct flag promote_flags[] = {
 
 static const struct command promote_command = {
     .name = "promote",
-    .what = "fence etcd, and let the mirror take over",
+    .what = "stop etcd's writes, and let the mirror take over",
     .usage = "[--FLAG=VALUE]...",
     .text = "Move all clients to the mirror first.  Repeating the command is safe.\n",
     .flags = promote_flags,
@@ -232,8 +234,9 @@ static const struct command promote_command = {
 
 static const struct flag back_flags[] = {
     SWITCH(back_flags, unfence, "unfence",
-           "remove the fence that the promotion left in etcd"),
-    SWITCH(back_flags, finish, "finish", "catch up, fence t4, copy the rest, and exit"),
+           "let etcd accept writes again, which the promotion has stopped"),
+    SWITCH(back_flags, finish, "finish",
+           "catch up, stop t4's writes, copy the rest, and exit"),
     FLAG(back_flags, etcd.cacert, "mirror-cacert", PATH, "FILE",
          "verify etcd against these CAs"),
     FLAG(back_flags, etcd.cert, "mirror-cert", PATH, "FILE",

@@ -66,9 +66,11 @@ print_next_step(const struct invocation *v, const struct run_options *o)
                "--object-store,\n"
                "give all of them the same new, empty prefix.\n");
     else
-        printf("To serve it, start %s with the same --data-dir%s\n",
-               v->is_etcdctl ? "etcd" : "t4 run",
-               o->set.place.object_store != NULL ? " and object store" : "");
+        printf("To serve it, start %s with --data-dir=%s%s\n",
+               v->is_etcdctl ? "etcd" : "t4 run", o->set.place.data_dir,
+               o->set.place.object_store != NULL
+                   ? " and the object store that you restored into"
+                   : "");
 }
 
 static int
@@ -122,11 +124,12 @@ static const struct flag restore_flags[] = {
         "continue N revisions above the snapshot, if clients have seen later ones"),
     SHOWN_SETTING("mark-compacted", NULL,
                   "required with --bump-revision: makes watchers read the keys again"),
-    SHOWN_SETTING(
-        "above-revision", "REVISION",
-        "instead of these two: continue far above this revision and the snapshot's"),
+    SHOWN_SETTING("above-revision", "REVISION",
+                  "instead of --bump-revision: continue far above both this revision and "
+                  "the snapshot's"),
     FLAG(restore_flags, name, "name", TEXT, "NAME",
-         "as etcdutl, NAME.etcd is the default data directory; otherwise ignored"),
+         "when t4 runs as etcdutl, make NAME.etcd the default data directory; otherwise "
+         "ignored"),
     FLAG(restore_flags, cluster, "initial-cluster", TEXT, "LIST", ETCDUTL),
     FLAG(restore_flags, token, "initial-cluster-token", TEXT, "TOKEN", ETCDUTL),
     FLAG(restore_flags, peer_urls, "initial-advertise-peer-urls", TEXT, "URLS", ETCDUTL),

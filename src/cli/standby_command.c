@@ -154,7 +154,7 @@ report_copy(const struct site_job *j, struct report *r, const char *loss)
         report_text(r, NULL, loss, "all writes that were not copied; the lag is unknown");
         return;
     }
-    report_text(r, "copier", "copier", copy.holder != 0 ? copy.name : "none");
+    report_text(r, "copier", "copied by", copy.holder != 0 ? copy.name : "none");
     report_bool(r, "complete", "first copy complete", copy.is_complete);
     report_i64(r, "revision", "copied revision", copy.revision);
     report_u64(r, "lag_ms", NULL, copy.lag_ms);
@@ -182,10 +182,10 @@ next_step(const struct site_object *site)
         return "this site is becoming the primary; start a server, or repeat the command";
     case SITE_FENCED: return "the other site was promoted; " RECOVER_HINT;
     default:
-        return site->must_fence
-                   ? "the old primary is not fenced, and may accept writes; keep clients "
-                     "away from it; if it will never return, " RECOVER_HINT
-                   : NULL;
+        return site->must_fence ? "the old primary has not been told of the promotion, "
+                                  "and may accept writes; keep clients away from it; if "
+                                  "it will never return, " RECOVER_HINT
+                                : NULL;
     }
 }
 
@@ -362,14 +362,17 @@ fence_or_forget(struct site_job *j)
 
     if (j->flags->no_fence) {
         if ((status = promotion_forget(&j->sites, &j->error)) == T4_OK)
-            puts("the old primary will not be fenced; never start its servers again");
+            puts("this site will not tell the old primary of the promotion; never start "
+                 "its servers again");
         return status;
     }
     if (need_other(j) == T4_OK && promotion_fence(&j->sites, &j->error) == T4_OK)
-        puts("the old primary is fenced; to save its extra writes, " RECOVER_HINT);
+        puts("the old primary is fenced: a mark in its store stops its servers\nto save "
+             "the writes that only it has, " RECOVER_HINT);
     else
         printf("the old primary is not fenced, and may accept writes: %s\n"
-               "this site's servers keep trying; keep clients away from the old one\n",
+               "this site's servers keep trying to leave a mark in its store that stops "
+               "it; until then, keep clients away from it\n",
                j->error.message);
     return T4_OK;
 }
@@ -450,7 +453,7 @@ fence_before_rescue(struct site_job *j, const struct sites *promoted)
                    ? T4_OK
                    : status;
     }
-    error_set(&j->error, T4_E_INVALID, "no promotion has fenced %s: its role is %s",
+    error_set(&j->error, T4_E_INVALID, "no promotion has replaced %s: its role is %s",
               object_url(j->sites.own), site_role_name(j->site.role));
     return error_hint(&j->error, "--object-store must name the old primary");
 }
@@ -615,7 +618,8 @@ static const struct flag promotion_flags[] = {
            "also give up the writes after a gap in the standby's log",
            .only_with = "force"),
     SWITCH(standby_flags, no_fence, "no-fence",
-           "stop trying to fence the old primary, because it will never return",
+           "stop trying to mark the old primary's store as replaced, because it will "
+           "never return",
            .only_with = "force"),
     FLAGS_END,
 };

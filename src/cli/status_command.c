@@ -257,7 +257,7 @@ report_lock(struct report *r, const struct lock_object *l)
         report_bool(r, "removed", "removed", true);
     else if (lock_is_read_only(l))
         report_text(r, l->move == MOVE_STANDBY ? "standby_of" : "fenced_by",
-                    l->move == MOVE_STANDBY ? "standby of" : "fenced by", l->moved);
+                    l->move == MOVE_STANDBY ? "standby of" : "replaced by", l->moved);
     else if (l->move > MOVE_DONE)
         report_text(r, l->move == MOVE_PROMOTED ? "replaced" : "replacing",
                     l->move == MOVE_PROMOTED ? "replaced by" : "being replaced by",

@@ -41,28 +41,33 @@ examine_scrub(struct exam *e, struct fleet *fleet)
 
     if (node_options_of(node)->scrub.interval_ns == 0) {
         f = finding_add(e, FOUND_SCRUB_OFF, "",
-                        "The scrub is off, so a lost object may go unnoticed.");
+                        "The background check of the bucket is off, so a lost object may "
+                        "go unnoticed.");
         report_scrub(e, f, "");
         return;
     }
     if (d.pass_ms > 0)
-        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
-                        "The scrub has not finished for over %" PRIu64 " h.",
-                        d.pass_ms / HOUR_MS);
+        f = finding_add(
+            e, FOUND_SCRUB_OVERDUE, "",
+            "The background check of the bucket has not finished for over %" PRIu64 " h.",
+            d.pass_ms / HOUR_MS);
     else if (node_scrub_is_stuck(node))
-        f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
-                        "The scrub keeps failing, or is too slow.");
+        f = finding_add(
+            e, FOUND_SCRUB_OVERDUE, "",
+            "The background check of the bucket keeps failing, or is too slow.");
     report_scrub(e, f, "");
 
     fleet_list(fleet, count_stuck, &d);
     if (d.n_failing > 0)
         f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
-                        "The scrub keeps failing, or is too slow, for %zu of the hosted "
+                        "The background check of the bucket keeps failing, or is too "
+                        "slow, for %zu of the hosted "
                         "databases and branches, such as %s.",
                         d.n_failing, d.name);
     else if (d.round_ms > 0 && f == NULL)
         f = finding_add(e, FOUND_SCRUB_OVERDUE, "",
-                        "The scrub has not visited all sleeping databases and branches "
+                        "The background check of the bucket has not visited all sleeping "
+                        "databases and branches "
                         "for over %" PRIu64 " h.",
                         d.round_ms / HOUR_MS);
     else

@@ -230,7 +230,8 @@ examine_risks(struct exam *e, const struct node_health *h, const struct disk_vie
     }
     if (gauge_of(e, METRIC_STANDBY_UNFENCED) != 0) {
         f = finding_add(e, FOUND_NOT_FENCED, "",
-                        "The old primary is not fenced, and may still accept writes.");
+                        "The old primary has not been told of the promotion, and may "
+                        "still accept writes.");
         finding_store_command(e, f, "standby status");
     }
     if (lag_ns > 2 * allowed_ns &&

@@ -26,9 +26,12 @@ static const struct {
                           "Unfork the branches that you no longer need.",
                           "t4 branch list"},
     [KEPT_BY_HOLD] = {"holds", "a fork, a copy or a backup holds the store",
-                      "If that was killed, run t4 gc --drop-holds.", "t4 branch list"},
+                      "If that command was killed, run t4 gc --drop-holds.",
+                      "t4 branch list"},
     [KEPT_BY_SLEEP] = {"asleep", "it needs a checkpoint, but no server opens it",
-                       "Serve it for an hour.", "t4 status"},
+                       "Start a server for it, or send it requests, and keep it open for "
+                       "an hour so that it writes a checkpoint.",
+                       "t4 status"},
 };
 
 static uint64_t

@@ -219,8 +219,8 @@ settle_old_site(struct recovery_plan *p)
         return;
     }
     s = step_command(p, ACTION_RUN, old, "standby rejoin",
-                     "Fence the old primary, and save the writes that only it has to "
-                     "files in the current folder.");
+                     "Mark the old primary's store so that its servers stop. Save the "
+                     "writes that only that site has to files in the current folder.");
     step_word(p, s, "--object-store=%s", old->url);
     step_word(p, s, "--standby-of=%s", p->primary->url);
     EACH_COPY (c, p->inventory)

@@ -940,8 +940,8 @@ refill_by_leader(struct recovery_plan *p)
     }
     s = step_command(
         p, ACTION_WAIT, p->primary, "store repair",
-        "Keep the servers running. The leader rebuilds lost objects once its scrub has "
-        "found them. If you cannot wait, rebuild them from the store alone:");
+        "Keep the servers running. The leader rebuilds lost objects once its background "
+        "check has found them. If you cannot wait, rebuild them from the store alone:");
     step_word(p, s, "--object-store=%s", p->primary->url);
     step_word(p, s, "--force");
     step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");

@@ -807,8 +807,8 @@ conclude(const struct plan *p, const report *fenced)
         return;
     say(p, "%s %s", fenced->previous,
         fenced->previous_is_usable
-            ? "cannot be fenced now; the servers do that if it returns"
-            : "is fenced");
+            ? "cannot be fenced against writes now; the servers do that if it returns"
+            : "is fenced, so no server can write to it");
     say(p, "change --object-store to the new URL; until then only these data directories "
            "find it");
 }

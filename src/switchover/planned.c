@@ -119,7 +119,8 @@ check_primary(const struct switchover *w, struct error *error)
         return refuse_role(&w->from, error);
     if (!from->must_fence)
         return T4_OK;
-    error_set(error, T4_E_INVALID, "the primary has not fenced its old site, %s, yet",
+    error_set(error, T4_E_INVALID,
+              "the primary has not yet told its old site, %s, of the promotion",
               from->other);
     return error_hint(error,
                       "wait for that; if that site will never return, " RECOVER_HINT);

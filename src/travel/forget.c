@@ -51,9 +51,10 @@ add_origin(struct objectlog *log, t4_report *r, struct error *error)
                    "it keeps the values that this branch has inherited; run t4 branch "
                    "detach here, unfork the branch there, then run t4 forget in both");
     else if (status == T4_OK)
-        add_holder(r, "origin", "", false,
-                   "this database began as a branch, and keeps the state of its "
-                   "fork; copy it with t4 restore --into, and remove it");
+        add_holder(
+            r, "origin", "", false,
+            "this database began as a branch, and keeps the state from which it was "
+            "forked; copy the database with t4 restore --into, and remove the original");
     return status;
 }
 
@@ -117,8 +118,9 @@ add_reported(t4_report *r, const char *kind, const char *name,
     if (f->n_unapplied == 0)
         return;
     buffer_printf(&text,
-                  "%" PRIu64 " with writes that were never applied (%s); save what you "
-                  "need with t4 wal export, then add --with-unapplied",
+                  "%" PRIu64
+                  " saved file(s) hold writes that were never applied (%s); save what "
+                  "you need with t4 wal export, then add --with-unapplied",
                   f->n_unapplied, f->unapplied);
     buffer_append_u8(&text, '\0');
     add_holder(r, "files", name, false, (const char *)text.data);
@@ -165,11 +167,12 @@ add_servers(const struct travel_context *c, struct objectlog *log, t4_report *r,
         else if (status == T4_OK)
             add_holder(r, "server", f.name, false, f.problem);
         else if (status == T4_E_NOTFOUND && server->is_reachable)
-            add_holder(r, "server", server->name, true, "it is cleaning its disk");
+            add_holder(r, "server", server->name, true,
+                       "it is erasing the history from its disk");
         else if (status == T4_E_NOTFOUND && i < n_listed)
             add_holder(r, "server", server->name, false,
-                       "it is absent, and cleans its disk when it returns; if it does "
-                       "not, erase that disk");
+                       "it cannot be reached, and erases the history when it returns; if "
+                       "it never returns, erase its disk");
         if (status == T4_E_NOTFOUND)
             status = T4_OK;
     }
@@ -186,9 +189,9 @@ add_store(const struct travel_context *c, struct objectlog *log, bool has_branch
     const char *url = object_url(c->store);
 
     if (status == T4_OK && f.is_pinned && !has_branches)
-        add_holder(
-            r, "store", url, false,
-            "a branch has kept old files here until its removal; run t4 forget again");
+        add_holder(r, "store", url, false,
+                   "old files were kept for a branch that has since been removed; run t4 "
+                   "forget again");
     if (status == T4_OK)
         add_reported(r, "store", url, &f);
     else if (status == T4_E_NOTFOUND)

@@ -99,7 +99,7 @@ other_site(struct report *r, struct service *service)
     char seconds[24];
 
     if (metric_get(node_metrics(node), METRIC_STANDBY_UNFENCED) != 0)
-        report_bool(r, "old_primary_not_fenced", "old primary not fenced", true);
+        report_bool(r, "old_primary_not_fenced", "old primary may accept writes", true);
     if (!node_standby_look(node, &v))
         return;
     snprintf(seconds, sizeof seconds, "%.1f", (double)v.lag_ms / 1e3);
@@ -244,7 +244,7 @@ member(struct report *r, struct buffer *list, const struct member_health *m,
     }
     if (c->knows_sync_set) {
         buffer_printf(&line, ", %s%s", m->is_syncing ? "" : "not ",
-                      c->by_majority ? "a voter" : "in the sync set");
+                      c->by_majority ? "a voter" : "confirming writes");
         jw_bool(list, "in_sync_set", m->is_syncing);
     }
     if (c->by_majority)

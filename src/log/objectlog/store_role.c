@@ -174,7 +174,8 @@ refuse_site(const struct role_facts *f, enum store_role role, const char *other,
     const char *name = f->url != NULL ? f->url : f->data_dir;
 
     if (role == STORE_IS_FENCED) {
-        error_set(error, T4_E_INVALID, "%s %s is fenced: its standby %s was promoted",
+        error_set(error, T4_E_INVALID,
+                  "%s %s is fenced: its standby %s was promoted, so it accepts no writes",
                   kind, name, other);
         return error_hint(error, RECOVER_HINT);
     }
