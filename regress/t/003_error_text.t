@@ -30,6 +30,7 @@ ALLOWED = {
     "src/api/client/client.c": (2, "gRPC tells why it cannot connect only in words"),
     "src/api/client/login.c": (1, "etcd's text"),
     "src/api/core/library.c": (1, "gRPC's log"),
+    "src/base/log.c": (1, "the key of a log line, not an error"),
     "src/base/settings/settings.c": (1, "a setting's range, not an error"),
     "src/cli/output.c": (1, "the unit in a report's label, not an error"),
     "src/cli/script_call.c": (1, "prints the hint on a line of its own"),
