@@ -29,8 +29,9 @@ struct timers {
     struct timer **heap;
     size_t n_set, n_timers, capacity;
     struct post runner, standby;
-    bool is_busy;   /* the runner is inside a batch */
-    uint64_t calls; /* how many it has begun */
+    bool is_busy;       /* the runner is inside a batch */
+    uint64_t calls;     /* how many it has begun */
+    uint64_t called_ns; /* when it began the last one */
 };
 
 /* Never freed.  The simulation swaps it for each of its processes. */
@@ -107,6 +108,7 @@ fire_first(struct timers *s)
     unset(s, t);
     t->is_firing = true;
     s->calls++;
+    s->called_ns = timer_now_ns();
     mutex_unlock(&s->lock);
     log_set_sink(t->sink);
     t->fire(t);
@@ -135,16 +137,20 @@ run_batch(struct timers *s, uint64_t now)
         s->is_busy = false;
 }
 
-/* The stuck thread ends when its call returns. */
+/*
+ * Takes over a call that has lasted STUCK_NS, or twice that if it began just after we looked.
+ * The stuck thread ends when its call returns.
+ */
 static void
 stand_by(struct timers *s)
 {
-    uint64_t calls = s->calls;
-    bool was_busy = s->is_busy;
+    uint64_t busy_ns = timer_now_ns() - s->called_ns;
 
-    if (condition_wait_for(&s->standby_wake, &s->lock, STUCK_NS) ||
-        !is_mine(&s->standby) || !was_busy || !s->is_busy || calls != s->calls)
+    if (!s->is_busy || busy_ns < STUCK_NS) {
+        condition_wait_for(&s->standby_wake, &s->lock,
+                           s->is_busy ? STUCK_NS - busy_ns : 2 * STUCK_NS);
         return;
+    }
     thread_detach(&s->runner.thread);
     s->runner = s->standby;
     s->standby.is_taken = s->is_busy = false;
