@@ -454,6 +454,20 @@ def restored_copy(d):
         "its own revision says nothing about the writes that it lacks", step
 
 
+@case("single", hosted="branch")
+def leftover_of_branch(d):
+    east = d.world.primary
+    east.kill()
+    slot = Path(max(glob.glob(path_of(east.store) + "/branches+/*/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(east.store))
+    slot.parent.mkdir(parents=True, exist_ok=True)
+    slot.write_bytes(late)
+    plan = look(d, east.store, "--backup=" + d.backups[-1].name, "--to=" + east.new_store())
+    done = d.world.t4(*plan["steps"][0]["words"])
+    yield done.returncode == 0, "a backup is not sent to an emptied prefix that a late upload has reached", plan, done
+
+
 @case("asynchronous", hosted="fleet")
 def stray_segment(d):
     east = d.world.primary

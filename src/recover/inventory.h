@@ -136,6 +136,7 @@ struct found_copy {
     const char *copier_problem;
     struct buffer
         dropped; /* struct found_database *: tenants that every backup stumbles over */
+    bool has_leftovers;             /* its own database is empty, but the prefix is not */
     bool is_other_site;             /* it takes --standby-plugin-option */
     bool is_standby_of;             /* --standby-of names it */
     bool is_read, was_named_within; /* by the URL of its catalog, or of a tenant */

@@ -350,7 +350,8 @@ empty_store(struct recovery_plan *p)
     }
     /* Servers mark an emptied prefix, so that nothing new is created there. */
     return old != NULL && old->state == STATE_EMPTY && old->lineage == 0 &&
-                   old->standing == STANDING_KEPT && !p->primary->is_built_in
+                   old->standing == STANDING_KEPT && !p->primary->is_built_in &&
+                   !p->primary->has_leftovers
                ? p->primary->url
                : plan_new_store(p);
 }

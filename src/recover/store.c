@@ -73,6 +73,29 @@ open_own(struct inventory *i, const struct found_copy *c, struct object_store **
     return status;
 }
 
+static t4_status
+note_unless_probe(void *has, struct t4_slice key, const struct t4_object_info *info)
+{
+    return slice_has_prefix(key, slice_str(PROBE_PREFIX))
+               ? T4_OK
+               : object_note_any(has, key, info);
+}
+
+static bool
+has_objects(struct inventory *i, const struct found_copy *c, const char *url,
+            const char *prefix)
+{
+    struct object_store *store;
+    bool has = false;
+
+    if (open_existing(i, c, url, &store, &(struct error){0}) == T4_OK && store != NULL)
+        object_list(store, slice_str(prefix), slice_str(""), OBJECT_PAGE,
+                    OBJECT_RETRY(PATIENCE_NS), note_unless_probe, &has,
+                    &(struct error){0});
+    object_close(store);
+    return has;
+}
+
 /* A wrong setting or a newer format must not be mistaken for lost data. */
 static void
 note_failure(struct inventory *i, struct found_database *d, const struct error *error)
@@ -615,6 +638,7 @@ store_read_databases(struct inventory *i, struct found_copy *c)
     if (own == NULL || own->state == STATE_SILENT)
         return;
     i->looking(c->name);
+    c->has_leftovers = own->state == STATE_EMPTY && has_objects(i, c, c->url, "");
     if (open_own(i, c, &store, &error) != T4_OK)
         note_failure(i, own, &error);
     if (store == NULL)
@@ -687,13 +711,8 @@ static bool
 has_backups(struct inventory *i, const struct found_copy *c)
 {
     char *url = catalog_url_below(c->url, "index");
-    struct object_store *store;
-    bool has = false;
+    bool has = has_objects(i, c, url, "backups/");
 
-    if (open_existing(i, c, url, &store, &(struct error){0}) == T4_OK && store != NULL)
-        object_list(store, slice_str("backups/"), slice_str(""), OBJECT_PAGE,
-                    OBJECT_RETRY(PATIENCE_NS), object_note_any, &has, &(struct error){0});
-    object_close(store);
     mem_free(url);
     return has;
 }
