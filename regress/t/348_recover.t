@@ -433,6 +433,20 @@ def repaired_without_disk(d):
 
 
 @case("asynchronous")
+def repaired_for_copied_disk(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.kill()
+    copy = d.world.new_name("copy")
+    copy_tree(machine.disk.path, copy)
+    shutil.rmtree(machine.disk.path)
+    os.rename(copy, machine.disk.path)
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--force", "--accept-loss")
+    d.operator.recover()
+    yield serves(d, machine), "a copy of the last leader's disk keeps its last write, although a repair has released the lock"
+
+
+@case("asynchronous")
 def repaired_after_forget(d):
     east = d.world.primary
     machine, = east.machines

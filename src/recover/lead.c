@@ -347,15 +347,17 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A repair releases the lock without knowing what the last leader had. */
     bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&
                     d->lock.rule == RULE_LOCAL;
+    /* The repair's fence is in the last leader's name, so it stops a copy of that directory. */
+    bool takes_over = v.need == NEEDS_TAKE_OVER ||
+                      (is_freed && d->ends_with_fence && find_holder(p, d) == NULL);
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
                           d->lock.n_members == 0 && database_contains(best, d) &&
                           !best->is_in_lock;
 
-    if (would_not_jump ||
-        ((loses_end || v.need == NEEDS_NEW_MEMBERS || v.need == NEEDS_TAKE_OVER ||
-          (!v.has_leader && names_wrong_members(p, d))) &&
-         has_stranded_writes(p, d))) {
+    if (would_not_jump || ((loses_end || v.need == NEEDS_NEW_MEMBERS || takes_over ||
+                            (!v.has_leader && names_wrong_members(p, d))) &&
+                           has_stranded_writes(p, d))) {
         start->stranded = d;
         return false;
     }
@@ -379,7 +381,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         step_loses_after(p, &start->losses, best, "that only the other members have");
     if (v.need == NEEDS_TAKE_OVER && !is_own)
         give_up_damaged_folders(p, d);
-    if (v.need == NEEDS_TAKE_OVER && d->ends_with_fence)
+    if (takes_over && d->ends_with_fence)
         give_up_tails(p, d, start);
     start->will_upload |= d->has_lost_end && !loses_end;
     start->take_over_now |= v.need == NEEDS_TAKE_OVER;
