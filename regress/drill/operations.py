@@ -115,7 +115,7 @@ def roll_back_disk(d: "Drill") -> None:
     subprocess.run(["cp", "-aT", "--sparse=always", snapshot, original.path], check=True)
     original.served = {}
     d.world.say(f"the disk of {machine.name} is rolled back")
-    others = [m for m in machine.site.running()]
+    others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk is no witness (I4)
     if len(others) < 2 and (d.world.setup.shape != "single" or machine.site in d.hurt_stores):
         d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored)
         d.ledger.revisions_may_recur = True
