@@ -415,6 +415,50 @@ lead_do(struct lead *l, unsigned work)
 }
 
 void
+lead_must_take(struct lead *l)
+{
+    struct error error = {0};
+
+    if (lead_take(l, &error) != T4_OK)
+        fail_msg("%s (%s)", error.message, error.hint);
+}
+
+void
+lead_must_upload(struct lead *l, uint64_t last)
+{
+    struct error error = {0};
+
+    if (lead_upload(l, last, &error) != T4_OK)
+        fail_msg("%s", error.message);
+}
+
+const struct manifest_object *
+lead_manifest(const struct lead *l)
+{
+    return objectlog_manifest(l->checkpointer->log);
+}
+
+void
+lead_add_checkpoint(struct lead *l, struct chance *c)
+{
+    log_model_entry(l->model, c);
+    log_model_put(l->model, "key", "value");
+    lead_must_upload(l, l->model->n);
+    lead_do(l, WORK_CHECKPOINT);
+}
+
+void
+lead_add_history(struct lead *l, struct chance *c, int checkpoints)
+{
+    for (int i = 0; i < checkpoints; i++) {
+        for (int k = 0; k < 10; k++)
+            log_model_entry(l->model, c);
+        lead_must_upload(l, l->model->n);
+        lead_do(l, WORK_CHECKPOINT | WORK_FOLD | WORK_ARCHIVE);
+    }
+}
+
+void
 lead_control(const struct lead *l, const char *text)
 {
     char other[sizeof l->control + 8];
@@ -491,6 +535,17 @@ void
 list_objects(struct object_store *s, const char *prefix, struct buffer *out)
 {
     list(s, prefix, out);
+}
+
+t4_status
+note_last_entry(void *arg, uint64_t index, struct t4_slice entry,
+                const struct segment *segment, struct error *error)
+{
+    (void)entry;
+    (void)segment;
+    (void)error;
+    *(uint64_t *)arg = index;
+    return T4_OK;
 }
 
 /* --- completeness checks ------------------------------------------------------------ */

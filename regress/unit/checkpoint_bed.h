@@ -72,6 +72,15 @@ t4_status lead_upload(struct lead *l, uint64_t last, struct error *error);
 t4_status lead_work(struct lead *l, unsigned work, struct error *error);
 /* Like lead_work(), but the work must succeed. */
 void lead_do(struct lead *l, unsigned work);
+/* Like lead_take() and lead_upload(), but they must succeed. */
+void lead_must_take(struct lead *l);
+void lead_must_upload(struct lead *l, uint64_t last);
+/* The manifest as the checkpointer has last read or written it. */
+const struct manifest_object *lead_manifest(const struct lead *l);
+/* Appends two entries, and makes a checkpoint of them. */
+void lead_add_checkpoint(struct lead *l, struct chance *c);
+/* Makes consecutive checkpoints, with folds and archives. Only the last two are to be kept. */
+void lead_add_history(struct lead *l, struct chance *c, int checkpoints);
 /* Writes the fault plugin's control file. */
 void lead_control(const struct lead *l, const char *text);
 void lead_free(struct lead *l);
@@ -80,6 +89,9 @@ void lead_free(struct lead *l);
 size_t count_objects(struct object_store *s, const char *prefix);
 /* Appends all keys with the prefix, one per line. */
 void list_objects(struct object_store *s, const char *prefix, struct buffer *out);
+/* A callback for objectlog_read() that stores each index in the uint64_t at `arg`. */
+t4_status note_last_entry(void *arg, uint64_t index, struct t4_slice entry,
+                          const struct segment *segment, struct error *error);
 
 /*
  * Checks that everything the manifest lists is readable and correct. The chain must be

@@ -1,6 +1,5 @@
 /*
- * checkpoint_test.c - checkpoints, folds, archives and removal, against a model of the
- * log.
+ * checkpoint_test.c - checkpoints, folds and archives, against a model of the log.
  *
  * A random walk runs the steps in any order, with a store that sometimes fails and
  * leaders that depose each other. After each step, everything in the manifest must be
@@ -8,43 +7,10 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-#include <sched.h>
-#include <stdio.h>
-
 #include "base/memory.h"
 #include "base/scale.h"
 #include "checkpoint_bed.h"
-#include "log/objectlog/damage.h"
-
-static const struct manifest_object *
-manifest(const struct lead *l)
-{
-    return objectlog_manifest(l->checkpointer->log);
-}
-
-static void
-upload(struct lead *l, uint64_t last)
-{
-    struct error error = {0};
-
-    if (lead_upload(l, last, &error) != T4_OK)
-        fail_msg("%s", error.message);
-}
-
-static void
-take(struct lead *l)
-{
-    struct error error = {0};
-
-    if (lead_take(l, &error) != T4_OK)
-        fail_msg("%s (%s)", error.message, error.hint);
-}
+#include "spy_store.h"
 
 /* --- the walk ----------------------------------------------------------------------- */
 
@@ -74,38 +40,11 @@ walk_step(struct lead *l, struct chance *c, struct error *error)
     return status;
 }
 
-/* Overwrites the object at the key. */
-static void
-overwrite(struct object_store *s, const char *key, struct t4_slice body)
-{
-    struct t4_object_info info = {.size = sizeof info};
-    struct error e = {0};
-    struct t4_put put = {
-        .size = sizeof put, .condition = T4_PUT_ANY, .key = slice_str(key), .body = body};
-
-    assert_int_equal(object_put(s, &put, 0, &info, &e), T4_OK);
-}
-
-static void
-flip(struct object_store *s, const char *key, size_t at)
-{
-    struct t4_object_info info = {.size = sizeof info};
-    struct buffer b = {0};
-    struct error e = {0};
-
-    assert_int_equal(
-        object_get(s, slice_str(key), 0, T4_TO_THE_END, 1 << 20, 0, &b, &info, &e),
-        T4_OK);
-    b.data[at % b.len] ^= 1;
-    overwrite(s, key, buffer_slice(&b));
-    buffer_free(&b);
-}
-
 /* Picks a random file of the newest checkpoint. Returns false if it has none. */
 static bool
 any_file(struct lead *l, struct chance *c, struct run_index *run, size_t *which)
 {
-    const struct checkpoint_object *newest = &manifest(l)->newest;
+    const struct checkpoint_object *newest = &lead_manifest(l)->newest;
     struct error error = {0};
 
     if (newest->n_runs == 0)
@@ -145,12 +84,12 @@ lose_and_rebuild(struct lead *l, struct chance *c, unsigned *made, unsigned *gon
     if (chance_below(c, 2) == 0)
         assert_int_equal(object_remove(l->store, &name, 1, 0, &error), T4_OK);
     else
-        flip(l->store, key, (size_t)chance_below(c, 1u << 20));
+        store_flip(l->store, key, (size_t)chance_below(c, 1u << 20));
     if (rebuild_file(l->checkpointer->log, &run, which, &after, &error) == T4_OK) {
         assert_true(slice_equal(buffer_slice(&before), buffer_slice(&after)));
         ++*made;
     } else {
-        overwrite(l->store, key, buffer_slice(&before));
+        store_put(l->store, key, buffer_slice(&before));
         ++*gone;
     }
     run_index_free(&run);
@@ -198,7 +137,7 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
         "# %s: %llu entries, %u checkpoints kept, archive from slot %llu, floor %llu; "
         "%u files made again, %u could not be\n",
         name, (unsigned long long)l.uploaded,
-        l.checkpointer->log != NULL ? manifest(&l)->n_checkpoints : 0,
+        l.checkpointer->log != NULL ? lead_manifest(&l)->n_checkpoints : 0,
         (unsigned long long)objectlog_manifest(l.chain)->archive.next_slot,
         (unsigned long long)objectlog_manifest(l.chain)->floor.next_slot, made, gone);
     if (seed == NULL)
@@ -231,7 +170,8 @@ static void
 upload_all(struct lead *l, uint64_t group)
 {
     while (l->uploaded < l->model->n)
-        upload(l, l->uploaded + group < l->model->n ? l->uploaded + group : l->model->n);
+        lead_must_upload(l, l->uploaded + group < l->model->n ? l->uploaded + group
+                                                              : l->model->n);
 }
 
 static struct wal *
@@ -280,16 +220,16 @@ test_same_interval_same_objects(void **unused)
     a.check.build_bytes = b.check.build_bytes = 1u << 20;
     a.check.wal = NULL; /* from the chain */
     b.check.wal = wal = make_wal(&model, "same-wal", 7);
-    take(&a);
-    take(&b);
+    lead_must_take(&a);
+    lead_must_take(&b);
     upload_all(&a, 3000); /* group the segments differently, too */
     upload_all(&b, 111);
     lead_do(&a, WORK_CHECKPOINT | WORK_FOLD);
     lead_do(&b, WORK_CHECKPOINT | WORK_FOLD);
-    assert_true(manifest(&a)->newest.n_runs >= 3);
-    assert_int_equal(manifest(&a)->newest.n_runs, manifest(&b)->newest.n_runs);
-    assert_memory_equal(manifest(&a)->newest.run, manifest(&b)->newest.run,
-                        sizeof manifest(&a)->newest.run);
+    assert_true(lead_manifest(&a)->newest.n_runs >= 3);
+    assert_int_equal(lead_manifest(&a)->newest.n_runs, lead_manifest(&b)->newest.n_runs);
+    assert_memory_equal(lead_manifest(&a)->newest.run, lead_manifest(&b)->newest.run,
+                        sizeof lead_manifest(&a)->newest.run);
     assert_true(a.checkpointer->folds != NULL && b.checkpointer->folds != NULL);
     assert_memory_equal(a.checkpointer->folds->after.run[0].sha256,
                         b.checkpointer->folds->after.run[0].sha256, HASH_BYTES);
@@ -348,13 +288,13 @@ test_a_fold_keeps_files(void **unused)
     scale_shift = 3; /* values and files shrink together */
     lead_init(&l, "fold", NULL, &model, 5);
     l.check.build_bytes = 32u << 20; /* one run for all of it */
-    take(&l);
-    upload(&l, in_order(&model, &c, 0, 15000));
+    lead_must_take(&l);
+    lead_must_upload(&l, in_order(&model, &c, 0, 15000));
     lead_do(&l, WORK_CHECKPOINT);
-    assert_int_equal(manifest(&l)->newest.n_runs, 1);
-    assert_true(manifest(&l)->newest.run[0].is_base);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 1);
+    assert_true(lead_manifest(&l)->newest.run[0].is_base);
     assert_int_equal(
-        run_fetch(l.checkpointer->log, &manifest(&l)->newest.run[0], &run, &error),
+        run_fetch(l.checkpointer->log, &lead_manifest(&l)->newest.run[0], &run, &error),
         T4_OK);
     assert_true(run.n > 4);
     for (size_t i = 0; i < run.n; i++)
@@ -363,17 +303,17 @@ test_a_fold_keeps_files(void **unused)
     sst_key(key, run.sst[2].info.sha256, run.sst[2].term, run.sst[2].index);
     name = slice_str(key);
     run_index_free(&run);
-    upload(&l, in_order(&model, &c, 14000, 14100)); /* one narrow key range */
+    lead_must_upload(&l, in_order(&model, &c, 14000, 14100)); /* one narrow key range */
     lead_do(&l, WORK_CHECKPOINT);
     assert_int_equal(object_remove(l.store, &name, 1, 0, &error), T4_OK);
     lead_do(&l, WORK_FOLD); /* needs the removed file, and rebuilds it */
-    assert_int_equal(manifest(&l)->newest.n_runs, 2);
-    upload(&l, in_order(&model, &c, 20000, 20001));
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 2);
+    lead_must_upload(&l, in_order(&model, &c, 20000, 20001));
     lead_do(&l, WORK_CHECKPOINT);
     /* The two runs are now one, with the newest run on top. */
-    assert_int_equal(manifest(&l)->newest.n_runs, 2);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 2);
     assert_int_equal(
-        run_fetch(l.checkpointer->log, &manifest(&l)->newest.run[1], &run, &error),
+        run_fetch(l.checkpointer->log, &lead_manifest(&l)->newest.run[1], &run, &error),
         T4_OK);
     for (size_t i = 0; i < run.n; i++)
         kept += file_set_has(&before, run.sst[i].info.sha256, run.sst[i].term,
@@ -456,15 +396,6 @@ test_folds_of_large_databases(void **unused)
     assert_int_equal(fold_due_span(r, FOLD_RUNS, &rules), FOLD_RUNS);
 }
 
-static void
-add_checkpoint(struct lead *l, struct chance *c)
-{
-    log_model_entry(l->model, c);
-    log_model_put(l->model, "key", "value");
-    upload(l, l->model->n);
-    lead_do(l, WORK_CHECKPOINT);
-}
-
 /* Checkpoints, a second fold, removal and `t4 gc` all happen before the first fold ends. */
 static void
 test_a_long_fold(void **unused)
@@ -478,20 +409,20 @@ test_a_long_fold(void **unused)
 
     (void)unused;
     lead_init(&l, "long", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     assert_int_equal(objectlog_raise_format(l.chain, DATA_FORMAT_LONG_FOLDS, &error),
                      T4_OK);
     for (int i = 0; i < 3; i++)
-        add_checkpoint(&l, &c);
+        lead_add_checkpoint(&l, &c);
     lead_do(&l, WORK_FOLD);
     slow = l.checkpointer->folds;
     slow->has_ended = false;
     for (int i = 0; i < 4; i++)
-        add_checkpoint(&l, &c);
+        lead_add_checkpoint(&l, &c);
     lead_do(&l, WORK_COLLECT);
     assert_int_equal(folding_step(l.checkpointer, &error), T4_OK);
-    add_checkpoint(&l, &c);
-    assert_int_equal(manifest(&l)->newest.n_runs, 3 + 1 + 1);
+    lead_add_checkpoint(&l, &c);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 3 + 1 + 1);
     lead_do(&l, WORK_COLLECT);
     assert_int_equal(checkpoint_gc(&(struct gc_options){.env = env_posix(),
                                                         .store = l.store,
@@ -499,8 +430,8 @@ test_a_long_fold(void **unused)
                                    &result, &error),
                      T4_OK);
     slow->has_ended = true;
-    add_checkpoint(&l, &c);
-    assert_int_equal(manifest(&l)->newest.n_runs, 1 + 1 + 2);
+    lead_add_checkpoint(&l, &c);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 1 + 1 + 2);
     assert_null(l.checkpointer->folds);
     assert_store_is_whole(&l);
     lead_free(&l);
@@ -526,20 +457,20 @@ test_nothing_is_left(void **unused)
 
     (void)unused;
     lead_init(&l, "nothing", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     log_model_put(&model, "a", "b");
-    upload(&l, model.n);
+    lead_must_upload(&l, model.n);
     lead_do(&l, WORK_CHECKPOINT);
     log_model_add(&model, &e, &gone, 1);
     log_model_add(&model, &compact, &none, 1);
-    upload(&l, model.n);
+    lead_must_upload(&l, model.n);
     lead_do(&l, WORK_CHECKPOINT | WORK_FOLD);
-    assert_int_equal(manifest(&l)->newest.n_runs, 2);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 2);
     assert_true(l.checkpointer->folds != NULL && l.checkpointer->folds->after.n == 0);
     log_model_add(&model, &(struct entry){.kind = ENTRY_NORMAL, .revision = 4}, &none, 1);
-    upload(&l, model.n);
+    lead_must_upload(&l, model.n);
     lead_do(&l, WORK_CHECKPOINT);
-    assert_int_equal(manifest(&l)->newest.n_runs, 1); /* the tombstone of "x" */
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 1); /* the tombstone of "x" */
     assert_store_is_whole(&l);
     lead_free(&l);
     log_model_free(&model);
@@ -583,7 +514,7 @@ test_the_floor_moves_under_a_reader(void **unused)
 
     (void)unused;
     lead_init(&l, "moving", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     for (uint64_t round = 0; round < 6; round++) {
         struct moving v = {.l = &l, .m = &model, .next = 1};
         struct objectlog_tail tail;
@@ -591,7 +522,7 @@ test_the_floor_moves_under_a_reader(void **unused)
         for (int i = 0; i < 10; i++) {
             while (model.n < l.uploaded + 2)
                 log_model_entry(&model, &c);
-            upload(&l, model.n);
+            lead_must_upload(&l, model.n);
         }
         v.at = l.uploaded - 20 + 4 * round + 1; /* first, middle and last raw segment */
         if (v.at >= l.uploaded)
@@ -610,17 +541,6 @@ test_the_floor_moves_under_a_reader(void **unused)
     log_model_free(&model);
 }
 
-static t4_status
-count_entry(void *arg, uint64_t index, struct t4_slice entry,
-            const struct segment *segment, struct error *error)
-{
-    (void)entry;
-    (void)segment;
-    (void)error;
-    *(uint64_t *)arg = index;
-    return T4_OK;
-}
-
 static void
 test_flipped_bits_are_noticed(void **unused)
 {
@@ -632,7 +552,7 @@ test_flipped_bits_are_noticed(void **unused)
 
     (void)unused;
     lead_init(&l, "flips", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     for (int i = 0; i < 20; i++)
         log_model_entry(&model, &c);
     upload_all(&l, 2);
@@ -646,17 +566,17 @@ test_flipped_bits_are_noticed(void **unused)
         struct objectlog *log;
         uint64_t last = 0;
 
-        flip(l.store, key, at);
+        store_flip(l.store, key, at);
         assert_int_equal(objectlog_open(&l.options, &log, &found, &error), T4_OK);
         /* UNSUPPORTED means that the damage looks like a newer format. */
-        switch (objectlog_read(log, count_entry, &last, &tail, &error)) {
+        switch (objectlog_read(log, note_last_entry, &last, &tail, &error)) {
         case T4_E_CORRUPT: break;
         case T4_E_UNSUPPORTED: break;
         default: fail_msg("a flipped bit at %zu is not noticed", at);
         }
         assert_non_null(strstr(error.message, key));
         objectlog_close(log);
-        flip(l.store, key, at);
+        store_flip(l.store, key, at);
     }
     assert_store_is_whole(&l);
     lead_free(&l);
@@ -681,7 +601,7 @@ test_a_name_that_is_taken(void **unused)
 
     (void)unused;
     lead_init(&l, "taken", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     for (int i = 0; i < 20; i++)
         log_model_entry(&model, &c);
     upload_all(&l, 2);
@@ -689,7 +609,7 @@ test_a_name_that_is_taken(void **unused)
     put.key = slice_str(key);
     assert_int_equal(object_put(l.store, &put, 0, &info, &error), T4_OK);
     lead_do(&l, WORK_ARCHIVE);
-    assert_int_equal(manifest(&l)->floor.next_slot, 10);
+    assert_int_equal(lead_manifest(&l)->floor.next_slot, 10);
     lead_free(&l);
     log_model_free(&model);
 }
@@ -709,7 +629,7 @@ test_a_replaced_segment_is_not_archived(void **unused)
 
     (void)unused;
     lead_init(&l, "replaced", NULL, &model, 5);
-    take(&l);
+    lead_must_take(&l);
     for (int i = 0; i < 20; i++)
         log_model_entry(&model, &c);
     upload_all(&l, 2);
@@ -721,501 +641,16 @@ test_a_replaced_segment_is_not_archived(void **unused)
     assert_int_equal(segment_decode(buffer_slice(&own), &s), T4_OK);
     s.writer++;
     segment_encode(&other, &s);
-    overwrite(l.store, key, buffer_slice(&other));
+    store_put(l.store, key, buffer_slice(&other));
     assert_int_equal(lead_work(&l, WORK_ARCHIVE, &error), T4_E_CORRUPT);
-    overwrite(l.store, key, buffer_slice(&own));
-    flip(l.store, key, own.len - 5);
+    store_put(l.store, key, buffer_slice(&own));
+    store_flip(l.store, key, own.len - 5);
     assert_int_equal(lead_work(&l, WORK_ARCHIVE, &error), T4_E_CORRUPT);
-    overwrite(l.store, key, buffer_slice(&own));
+    store_put(l.store, key, buffer_slice(&own));
     lead_do(&l, WORK_ARCHIVE);
     assert_store_is_whole(&l);
     buffer_free(&other);
     buffer_free(&own);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* --- removal ------------------------------------------------------------------------ */
-
-/* Creates consecutive checkpoints. Only the last two are to be kept. */
-static void
-some_history(struct lead *l, struct chance *c, int checkpoints)
-{
-    for (int i = 0; i < checkpoints; i++) {
-        for (int k = 0; k < 10; k++)
-            log_model_entry(l->model, c);
-        upload(l, l->model->n);
-        lead_do(l, WORK_CHECKPOINT | WORK_FOLD | WORK_ARCHIVE);
-    }
-}
-
-static bool
-still_filling(void *arg)
-{
-    (void)arg;
-    return true;
-}
-
-static void
-test_only_what_is_needed_stays(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "needed", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 12);
-    assert_int_equal(manifest(&l)->n_checkpoints, 12);
-    l.checkpointer->options.filling = still_filling;
-    lead_do(&l, WORK_COLLECT); /* an engine is being filled from one of them */
-    assert_int_equal(manifest(&l)->n_checkpoints, 12);
-    l.checkpointer->options.filling = NULL;
-    lead_do(&l, WORK_COLLECT); /* delists */
-    assert_int_equal(manifest(&l)->n_checkpoints, 2);
-    assert_int_equal(count_objects(l.store, "checkpoint/"), 12);
-    lead_do(&l, WORK_COLLECT); /* deletes */
-    assert_int_equal(count_objects(l.store, "checkpoint/"), 2);
-    assert_true(count_objects(l.store, "run/") <= 6);
-    assert_int_equal(count_objects(l.store, "log/"), 1);
-    assert_true(count_objects(l.store, "wal/") <= 2);
-    assert_int_equal(count_objects(l.store, "wal/00000000000000000000"),
-                     1); /* the fence */
-    assert_true(manifest(&l)->archive.next_slot > 0);
-    assert_store_is_whole(&l);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* A damaged checkpoint on the list blocks removal, but only until it leaves the list. */
-static void
-test_damage_does_not_stop_removal_for_good(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct checkpoint_name old;
-    char key[CHECKPOINT_KEY_BYTES];
-    struct error error = {0};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "damaged", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 6);
-    old = manifest(&l)->checkpoint[4];
-    checkpoint_key(key, old.term, old.revision, old.index);
-    flip(l.store, key, 100);
-    assert_int_equal(lead_work(&l, WORK_COLLECT, &error), T4_E_CORRUPT);
-    assert_non_null(strstr(error.message, key));
-    assert_int_equal(count_objects(l.store, "checkpoint/"), 6);
-    lead_do(&l, WORK_OPEN);
-    lead_do(&l, WORK_COLLECT);
-    assert_int_equal(count_objects(l.store, "checkpoint/"), 2);
-    assert_store_is_whole(&l);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-static bool
-is_fence(struct lead *l, uint64_t slot)
-{
-    enum slot_state state;
-
-    assert_int_equal(objectlog_read_slot(l->chain, slot, &state, &(struct error){0}),
-                     T4_OK);
-    return state == SLOT_FENCE;
-}
-
-/* Without their archive nobody knows that they were accepted, so their slots stay filled. */
-static void
-test_segments_without_an_archive_become_fences(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct objectlog_tail tail;
-    struct manifest_object next;
-    struct objectlog *late;
-    struct error error = {0};
-    uint64_t last = 0;
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "unarchived", NULL, &model, 5);
-    take(&l);
-    for (int i = 0; i < 3; i++)
-        add_checkpoint(&l, &c);
-    assert_int_equal(
-        objectlog_open(&l.options, &late, &(enum objectlog_found){0}, &error), T4_OK);
-    next = *manifest(&l);
-    next.floor = next.archive = next.newest.place; /* as in a standby that was cut off */
-    assert_int_equal(publish_manifest(l.checkpointer, &next, &error), T4_OK);
-    flip(l.store, "wal/00000000000000000002", 150);
-    assert_int_equal(collect(&l.checkpointer->collector, true, &error), T4_OK);
-    for (uint64_t slot = 0; slot < next.archive.next_slot; slot++)
-        assert_true(is_fence(&l, slot));
-    /* A reader with an older manifest must not take that for an empty log. */
-    assert_int_equal(objectlog_read(late, count_entry, &last, &tail, &error),
-                     T4_E_INVALID);
-    lead_control(&l, "fail get wal/ 100 denied\n");
-    assert_int_equal(collect(&l.checkpointer->collector, true, &error), T4_OK);
-    objectlog_close(late);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* A fenced leader's in-flight segment is skipped and recorded.  Later a fence replaces it (I6). */
-static void
-test_leftovers_stay(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct segment s = {.cluster_id = 77,
-                        .lineage = 88,
-                        .generation = 1,
-                        .writer = 5,
-                        .rule = RULE_OBJECT,
-                        .first_index = 3,
-                        .last_index = 3};
-    struct t4_object_info info = {.size = sizeof info};
-    struct t4_put put = {.size = sizeof put, .condition = T4_PUT_IF_ABSENT};
-    struct buffer raw = {0}, packed = {0}, object = {0};
-    char key[SLOT_KEY_BYTES];
-    struct error error = {0};
-    struct chain_floor place;
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "leftovers", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 2);
-    s.term = l.term;
-    take(&l);
-    segment_entry_append(&raw, slice_str("whatever"));
-    compress_append(&packed, buffer_slice(&raw));
-    s.payload = buffer_slice(&packed);
-    s.raw_bytes = (uint32_t)raw.len;
-    segment_encode(&object, &s);
-    objectlog_place(l.chain, &place);
-    slot_key(key, place.next_slot);
-    put.key = slice_str(key);
-    put.body = buffer_slice(&object);
-    assert_int_equal(object_put(l.store, &put, 0, &info, &error), T4_OK);
-    lead_do(&l, WORK_COLLECT);
-    some_history(&l, &c, 1);
-    lead_do(&l, WORK_COLLECT);
-    assert_false(is_fence(&l, place.next_slot));
-    some_history(&l, &c, 3);
-    for (int i = 0; i < 3; i++)
-        lead_do(&l, WORK_COLLECT);
-    assert_true(is_fence(&l, place.next_slot));
-    slot_key(key, place.next_slot - 1);
-    assert_int_equal(count_objects(l.store, key), 1); /* its fence */
-    assert_int_equal(count_objects(l.store, "wal/"), 3);
-    assert_true(manifest(&l)->floor.next_slot > place.next_slot);
-    assert_store_is_whole(&l);
-    buffer_free(&raw);
-    buffer_free(&packed);
-    buffer_free(&object);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* A pin of any kind blocks all removal. */
-static void
-test_pins_count(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct t4_object_info info = {.size = sizeof info};
-    struct t4_put put = {.size = sizeof put,
-                         .condition = T4_PUT_ANY,
-                         .key = slice_str("branches/b"),
-                         .body = slice_str("pin")};
-    struct buffer before = {0}, after = {0};
-    struct error error = {0};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "pins", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 6);
-    lead_do(&l, WORK_COLLECT);
-    assert_int_equal(object_put(l.store, &put, 0, &info, &error), T4_OK);
-    list_objects(l.store, "", &before);
-    lead_do(&l, WORK_COLLECT);
-    assert_int_equal(l.checkpointer->collector.result.paused, GC_REGISTRY_LOST);
-    list_objects(l.store, "", &after);
-    assert_true(slice_equal(buffer_slice(&before), buffer_slice(&after)));
-    buffer_free(&before);
-    buffer_free(&after);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* It never had a branch, so its loss must not stop the removal for good. */
-static void
-test_an_unused_registry_may_be_lost(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct t4_slice key = slice_str(REGISTRY_KEY);
-    struct chance c = {test_seed()};
-    struct error error = {0};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "unused-registry", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 6);
-    for (int i = 0; i < 3; i++)
-        lead_do(&l, WORK_COLLECT);
-    assert_int_equal(count_objects(l.store, REGISTRY_KEY), 1);
-    assert_int_equal(object_remove(l.store, &key, 1, 0, &error), T4_OK);
-    lead_do(&l, WORK_COLLECT);
-    assert_int_equal(l.checkpointer->collector.result.paused, GC_RUNS);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-#define CHILD BRANCHES_PREFIX "0000000000000000-0000000000000007/"
-
-/* `line` may be NULL. */
-static void
-put_registry(struct lead *l, uint64_t counter, struct branch_line *line)
-{
-    struct buffer text = {0};
-
-    registry_encode(&text, &(struct registry){counter, .line = line, .n = line != NULL});
-    overwrite(l->store, REGISTRY_KEY, buffer_slice(&text));
-    buffer_free(&text);
-}
-
-/* A counter of 0 stands for a damaged lock. */
-static void
-put_child(struct lead *l, uint64_t counter, enum move_state move)
-{
-    struct lock_object lock = {.data_format = DATA_FORMAT_STANDBY,
-                               .counter = counter,
-                               .rule = RULE_OBJECT,
-                               .move = move};
-    struct buffer text = {0};
-
-    if (move != MOVE_NONE)
-        strcpy(lock.moved, "file:///elsewhere");
-    lock_encode(&text, &lock);
-    overwrite(l->store, CHILD LOCK_KEY,
-              counter > 0 ? buffer_slice(&text) : slice_str("?"));
-    overwrite(l->store, CHILD CLUSTER_KEY, slice_str("any"));
-    buffer_free(&text);
-}
-
-/* Runs a round, and says whether the child's objects are still there. */
-static bool
-child_survives(struct lead *l, bool thorough, int paused)
-{
-    struct collector *g = &l->checkpointer->collector;
-
-    assert_int_equal(collect(g, thorough, &(struct error){0}), T4_OK);
-    assert_int_equal(g->result.paused, paused);
-    return count_objects(l->store, CHILD CLUSTER_KEY) > 0;
-}
-
-/* A folder that the registry lacks is a leftover, or shows that the registry was set back. */
-static void
-test_folders_of_unknown_branches(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct branch_line making = {.id = 7, .state = BRANCH_MAKING};
-    struct chance c = {test_seed()};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "folders", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 1);
-    put_registry(&l, 2, &making);
-    put_child(&l, 1, MOVE_NONE);
-    assert_true(child_survives(&l, true, GC_HELD));
-
-    /* Listings cost money, so an ordinary round does without this one. */
-    put_registry(&l, 3, NULL);
-    lead_control(&l, "fail list branches/ 100 denied\n");
-    assert_true(child_survives(&l, false, GC_RUNS));
-    lead_control(&l, "");
-
-    l.checkpointer->collector.is_standby = true;
-    assert_true(child_survives(&l, true, GC_RUNS));
-    l.checkpointer->collector.is_standby = false;
-    put_registry(&l, 2, NULL);
-    assert_true(child_survives(&l, false, GC_REGISTRY_LOST));
-    put_registry(&l, 3, NULL);
-    assert_false(child_survives(&l, false, GC_RUNS)); /* no server has led it */
-
-    for (uint64_t counter = 0; counter <= 2; counter += 2) {
-        put_child(&l, counter, MOVE_NONE);
-        assert_true(child_survives(&l, true, GC_REGISTRY_LOST));
-        assert_true(child_survives(&l, false, GC_REGISTRY_LOST));
-    }
-    for (int i = 0; i < 2; i++) {
-        put_child(&l, 2, i == 0 ? MOVE_REMOVED : MOVE_STANDBY);
-        assert_false(child_survives(&l, true, GC_RUNS));
-    }
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* Nothing is removed if a listing fails or we cannot read what is still needed (I8). */
-static void
-test_nothing_goes_on_half_an_answer(void **unused)
-{
-    static const char *const lines[] = {
-        "fail list checkpoint/ 100 before\n", "fail list run/ 100 before\n",
-        "fail list sst/ 100 before\n",        "fail list log/ 100 before\n",
-        "fail list wal/ 100 before\n",        "fail list branches/ 100 before\n",
-        "fail get checkpoint/ 100 before\n",  "fail get run/ 100 before\n",
-        "fail get log/ 100 before\n",         "fail get manifest/ 100 before\n",
-        "fail get checkpoint/ 100 denied\n",
-    };
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "half", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 6);
-    lead_do(&l, WORK_COLLECT);
-    take(&l); /* forgets its runs and slots */
-    for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
-        struct buffer before = {0}, after = {0};
-        struct error error = {0};
-
-        lead_control(&l, "");
-        if (l.checkpointer->log == NULL)
-            assert_int_equal(lead_work(&l, WORK_OPEN, &error), T4_OK);
-        collector_free(&l.checkpointer->collector);
-        l.checkpointer->collector.log = l.checkpointer->log;
-        l.checkpointer->collector.term = l.term;
-        list_objects(l.store, "", &before);
-        lead_control(&l, lines[i]);
-        assert_int_not_equal(lead_work(&l, WORK_COLLECT, &error), T4_OK);
-        lead_control(&l, "");
-        list_objects(l.store, "", &after);
-        assert_true(slice_equal(buffer_slice(&before), buffer_slice(&after)));
-        buffer_free(&before);
-        buffer_free(&after);
-    }
-    lead_control(&l, "");
-    lead_do(&l, WORK_COLLECT);
-    lead_do(&l, WORK_COLLECT);
-    assert_true(count_objects(l.store, "checkpoint/") <= 3);
-    assert_store_is_whole(&l);
-    lead_free(&l);
-    log_model_free(&model);
-}
-
-/* Called before each removal request. */
-static void
-on_removing(void *arg, const char *key, uint64_t bytes)
-{
-    struct lead *l = arg;
-
-    (void)key;
-    (void)bytes;
-    atomic_store(&l->removing, true);
-}
-
-static void *
-collect_main(void *arg)
-{
-    struct lead *l = arg;
-    struct error error = {0};
-
-    lead_work(l, WORK_COLLECT, &error); /* ignore the result */
-    return NULL;
-}
-
-/*
- * A round stalls just before it deletes. It resumes long after another leader has made
- * new checkpoints, some with the same content. It must do no harm (pin.pml).
- */
-static void
-test_a_stalled_round_is_harmless(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct buffer names = {0};
-    struct thread thread;
-    struct lead a, b;
-
-    (void)unused;
-    lead_init(&a, "stalled", NULL, &model, 5);
-    lead_init(&b, "stalled", NULL, &model, 6);
-    take(&a);
-    some_history(&a, &c, 8);
-    lead_do(&a, WORK_COLLECT);
-    lead_control(&a, "hold remove *\n");
-    a.checkpointer->collector.removing = on_removing;
-    a.checkpointer->collector.arg = &a;
-    thread_start(&thread, "collect", collect_main, &a);
-    while (!atomic_load(&a.removing))
-        sched_yield();
-    take(&b);
-    some_history(&b, &c, 3);
-    lead_do(&b, WORK_COLLECT);
-    lead_do(&b, WORK_COLLECT);
-    some_history(&b, &c, 3);
-    lead_control(&a, "");
-    thread_join(&thread);
-    assert_store_is_whole(&b);
-    lead_do(&b, WORK_COLLECT);
-    lead_do(&b, WORK_COLLECT);
-    assert_store_is_whole(&b);
-    buffer_free(&names);
-    lead_free(&a);
-    lead_free(&b);
-    log_model_free(&model);
-}
-
-/* A manual run removes only the orphans of lower terms and of failed attempts. */
-static void
-test_by_hand(void **unused)
-{
-    struct log_model model = {.keys = 20, .value_bytes = 20};
-    struct chance c = {test_seed()};
-    struct gc_result result;
-    struct error error = {0};
-    struct gc_options o;
-    size_t before;
-    struct lead l;
-
-    (void)unused;
-    lead_init(&l, "hand", NULL, &model, 5);
-    o = (struct gc_options){
-        .env = env_posix(), .store = l.store, .timeout_ns = 20 * SECOND};
-    assert_int_equal(checkpoint_gc(&o, &result, &error), T4_E_NOTFOUND);
-    take(&l);
-    some_history(&l, &c, 4);
-    lead_do(&l, WORK_COLLECT);
-    /* A fold of this term that no checkpoint names yet must survive. */
-    for (int k = 0; k < 30; k++)
-        log_model_entry(&model, &c);
-    upload(&l, model.n);
-    lead_do(&l, WORK_CHECKPOINT | WORK_FOLD);
-    before = count_objects(l.store, "");
-    o.dry_run = true;
-    assert_int_equal(checkpoint_gc(&o, &result, &error), T4_OK);
-    assert_true(result.objects > 0);
-    assert_int_equal(count_objects(l.store, ""), before);
-    o.dry_run = false;
-    before += 1 - count_objects(l.store, "branches/"); /* it creates the registry */
-    assert_int_equal(checkpoint_gc(&o, &result, &error), T4_OK);
-    assert_int_equal(count_objects(l.store, ""), before - result.objects);
-    assert_store_is_whole(&l);
-    log_model_entry(&model, &c);
-    upload(&l, model.n);
-    lead_do(&l, WORK_CHECKPOINT);
-    assert_store_is_whole(&l);
     lead_free(&l);
     log_model_free(&model);
 }
@@ -1308,10 +743,10 @@ test_a_wrong_mark_publishes_nothing(void **unused)
 
     (void)unused;
     lead_init(&l, "mark", NULL, &model, 5);
-    take(&l);
-    some_history(&l, &c, 2);
+    lead_must_take(&l);
+    lead_add_history(&l, &c, 2);
     log_model_put(&model, "k", "v");
-    upload(&l, model.n);
+    lead_must_upload(&l, model.n);
     l.checkpointer->mark.compacted = model.revision[model.n - 1];
     assert_int_equal(lead_work(&l, WORK_CHECKPOINT, &error), T4_E_INVALID);
     assert_store_is_whole(&l);
@@ -1376,7 +811,7 @@ test_the_thread(void **unused)
     l.check.arg = &told;
     l.check.covered = on_covered;
     l.check.deposed = on_deposed;
-    take(&l);
+    lead_must_take(&l);
     mark = l.checkpointer->mark;
     checkpointer_start(l.checkpointer, &mark);
     for (int i = 0; i < 5; i++) {
@@ -1401,7 +836,7 @@ test_the_thread(void **unused)
     l.uploaded = model.n;
     mark = (struct checkpoint_mark){.index = model.n, .bytes = raw.len};
     objectlog_place(l.chain, &mark.place);
-    take(&other);
+    lead_must_take(&other);
     checkpointer_mark(l.checkpointer, &mark);
     mutex_lock(&told.lock);
     while (!told.deposed)
@@ -1449,7 +884,7 @@ test_an_awaited_checkpoint_overtakes_archives(void **unused)
     lead_init(&l, "awaited", NULL, &model, 5);
     l.check.arg = &first;
     l.check.covered = on_first_checkpoint;
-    take(&l);
+    lead_must_take(&l);
     first.checkpointer = l.checkpointer;
     for (int i = 0; i < 600; i++) /* one archive cannot take so many slots */
         log_model_entry(&model, &c);
@@ -1487,16 +922,6 @@ main(void)
         cmocka_unit_test(test_flipped_bits_are_noticed),
         cmocka_unit_test(test_a_name_that_is_taken),
         cmocka_unit_test(test_a_replaced_segment_is_not_archived),
-        cmocka_unit_test(test_only_what_is_needed_stays),
-        cmocka_unit_test(test_damage_does_not_stop_removal_for_good),
-        cmocka_unit_test(test_leftovers_stay),
-        cmocka_unit_test(test_segments_without_an_archive_become_fences),
-        cmocka_unit_test(test_pins_count),
-        cmocka_unit_test(test_an_unused_registry_may_be_lost),
-        cmocka_unit_test(test_folders_of_unknown_branches),
-        cmocka_unit_test(test_nothing_goes_on_half_an_answer),
-        cmocka_unit_test(test_a_stalled_round_is_harmless),
-        cmocka_unit_test(test_by_hand),
         cmocka_unit_test(test_a_wrong_mark_publishes_nothing),
         cmocka_unit_test(test_the_thread),
         cmocka_unit_test(test_an_awaited_checkpoint_overtakes_archives),

@@ -152,6 +152,19 @@ store_get(struct object_store *s, const char *key)
     return buffer_slice(&body);
 }
 
+/* Flips a bit of the byte at `at`, modulo the object's size. */
+static inline void
+store_flip(struct object_store *s, const char *key, size_t at)
+{
+    struct buffer body = {0};
+
+    buffer_append_slice(&body, store_get(s, key));
+    assert_true(body.len > 0);
+    body.data[at % body.len] ^= 1;
+    store_put(s, key, buffer_slice(&body));
+    buffer_free(&body);
+}
+
 static inline t4_status
 note_length(void *map, struct t4_slice key, const struct t4_object_info *info)
 {
