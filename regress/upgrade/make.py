@@ -21,13 +21,14 @@
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
-archives. It needs T4_BUILD_DIR (for the client's stubs) and that t4's T4_PLUGIN_DIR.  It stops the
+archives. It needs T4_BUILD_DIR (for the client's stubs), and that t4's plugins beside it.  It stops the
 server with kill -9, so that the log holds entries that the storage engine lacks.  The built-in
 store has checkpoints.  expected.json in the archive records what a client saw before the kill.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import io
 import json
 import lzma
@@ -55,6 +56,7 @@ from outsidetest import Prefixes  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import JWT, SEAL_KEY, SEALED, everything, write_jwt_key  # noqa: E402
 
+NAME = "--name=frozen"  # instead of the host's name
 LEFT_OUT = ("wal/reserve", "lock", "place", "engine/lock.mdb", "peer.key")  # every start recreates these
 
 
@@ -142,7 +144,7 @@ def write_counted(server, client):
 
 def make(name, store=None, fill=write, options=()):
     where = ["--object-store=" + store.plain_url] if store else []
-    with t4test.T4(["--segment-max-size-mb=1", "--checkpoint-interval=100ms",
+    with t4test.T4([NAME, "--segment-max-size-mb=1", "--checkpoint-interval=100ms",
                     "--upload-max-age=100ms", *where, *options]) as server:
         client = Client(server.start().address)
         fill(server, client)
@@ -218,8 +220,22 @@ def make_merges(name):
         pack(name, {"store": family.store.path}, {"k": "fork", "m/kept": "again", "unmerged": "a"})
 
 
+class RelativePrefixes(Prefixes):
+    """A branch stores its parent's URL, which must not name a folder of this machine."""
+
+    def url(self, name):
+        return "file:///proc/self/cwd/" + name
+
+    def server(self, name, *options):
+        server = super().server(name, NAME, *options)
+        for store in ("parent", "outside"):
+            (self.folder / store).mkdir(exist_ok=True)
+            os.symlink(self.folder / store, os.path.join(server.directory, store))
+        return server
+
+
 def make_outside(name):
-    with Prefixes() as stores:
+    with RelativePrefixes() as stores, contextlib.chdir(stores.folder):
         parent = stores.start("parent")
         parent.client.put(b"inherited", b"1")
         must(ask(parent, "branch", "fork", "a", "--into=" + stores.url("outside")))
