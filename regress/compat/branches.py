@@ -5,22 +5,14 @@ The last writes of the awake branches are on its disk only.
 SPDX-License-Identifier: Apache-2.0
 """
 
-import os
 import shutil
 
 from data import seen, whole
 from features import do
-from installed_t4 import STORE, Server, frozen, pack, read_lines, unpack, write_lines
-from upgrade import settle
+from installed_t4 import Single, frozen, pack, read_lines, unpack, write_lines
 
 NAMES = ("main", "asleep", "awake", "awake/inner")
-
-
-def serve(place):
-    server = Server(STORE, "--name=frozen", "--segment-max-size-mb=1", "--wal-sync-upload=false", "--upload-max-age=1h",
-                    "--history-retention=3650d")
-    os.symlink(place / "store", server.directory + "/store")
-    return server
+OPTIONS = ("--wal-sync-upload=false", "--upload-max-age=1h")
 
 
 def content(server, names):
@@ -30,7 +22,7 @@ def content(server, names):
 def freeze(release, folder):
     place = folder / "branches"
     (place / "store").mkdir(parents=True)
-    with serve(place) as server:
+    with Single(place, *OPTIONS) as server:
         do(server.start(), "put k main", "branch fork asleep --certificate-name=t4-bound-ci", "put k asleep --branch=asleep")
         lines = content(server, ["asleep"])
         do(server.restart(False), "branch fork awake", "put merged 1 --branch=awake", "branch merge awake --into=main", "del merged",
@@ -44,9 +36,8 @@ def freeze(release, folder):
 def check(tap, folder):
     for archive in frozen("branches.tar.xz"):
         place = unpack(archive, folder)
-        with serve(place) as server:
-            os.rename(place / "data", server.data_dir)
-            settle(server)
+        with Single(place, *OPTIONS) as server:
+            server.move_in(place / "data")
             tap.equal(sorted(content(server.start(), NAMES)), read_lines(place / "seen.txt"),
                       archive.parent.name + ": the branches of a killed server have each write at its revision")
             tap.ok("t4-bound-ci" in server.must("branch", "list", "--json"), "a certificate's name stays bound")

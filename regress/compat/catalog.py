@@ -11,7 +11,8 @@ from installed_t4 import Server, compare
 from services import Client
 
 # These are left out while they are 0, or depend on whether the database is awake yet.
-LEFT_OUT = re.compile(r"requests_per_minute|cost_cents|(?<!show )(?<!Upload )(?<!Show \.database)\.(size_bytes|leader|(?<!header\.)revision)")
+LEFT_OUT = re.compile(r"requests_per_minute|cost_cents|held\[\]\.state\.|"
+                      r"(?<!show )(?<!Upload )(?<!Show \.database)\.(size_bytes|leader|(?<!header\.)revision)")
 SETTINGS = ("--label=team=shop --quota=1GiB --history-retention=2h --auto-compaction-mode=revision --auto-compaction-retention=100 "
             "--upload-max-age=1s --sleep=auto --lua --no-auth --max-connections=100 --max-watchers=100 "
             "--max-requests-per-second=1000 --max-bytes-in-flight=64MiB --certificate-names=t4-bound-blue --etcd-prefix=/blue")
@@ -41,10 +42,12 @@ def service(call, snapshot):
     call("Database/Show", name="moved")
     call("Database/Show of nothing", name="nothing")
     call("Database/Drop", name="one")
-    call("Database/Summary")
     call("Database/Flush")
+    call("Database/Flush after a backup", saved=True)
+    call("Database/Summary")
     call("Store/Reseed to list", step="LIST")
     call("Store/Reseed to examine", step="EXAMINE")
+    call("Store/Reseed to describe", step="DESCRIBE")
     for method in ("Undrop", "Wake", "Sleep"):
         call("Database/" + method, name="one")
     call("Database/Attach", database=one, url=call("Database/Detach", name="one").database.url)

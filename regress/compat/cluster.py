@@ -75,6 +75,10 @@ def roster(server):
     return "cluster %x, member %x" % (answer["cluster_id"], answer["member_id"])
 
 
+def peer_urls(server):
+    return sorted(" ".join([member["name"], *member["peerURLs"]]) for member in server.json("member", "list")["members"])
+
+
 def write_and_kill(leader, servers, place):
     second_part(leader)
     write_lines(place / "seen.txt", seen(leader) + [roster(server) for server in servers])
@@ -106,18 +110,23 @@ def freeze(release, folder):
     with members(place) as servers:
         leader = start(servers)
         first_part(leader)
+        member, = (one["ID"] for one in leader.json("member", "list")["members"] if one["name"] == "a")
+        leader.must("member", "update", "%x" % member, "--peer-urls=http://%s:%d,http://127.0.3.4:19380" % PEERS["a"])
+        write_lines(place / "urls.txt", peer_urls(leader))
         leader.must("restore", "list")  # uploads the log so far
         write_and_kill(leader, servers, place)
     pack(release, "cluster", folder)
 
 
 def check(tap, folder):
-    for archive in frozen("cluster.tar.xz"):
+    for archive in frozen("cluster.tar.xz", sample=True):
         place = unpack(archive, folder)
         with members(place) as servers:
             move_in(servers, place)
             leader = start(servers)
             have_each_write(tap, servers, place, "a killed cluster")
+            if (place / "urls.txt").exists():
+                tap.equal(peer_urls(leader), read_lines(place / "urls.txt"), "a member keeps the peer URLs that it was given")
             found = new_fields(servers, leader, "pages.txt")
             tap.equal([server.stop() for server in servers], [0, 0, 0], "they take writes, and stop")
         whole(tap, "--object-store=file://%s/store" % place, "their store")

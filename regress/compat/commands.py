@@ -22,7 +22,7 @@ trigger {name = "upper", before = "put", prefix = "t/", call = function(ev)
   ev.new.value = ev.new.value:upper()
 end}
 """
-IN_OTHER_PARTS = ("run", "mirror", "database", "backup", "standby", "store reseed")
+IN_OTHER_PARTS = ("run", "mirror", "database", "backup", "standby", "store reseed", "branch detach")
 
 
 def listed(text):
@@ -177,7 +177,7 @@ def for_the_past(run):
     with Server(store) as run.server:
         run.server.start()
         run.each("put k 1", "put gone 1", "branch fork b --expires=7d --json", "branch fork c",
-                 "put k main", "put new 1", "del gone", "mark here", "branch list --json",
+                 "branch set b --expires=8d --json", "put k main", "put new 1", "del gone", "mark here", "branch list --json",
                  "branch diff b main --json", "activity --json")
         with Server(store, "--branch=b") as branch:
             branch.start().must("put", "k", "branch")
@@ -193,6 +193,19 @@ def for_the_past(run):
     run.server = None
     run(f"restore --from={store.split('=')[1]} --data-dir=copy --json", label="restore --from")
     run.each(f"status {store} --json", f"wal export {store}", f"branch promote c {store} --json")
+
+
+def for_forgetting(run):
+    store = "file://%s/forgetful" % run.folder
+    with Server("--object-store=" + store) as run.server:
+        run.server.start()
+        run.each("put k 1", "branch fork b --leases=drop", "put k 2", "forget --before=now --json")
+        run("forget --before=now --yes --json", 1, label="forget --yes")  # the branch still has that history
+        run.each("branch unfork b", "forget --before=now --yes")
+        run("forget --status --json", label="forget --status")
+        run("forget", 2)
+        run.server.stop()
+        run(f"recover {store} {run.server.data_dir} --json")
 
 
 def for_objects(run):
@@ -291,7 +304,7 @@ def check(tap, folder):
             run.report(tap, part.__name__.replace("_", " "))
         run("compact 3 -w json")
         run("get a --rev=2", 1)
-    for part in (for_the_past, for_members, for_the_doctor, without_a_server):
+    for part in (for_the_past, for_forgetting, for_members, for_the_doctor, without_a_server):
         part(run)
         run.report(tap, part.__name__.replace("_", " "))
     # An account lists only the pools that it happens to have used.

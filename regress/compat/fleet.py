@@ -8,13 +8,15 @@ SPDX-License-Identifier: Apache-2.0
 import json
 
 from cluster import kill, members, move_in, start
+from commands import Session
 from data import seen, whole
 from features import do, rows
-from installed_t4 import compare, frozen, pack, read_lines, unpack, write_lines
+from installed_t4 import RETENTION, compare, frozen, pack, read_lines, unpack, write_lines
 from pages import fields
+from resttest import Rest
 from upgrade import SEAL_KEY
 
-OPTIONS = ("--fleet", "--bcrypt-cost=4", "--database-key-dir=store/../keys", "--history-retention=3650d")
+OPTIONS = ("--fleet", "--bcrypt-cost=4", "--database-key-dir=store/../keys")
 ROOT = "root:secret"
 
 
@@ -47,13 +49,29 @@ def fill_awake(server):
     return content(server, "awake", "awake/fix")
 
 
+def records(server):
+    """What releases before 0.6.0 lack: the time of the last backup, and a claim on a database that was attached again."""
+    return ["last backup %s" % Rest(server).get("/fleet")["last_backup"], *content(server, "attached")]
+
+
+def fill_records(server, place):
+    run = Session(place, [])
+    run.server = server
+    run.each("database create detached --no-auth", "put k 7 --database=detached")
+    run("database attach attached %s --no-auth" % run("database detach detached --json")["url"])
+    run.each("database sleep attached", f"backup save file://{place.parent}/backups --database-key-dir=keys")
+    assert not run.wrong, run.wrong
+    return records(server)
+
+
 def freeze(release, folder):
     place = folder / "fleet"
     for name in ("store", "keys"):
         (place / name).mkdir(parents=True)
     write_lines(place / "keys/tenant", SEAL_KEY.values())
-    with members(place, *OPTIONS) as servers:
+    with members(place, RETENTION, *OPTIONS) as servers:
         leader = start(servers)
+        write_lines(place / "records.txt", fill_records(leader, place))
         write_lines(place / "seen.txt", fill_sleepers(leader) + fill_awake(leader))
         write_lines(place / "settings.txt", settings(leader))
         kill(servers, place)
@@ -61,15 +79,17 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("fleet.tar.xz"):
+    for archive in frozen("fleet.tar.xz", sample=True):
         place = unpack(archive, folder)
-        with members(place, *OPTIONS) as servers:
+        with members(place, RETENTION, *OPTIONS) as servers:
             move_in(servers, place)
             leader = start(servers)
             tap.equal(settings(leader), read_lines(place / "settings.txt"), archive.parent.name + ": a killed fleet has its settings")
             do(leader, "database undrop dropped")
             tap.equal(content(leader, "asleep", "sealed", "dropped", "awake", "awake/fix"), read_lines(place / "seen.txt"),
                       "its databases and their branch have each write at its revision")
+            if (place / "records.txt").exists():
+                tap.equal(records(leader), read_lines(place / "records.txt"), "it knows its last backup, and owns an attached database")
             for server in servers:
                 do(server.select("awake", user=ROOT), "put new 1")
             found = {line for server in servers for line in fields(server) if line.startswith("labels t4_database")}

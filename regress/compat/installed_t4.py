@@ -22,6 +22,7 @@ from authtest import auth
 from fleettest import Fleet
 from selecttest import Selecting
 from storetest import metric, until
+from upgrade import settle
 
 HERE = Path(__file__).resolve().parent
 # make.py sets these two.
@@ -29,8 +30,10 @@ SOURCE = Path(t4test.SRC_DIR)  # the tree of the installed t4, for what is not i
 RECORD = None  # the folder to which compare() writes the lists
 EXHAUSTIVE = False  # run.py sets it
 PATIENT = "1m"
-# A server remembers its store's URL. With a link, this one is the same wherever an archive is unpacked.
-STORE = "--object-store=file:///proc/self/cwd/store"
+RETENTION = "--history-retention=3650d"  # frozen history must not expire
+# A server remembers its store's URL. With a link, such a URL is the same wherever an archive is unpacked.
+LINKS = "file:///proc/self/cwd/"
+STORE = "--object-store=" + LINKS + "store"
 
 
 def t4(*words, stdin=None, environment=None, cwd=None):
@@ -101,9 +104,32 @@ class Server(t4test.T4):
         return json.loads(page(self.metrics_address, "/status")[1])
 
 
+class Single(Server):
+    """A server of the store in place/store. If it has faults, the lines in place/faults cause them."""
+
+    def __init__(self, place, *options, name="store", has_faults=False):
+        url = LINKS + name
+        store = ["--object-store=fault+" + url, "--plugin-option=fault.control=%s/faults" % place] if has_faults else ["--object-store=" + url]
+        super().__init__(*store, "--name=frozen", "--segment-max-size-mb=1", RETENTION, *options)
+        for one in {"store", name}:
+            os.symlink(place / one, os.path.join(self.directory, one))
+
+    def move_in(self, directory):
+        os.rename(directory, self.data_dir)
+        settle(self)
+        return self
+
+    def move_out(self, directory):
+        """Stops the server first."""
+        assert self.stop() == 0, self.log_tail()
+        shutil.move(self.data_dir, directory)
+
+
 def names(value, at=""):
     """Every field of a JSON value as "path type"."""
     if isinstance(value, dict):
+        if at.endswith(".shared_settings"):  # its keys are data
+            return {at + " dict"}
         return {name for key, inner in value.items() for name in names(inner, at + "." + key)}
     if isinstance(value, list):
         return {at + " list"} | {name for inner in value for name in names(inner, at + "[]")}
@@ -117,10 +143,11 @@ def choices(valid):
     return valid.split("|") if "|" in valid else []
 
 
-def frozen(name):
-    """This file in each release that has it, oldest first."""
-    return sorted(HERE.glob("[0-9]*/" + name),
-                  key=lambda path: [int(number) for number in path.parent.name.split(".")])
+def frozen(name, sample=False):
+    """This file in each release that has it, oldest first. A sample has only the oldest and the newest."""
+    found = sorted(HERE.glob("[0-9]*/" + name),
+                   key=lambda path: [int(number) for number in path.parent.name.split(".")])
+    return found[:1] + found[1:][-1:] if sample and not EXHAUSTIVE else found
 
 
 def read_lines(path):
@@ -134,6 +161,7 @@ def write_lines(path, lines):
 def compare(tap, name, found, what):
     """Checks that every line of each release's list was found. Extra lines are allowed."""
     if RECORD:
+        found = {line for line in found if not line.endswith(".findings[] str")}  # a server's findings depend on the machine
         earlier = {line for path in frozen(name) if path.parent != RECORD for line in read_lines(path)}
         (RECORD / name).unlink(missing_ok=True)
         if found - earlier:

@@ -55,7 +55,7 @@ def passes(tap, place, what):
 def check(tap, folder):
     """Releases share files. What would run exactly as it did for an earlier release is left out."""
     libraries, tests = [], set()
-    for archive in frozen("modules.tar.xz"):
+    for archive in frozen("modules.tar.xz", sample=True):
         place = unpack(archive, folder)
         files = {path: path.read_bytes() for path in place.iterdir()}
         library = {path.name: content for path, content in files.items()}

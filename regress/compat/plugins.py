@@ -77,7 +77,7 @@ def each(folder):
     for source in frozen("engine.c"):  # 0.1.0 has only this plugin, and keeps it with its program
         yield (source.parent.name, "hello_engine", source,
                unpack(source.with_name("binaries.tar.xz"), folder) / "hello_engine.so")
-    for archive in frozen("plugins.tar.xz"):
+    for archive in frozen("plugins.tar.xz", sample=True):
         for source in sorted(unpack(archive, folder).glob("*.c")):
             yield archive.parent.name, source.stem, source, source.with_suffix(".so")
 

@@ -25,8 +25,8 @@ import t4test  # noqa: E402
 
 # Each has check(tap, folder). Those with more than lists also have freeze(release, folder).
 PARTS = ("programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "catalog", "pages",
-         "flags", "chart", "resources", "data", "engine", "features", "branches", "cluster", "voters", "reseeded", "standby",
-         "fleet", "backups")
+         "flags", "chart", "resources", "data", "engine", "features", "branches", "outside", "histories", "forgotten",
+         "kept_lock", "cluster", "voters", "reseeded", "standby", "fleet", "backups")
 
 
 def use(prefix):

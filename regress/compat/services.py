@@ -172,6 +172,8 @@ def the_past(call):
     for name in ("b", "b/c"):
         call("Branch/Fork", branch=name, expires_ms=10**9)
     call("Branch/Fork twice", branch="b")
+    call("Branch/Set", branch="b", expires_ms=2 * 10**9)
+    call("Branch/Set of nothing", branch="nothing", never_expires=True)
     call("KV/Put", key=b"k", value=b"2")
     now = call("Branch/Mark", text="here").at.time_ms
     call("Branch/Checkpoint")
@@ -206,6 +208,13 @@ def objects(call):
     call("Branch/Undo", revision=deleted)
     call("Branch/Undo of a period", after_mark="whole", revision=deleted, strategy="OURS", dry_run=True)
     call("Branch/Unmark", text="whole")
+
+
+def forgetting(call):
+    now = call("KV/Put", key=b"k", value=b"3").header.revision
+    call("Branch/Forget as a dry run", revision=now, dry_run=True)
+    call("Branch/Forget of the future", revision=now + 1000)
+    call("Branch/Forgotten")
 
 
 def users(call):
@@ -253,7 +262,7 @@ def check(tap, folder):
         tap.ok(then <= today, "%s: methods, fields and values in the .proto files (%d)" % (
             archive.parent.name, len(then)), "gone or changed:", *sorted(then - today))
     with Server("--bcrypt-cost=4") as server, Client(server.start(), folder) as call:
-        for part in (keys, maintenance, scripts, the_past, objects, users):
+        for part in (keys, maintenance, scripts, the_past, objects, forgetting, users):
             part(call)
         compare(tap, "services.txt", call.found, "statuses and fields of gRPC responses")
         compare(tap, "gateway.txt", gateway(server), "paths of the JSON gateway")

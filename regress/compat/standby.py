@@ -1,12 +1,13 @@
 """standby.py - a primary and its standby were killed, and start again as this version.
 
-They have switched once, so both stores record a role.  The standby lacks the last writes.  This also
-compares the commands for standbys, and a standby's pages.
+They have switched once, so both stores record a role.  The standby lacks the last writes, and since 0.6.0
+it keeps a removed branch.  This also compares the commands for standbys, and a standby's pages.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import json
 import os
 import shutil
 
@@ -14,18 +15,18 @@ import grpc
 from commands import Session, all_commands
 from data import first_part, second_part, seen, whole
 from features import do
-from installed_t4 import Server, compare, frozen, pack, read_lines, unpack, write_lines
+from installed_t4 import LINKS, RETENTION, Server, compare, frozen, pack, read_lines, t4, unpack, write_lines
 from pages import fields
 from storetest import until
 from upgrade import settle
 
-# Each store records the other's URL. See installed_t4.STORE.
-EAST, WEST = ("file:///proc/self/cwd/" + name for name in ("east", "west"))
+# Each store records the other's URL. See installed_t4.LINKS.
+EAST, WEST = LINKS + "east", LINKS + "west"
 
 
 @contextlib.contextmanager
 def sites(place):
-    options = ("--segment-max-size-mb=1", "--standby-interval=100ms", "--history-retention=3650d")
+    options = ("--segment-max-size-mb=1", "--standby-interval=100ms", RETENTION)
     with Server("--object-store=" + EAST, "--name=east", *options) as east, \
             Server("--object-store=" + WEST, "--name=west", "--standby-of=" + EAST, *options) as west:
         for server in east, west:
@@ -48,6 +49,10 @@ def content(server):
     return seen(server) + ["fix: " + line for line in seen(server.select(branch="fix"))]
 
 
+def branches(place, url):
+    return [json.loads(line)["name"] for line in t4("branch", "list", "--json", "--object-store=" + url, cwd=place)[1].splitlines()]
+
+
 def freeze(release, folder):
     place = folder / "standby"
     for name in ("east", "west"):
@@ -63,7 +68,11 @@ def freeze(release, folder):
         run("standby switchover --object-store=" + WEST)
         assert not run.wrong, run.wrong
         west.wait_ready()
-        do(west, "put switched 1")
+        do(west, "put switched 1", "branch fork gone")
+        assert until(lambda: "gone" in branches(place, EAST)), east.log_tail()
+        do(west, "branch unfork gone")
+        # This time marks a removed branch.
+        assert until(lambda: b"until-ms 253402214400001" in (place / "east/branches+/latest").read_bytes()), east.log_tail()
         assert has(east, "switched", 1), east.log_tail()
         east.kill()
         second_part(west)
@@ -76,7 +85,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("standby.tar.xz"):
+    for archive in frozen("standby.tar.xz", sample=True):
         place, release = unpack(archive, folder), archive.parent.name
         run, then = Session(place, list(all_commands(["standby"]))), read_lines(place / "seen.txt")
         with sites(place) as (east, west):
@@ -94,6 +103,7 @@ def check(tap, folder):
                       "the stores have their roles")
             run("standby switchover --object-store=" + EAST)
             tap.equal(content(east), then, "after a switchover, the former standby has each write at its revision")
+            tap.equal(branches(place, EAST), ["main", "fix"], "it has dropped any removed branch that it kept")
             do(east, "put new 1")
             tap.ok(has(west, "new", 1), "and the former primary follows it", west.log_tail())
             east.kill()
