@@ -63,10 +63,10 @@ def lock_counter(machine):
     return int(re.search(r"lock-counter (\d+)", Path(machine.disk.path, "store-memory").read_text())[1])
 
 
-def set_store_back(d):
-    east = d.world.primary
-    empty(path_of(east.store))
-    subprocess.run(["cp", "-aT", d.store_snapshots[east][1], path_of(east.store)], check=True)
+def set_store_back(d, site=None):
+    site = site or d.world.primary
+    empty(path_of(site.store))
+    subprocess.run(["cp", "-aT", d.store_snapshots[site][1], path_of(site.store)], check=True)
 
 
 @case("asynchronous")
@@ -629,6 +629,24 @@ def standby_set_back(d):
         empty(path_of(west.store))
         subprocess.run(["cp", "-aT", old, path_of(west.store)], check=True)
     yield any(copy.exists() for _ in t4test.polls(60)), "a standby that is set back copies a sleeping tenant again"
+
+
+@case("lock", standby=True)
+def both_sites_set_back(d):
+    east, west = d.world.sites
+    copied_slot(d, "")
+    west.stop()  # a start records how far the server has read
+    west.start()
+    d.must("the restart", lambda: d.ledger.read(west.machines[0], ""))
+    for site in d.world.sites:
+        site.kill()
+        set_store_back(d, site)
+    east.start()
+    for _ in range(6):  # the log grows beyond its old end
+        d.must("a write", lambda: serves(d, east.machines[0]))
+    west.start()
+    yield any((d.ledger.read(west.machines[0], "") or set()) >= d.ledger.books[""].promised for _ in t4test.polls(60)), \
+        "a standby's server follows a log whose end was uploaded again in other segments", west.machines[0].last_log()
 
 
 def promote_over_gap(d, database):

@@ -1002,6 +1002,26 @@ forget_lost_place(struct leadership *l)
     return state == SLOT_MARKED;
 }
 
+/*
+ * If both sites were rolled back, the primary uploads its entries again in other segments.  A
+ * standby's place then belongs to no chain, and the join must compare the entries instead.
+ */
+static bool
+forget_stray_place(struct leadership *l)
+{
+    const struct chain_floor *checkpoint = &objectlog_manifest(l->chain)->newest.place;
+    struct findings f = {0};
+
+    if (l->options.follow_ns == 0 || objectlog_stray_slot(l->chain) == 0 ||
+        l->memory.place.next_slot <= checkpoint->next_slot)
+        return false;
+    objectlog_begin_at(l->chain, checkpoint);
+    if (objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0}) != T4_OK)
+        return false;
+    step_back(l, checkpoint->next_slot);
+    return true;
+}
+
 t4_status
 loss_pass_damage(struct leadership *l, t4_status status, bool follows)
 {
@@ -1022,7 +1042,8 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
     read = objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0});
     if (read != T4_E_CORRUPT) /* without an outage, the damage is elsewhere */
         return acquire_is_passing(read) ? T4_E_UNAVAILABLE : status;
-    if (acquire_is_passing(
+    if (forget_stray_place(l) ||
+        acquire_is_passing(
             own_slots_restore(l, l->chain, &has_restored, &(struct error){0})) ||
         has_restored || forget_lost_place(l))
         return T4_E_UNAVAILABLE;
