@@ -141,6 +141,9 @@ def two_steps():
             says(run(job, key, *words), "", f"with T4_BRANCH_CHECKPOINT, t4 {words[0]} accepts the branch's server")
         says(run(main, key, "put", "k", "v"), "serves main", "but not production", fails=True)
         says(run(job, other, "put", "k", "v"), "serves main", "nor the server of another fork", fails=True)
+        must(ask(main, "branch", "fork", "--branch-id=asked"))
+        main.stop()
+        says(stores.run("prod", "branch", "promote", "asked"), "another store", "a two-step fork through a server is not promoted without its writes", fails=True)
 
 
 def cluster():

@@ -130,8 +130,7 @@ struct travel_request {
     bool deep;                    /* VERIFY */
     size_t n_listen, n_certificate_names;
     const struct t4_slice *listen, *certificate_names; /* FORK */
-    bool needs_endpoint, is_outside;                   /* FORK */
-    bool is_two_step;                                  /* FORK; not on the wire */
+    bool needs_endpoint, is_outside, is_two_step;      /* FORK */
     bool never_expires;                                /* SET */
 };
 
