@@ -226,8 +226,12 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
             error, "check the bucket and the prefix; if they are right, " RECOVER_HINT);
     } else if (out->is_needed || o->gives_up_lost_end) {
         status = read_to_intact_end(chain, UINT64_MAX, &end, out, error);
-        /* The segments after a damaged one cannot be applied, so they belong to the lost end. */
-        if (status == T4_E_CORRUPT && o->gives_up_lost_end && o->accept_loss &&
+        /*
+         * The segments after a damaged one cannot be applied, so they belong to the lost end.
+         * With --alone, the survivors decide what becomes of it.
+         */
+        if (status == T4_E_CORRUPT &&
+            (o->is_alone || (o->gives_up_lost_end && o->accept_loss)) &&
             objectlog_failed_slot(chain) != 0)
             status =
                 read_to_intact_end(chain, objectlog_failed_slot(chain), &end, out, error);
