@@ -9,6 +9,7 @@
 #include "format/archive.h"
 #include "format/branch_limits.h"
 #include "format/sst/sst.h"
+#include "log/objectlog/compare.h"
 #include "plugin/object/parent.h"
 #include "tools/repair/repair_int.h"
 
@@ -101,6 +102,27 @@ note_common_slot(struct pair *p, const char *key, bool is_here, struct error *er
     return T4_OK;
 }
 
+/* After t4 forget or a re-seed, the two logs may have no slot in common. */
+static bool
+have_forked_eras(const struct pair *p)
+{
+    const struct copy_summary copy = copy_of_manifest(&p->copy->manifest);
+    struct objectlog_options options = *objectlog_options(p->own->log);
+    enum copy_relation relation = COPY_UNKNOWN;
+    struct objectlog *log = NULL;
+    struct error ignored = {0}; /* a log that cannot be read shows no fork */
+    bool is_compared;
+
+    options.assumed_lock = &p->own->lock;
+    options.use = USE_EXAMINE;
+    is_compared =
+        p->own->manifest_at.state == STORED_INTACT && p->copy->manifest.eras.n > 0 &&
+        objectlog_open(&options, &log, &(enum objectlog_found){0}, &ignored) == T4_OK &&
+        objectlog_compare(log, &copy, &relation, &ignored) == T4_OK;
+    objectlog_close(log);
+    return is_compared && relation == COPY_FORKED;
+}
+
 /* A leader that began after a loss has filled the lost slots with something else. */
 static t4_status
 check_same_history(struct pair *p, struct error *error)
@@ -121,6 +143,11 @@ check_same_history(struct pair *p, struct error *error)
         return error_set(
             error, T4_E_INVALID,
             "the copy is not used, because it has another history: %s differs", key);
+    p->is_forked = status == T4_OK && have_forked_eras(p);
+    if (p->is_forked)
+        return error_set(error, T4_E_INVALID,
+                         "the copy is not used, because it has another history: this "
+                         "store's log has gone on without its writes");
     /* Only its copier extends a standby's log. */
     if (p->own->lock.move != MOVE_STANDBY &&
         p->own->manifest.term <= p->copy->manifest.term)
