@@ -482,6 +482,164 @@ def leftover_of_branch(d):
     yield done.returncode == 0, "a backup is not sent to an emptied prefix that a late upload has reached", plan, done
 
 
+def follows_plan(d):
+    """Carries out the plan's steps other than starts. Returns the plan, or False if a step is refused."""
+    plan = d.operator.look(d.operator.arguments(None))
+    return all(d.operator.do(step | {"gives_up": []}) for step in plan["steps"] if step["action"] not in ("start", "other")) and plan
+
+
+def ruin(folder):
+    """No repair can mend that database."""
+    Path(folder, "manifest+/latest").unlink()
+    for path in *Path(folder).glob("wal+/*"), *Path(folder).glob("checkpoint+/**/manifest"):
+        zero(path)
+
+
+def empty_but_last_slot(d, folder):
+    slot = Path(max(glob.glob(f"{path_of(d.world.primary.store)}{folder}/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(d.world.primary.store))
+    slot.write_bytes(late)
+
+
+@case("single", hosted="fleet")
+def tenant_and_catalog_apart(d):
+    east = d.world.primary
+    machine, root = east.machines[0], path_of(east.store)
+
+    def serves_again():
+        machine.start()
+        is_served = serves(d, machine, "blue")
+        machine.stop()
+        return is_served
+
+    machine.stop()
+    ruin(*glob.glob(root + "/db/blue.*"))
+    follows_plan(d)  # it clears the prefix
+    plan = follows_plan(d)
+    yield plan and commands(plan) and serves_again(), "a tenant that no repair can mend comes back from a directory", plan
+    machine.swap_disk()  # nothing opens blue on this one
+    older, = d.world.shelf
+    d.world.shelf.clear()
+    machine.start()
+    d.must("the catalog", machine.leads)
+    machine.stop()
+    ruin(root + "/catalog")
+    plan = follows_plan(d)
+    yield plan and plan["next_store"] == east.store and "all of blue" not in str([step["gives_up"] for step in plan["steps"]]) and serves_again(), \
+        "the loss of a catalog does not cost a tenant that only the store has", plan
+    machine.swap_disk(older)
+    d.world.shelf.clear()
+    empty_but_last_slot(d, "/db/blue.*")
+    yield follows_plan(d), "a tenant's late upload from a lost disk does not stop a re-seed"
+
+
+@case("single", hosted="branch")
+def refusals_of_reseed(d):
+    east = d.world.primary
+    machine, first = east.machines[0], east.store
+    machine.stop()
+    copy_tree(machine.disk.path, older := d.world.new_name("older"))
+    copy_tree(path_of(first), unfenced := d.world.new_name("old"))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store, "--accept-loss")
+    empty(path_of(east.store))
+    shutil.rmtree(path_of(first))
+    os.rename(unfenced, path_of(first))
+    plan = follows_plan(d)
+    yield plan, "a re-seed that was killed while it left a sound store is resumed"
+    if not plan:
+        return
+    machine.start()
+    d.must("the new store", lambda: serves(d, machine) and serves(d, machine, "preview"))
+    machine.kill()
+    copy_tree(path_of(east.store), later := d.world.new_name("later"))
+
+    def reseeds(*directories):
+        plan = look(d, east.store, *directories, "--to=" + east.new_store())
+        return d.world.t4(*plan["steps"][0]["words"]).returncode == 0
+
+    empty_but_last_slot(d, "")
+    copy_tree(older, oldest := d.world.new_name("oldest"))
+    yield reseeds(machine.disk.path, oldest), "a late upload does not stop a re-seed that has a disk from an earlier store"
+    shutil.rmtree(path_of(first))
+    os.rename(later, path_of(first))
+    east.store = first
+    empty_but_last_slot(d, "/branches+/*")
+    yield reseeds(older), "nor does a branch's late upload from a lost disk"
+
+
+@case("single", standby=True, hosted="branch")
+def after_promotion(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    slot = sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-1]
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    machine.swap_disk()  # its file site goes on saying that it is a standby's
+    os.unlink(*glob.glob(path_of(west.store) + "/branches+/*/manifest+/latest"))
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    for _ in range(2):
+        step = look(d, west.store)["steps"][0]
+        if step["action"] in ("clear", "run"):
+            d.operator.do(step | {"words": [*step["words"], "--leadership-lease=1s"]})
+    machine.start()
+    yield serves(d, machine) and "repair" in step["words"] and serves(d, machine, "preview"), \
+        "a branch that the promotion has skipped is repaired", step
+    machine.kill()
+    ruin(path_of(west.store))
+    plan = look(d, machine.disk.path, d.world.shelf[-1].path, "--to=" + west.new_store())
+    yield all(d.operator.do(step) for step in plan["steps"] if step["action"] in ("clear", "run")), \
+        "a disk from before the promotion does not stop a re-seed", plan
+    zero(slot)
+    empty(path_of(west.store))
+    step = look(d, west.store, east.store, "--to=" + west.new_store())["steps"][0]
+    yield step["words"][:1] == ["restore"] and d.world.t4(*step["words"]).returncode == 0, \
+        "as the last resort, the old primary's store is restored up to its damage", step
+
+
+@case("majority", hosted="branch")
+def survivor_and_namesake(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    d.must("every copy of the branch", lambda: all(serves(d, machine, "preview") for machine in east.machines))
+    third.stop()
+    d.ledger.excuse("its removal", database="preview")
+    d.must("a leader", lambda: serves(d, first))
+    d.replace_hosted("preview")
+    d.must("the new branch", lambda: serves(d, first, "preview") and serves(d, first))
+    slot = max(glob.glob(path_of(east.store) + "/wal+/*"))
+    d.must("a later slot", lambda: serves(d, first))
+    east.kill()
+    zero(slot)
+    done = d.world.t4("recover", "--object-store=" + east.store, "--alone", "--take-over-now")
+    yield done.returncode == 0, "a damaged slot before intact ones does not stop --alone", done
+    empty(path_of(east.store))
+    yield follows_plan(d) and commands(follows_plan(d) or {"steps": []}) == [("run", "store", "reseed")], \
+        "an earlier branch of the same name does not stop a re-seed"
+
+
+@case("single", standby=True)
+def fork_without_common_slot(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    machine.stop()
+    machine.start()  # the standby's term will not be below that of the other history
+    d.must("a write", lambda: serves(d, machine))
+    restore_in_place(d)
+    set_back_behind_standby(d)
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("the other history", lambda: machine.ask("", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    machine.stop()
+    for name in os.listdir(path_of(east.store) + "/wal+"):  # as t4 forget does
+        Path(path_of(west.store), "wal+", name).unlink(missing_ok=True)
+    before = listing(path_of(east.store))
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    yield "another history" in done.stdout and listing(path_of(east.store)) == before, "a repair takes nothing from another history", done
+
+
 @case("asynchronous", hosted="fleet")
 def stray_segment(d):
     east = d.world.primary

@@ -65,7 +65,7 @@ clear(struct recovery_plan *p, const struct found_database *d)
 {
     bool is_whole = d->name[0] == '\0';
 
-    if (!is_whole || !is_planned(p, ACTION_CLEAR, d->copy->url))
+    if (!is_planned(p, ACTION_CLEAR, is_whole ? d->copy->url : d->place))
         name_lost_writes(p, step_clear(p, d, "so that no server can use them again"),
                          d->copy, is_whole ? NULL : d);
 }
@@ -91,7 +91,7 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
 }
 
 void
-set_aside_rivals(struct recovery_plan *p)
+set_aside_rivals(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *copied = own_database(p->standby);
 
@@ -103,6 +103,68 @@ set_aside_rivals(struct recovery_plan *p)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
                 best_directory(p, d->name) != NULL)
                 set_aside(p, d);
+            else if (is_in_place && c == p->primary && d->name[0] != '\0' &&
+                     d->standing == STANDING_GIVEN_UP)
+                clear(p, d);
+}
+
+/* True if another directory has a branch that has taken this one's name since. */
+static bool
+has_later_namesake(const struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_database *stored =
+        p->primary != NULL ? copy_find(p->primary, d->name) : NULL;
+
+    if (d->name[0] == '\0' || database_is_tenant(d) || d->lineage == 0 ||
+        (stored != NULL && stored->lineage == d->lineage))
+        return false;
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *other = copy_find(c, d->name);
+
+        if (is_primary_directory(p, c) && database_counts(other) &&
+            other->lineage != d->lineage &&
+            (other->time_ms > d->time_ms ||
+             (stored != NULL && stored->lineage == other->lineage)))
+            return true;
+    }
+    return false;
+}
+
+static void
+unlist_branches(struct recovery_plan *p, const struct found_database *older)
+{
+    const struct found_copy *c = older->copy;
+    struct plan_step *s;
+
+    step_stop(p, c);
+    s = step_add(
+        p, ACTION_CLEAR, c,
+        "Move the file " ENDPOINTS_KEY
+        " out of the data directory of %s. It lists an earlier branch called %s, "
+        "and a re-seed refuses two branches with one name.",
+        c->name, older->name);
+    s->place =
+        inventory_text(p->inventory, "%s/" ENDPOINTS_KEY, c->path != NULL ? c->path : "");
+    EACH_DATABASE (d, c)
+        if (d->name[0] != '\0' && !database_is_tenant(d) && d->has_state &&
+            standing_best(p->inventory, d) == d)
+            step_loses(s, NULL,
+                       inventory_text(p->inventory, "the writes to %s that only %s has",
+                                      d->name, c->name));
+}
+
+bool
+unlist_namesakes(struct recovery_plan *p)
+{
+    size_t before = p->steps.len;
+
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (is_primary_directory(p, c) && has_later_namesake(p, d)) {
+                unlist_branches(p, d);
+                break;
+            }
+    return p->steps.len > before;
 }
 
 /* Such a server has read the log before the loss, and would drop those writes after a promotion. */

@@ -94,8 +94,10 @@ struct found_database {
         is_forked_from_other_site; /* inventory_check_store() has found two slots that differ */
     uint64_t tenant_id;            /* also in a fleet's backup */
     bool is_dropped;
-    bool is_cleared;       /* the plan moves its objects away before a re-seed */
-    bool has_lost_history; /* only a dropped tenant is read that far */
+    bool has_left_branches; /* it is empty, but the folders of its branches are not */
+    bool is_presumed;       /* a tenant that only a directory's catalog names */
+    bool is_cleared;        /* the plan moves its objects away before a re-seed */
+    bool has_lost_history;  /* only a dropped tenant is read that far */
 };
 
 /* What t4 store repair --dry-run has found. */

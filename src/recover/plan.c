@@ -56,13 +56,23 @@ find_standby(const struct inventory *i)
     return found;
 }
 
-/* A re-seed has sent that directory elsewhere, and may not have finished. */
+/*
+ * A re-seed has sent that directory elsewhere, and may not have finished.  One that has saved
+ * nothing yet is not resumed at the cost of a tenant that only the old store has.
+ */
 static bool
-was_left_by(const struct found_copy *store, const struct found_database *directory)
+was_left_by(const struct recovery_plan *p, const struct found_copy *store,
+            const struct found_database *directory)
 {
-    return directory != NULL &&
-           strcmp(directory->copy->moved_from, store->address) == 0 &&
-           database_contains(directory, own_database(store));
+    const struct found_database *target;
+
+    if (directory == NULL || strcmp(directory->copy->moved_from, store->address) != 0 ||
+        !database_contains(directory, own_database(store)))
+        return false;
+    target = own_database(inventory_store_at(p->inventory, directory->copy->address));
+    return target == NULL ||
+           (target->state != STATE_EMPTY && target->state != STATE_ROOTLESS) ||
+           directories_contain(p, store);
 }
 
 static struct found_copy *
@@ -74,7 +84,7 @@ find_primary(const struct recovery_plan *p)
 
     EACH_COPY (c, i)
         if (c->kind == KIND_STORE && copy_is_kept(c) && !is_standby_store(i, c) &&
-            !was_left_by(c, directory) &&
+            !was_left_by(p, c, directory) &&
             (own_database(c)->state == STATE_SOUND ||
              own_database(c)->state == STATE_DAMAGED) &&
             (p->best == NULL || own_database(c)->lineage == p->best->lineage))

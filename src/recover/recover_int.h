@@ -98,6 +98,25 @@ void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *l
 
 /* refill.c: those that return a bool return true if they have added steps. */
 bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);
+bool refill_set_back(struct recovery_plan *p, struct found_database *stored);
+bool refill_end_from_standby(struct recovery_plan *p,
+                             const struct found_database *stored);
+void refill_by_reseed(struct recovery_plan *p, bool is_in_place);
+/* Replaces a stored database by the directories' copy. */
+void refill_from_directories(struct recovery_plan *p,
+                             const struct found_database *stored);
+struct plan_step *refill_clear_hosted(struct recovery_plan *p,
+                                      const struct found_database *stored);
+/* `from` may be NULL. */
+struct plan_step *refill_repair(struct recovery_plan *p, const struct found_copy *store,
+                                const struct found_copy *from, bool force,
+                                const char *text);
+/* This one adds no step.  `standby` may be NULL. */
+bool refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby);
+/* A branch of the best directory that the store does not list, or NULL. */
+const struct found_database *unlisted_branch(const struct recovery_plan *p);
+
+/* hosted.c: those that return a bool return true if they have added steps. */
 bool refill_hosted(struct recovery_plan *p);
 /* After remove_abandoned().  A later plan could no longer see the revisions to jump over (I10). */
 bool refill_given_up(struct recovery_plan *p);
@@ -106,13 +125,8 @@ void refill_lost_hosted(struct recovery_plan *p);
 /* These read all objects of the primary's store, and of the standby's. */
 bool refill_objects(struct recovery_plan *p);
 bool refill_standby(struct recovery_plan *p);
-/* A branch of the best directory that the store does not list, or NULL. */
-const struct found_database *unlisted_branch(const struct recovery_plan *p);
 /* For a store that lacks objects under a running leader. */
 void refill_by_leader(struct recovery_plan *p);
-/* Replaces a stored database by the directories' copy. */
-void refill_from_directories(struct recovery_plan *p,
-                             const struct found_database *stored);
 
 /* outside.c: returns true if it has added steps, which the others must wait for. */
 bool plan_outside(struct recovery_plan *p);
@@ -122,7 +136,9 @@ void stop_abandoned(struct recovery_plan *p);
 /* Fences the site that a promotion has replaced, and saves its writes. */
 void settle_old_site(struct recovery_plan *p);
 /* Before a re-seed, which would choose again among the branches and tenants of its directories. */
-void set_aside_rivals(struct recovery_plan *p);
+void set_aside_rivals(struct recovery_plan *p, bool is_in_place);
+/* Also before a re-seed.  Returns true if it has added steps, which that must wait for. */
+bool unlist_namesakes(struct recovery_plan *p);
 void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 

@@ -16,9 +16,9 @@
 
 #define HISTORY_LOSS "time travel to before the loss"
 
-static struct plan_step *
-repair(struct recovery_plan *p, const struct found_copy *store,
-       const struct found_copy *from, bool force, const char *text)
+struct plan_step *
+refill_repair(struct recovery_plan *p, const struct found_copy *store,
+              const struct found_copy *from, bool force, const char *text)
 {
     struct plan_step *s;
 
@@ -62,6 +62,49 @@ is_first_of_its_name(const struct recovery_plan *p, const struct found_database 
     return false;
 }
 
+/* The store that this directory has last used, if a re-seed in place would take it away from there. */
+static const char *
+store_left_by(const struct recovery_plan *p, const struct found_copy *c)
+{
+    const char *last = c->moved_from[0] != '\0' ? c->moved_from : c->address;
+
+    return is_primary_directory(p, c) && !c->is_running && last[0] != '\0' &&
+                   (p->primary == NULL || strcmp(last, p->primary->address) != 0)
+               ? last
+               : NULL;
+}
+
+/* Without --accept-loss, a re-seed takes no directory away from a store that still works. */
+static bool
+may_leave_working_store(const struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory) {
+        const char *address = store_left_by(p, c);
+        const struct found_database *old =
+            address != NULL ? own_database(inventory_store_at(p->inventory, address))
+                            : NULL;
+
+        if (address != NULL &&
+            (old == NULL || (old->state == STATE_SOUND && old->lock.move != MOVE_DONE)))
+            return true;
+    }
+    return false;
+}
+
+/* A directory from another store needs a prefix that is empty, or that `cluster` shows to be ours. */
+static bool
+takes_all_donors(const struct recovery_plan *p)
+{
+    const struct found_database *old = own_database(p->primary);
+
+    if (old->has_cluster || (old->state == STATE_EMPTY && !p->primary->has_leftovers))
+        return true;
+    EACH_COPY (c, p->inventory)
+        if (store_left_by(p, c) != NULL)
+            return false;
+    return true;
+}
+
 /* Mirrors what t4 store reseed says of one database.  Returns true if that needs --accept-loss. */
 static bool
 name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
@@ -75,7 +118,10 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
 
     if (is_in_place && stored != NULL && stored->lock.counter > 0 &&
         stored->standing == STANDING_KEPT && !stored->is_cleared)
-        return false;
+        return stored->state != STATE_SOUND; /* a later plan deals with it */
+    /* A branch's late upload may show that another server got further. */
+    must_accept |= is_in_place && stored != NULL && stored->has_left_branches;
+    must_accept |= name[0] == '\0' && may_leave_working_store(p);
     if (best == NULL) {
         step_loses(
             s, name,
@@ -109,6 +155,30 @@ name_reseed_losses(struct recovery_plan *p, struct plan_step *s, bool is_in_plac
             if (is_first_of_its_name(p, d))
                 must_accept |= name_reseed_loss(p, s, d->name, is_in_place);
     return must_accept;
+}
+
+static void
+clear_site_file(struct recovery_plan *p, const struct found_copy *c, const char *why)
+{
+    step_stop(p, c);
+    step_add(p, ACTION_CLEAR, c,
+             "Delete the file " SITE_KEY " in the data directory of %s. %s", c->name, why)
+        ->place =
+        inventory_text(p->inventory, "%s/" SITE_KEY, c->path != NULL ? c->path : "");
+}
+
+/* A re-seed judges a directory by its own file, which may be from before a change of roles. */
+static void
+clear_old_roles(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && c->site.role != SITE_PRIMARY &&
+            own_database(c)->lineage == p->best->lineage &&
+            (!c->is_running || plan_stops(p, c)))
+            clear_site_file(
+                p, c,
+                "That file does not say that this site is the primary, so the "
+                "re-seed would refuse the directory.");
 }
 
 static void
@@ -209,7 +279,7 @@ reseed_branch_servers(struct recovery_plan *p, const char *url)
     return p->steps.len > before;
 }
 
-static void
+void
 refill_by_reseed(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *own = best_directory(p, ""),
@@ -221,10 +291,12 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
-    if (!stop_donors(p, !is_lost || above > 0 || has_lone_leader(p) ||
+    if (unlist_namesakes(p) ||
+        !stop_donors(p, !is_lost || above > 0 || has_lone_leader(p) ||
                             (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
-    set_aside_rivals(p);
+    set_aside_rivals(p, is_in_place);
+    clear_old_roles(p);
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
     if (old == NULL || old->state != STATE_SOUND || !is_in_place)
         reseed_branch_servers(p, p->store_url);
@@ -259,8 +331,8 @@ tenant_only_in_store(const struct recovery_plan *p)
     const struct found_database *own = own_database(p->primary);
 
     /* A catalog that lacks some of the store's entries may not list that tenant. */
-    if (!database_counts(own) || p->primary->is_built_in ||
-        !database_contains(best_directory(p, ""), own))
+    if (own == NULL || own->standing != STANDING_KEPT || p->primary->is_built_in ||
+        (own->has_state && !database_contains(best_directory(p, ""), own)))
         return NULL;
     EACH_DATABASE (d, p->primary)
         if (database_is_tenant(d) && database_counts(d) &&
@@ -301,15 +373,23 @@ reseed_own_database(struct recovery_plan *p)
     p->can_start = false; /* the tenants may need steps of their own */
 }
 
+struct plan_step *
+refill_clear_hosted(struct recovery_plan *p, const struct found_database *stored)
+{
+    struct plan_step *s =
+        step_clear(p, stored, "so that it can be filled again from the data directories");
+
+    step_loses(s, NULL, HISTORY_LOSS);
+    return s;
+}
+
 /* A tenant or a branch has a prefix of its own, so the rest of its fleet need not stop. */
 void
 refill_from_directories(struct recovery_plan *p, const struct found_database *stored)
 {
     if (database_is_tenant(stored) ||
-        (stored->name[0] != '\0' && tenant_only_in_store(p) != NULL))
-        step_loses(step_clear(p, stored,
-                              "so that it can be filled again from the data directories"),
-                   NULL, HISTORY_LOSS);
+        (stored->name[0] != '\0' && !directories_contain(p, p->primary)))
+        refill_clear_hosted(p, stored);
     else
         reseed_own_database(p);
 }
@@ -361,6 +441,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 {
     struct env *env = p->inventory->env;
     const struct found_database *own = own_database(backup);
+    struct found_database kept = *own;
     int64_t highest = highest_abandoned(p, true),
             clock = (int64_t)(env->wall_ns(env->state) / 1000);
     struct plan_step *s;
@@ -392,6 +473,13 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
                          "Copy it into an empty store.");
         step_word(p, s, "--from=%s", backup->url);
         step_word(p, s, "--into=%s", p->store_url);
+        /* The command reads one entry beyond its revision, and would fail at the damage. */
+        if (own->has_lost_end && own->revision > 1) {
+            kept.revision--;
+            kept.time_ms = 0;
+            step_word(p, s, "--to-revision=%" PRId64, kept.revision);
+            step_word(p, s, "--with-users");
+        }
     }
     EACH_DATABASE (d, backup)
         /* A restored copy's revisions have jumped, so they do not show what it lacks. */
@@ -402,7 +490,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
                                "any writes after the state that was copied into %s",
                                backup->name));
         else if (d->has_state && (backup->is_fleet || d == own))
-            step_loses_after(p, s, d, "");
+            step_loses_after(p, s, d == own ? &kept : d, "");
     step_loses(s, NULL,
                backup->is_fleet ? "the databases and branches that the backup lacks"
                                 : "the branches and the history");
@@ -452,14 +540,9 @@ free_last_directory(struct recovery_plan *p)
     if (last == NULL || last->copy->kind != KIND_DIRECTORY ||
         last->copy->site.role == SITE_PRIMARY)
         return false;
-    step_stop(p, last->copy);
-    step_add(p, ACTION_CLEAR, last->copy,
-             "Delete the file " SITE_KEY
-             " in the data directory of %s. It is the best copy, but that file says that "
-             "another site is the primary.",
-             last->copy->name)
-        ->place = inventory_text(p->inventory, "%s/" SITE_KEY,
-                                 last->copy->path != NULL ? last->copy->path : "");
+    clear_site_file(
+        p, last->copy,
+        "It is the best copy, but that file says that another site is the primary.");
     return true;
 }
 
@@ -509,7 +592,7 @@ name_unseen_writes(struct recovery_plan *p, struct plan_step *s,
 static void
 refill_from_standby(struct recovery_plan *p)
 {
-    struct plan_step *s = repair(
+    struct plan_step *s = refill_repair(
         p, p->primary, p->standby, false,
         "Copy the objects back from the standby. The servers add what else they have.");
 
@@ -517,7 +600,25 @@ refill_from_standby(struct recovery_plan *p)
         name_unseen_writes(p, s, d);
 }
 
-/* The store has nothing that can be used. */
+/* True if a re-seed would lack writes that the standby has.  It leaves intact tenants in the store. */
+static bool
+needs_standby(const struct recovery_plan *p)
+{
+    if (tenant_only_in_store(p) == NULL)
+        return !directories_contain(p, p->standby);
+    EACH_DATABASE (d, p->standby) {
+        const struct found_database *stored = copy_find(p->primary, d->name),
+                                    *best = best_directory(p, d->name);
+
+        if (database_counts(d) && !database_contains(best, d) &&
+            !(d->name[0] != '\0' && database_counts(stored) &&
+              database_contains(stored, d)))
+            return true;
+    }
+    return false;
+}
+
+/* The store's own database cannot be used. */
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -547,9 +648,9 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     if (has_standby && is_empty && !old->has_reseed_mark && !hides_cluster &&
         database_contains(directory, copied) && can_continue(directory->copy, p->standby))
         refill_from_standby(p);
-    else if (has_standby && !directories_contain(p, p->standby))
+    else if (has_standby && needs_standby(p))
         promote(p);
-    else if (is_empty && database_contains(directory, p->best))
+    else if (is_empty && takes_all_donors(p) && database_contains(directory, p->best))
         refill_by_reseed(p, true);
     else if (database_contains(directory, p->best))
         reseed_own_database(p);
@@ -664,7 +765,7 @@ lacks_restore(const struct found_database *stored, const struct found_database *
 }
 
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
-static bool
+bool
 refill_set_back(struct recovery_plan *p, struct found_database *stored)
 {
     const struct found_database *directory = best_directory(p, stored->name),
@@ -701,24 +802,24 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     else if (is_fenced)
         promote(p);
     else if (standby_has_more && copied->summary.last_index >= remembered_end(p, stored))
-        repair(p, p->primary, p->standby, true,
-               "Bring the store up to date from the standby.");
+        refill_repair(p, p->primary, p->standby, true,
+                      "Bring the store up to date from the standby.");
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
               stored->stray_slot == 0 && unlisted_branch(p) == NULL &&
               !lacks_restore(stored, directory)) ||
              directory == NULL || best_directory(p, "") == NULL)
-        name_unseen_writes(
-            p,
-            repair(p, p->primary, NULL, true, "Make the store's lock and manifest anew."),
-            stored);
+        name_unseen_writes(p,
+                           refill_repair(p, p->primary, NULL, true,
+                                         "Make the store's lock and manifest anew."),
+                           stored);
     else
         refill_from_directories(p, stored);
     return true;
 }
 
 /* A plan that proposed such a repair would propose it again and again. */
-static bool
-is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby)
+bool
+refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby)
 {
     const struct store_check *check =
         inventory_check_store(p->inventory, p->primary, standby);
@@ -726,7 +827,7 @@ is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby)
     return !check->has_failed && check->repairs == 0 && check->problems > 0;
 }
 
-static bool
+bool
 refill_end_from_standby(struct recovery_plan *p, const struct found_database *stored)
 {
     const struct found_database *copied =
@@ -736,8 +837,8 @@ refill_end_from_standby(struct recovery_plan *p, const struct found_database *st
         database_contains(stored, copied) ||
         inventory_check_store(p->inventory, p->primary, p->standby)->repairs == 0)
         return false;
-    repair(p, p->primary, p->standby, false,
-           "Copy the end of the log back from the standby.");
+    refill_repair(p, p->primary, p->standby, false,
+                  "Copy the end of the log back from the standby.");
     return true;
 }
 
@@ -752,7 +853,7 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     /* A repair would take an unfinished re-seed for the database, without its jump. */
     bool is_repairable =
         is_ours &&
-        ((own->state == STATE_DAMAGED && !is_beyond_repair(p, NULL)) ||
+        ((own->state == STATE_DAMAGED && !refill_is_beyond_repair(p, NULL)) ||
          (own->has_lost_fence && own->state == STATE_SOUND &&
           inventory_check_store(p->inventory, p->primary, NULL)->repairs > 0) ||
          (own->state == STATE_ROOTLESS &&
@@ -761,12 +862,12 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
           !p->primary->check.has_failed));
 
     if (is_repairable)
-        repair(p, p->primary, NULL, false,
-               "Make the lost objects anew from the rest of the store.");
+        refill_repair(p, p->primary, NULL, false,
+                      "Make the lost objects anew from the rest of the store.");
     else if (is_ours && own->state == STATE_DAMAGED && database_counts(copied) &&
-             !is_beyond_repair(p, p->standby))
-        repair(p, p->primary, p->standby, false,
-               "Copy the lost objects from the standby.");
+             !refill_is_beyond_repair(p, p->standby))
+        refill_repair(p, p->primary, p->standby, false,
+                      "Copy the lost objects from the standby.");
     else if (!is_ours || own->state != STATE_SOUND)
         replace_store(p, keep);
     else if (!refill_end_from_standby(p, own) && !refill_set_back(p, own)) {
@@ -779,182 +880,4 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
         return false;
     }
     return true;
-}
-
-/* --- branches, tenants and other objects -------------------------------------------- */
-
-/* A standby's servers would refuse a write.  NULL: only those were named.  Empty: none was. */
-static const char *
-primary_endpoints(struct recovery_plan *p)
-{
-    EACH_COPY (c, p->inventory)
-        if (is_primary_directory(p, c) && c->is_running && !plan_stops(p, c))
-            return c->endpoint;
-    EACH_COPY (c, p->inventory)
-        if (c->is_running && copy_role(p->inventory, c) == STORE_IS_STANDBY)
-            return NULL;
-    return "";
-}
-
-static void
-give_up_hosted(struct recovery_plan *p, const struct found_database *d)
-{
-    struct plan_step *s;
-
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *saved = copy_find(c, d->name);
-
-        if (c->kind != KIND_FLEET_BACKUP || saved == NULL || !saved->has_state)
-            continue;
-        s = step_command(
-            p, ACTION_TYPE, p->primary, "backup restore",
-            inventory_text(p->inventory, "Restore %s into the running fleet.", d->name));
-        step_word(p, s, "%s", c->url);
-        step_word(p, s, "--only=%s", d->name);
-        s->endpoints = primary_endpoints(p);
-        step_loses_after(p, s, saved, "");
-        return;
-    }
-    s = step_add(p, ACTION_OTHER, NULL,
-                 "No copy of %s was found. Name a backup or more data directories, or "
-                 "remove it with %s.",
-                 d->name,
-                 database_is_tenant(d) ? "t4 database drop --force"
-                                       : "t4 branch unfork --force");
-    s->place = d->name;
-    step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
-}
-
-static bool
-is_gone(const struct found_database *d)
-{
-    return d->name[0] != '\0' && (d->state == STATE_EMPTY || d->state == STATE_ROOTLESS);
-}
-
-bool
-refill_hosted(struct recovery_plan *p)
-{
-    bool needs_repair = false, needs_reseed = false, only_directory_has_all = false;
-
-    EACH_DATABASE (d, p->primary) {
-        const struct found_database *best = best_directory(p, d->name);
-
-        if (d->name[0] != '\0' && d->state == STATE_SOUND &&
-            (refill_end_from_standby(p, d) || refill_set_back(p, d)))
-            return true;
-        needs_repair |=
-            d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
-        needs_reseed |= is_gone(d) && best != NULL;
-        only_directory_has_all |=
-            d->state == STATE_EMPTY && best != NULL && p->standby != NULL &&
-            !database_contains(copy_find(p->standby, d->name), best);
-    }
-    if (needs_repair && !only_directory_has_all && refill_objects(p))
-        return true;
-    if (needs_reseed && best_directory(p, "") != NULL)
-        refill_by_reseed(p, true);
-    p->can_start = false;
-    return needs_reseed;
-}
-
-bool
-refill_given_up(struct recovery_plan *p)
-{
-    EACH_DATABASE (d, p->primary)
-        if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
-            best_directory(p, "") != NULL) {
-            refill_by_reseed(p, true);
-            p->can_start = false;
-            return true;
-        }
-    return false;
-}
-
-void
-refill_lost_hosted(struct recovery_plan *p)
-{
-    const struct found_database **dropped;
-
-    if (primary_endpoints(p) == NULL) /* this plan starts the primary's servers */
-        return;
-    EACH (dropped, p->primary->dropped) {
-        struct plan_step *s =
-            step_command(p, ACTION_TYPE, NULL, "database drop",
-                         inventory_text(p->inventory,
-                                        "Let backups and standbys leave out %s, which "
-                                        "was dropped and is damaged.",
-                                        (*dropped)->name));
-
-        step_word(p, s, "%s", (*dropped)->name);
-        step_word(p, s, "--id=%016" PRIx64, (*dropped)->tenant_id);
-        step_word(p, s, "--force");
-        s->endpoints = primary_endpoints(p);
-        s->needs_no_settings = true;
-    }
-    EACH_DATABASE (d, p->primary)
-        if (is_gone(d))
-            give_up_hosted(p, d);
-        else if (d->state == STATE_SILENT)
-            step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",
-                     d->name, d->problem);
-}
-
-bool
-refill_objects(struct recovery_plan *p)
-{
-    const struct found_database *copied = own_database(p->standby);
-    const struct store_check *check =
-        inventory_check_store(p->inventory, p->primary, NULL);
-
-    if (check->problems + p->primary->dropped.len > 0 && database_counts(copied) &&
-        copied->state == STATE_SOUND &&
-        inventory_check_store(p->inventory, p->primary, p->standby)->repairs >
-            check->repairs)
-        repair(p, p->primary, p->standby, false,
-               "Copy the lost objects from the standby.");
-    else if (check->repairs > 0)
-        repair(p, p->primary, NULL, false,
-               "Make the lost objects anew from the rest of the store.");
-    else if (check->problems > 0 && own_database(p->primary)->lock.released &&
-             best_directory(p, "") == NULL)
-        step_loses(repair(p, p->primary, NULL, false,
-                          "Rebuild the lost objects from the rest of the store. If a "
-                          "problem is left, choose a backup with --keep."),
-                   NULL, "the history that needs an object which cannot be rebuilt");
-    else
-        return false;
-    return true;
-}
-
-bool
-refill_standby(struct recovery_plan *p)
-{
-    if (inventory_check_store(p->inventory, p->standby, p->primary)->repairs == 0)
-        return false;
-    repair(p, p->standby, p->primary, false,
-           "Copy the standby's lost objects from the primary.");
-    return true;
-}
-
-void
-refill_by_leader(struct recovery_plan *p)
-{
-    bool lacks_present = false;
-    struct plan_step *s;
-
-    EACH_DATABASE (d, p->primary)
-        lacks_present |= d->has_lost_end;
-    if (lacks_present) {
-        step_add(p, ACTION_WAIT, p->primary,
-                 "Keep the servers running. The leader puts the lost writes back within "
-                 "an hour. Until then, only the servers' disks have all writes.");
-        return;
-    }
-    s = step_command(
-        p, ACTION_WAIT, p->primary, "store repair",
-        "Keep the servers running. The leader rebuilds lost objects once its background "
-        "check has found them. If you cannot wait, rebuild them from the store alone:");
-    step_word(p, s, "--object-store=%s", p->primary->url);
-    step_word(p, s, "--force");
-    step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");
 }

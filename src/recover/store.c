@@ -7,6 +7,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "base/memory.h"
 #include "base/units.h"
@@ -96,12 +98,25 @@ has_objects(struct inventory *i, const struct found_copy *c, const char *url,
     return has;
 }
 
+/* A directory store's listing leaves out the folders of other stores. */
+static bool
+has_objects_below(struct inventory *i, const struct found_copy *c, const char *path,
+                  const char *prefix)
+{
+    char *url = catalog_url_below(c->url, path);
+    bool has = has_objects(i, c, url, prefix);
+
+    mem_free(url);
+    return has;
+}
+
 /* A wrong setting or a newer format must not be mistaken for lost data. */
 static void
 note_failure(struct inventory *i, struct found_database *d, const struct error *error)
 {
-    bool blocks = error->status == T4_E_INVALID || error->status == T4_E_UNSUPPORTED ||
-                  error->status == T4_E_NOMEM;
+    /* A presumed tenant may have a seal key of its own, which only its record names. */
+    bool blocks = (error->status == T4_E_INVALID && !d->is_presumed) ||
+                  error->status == T4_E_UNSUPPORTED || error->status == T4_E_NOMEM;
 
     d->state = STATE_SILENT;
     d->has_state = false;
@@ -441,6 +456,9 @@ read_database(struct inventory *i, struct object_store *store, struct found_data
                               d->copy->url + strcspn(d->copy->url, "?"));
     d->problem = NULL;
     status = read_roots(i, r, d, &error);
+    if (status == T4_OK && with_log && d->state == STATE_EMPTY)
+        objectlog_list(r->log, BRANCHES_PREFIX, "", object_note_any,
+                       &d->has_left_branches, &(struct error){0});
     if (status == T4_OK && with_log && r->has_manifest && d->state != STATE_UNFINISHED)
         status = read_log(i, store, d, &error);
     if (status != T4_OK)
@@ -501,7 +519,7 @@ struct tenant_job {
     struct job job;
     struct inventory *inventory;
     struct found_copy *copy;
-    struct object_store *catalog;
+    struct object_store *catalog; /* NULL: the record is presumed */
     const struct record *record;
 };
 
@@ -537,6 +555,7 @@ read_tenant(struct job *job)
     d->state = STATE_EMPTY;
     d->tenant_id = t->record->tenant.id;
     d->is_dropped = !is_ready;
+    d->is_presumed = t->catalog == NULL;
     if (key[0] != '\0' && i->set->fleet.key_dir != NULL)
         d->key_file = inventory_text(i, "%s/%s", i->set->fleet.key_dir, key);
     if (key[0] != '\0' && d->key_file == NULL) {
@@ -544,7 +563,9 @@ read_tenant(struct job *job)
         error_hint(&error, "add --database-key-dir");
         note_failure(i, d, &error);
     } else if (!url_lacks_folder(i->env, url) &&
-               stored_open_beside(i->set, t->catalog, t->record, &store, &error) != T4_OK)
+               (d->is_presumed ? open_existing(i, t->copy, url, &store, &error)
+                               : stored_open_beside(i->set, t->catalog, t->record, &store,
+                                                    &error)) != T4_OK)
         note_failure(i, d, &error);
     if (store != NULL)
         read_database(i, store, d, true);
@@ -557,21 +578,69 @@ read_tenant(struct job *job)
 }
 
 static void
+submit_tenant(struct workers *readers, struct tenant_job job)
+{
+    struct tenant_job *t = inventory_alloc(job.inventory, sizeof *t);
+
+    *t = job;
+    t->job.run = read_tenant;
+    workers_submit(readers, &t->job);
+}
+
+/* Of the directories that use this store, the one whose catalog has come furthest; or NULL. */
+static const struct found_copy *
+newest_directory(const struct inventory *i, const struct found_copy *store)
+{
+    const struct found_copy *newest = NULL;
+
+    EACH_COPY (c, i)
+        if (c->kind == KIND_DIRECTORY && strcmp(c->address, store->address) == 0 &&
+            own_database(c) != NULL &&
+            (newest == NULL ||
+             own_database(c)->revision > own_database(newest)->revision))
+            newest = c;
+    return newest;
+}
+
+/* Tenants outlive their catalog.  A directory has each one's name, and its id in a folder's name. */
+static void
+presume_tenants(struct inventory *i, struct found_copy *c, struct workers *readers)
+{
+    const struct found_copy *directory = newest_directory(i, c);
+
+    if (directory == NULL || site_follows(&c->site))
+        return;
+    EACH_DATABASE (d, directory) {
+        const char *folder = strrchr(d->place, '/');
+        struct record *r;
+
+        if (!database_is_tenant(d) || folder == NULL)
+            continue;
+        r = inventory_alloc(i, sizeof *r);
+        snprintf(r->name, sizeof r->name, "%s", d->name);
+        r->state = RECORD_READY;
+        r->tenant.id = strtoull(folder + 1, NULL, 16);
+        submit_tenant(readers,
+                      (struct tenant_job){.inventory = i, .copy = c, .record = r});
+    }
+}
+
+/* `catalog` is NULL if it has no state. */
+static void
 read_tenants(struct inventory *i, struct found_copy *c, struct object_store *catalog)
 {
     struct workers *readers = workers_new("t4-recover", READERS);
     struct stored_records records = {0};
 
-    /* A catalog that cannot be read is left to inventory_check_store(). */
-    stored_records_read(i->set, catalog, i->tmp, 0, &records, &(struct error){0});
+    /* inventory_check_store() reports a catalog that cannot be read. */
+    if ((catalog == NULL || stored_records_read(i->set, catalog, i->tmp, 0, &records,
+                                                &(struct error){0}) != T4_OK) &&
+        records.n == 0)
+        presume_tenants(i, c, readers);
     for (const struct stored_record *r = records.at;
          r != NULL && r < records.at + records.n; r++)
-        if (r->is_valid && stored_is_at_both_sites(&r->record)) {
-            struct tenant_job *t = inventory_alloc(i, sizeof *t);
-
-            *t = (struct tenant_job){{.run = read_tenant}, i, c, catalog, &r->record};
-            workers_submit(readers, &t->job);
-        }
+        if (r->is_valid && stored_is_at_both_sites(&r->record))
+            submit_tenant(readers, (struct tenant_job){{0}, i, c, catalog, &r->record});
     workers_free(readers);
     stored_records_free(&records);
 }
@@ -638,19 +707,20 @@ store_read_databases(struct inventory *i, struct found_copy *c)
     if (own == NULL || own->state == STATE_SILENT)
         return;
     i->looking(c->name);
-    c->has_leftovers = own->state == STATE_EMPTY && has_objects(i, c, c->url, "");
+    c->has_leftovers =
+        own->state == STATE_EMPTY &&
+        (has_objects(i, c, c->url, "") || has_objects_below(i, c, FLEET_CATALOG, ""));
     if (open_own(i, c, &store, &error) != T4_OK)
         note_failure(i, own, &error);
-    if (store == NULL)
-        return;
-    read_database(i, store, own, true);
+    if (store != NULL)
+        read_database(i, store, own, true);
     if (own->has_state) {
         if (!c->is_fleet)
             read_parent(i, c, store);
         read_branches(i, c, store, c->is_fleet ? FLEET_CATALOG : "", NULL);
-        if (c->is_fleet)
-            read_tenants(i, c, store);
     }
+    if (c->is_fleet && own->state != STATE_SILENT && own->state != STATE_UNFINISHED)
+        read_tenants(i, c, own->has_state ? store : NULL);
     object_close(store);
     copy_sort(c);
 }
@@ -707,16 +777,6 @@ read_own_roots(struct inventory *i, struct found_copy *c, struct found_database 
     return own->state != STATE_EMPTY || own->lineage != 0 || c->site.counter > 0;
 }
 
-static bool
-has_backups(struct inventory *i, const struct found_copy *c)
-{
-    char *url = catalog_url_below(c->url, "index");
-    bool has = has_objects(i, c, url, "backups/");
-
-    mem_free(url);
-    return has;
-}
-
 /* A directory store without a parent is out of reach, not empty. */
 static bool
 is_unmounted(struct inventory *i, const char *url)
@@ -743,7 +803,7 @@ store_read_links(struct inventory *i, struct found_copy *c)
         return;
     c->is_fleet = !c->is_fleet;
     own->place = c->url;
-    if (has_backups(i, c))
+    if (has_objects_below(i, c, "index", "backups/"))
         c->kind = KIND_FLEET_BACKUP;
 }
 

@@ -1,0 +1,238 @@
+/*
+ * hosted.c - decides how the branches, tenants and other objects of a sound store come back.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "recover/recover_int.h"
+
+/* A standby's servers would refuse a write.  NULL: only those were named.  Empty: none was. */
+static const char *
+primary_endpoints(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && c->is_running && !plan_stops(p, c))
+            return c->endpoint;
+    EACH_COPY (c, p->inventory)
+        if (c->is_running && copy_role(p->inventory, c) == STORE_IS_STANDBY)
+            return NULL;
+    return "";
+}
+
+static void
+give_up_hosted(struct recovery_plan *p, const struct found_database *d)
+{
+    struct plan_step *s;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *saved = copy_find(c, d->name);
+
+        if (c->kind != KIND_FLEET_BACKUP || saved == NULL || !saved->has_state)
+            continue;
+        s = step_command(
+            p, ACTION_TYPE, p->primary, "backup restore",
+            inventory_text(p->inventory, "Restore %s into the running fleet.", d->name));
+        step_word(p, s, "%s", c->url);
+        step_word(p, s, "--only=%s", d->name);
+        s->endpoints = primary_endpoints(p);
+        step_loses_after(p, s, saved, "");
+        return;
+    }
+    s = step_add(p, ACTION_OTHER, NULL,
+                 "No copy of %s was found. Name a backup or more data directories, or "
+                 "remove it with %s.",
+                 d->name,
+                 database_is_tenant(d) ? "t4 database drop --force"
+                                       : "t4 branch unfork --force");
+    s->place = d->name;
+    step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
+}
+
+/* Unless a repair helps, only another copy can bring such a branch or tenant back. */
+static bool
+is_gone(const struct found_database *d)
+{
+    return d->name[0] != '\0' && (d->state == STATE_EMPTY || d->state == STATE_ROOTLESS ||
+                                  (d->state == STATE_DAMAGED && !d->has_state));
+}
+
+static bool
+has_gone_hosted(const struct found_copy *store)
+{
+    EACH_DATABASE (d, store)
+        if (is_gone(d))
+            return true;
+    return false;
+}
+
+/* A promotion skips a damaged database, and a repair leaves alone what has a standby's lock. */
+static bool
+clear_standby_locks(struct recovery_plan *p)
+{
+    size_t before = p->steps.len;
+
+    EACH_DATABASE (d, p->primary) {
+        int length = (int)strcspn(d->place, "?");
+
+        if (is_gone(d) && d->lock.move == MOVE_STANDBY)
+            step_add(
+                p, ACTION_CLEAR, d->copy,
+                "Move the object " LOCK_KEY " of %.*s to another place. The promotion "
+                "has skipped that damaged database, so its lock still keeps a repair "
+                "out.",
+                length, d->place)
+                ->place =
+                inventory_text(p->inventory, "%.*s/" LOCK_KEY, length, d->place);
+    }
+    return p->steps.len > before;
+}
+
+/* A re-seed fills only a prefix that has no lock, so what no repair can mend must go first. */
+static bool
+clear_unrepairable(struct recovery_plan *p)
+{
+    size_t before = p->steps.len;
+
+    EACH_DATABASE (d, p->primary) {
+        const struct found_database *best = best_directory(p, d->name);
+
+        if (is_gone(d) && d->state == STATE_DAMAGED && best != NULL &&
+            best_directory(p, "") != NULL && refill_is_beyond_repair(p, NULL))
+            step_loses_after(p, refill_clear_hosted(p, d), best,
+                             "that a disk which is not named here has");
+    }
+    return p->steps.len > before;
+}
+
+bool
+refill_hosted(struct recovery_plan *p)
+{
+    bool needs_repair = false, needs_reseed = false, only_directory_has_all = false;
+
+    if (clear_standby_locks(p))
+        return true;
+    EACH_DATABASE (d, p->primary) {
+        const struct found_database *best = best_directory(p, d->name);
+
+        if (d->name[0] != '\0' && d->state == STATE_SOUND &&
+            (refill_end_from_standby(p, d) || refill_set_back(p, d)))
+            return true;
+        needs_repair |=
+            d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
+        needs_reseed |= is_gone(d) && d->state != STATE_DAMAGED && best != NULL;
+        only_directory_has_all |=
+            d->state == STATE_EMPTY && best != NULL && p->standby != NULL &&
+            !database_contains(copy_find(p->standby, d->name), best);
+    }
+    if (needs_repair && !only_directory_has_all &&
+        (refill_objects(p) || clear_unrepairable(p)))
+        return true;
+    if (needs_reseed && best_directory(p, "") != NULL)
+        refill_by_reseed(p, true);
+    p->can_start = false;
+    return needs_reseed;
+}
+
+bool
+refill_given_up(struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary)
+        if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
+            best_directory(p, "") != NULL) {
+            refill_by_reseed(p, true);
+            p->can_start = false;
+            return true;
+        }
+    return false;
+}
+
+void
+refill_lost_hosted(struct recovery_plan *p)
+{
+    const struct found_database **dropped;
+
+    if (primary_endpoints(p) == NULL) /* this plan starts the primary's servers */
+        return;
+    EACH (dropped, p->primary->dropped) {
+        struct plan_step *s =
+            step_command(p, ACTION_TYPE, NULL, "database drop",
+                         inventory_text(p->inventory,
+                                        "Let backups and standbys leave out %s, which "
+                                        "was dropped and is damaged.",
+                                        (*dropped)->name));
+
+        step_word(p, s, "%s", (*dropped)->name);
+        step_word(p, s, "--id=%016" PRIx64, (*dropped)->tenant_id);
+        step_word(p, s, "--force");
+        s->endpoints = primary_endpoints(p);
+        s->needs_no_settings = true;
+    }
+    EACH_DATABASE (d, p->primary)
+        if (is_gone(d) && !p->primary->check.has_failed)
+            give_up_hosted(p, d);
+        else if (d->state == STATE_SILENT)
+            step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",
+                     d->name, d->problem);
+}
+
+bool
+refill_objects(struct recovery_plan *p)
+{
+    const struct found_database *copied = own_database(p->standby);
+    const struct store_check *check =
+        inventory_check_store(p->inventory, p->primary, NULL);
+
+    if (check->problems + p->primary->dropped.len > 0 && database_counts(copied) &&
+        copied->state == STATE_SOUND &&
+        inventory_check_store(p->inventory, p->primary, p->standby)->repairs >
+            check->repairs)
+        refill_repair(p, p->primary, p->standby, false,
+                      "Copy the lost objects from the standby.");
+    else if (check->repairs > 0)
+        refill_repair(p, p->primary, NULL, false,
+                      "Make the lost objects anew from the rest of the store.");
+    else if (check->problems > 0 && own_database(p->primary)->lock.released &&
+             best_directory(p, "") == NULL && !has_gone_hosted(p->primary))
+        step_loses(
+            refill_repair(p, p->primary, NULL, false,
+                          "Rebuild the lost objects from the rest of the store. If a "
+                          "problem is left, choose a backup with --keep."),
+            NULL, "the history that needs an object which cannot be rebuilt");
+    else
+        return false;
+    return true;
+}
+
+bool
+refill_standby(struct recovery_plan *p)
+{
+    if (inventory_check_store(p->inventory, p->standby, p->primary)->repairs == 0)
+        return false;
+    refill_repair(p, p->standby, p->primary, false,
+                  "Copy the standby's lost objects from the primary.");
+    return true;
+}
+
+void
+refill_by_leader(struct recovery_plan *p)
+{
+    bool lacks_present = false;
+    struct plan_step *s;
+
+    EACH_DATABASE (d, p->primary)
+        lacks_present |= d->has_lost_end;
+    if (lacks_present) {
+        step_add(p, ACTION_WAIT, p->primary,
+                 "Keep the servers running. The leader puts the lost writes back within "
+                 "an hour. Until then, only the servers' disks have all writes.");
+        return;
+    }
+    s = step_command(
+        p, ACTION_WAIT, p->primary, "store repair",
+        "Keep the servers running. The leader rebuilds lost objects once its background "
+        "check has found them. If you cannot wait, rebuild them from the store alone:");
+    step_word(p, s, "--object-store=%s", p->primary->url);
+    step_word(p, s, "--force");
+    step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");
+}
