@@ -1088,6 +1088,26 @@ def voters_meet_old_store(d):
     yield re.search("no server could start.*is older than", log) and "not responding" not in log, "the next one does not take its older state for an outage", log
 
 
+@case("single", standby=True)
+def promoted_store_is_damaged(d):
+    east, west = d.world.sites
+    east.cut_off()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.must("a write", lambda: serves(d, west.machines[0]))
+    west.kill()
+    east.reconnect()
+    for key in ("leader-lock", "manifest+/latest"):
+        Path(path_of(west.store), key).unlink()
+    plan = look(d, west.store, east.store)
+    yield [step["words"] for step in plan["steps"]] == [["store", "repair", "--object-store=" + west.store]], \
+        "a promoted store that has lost its lock and its manifest is repaired, and the old primary stays off", plan
+    Path(path_of(west.store), "site").unlink()
+    plan = look(d, west.store, east.store)
+    yield any(west.store in loss["text"] for step in plan["steps"] for loss in step["gives_up"]), \
+        "if nothing shows the promotion, a start on the other store names that loss", plan
+
+
 @case("single", standby=True, hosted="fleet")
 def restored_beside_promoted(d):
     east, west = d.world.sites

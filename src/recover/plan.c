@@ -282,15 +282,18 @@ static void
 note_silent_stores(struct recovery_plan *p, struct start *start)
 {
     EACH_COPY (c, p->inventory)
-        if (c->kind == KIND_STORE && own_database(c)->state == STATE_SILENT &&
+        if (c->kind == KIND_STORE &&
+            (own_database(c)->state == STATE_SILENT ||
+             (store_awaits_repair(c) && copy_is_kept(c))) &&
             !c->is_linked && c != p->standby && c != p->primary->other_site) {
             const char *which =
                 inventory_text(p->inventory, "that %s has, if it was promoted", c->name);
 
             plan_note_unseen(
                 p, inventory_text(p->inventory,
-                                  "the store %s; if it is the primary's, wait for it",
-                                  c->name));
+                                  "the store %s; if it is the primary's, %s", c->name,
+                                  store_awaits_repair(c) ? "run t4 store repair on it"
+                                                         : "wait for it"));
             EACH_DATABASE (d, p->primary)
                 if (d->has_state)
                     step_loses_after(p, &start->losses, d, which);

@@ -37,6 +37,8 @@ void standing_judge(struct recovery_plan *p, const struct found_copy *keep);
 /* A store's or a directory's, with a state, that nothing has replaced.  Accepts NULL. */
 bool database_counts(const struct found_database *d);
 bool copy_is_kept(const struct found_copy *c);
+/* It has objects, but has lost one without which its log cannot be read. */
+bool store_awaits_repair(const struct found_copy *c);
 /* A kept directory of the primary's site. */
 bool is_primary_directory(const struct recovery_plan *p, const struct found_copy *c);
 /* True if `d` has more, or the same and is the better source. */

@@ -33,6 +33,15 @@ is_primary_directory(const struct recovery_plan *p, const struct found_copy *c)
            copy_role(p->inventory, c) != STORE_IS_STANDBY;
 }
 
+bool
+store_awaits_repair(const struct found_copy *c)
+{
+    const struct found_database *own = own_database(c);
+
+    return c->kind == KIND_STORE && !own->has_state &&
+           (own->state == STATE_DAMAGED || own->state == STATE_ROOTLESS);
+}
+
 static void
 set_standing(struct found_copy *c, enum standing standing)
 {
@@ -78,13 +87,15 @@ was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
     bool is_standby = copy_role(i, old) == STORE_IS_STANDBY;
     struct kinship k;
 
-    if (!database_counts(theirs) || ours->lineage != theirs->lineage)
+    if (!copy_is_kept(promoted) || ours->lineage != theirs->lineage ||
+        (!theirs->has_state && !store_awaits_repair(promoted)))
         return false;
-    /* Older formats have only this. */
+    /* Older formats have only this, and so has a store whose log cannot be read yet. */
     if (promoted->site.must_fence && promoted->other_site != NULL && !is_standby &&
         !old->site.must_fence && strcmp(promoted->other_site->address, old->address) == 0)
         return true;
-    if (!ours->has_state || !(k = databases_compare(ours, theirs)).other_was_promoted)
+    if (!ours->has_state || !theirs->has_state ||
+        !(k = databases_compare(ours, theirs)).other_was_promoted)
         return false;
     /* A restored backup is a decision too. */
     if (k.relation == COPY_FORKED)
