@@ -196,15 +196,16 @@ def empty_bucket(d: "Drill") -> None:
 def note_unwitnessed(d: "Drill", site: Site) -> None:
     """Only a disk that has seen a newer state can tell that the store was set back (I16).
 
-    Every start shows a server its own database. But a branch or a tenant may not have been opened, and voters do not ask the store (I4).
+    A start shows a server its own database, if that has a lock. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
     """
     present = {machine.disk for machine in site.machines}
+    is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_lock for disk in present)
 
     def is_unseen(write) -> bool:
         return not write.disks & present and any(disk.machine.site is site for disk in write.disks)
 
     for name, book in d.ledger.books.items():
-        if (name or d.world.setup.shape == "majority") and any(map(is_unseen, book.writes.values())):
+        if (name or is_blind) and any(map(is_unseen, book.writes.values())):
             d.ledger.excuse("a store that is old without a sign of it", is_unseen, name)
             d.ledger.revisions_may_recur = True
 

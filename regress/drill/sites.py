@@ -62,6 +62,7 @@ class Disk:
         self.machine = machine
         self.path = machine.world.new_name(machine.name + "-disk")
         self.served = {}  # for each database, the most keys that a server has shown from it
+        self.saw_no_lock = False  # at its last start
 
     @property
     def is_used(self) -> bool:
@@ -88,6 +89,7 @@ class Machine:
         if self.runs or self.site.is_down:
             return
         self.store = self.site.store
+        self.disk.saw_no_lock = not any(os.path.exists(os.path.join(path_of(self.store), *name, "leader-lock")) for name in ((), ("catalog",)))
         words = [world.program, "run", "--data-dir=" + self.disk.path, "--listen=" + self.address,
                  "--object-store=" + self.store, *FAST, *world.seal_flags, *flags]
         if setup.size > 1:
