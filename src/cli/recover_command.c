@@ -108,6 +108,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
                                        .is_alone = flags->alone,
                                        .accept_loss = set->accept_loss,
                                        .gives_up_lost_end = !flags->alone,
+                                       .above = flags->above_revision,
                                        .wait_second =
                                            set->take_over_now ? NULL : wait_second};
     struct error error = {0};
@@ -401,6 +402,9 @@ static const struct flag recover_flags[] = {
     SWITCH(recover_flags, alone, "alone",
            "let the survivors continue without a majority, or with damaged logs"),
     SHOWN_SETTING("accept-loss", NULL, "give up the writes that the store lacks"),
+    FLAG(recover_flags, above_revision, "above-revision", NUMBER, "REVISION",
+         "continue above this revision, even if the store shows no loss",
+         .valid = "1 to 1000000000000000000", .only_with = "accept-loss"),
     SHOWN_SETTING("take-over-now", NULL,
                   "skip the 75-second check that no leader is alive"),
     SHOWN_SETTING("standby-of", "URL",

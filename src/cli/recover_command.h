@@ -15,6 +15,7 @@
 struct recover_flags {
     struct text_list data_dir, backup;
     const char *keep, *to, *apply, *tmp;
+    int64_t above_revision;
     bool alone;
 };
 

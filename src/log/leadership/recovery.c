@@ -164,15 +164,18 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
     bool loses_end = chain_end_is_lost(end) || has_hole(end, r);
     struct jump jump = loses_end ? objectlog_end_jump(chain, end)
                                  : (struct jump){.cause = JUMP_LOST_TAIL};
-    t4_status status = o->wait_second != NULL &&
-                               (r->lock.n_members > 0 || (loses_end && !r->lock.released))
-                           ? check_is_dead(o, chain, error)
-                           : T4_OK;
+    t4_status status =
+        o->wait_second != NULL && (r->lock.n_members > 0 ||
+                                   ((loses_end || o->above > 0) && !r->lock.released))
+            ? check_is_dead(o, chain, error)
+            : T4_OK;
     uint64_t term = 0;
 
     jump.had_voters = may_have_had_votes(&r->lock);
     jump.above =
         jump.known > r->lock.released_revision ? jump.known : r->lock.released_revision;
+    if (o->above > jump.above)
+        jump.above = o->above;
     if (loses_end && !chain_end_is_lost(end))
         objectlog_accept_loss(chain, &(struct objectlog_loss){.last_slot = end->last,
                                                               .index = end->known_index,
@@ -232,7 +235,8 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
             status =
                 read_to_intact_end(chain, objectlog_failed_slot(chain), &end, out, error);
         /* The segments that a leader has on their way look like a hole too. */
-        out->is_needed |= end.n_damaged > 0 || (o->accept_loss && has_hole(&end, out));
+        out->is_needed |= end.n_damaged > 0 ||
+                          (o->accept_loss && (o->above > 0 || has_hole(&end, out)));
     }
     if (status == T4_OK && o->is_alone && out->lock.n_members > 0 &&
         !lock_has_former_voters(&out->lock))

@@ -19,6 +19,7 @@ struct recovery_options {
     bool accept_loss; /* false: only report */
     /* With accept_loss: a damaged or missing one, whatever the lock says. */
     bool gives_up_lost_end;
+    int64_t above; /* with accept_loss: jump above it, even if nothing seems lost */
     bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */
     void (*wait_second)(unsigned seconds_left);
