@@ -446,6 +446,69 @@ def repaired_for_copied_disk(d):
     yield serves(d, machine), "a copy of the last leader's disk keeps its last write, although a repair has released the lock"
 
 
+@case("single", hosted="branch")
+def damaged_below_old_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    stored = {name: max(book.meaning) for name, book in d.ledger.books.items()}
+    for name in stored:
+        d.must("a later one", lambda: d.ledger.write(machine, name))
+    machine.kill()
+    set_store_back(d)
+    for name, revision in stored.items():
+        d.ledger.excuse("both losses", lambda write: write.revision > revision, name)
+    for _ in range(2):
+        damage_last_write(machine.disk)
+    plan = look(d, machine.disk.path, "--take-over-now")
+    lost = {loss.get("database"): loss.get("after_revision") for step in plan["steps"] for loss in step["gives_up"]}
+    yield lost == stored, "a log that damage has made shorter than the store's shows that the store was set back", plan
+    if lost:
+        d.operator.recover()
+        yield all(serves(d, machine, name) for name in stored), "main and the branch keep the store's writes, and their revisions jump"
+
+
+@case("majority", hosted="fleet")
+def members_lack_damaged_end(d):
+    east = d.world.primary
+    d.must("a write", lambda: serves(d, east.machines[0], "blue"))
+    east.kill()
+    blue, = glob.glob(path_of(east.store) + "/db/blue.*")
+    zero(max(glob.glob(blue + "/wal+/*")))
+    for machine in east.machines:
+        damage_last_write(machine.disk)
+    lock = Path(blue, "leader-lock")
+
+    def term():
+        return int(re.search(rb"^term (\d+)$", lock.read_bytes(), re.M)[1])
+    before = term()
+    east.start()
+    d.must("a candidate", lambda: any(m.ask("blue", "/v3/kv/put", {"key": "eA=="}, 0.3) for m in east.machines) or term() > before)
+    east.kill()
+    plan = look(d, *(machine.disk.path for machine in east.machines))
+    yield any("--accept-loss" in step["words"] for step in plan["steps"]), \
+        "a failed election does not make the plan wait for an upload that no member can make", plan
+
+
+@case("majority")
+def leader_lacks_damaged_end(d):
+    east = d.world.primary
+    for _ in range(2):
+        d.must("a write", lambda: serves(d, east.machines[0]))
+    east.kill()
+    for path in sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-2:]:
+        zero(path)
+    for machine in east.machines:
+        damage_last_write(machine.disk)
+    east.start()
+    d.must("a leader", lambda: all(machine.leads() for machine in east.machines))
+    words = (*(machine.disk.path for machine in east.machines), "--endpoints=" + ",".join(m.address for m in east.machines))
+    yield any(commands(look(d, *words)) == [("run", "store", "reseed")] for _ in t4test.polls(20)), \
+        "the plan does not wait for a leader whose voters all have damaged logs"
+
+
 @case("asynchronous")
 def repaired_after_forget(d):
     east = d.world.primary

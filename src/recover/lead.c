@@ -237,11 +237,32 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
         if (d != NULL && (best == NULL || database_beats(d, best)))
             best = d;
     }
+    /* A cluster's failed elections make lost slots look like fences, so only a whole log counts. */
+    if (best != NULL && best->is_uncertain && best->copy->peer_address[0] != '\0')
+        return false;
     /* No disk has the fence of a repair. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
            best->oldest_index <= stored->summary.last_index + 1 &&
            best->summary.last_index >= needed &&
            best->summary.last_index >= stored->stored_index;
+}
+
+/* A damaged log may be shorter than the store's, and still remember later uploads. */
+static void
+ask_damaged_directories(const struct recovery_plan *p, struct found_database *stored)
+{
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = servable(p, c, stored);
+
+        if (stored->lock.n_members > 0 || !database_contains(stored, d) ||
+            !d->is_uncertain || d->summary.generation != stored->summary.generation ||
+            d->stored_index <= stored->stored_index)
+            continue;
+        stored->stored_index = d->stored_index;
+        stored->looks_complete |= !stored->has_lost_end;
+        stored->has_lost_end = true;
+        stored->problem = "the end of its log is lost";
+    }
 }
 
 /* --- the steps ---------------------------------------------------------------------- */
@@ -265,6 +286,10 @@ free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_nee
 
     step_word(p, s, "--object-store=%s", d->place);
     step_word(p, s, need == NEEDS_ALONE ? "--alone" : "--accept-loss");
+    /* The command cannot see such a loss.  An entry has one revision at most. */
+    if (need == NEEDS_NEW_MEMBERS && d->looks_complete)
+        step_word(p, s, "--above-revision=%" PRId64,
+                  d->revision + (int64_t)(d->stored_index - d->summary.last_index));
     if (is_checked && !p->inventory->set->lead.take_over_now)
         step_word(p, s, "--take-over-now");
     if (d->key_file != NULL)
@@ -283,6 +308,21 @@ has_stranded_writes(const struct recovery_plan *p, const struct found_database *
     return database_contains(best, stored) && best->revision > stored->revision &&
            best_directory(p, "") != NULL &&
            (database_is_tenant(stored) || directories_contain(p, stored->copy));
+}
+
+/* Voters elect a leader even if all their logs are damaged, but it cannot upload what they lack. */
+static bool
+leads_damaged_voters(const struct recovery_plan *p, const struct found_database *stored)
+{
+    uint32_t n_damaged = 0;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = servable(p, c, stored);
+
+        n_damaged += d != NULL && d->follows && d->is_uncertain;
+    }
+    return lock_has_votes(&stored->lock) && n_damaged > 0 &&
+           n_damaged + 1 >= stored->lock.n_members;
 }
 
 /* A repair names the servers that are listed, which may be new ones that wait for the old. */
@@ -305,7 +345,8 @@ give_up_damaged_folders(struct recovery_plan *p, const struct found_database *st
     EACH_COPY (c, p->inventory) {
         struct found_database *d = servable(p, c, stored);
 
-        if (d != NULL && (!d->has_state || d->is_damaged)) {
+        if (d != NULL && (!d->has_state || d->is_damaged ||
+                          (stored->looks_complete && database_contains(stored, d)))) {
             d->standing = STANDING_GIVEN_UP;
             step_stop(p, c);
         }
@@ -352,12 +393,13 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
                       (is_freed && d->ends_with_fence && find_holder(p, d) == NULL);
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
-                          d->lock.n_members == 0 && database_contains(best, d) &&
-                          !best->is_in_lock;
+                          d->lock.n_members == 0 && best != NULL && !best->is_in_lock;
 
-    if (would_not_jump || ((loses_end || v.need == NEEDS_NEW_MEMBERS || takes_over ||
-                            (!v.has_leader && names_wrong_members(p, d))) &&
-                           has_stranded_writes(p, d))) {
+    if ((would_not_jump && database_contains(best, d)) ||
+        ((loses_end || v.need == NEEDS_NEW_MEMBERS || takes_over ||
+          (v.has_leader ? d->has_lost_end && leads_damaged_voters(p, d)
+                        : names_wrong_members(p, d))) &&
+         has_stranded_writes(p, d))) {
         start->stranded = d;
         return false;
     }
@@ -366,7 +408,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         (best == NULL || !best->copy->is_branch_server || v.need == NEEDS_TAKE_OVER))
         return true;
     /* A server's --accept-loss covers only its own database. */
-    if (loses_end && !is_own)
+    if (would_not_jump || (loses_end && !is_own))
         v.need = NEEDS_NEW_MEMBERS;
     else if (loses_end && v.need == NEEDS_NOTHING && lock_has_votes(&d->lock))
         v.need = NEEDS_ALONE;
@@ -379,7 +421,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         step_loses_after(p, &start->losses, d, "that the last leader had not uploaded");
     else if (v.lacks_members && v.need == NEEDS_NOTHING && best != NULL)
         step_loses_after(p, &start->losses, best, "that only the other members have");
-    if (v.need == NEEDS_TAKE_OVER && !is_own)
+    if ((v.need == NEEDS_TAKE_OVER || (loses_end && d->looks_complete)) && !is_own)
         give_up_damaged_folders(p, d);
     if (takes_over && d->ends_with_fence)
         give_up_tails(p, d, start);
@@ -396,9 +438,12 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
 bool
 plan_locks(struct recovery_plan *p, struct start *start)
 {
-    EACH_DATABASE (d, p->primary)
-        if (d->state == STATE_SOUND && d->standing == STANDING_KEPT &&
-            !plan_lock(p, d, start))
+    EACH_DATABASE (d, p->primary) {
+        if (d->state != STATE_SOUND || d->standing != STANDING_KEPT)
+            continue;
+        ask_damaged_directories(p, d);
+        if (!plan_lock(p, d, start))
             return false;
+    }
     return true;
 }
