@@ -470,16 +470,14 @@ def damaged_below_old_store(d):
         yield all(serves(d, machine, name) for name in stored), "main and the branch keep the store's writes, and their revisions jump"
 
 
-@case("majority", hosted="fleet")
-def members_lack_damaged_end(d):
+def gives_up_damaged_slot(d, prepare):
+    """Damages the last slot of a tenant, and lets an election fail."""
     east = d.world.primary
     d.must("a write", lambda: serves(d, east.machines[0], "blue"))
     east.kill()
     blue, = glob.glob(path_of(east.store) + "/db/blue.*")
+    prepare(lock := Path(blue, "leader-lock"))
     zero(max(glob.glob(blue + "/wal+/*")))
-    for machine in east.machines:
-        damage_last_write(machine.disk)
-    lock = Path(blue, "leader-lock")
 
     def term():
         return int(re.search(rb"^term (\d+)$", lock.read_bytes(), re.M)[1])
@@ -488,8 +486,23 @@ def members_lack_damaged_end(d):
     d.must("a candidate", lambda: any(m.ask("blue", "/v3/kv/put", {"key": "eA=="}, 0.3) for m in east.machines) or term() > before)
     east.kill()
     plan = look(d, *(machine.disk.path for machine in east.machines))
-    yield any("--accept-loss" in step["words"] for step in plan["steps"]), \
-        "a failed election does not make the plan wait for an upload that no member can make", plan
+    return any("--accept-loss" in step["words"] for step in plan["steps"])
+
+
+@case("majority", hosted="fleet")
+def members_lack_damaged_end(d):
+    def damage(_):
+        for machine in d.world.primary.machines:
+            damage_last_write(machine.disk)
+    yield gives_up_damaged_slot(d, damage), "a failed election does not make the plan wait for an upload that no member can make"
+
+
+@case("lock", hosted="fleet")
+def damaged_fence_of_repair(d):
+    def repair(lock):
+        lock.unlink()
+        d.world.t4("store", "repair", "--object-store=" + d.world.primary.store, "--leadership-lease=1s")
+    yield gives_up_damaged_slot(d, repair), "a failed election does not hide that no member has the fence of a repair"
 
 
 @case("majority")

@@ -77,7 +77,8 @@ struct found_database {
 
     /* In a store */
     enum store_state state;
-    struct lock_object lock;  /* zeros if it is lost */
+    struct lock_object lock; /* zeros if it is lost */
+    uint64_t manifest_term;
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
         is_mixed;         /* mixed: its lock or manifest is older than the rest */

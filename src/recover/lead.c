@@ -237,8 +237,13 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
         if (d != NULL && (best == NULL || database_beats(d, best)))
             best = d;
     }
-    /* A cluster's failed elections make lost slots look like fences, so only a whole log counts. */
-    if (best != NULL && best->is_uncertain && best->copy->peer_address[0] != '\0')
+    /*
+     * Failed elections make lost slots look like fences, and hide a repair.  So a member needs a
+     * whole log, with an entry of the last term that has written to the store.
+     */
+    if (best != NULL && best->copy->peer_address[0] != '\0' &&
+        (best->is_uncertain ||
+         (stored->has_damaged_end && best->summary.last_term < stored->manifest_term)))
         return false;
     /* No disk has the fence of a repair. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&

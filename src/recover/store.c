@@ -224,6 +224,7 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
     d->has_cluster = r->has_cluster;
     d->lock_counter = d->lock.counter;
     d->manifest_counter = r->has_manifest ? r->manifest.counter : 0;
+    d->manifest_term = r->has_manifest ? r->manifest.term : 0;
     d->is_mixed = r->lost == NULL && d->lock.term < r->manifest.term;
     d->state = r->is_claimed && !r->has_cluster  ? STATE_UNFINISHED
                : r->lost == NULL && !d->is_mixed ? STATE_SOUND
