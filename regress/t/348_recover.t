@@ -977,6 +977,20 @@ def damaged_middle_with_standby(d):
 
 
 @case("single", hosted="fleet")
+def catalog_before_tenant(d):
+    east = d.world.primary
+    east.kill()
+    for slot in sorted(glob.glob(path_of(east.store) + "/catalog/wal+/*"))[-2:]:
+        zero(slot)
+    for key in ("leader-lock", "manifest+/latest"):
+        os.unlink(*glob.glob(f"{path_of(east.store)}/db/blue.*/{key}"))
+    Path(path_of(east.store), "catalog/leader-lock").unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    d.operator.recover()
+    yield serves(d, east.machines[0], "blue"), "a damaged catalog is mended before the re-seed of a tenant, which must read it"
+
+
+@case("single", hosted="fleet")
 def damaged_middle(d):
     before = damage_before_intact_slots(d)
     plan = look(d, d.world.primary.store)

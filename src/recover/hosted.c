@@ -66,6 +66,16 @@ has_gone_hosted(const struct found_copy *store)
     return false;
 }
 
+/* A repair and a re-seed find the tenants through the catalog, so its log must be mended first. */
+static bool
+awaits_catalog(const struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary)
+        if (d->is_presumed && own_database(p->primary)->has_lost_end)
+            return true;
+    return false;
+}
+
 /* A promotion skips a damaged database, and a repair leaves alone what has a standby's lock. */
 static bool
 clear_standby_locks(struct recovery_plan *p)
@@ -110,6 +120,8 @@ refill_hosted(struct recovery_plan *p)
 {
     bool needs_repair = false, needs_reseed = false, only_directory_has_all = false;
 
+    if (awaits_catalog(p))
+        return false;
     if (clear_standby_locks(p))
         return true;
     EACH_DATABASE (d, p->primary) {
@@ -139,7 +151,7 @@ refill_given_up(struct recovery_plan *p)
 {
     EACH_DATABASE (d, p->primary)
         if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
-            best_directory(p, "") != NULL) {
+            best_directory(p, "") != NULL && !awaits_catalog(p)) {
             refill_by_reseed(p, true);
             p->can_start = false;
             return true;
@@ -169,7 +181,7 @@ refill_lost_hosted(struct recovery_plan *p)
         s->needs_no_settings = true;
     }
     EACH_DATABASE (d, p->primary)
-        if (is_gone(d) && !p->primary->check.has_failed)
+        if (is_gone(d) && !p->primary->check.has_failed && !awaits_catalog(p))
             give_up_hosted(p, d);
         else if (d->state == STATE_SILENT)
             step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",
