@@ -47,8 +47,8 @@ print_cost(const t4_report *r, bool is_done)
     printf("%s all history before revision %" PRId64 " (%s)\n",
            is_done ? "Forgetting" : "Would forget", r->at.revision,
            when_format((uint64_t)r->at.time_ms, to));
-    printf("  The history now begins at revision %" PRId64 " (%s).\n", r->before.revision,
-           when_format((uint64_t)r->before.time_ms, from));
+    printf("  At present, the history begins at revision %" PRId64 " (%s).\n",
+           r->before.revision, when_format((uint64_t)r->before.time_ms, from));
     if (kept->first.revision > r->at.revision)
         printf("  t4 log and restores of the whole database will only reach back to "
                "revision %" PRId64 " (%s).\n"
