@@ -777,6 +777,26 @@ def set_back_behind_standby(d):
 
 
 @case("single", standby=True)
+def leader_after_standby(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    copied_slot(d, "")
+    west.kill()
+    machine.swap_disk()
+    machine.start()
+    d.must("a write", lambda: serves(d, machine))
+    machine.kill()
+    Path(machine.disk.path, "store-slots").unlink()  # a power cut may take the newest notes
+    set_store_back(d)
+    words = (east.store, "--standby-of=" + west.store, machine.disk.path, *(disk.path for disk in d.world.shelf))
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "reseed")], "a repair from a standby that knows only an earlier leader would cost the last one's write", plan
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--force", "--leadership-lease=1s")
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "reseed")], "and so would a start after that repair", plan
+
+
+@case("single", standby=True)
 def started_too_early(d):
     east, west = set_back_behind_standby(d)
     machine, = east.machines

@@ -393,9 +393,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A repair releases the lock without knowing what the last leader had. */
     bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&
                     d->lock.rule == RULE_LOCAL;
-    /* The repair's fence is in the last leader's name, so it stops a copy of that directory. */
+    /* The repair's fence is in the last leader's name, so it stops any other directory. */
     bool takes_over = v.need == NEEDS_TAKE_OVER ||
-                      (is_freed && d->ends_with_fence && find_holder(p, d) == NULL);
+                      (is_freed && d->ends_with_fence && find_holder(p, d) != best);
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
                           d->lock.n_members == 0 && best != NULL && !best->is_in_lock;

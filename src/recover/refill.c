@@ -801,6 +801,10 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
         refill_from_directories(p, stored);
     else if (is_fenced)
         promote(p);
+    else if (standby_has_more && database_contains(directory, copied) &&
+             best_directory(p, "") != NULL && directory->revision > copied->revision &&
+             directory->summary.last_term > copied->summary.term)
+        refill_from_directories(p, stored); /* a repair would name an earlier leader */
     else if (standby_has_more && copied->summary.last_index >= remembered_end(p, stored))
         refill_repair(p, p->primary, p->standby, true,
                       "Bring the store up to date from the standby.");

@@ -175,7 +175,7 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
     else if (!join_is_member(
                  l)) /* a repair's lock does not name the members that had it */
         join_report_tail(
-            j, l->is_clustered && j->joint != NULL && j->joint->rule == RULE_LOCAL
+            j, j->joint != NULL && j->joint->rule == RULE_LOCAL
                    ? "a divergent tail was cut off, and may hold acknowledged writes"
                    : NEVER_ACKNOWLEDGED);
     if (acknowledged || l->options.set.discard_divergent_tail)
