@@ -997,6 +997,19 @@ def damaged_middle_with_standby(d):
 
 
 @case("single", hosted="fleet")
+def tenant_on_replaced_disk(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.swap_disk()
+    zero(max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*")))
+    machine.start()
+    d.must("the catalog", machine.leads)
+    d.operator.finds_old_disks = True
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a tenant's damaged end comes back from a disk that another has replaced"
+
+
+@case("single", hosted="fleet")
 def catalog_before_tenant(d):
     east = d.world.primary
     east.kill()

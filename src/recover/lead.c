@@ -53,6 +53,27 @@ is_holder(const struct found_database *d, const struct lock_object *lock)
                : cluster_same_directory(d->incarnation, lock->holder);
 }
 
+static bool
+is_in_use(const struct found_copy *c)
+{
+    const struct found_database *own = own_database(c);
+
+    return own != NULL && (own->leads || own->is_in_lock);
+}
+
+/* A single server runs on one directory, so no other can serve its branches and tenants. */
+static bool
+is_replaced(const struct recovery_plan *p, const struct found_database *d)
+{
+    if (d->name[0] == '\0' || d->copy->is_branch_server ||
+        d->copy->peer_address[0] != '\0' || is_in_use(d->copy))
+        return false;
+    EACH_COPY (other, p->inventory)
+        if (is_primary_directory(p, other) && is_in_use(other))
+            return true;
+    return false;
+}
+
 static struct found_database *
 find_holder(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -61,8 +82,9 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
     EACH_COPY (c, p->inventory) {
         struct found_database *d = servable(p, c, stored);
 
-        if (d != NULL && !d->is_copied && !is_set_back(d, &stored->lock) &&
-            is_holder(d, &stored->lock) && (holder == NULL || database_beats(d, holder)))
+        if (d != NULL && !d->is_copied && !is_replaced(p, d) &&
+            !is_set_back(d, &stored->lock) && is_holder(d, &stored->lock) &&
+            (holder == NULL || database_beats(d, holder)))
             holder = d;
     }
     return holder;
