@@ -777,6 +777,22 @@ def set_back_behind_standby(d):
 
 
 @case("single", standby=True)
+def emptied_before_first_copy(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    east.cut_off()
+    machine.swap_disk()
+    west.store = west.new_store()
+    machine.start()
+    d.must("its role", lambda: "this server copies" in machine.last_log())
+    empty(path_of(west.store))
+    east.reconnect()
+    yield any("has lost its object site" in machine.last_log() for _ in t4test.polls(60)), "a standby that is emptied before its first copy says why it waits"
+    d.operator.recover()
+    yield d.ledger.read(machine, ""), "and the plan starts it anew"
+
+
+@case("single", standby=True)
 def leader_after_standby(d):
     east, west = d.world.sites
     machine, = east.machines

@@ -132,6 +132,17 @@ note_result(struct standby *s, const struct error *e)
     mutex_unlock(&s->lock);
 }
 
+/* No round runs any more, so an earlier problem would be shown for good. */
+static void
+note_lost_role(struct standby *s)
+{
+    mutex_lock(&s->lock);
+    snprintf(s->report.problem, sizeof s->report.problem,
+             "the standby's store has lost its object " SITE_KEY
+             "; if this lasts, restart the standby's servers");
+    mutex_unlock(&s->lock);
+}
+
 static void
 prune_if_due(struct standby *s)
 {
@@ -221,6 +232,8 @@ standby_copier_turn(void *standby)
     if (error.status == T4_OK)
         error.status = site_follows(&site) ? run_round(s, &site, &error) : T4_E_CANCELLED;
     if (error.status == T4_E_CANCELLED) {
+        if (is_elected && !site_follows(&site) && site.counter == 0)
+            note_lost_role(s);
         standby_drop_follower(s);
         s->cut_off_ns = 0;
         return is_elected ? every_ns : UNTIL_WOKEN;
