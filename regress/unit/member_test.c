@@ -438,6 +438,18 @@ test_a_follower_takes_the_leaders_news(void **unused)
     clean_up(0);
 }
 
+/* Just after a start, the node may not be ready to make one. */
+static bool
+has_made_checkpoint(void)
+{
+    bool has_file = false;
+
+    node_settle(here.node, SECOND);
+    object_list(bucket, slice_str("sst/"), slice_str(""), OBJECT_PAGE, 0, object_note_any,
+                &has_file, NULL);
+    return has_file;
+}
+
 /* A single server leaves a key in a checkpoint.  Then a member starts on an empty disk. */
 static void
 start_on_new_disk(const char *faults)
@@ -447,7 +459,7 @@ start_on_new_disk(const char *faults)
     here.options.checkpoint.interval_ns = HOUR;
     start();
     assert_int_equal(put(&here, 1, 10, 0), ETCD_OK);
-    node_settle(here.node, SECOND);
+    AWAIT(has_made_checkpoint());
     stop();
     place_remove(&here, "");
     here.options.clustered = true;
