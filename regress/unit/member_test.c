@@ -656,31 +656,47 @@ test_a_leader_goes_above_a_promise_without_entries(void **unused)
     }
 }
 
+static _Atomic unsigned election_warnings;
+
+static void
+count_election_warning(void *arg, enum log_level level, const char *event)
+{
+    (void)arg, (void)level;
+    election_warnings += strstr(event, "--elections yet") != NULL;
+}
+
+static bool
+has_warned_a_second_later(void)
+{
+    clock_ahead += SECOND;
+    AWAIT(has_looked_at_progress(here.node->core.member));
+    AWAIT(put(&here, 1, 10, 0) == ETCD_OK); /* so it stays ready */
+    return election_warnings > 0;
+}
+
 /* kubeadm begins with one machine, and t4 etcd asks for elections by majority there too. */
 static void
 test_a_lone_server_does_not_warn_of_its_elections(void **unused)
 {
+    static const struct log_sink sink = {.level = LOG_LEVEL_WARN,
+                                         .write = count_election_warning};
+    const struct log_sink *before = log_set_sink(&sink);
+
     (void)unused;
     for (uint32_t listed = 1; listed <= 2; listed++) {
-        struct member *m;
-
         prepare_member();
         start();
-        m = here.node->core.member;
         node_cluster_start(here.node, &(struct node_cluster_options){
                                           .wants_majority = true, .send = hear});
         node_cluster_set_servers(
             here.node, (uint64_t[]){here.node->core.identity.member_id, PEER}, listed);
         AWAIT(elections == 1 && put(&here, 1, 10, 0) == ETCD_OK);
-        for (int i = 0; i < 17; i++) {
-            clock_ahead += SECOND;
-            AWAIT(has_looked_at_progress(m));
-            AWAIT(put(&here, 1, 10, 0) == ETCD_OK); /* so it stays ready */
-        }
-        timer_stop(&m->timer); /* the field belongs to the timer */
-        assert_int_equal(m->said.unmet_ns == UINT64_MAX, listed == 2);
+        for (int i = 0; i < 20 && listed == 1; i++)
+            assert_false(has_warned_a_second_later());
+        AWAIT(listed == 1 || has_warned_a_second_later());
         clean_up(0);
     }
+    log_set_sink(before);
 }
 
 /* --- the lock ----------------------------------------------------------------------- */
