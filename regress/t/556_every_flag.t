@@ -108,8 +108,8 @@ ELSEWHERE = {
     "plugin check --rounds": "300_object_stores.t", "plugin check --seed": "600_engines.t",
     "recover --accept-loss": "800_members.t", "recover --take-over-now": "800_members.t",
     "recover --alone": "813_majority_features.t", "recover --tmp": None,  # only for a huge catalog or record
-    "standby promote --accept-loss": "348_recover.t", "recover --above-revision": "348_recover.t",
-    "recover --database-key-dir": "348_recover.t", "store reseed --above-revision": "348_recover.t",
+    "standby promote --accept-loss": "352_recover_standby.t", "recover --above-revision": "351_recover_hosted.t",
+    "recover --database-key-dir": "351_recover_hosted.t", "store reseed --above-revision": "348_recover.t",
     "snapshot restore --skip-hash-check": "557_slips.t", "snapshot status --skip-hash-check": "557_slips.t",
     "snapshot status --tmp": None,  # only for records above 32 MiB
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},

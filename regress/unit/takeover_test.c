@@ -194,6 +194,8 @@ edit_lock(const char *words)
         lock.n_members = 2, lock.released = false, lock.rule = RULE_OBJECT;
         lock.lease_ms = 0, lock.epoch = has(words, "votes");
     }
+    if (has(words, "asleep"))
+        lock.n_members = 0;
     lock.counter++;
     WRITE(lock, LOCK_KEY, &lock);
 }
@@ -409,7 +411,8 @@ run_member(struct server *s, const char *flags)
         status = leadership_pause(l, 2 * SECOND, &s->error);
     }
     if (status == T4_OK && wins)
-        status = leadership_begin_term(l, a->term, has(flags, "alone"), a, &s->error);
+        status = leadership_begin_term(l, a->term, has(flags, "alone"),
+                                       has(flags, "lost"), a, &s->error);
     return status;
 }
 

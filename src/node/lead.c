@@ -1028,8 +1028,8 @@ t4_status
 lead_finish_log(struct lead *l, uint64_t term, bool alone,
                 struct leadership_acquired *out, struct error *error)
 {
-    t4_status status =
-        leadership_begin_term(l->core->leadership, term, alone, out, error);
+    t4_status status = leadership_begin_term(
+        l->core->leadership, term, alone, identity_has_lost_entries(l->core), out, error);
 
     return status == T4_OK ? follow_generation(l, out, error) : status;
 }

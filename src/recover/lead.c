@@ -294,11 +294,34 @@ ask_damaged_directories(const struct recovery_plan *p, struct found_database *st
 
 /* --- the steps ---------------------------------------------------------------------- */
 
+/* The highest revision of a history that was given up, if the kept one may still come to it; or 0. */
+static int64_t
+revision_to_pass(const struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name);
+    int64_t highest = 0;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, stored->name);
+
+        if (d != NULL && d->standing == STANDING_GIVEN_UP && d->has_state &&
+            d->lineage == stored->lineage && d->revision > highest)
+            highest = d->revision;
+    }
+    return highest > (database_contains(best, stored) ? best : stored)->revision ? highest
+                                                                                 : 0;
+}
+
 static void
 free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_need need,
           bool is_checked)
 {
     const struct found_database *best = best_directory(p, d->name);
+    /* An entry has one revision at most. */
+    int64_t lost = d->looks_complete
+                       ? d->revision + (int64_t)(d->stored_index - d->summary.last_index)
+                       : 0;
+    int64_t above = lost > revision_to_pass(p, d) ? lost : revision_to_pass(p, d);
     struct plan_step *s = step_command(
         p, ACTION_RUN, p->primary, "recover",
         inventory_text(
@@ -313,10 +336,9 @@ free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_nee
 
     step_word(p, s, "--object-store=%s", d->place);
     step_word(p, s, need == NEEDS_ALONE ? "--alone" : "--accept-loss");
-    /* The command cannot see such a loss.  An entry has one revision at most. */
-    if (need == NEEDS_NEW_MEMBERS && d->looks_complete)
-        step_word(p, s, "--above-revision=%" PRId64,
-                  d->revision + (int64_t)(d->stored_index - d->summary.last_index));
+    if (need == NEEDS_NEW_MEMBERS &&
+        above > 0) /* the store does not show these revisions */
+        step_word(p, s, "--above-revision=%" PRId64, above);
     if (is_checked && !p->inventory->set->lead.take_over_now)
         step_word(p, s, "--take-over-now");
     if (d->key_file != NULL)
@@ -421,9 +443,10 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
                           d->lock.n_members == 0 && best != NULL && !best->is_in_lock;
+    bool must_pass = !v.has_leader && revision_to_pass(p, d) > 0;
 
     if ((would_not_jump && database_contains(best, d)) ||
-        ((loses_end || v.need == NEEDS_NEW_MEMBERS || takes_over ||
+        ((loses_end || must_pass || v.need == NEEDS_NEW_MEMBERS || takes_over ||
           (v.has_leader ? d->has_lost_end && leads_damaged_voters(p, d)
                         : names_wrong_members(p, d))) &&
          has_stranded_writes(p, d))) {
@@ -435,7 +458,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         (best == NULL || !best->copy->is_branch_server || v.need == NEEDS_TAKE_OVER))
         return true;
     /* A server's --accept-loss covers only its own database. */
-    if (would_not_jump || (loses_end && !is_own))
+    if (would_not_jump || must_pass || (loses_end && !is_own))
         v.need = NEEDS_NEW_MEMBERS;
     else if (loses_end && v.need == NEEDS_NOTHING && lock_has_votes(&d->lock))
         v.need = NEEDS_ALONE;

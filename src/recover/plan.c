@@ -221,9 +221,12 @@ find_higher_revision(const struct recovery_plan *p, const struct found_copy *bac
 
         if (d->name[0] == '\0')
             best = p->best;
-        else if (stored != NULL && stored->tenant_id == d->tenant_id)
+        else if (backup->kind == KIND_FLEET_BACKUP && stored != NULL &&
+                 stored->tenant_id == d->tenant_id)
             best = standing_best(p->inventory, stored);
-        if (best != NULL && d->revision > best->revision)
+        /* The revisions of a restored copy have jumped, so they only show that it is not empty. */
+        if (best != NULL && d->revision > best->revision &&
+            (backup->kind != KIND_RESTORED_COPY || best->revision <= 1))
             return d;
     }
     return NULL;
@@ -241,8 +244,7 @@ note_doubts(struct recovery_plan *p)
         if (c->check.has_failed)
             step_add(p, ACTION_OTHER, c,
                      "Not all objects of %s could be read. Try again.", c->name);
-        if ((c->kind == KIND_SNAPSHOT || c->kind == KIND_FLEET_BACKUP) &&
-            (higher = find_higher_revision(p, c)) != NULL)
+        if (!copy_is_live(c) && (higher = find_higher_revision(p, c)) != NULL)
             step_add(p, ACTION_OTHER, c,
                      "Check %s, which has a higher revision than %s. If it is "
                      "this database's, choose it with --keep. Otherwise leave it out.",

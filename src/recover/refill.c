@@ -287,7 +287,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     int64_t above = highest_abandoned(p, false);
     bool is_lost =
         old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
-    bool has_branches = false;
+    bool has_branches = false, has_damaged_log = false;
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
@@ -315,13 +315,16 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     if (name_reseed_losses(p, s, is_in_place))
         step_word(p, s, "--accept-loss");
     step_loses(s, NULL, HISTORY_LOSS);
-    EACH_DATABASE (d, own->copy)
+    EACH_DATABASE (d, own->copy) {
         has_branches |= d->name[0] != '\0' && !database_is_tenant(d);
+        has_damaged_log |=
+            d->name[0] != '\0' && d->is_damaged && own->copy->peer_address[0] == '\0';
+    }
     if (has_branches)
         step_loses(s, NULL, "merging and resetting the present branches");
     for (uint32_t k = 0; k < own->copy->n_servers && !own->leads; k++)
         lead_note_unseen_member(p, own->copy, own->copy->server_id[k]);
-    p->can_start = true;
+    p->can_start = !has_damaged_log; /* the next plan sees where the store has gone on */
 }
 
 /* Returns a tenant with writes that a new store would not get from the directories, or NULL. */

@@ -229,15 +229,32 @@ remembers_too_much(const struct found_copy *c, const struct found_copy *store)
            own->manifest_counter > stored->manifest_counter;
 }
 
+/* The store has gone on from the damage, and a single server refuses the entries beyond it. */
+static void
+give_up_damaged_hosted(const struct found_copy *c, const struct found_copy *store)
+{
+    EACH_DATABASE (d, c) {
+        const struct found_database *stored = copy_find(store, d->name);
+
+        if (d->name[0] != '\0' && d->is_damaged && c->peer_address[0] == '\0' &&
+            database_counts(d) && database_contains(stored, d) &&
+            (databases_compare(stored, d).causes & ERAS_WITH_LOSS) != 0)
+            d->standing = STANDING_GIVEN_UP;
+    }
+}
+
 static void
 give_up_refused_directories(const struct inventory *i)
 {
     EACH_COPY (store, i)
-        EACH_COPY (c, i)
-            if (is_writable_store(i, store) && copy_role(i, c) != STORE_IS_STANDBY &&
-                (c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&
+        EACH_COPY (c, i) {
+            if (!is_writable_store(i, store) || copy_role(i, c) == STORE_IS_STANDBY)
+                continue;
+            if ((c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&
                 remembers_too_much(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
+            give_up_damaged_hosted(c, store);
+        }
 }
 
 /* --- forks -------------------------------------------------------------------------- */

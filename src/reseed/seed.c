@@ -391,8 +391,11 @@ static void
 skip_random_epochs(struct seed *z)
 {
     struct env *env = z->subject->donor->env;
-    uint64_t skipped;
+    uint64_t skipped, now = env->wall_ns(env->state) / 1000;
 
+    /* A repair takes its counters from the clock.  A standby may have seen one that this copy has not. */
+    if (z->start <= now)
+        z->start = epoch_start(epoch_of(now) + 1);
     env->random(env->state, &skipped, sizeof skipped);
     skipped %= RANDOM_EPOCHS;
     z->start += epoch_start(skipped);

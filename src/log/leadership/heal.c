@@ -14,6 +14,8 @@ struct reading {
     struct leadership *l;
     uint64_t end;     /* the last entry so far */
     uint64_t own_end; /* up to here, the chain has the entries that this log had */
+    uint64_t term;    /* no entry of this log had a higher one; 0: unknown */
+    uint64_t foreign; /* the first entry that has; 0: none */
     uint64_t last;    /* take() gets the entries up to here */
     wal_replay_fn *take;
     void *arg;
@@ -23,6 +25,12 @@ static uint64_t
 smaller(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
+}
+
+static uint64_t
+larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
 }
 
 /* A later leader may have given the same indexes to other entries. */
@@ -39,7 +47,12 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
          struct error *error)
 {
     struct reading *r = arg;
+    struct byte_reader head = reader_of(entry);
+    struct entry e;
 
+    CHECK(entry_decode_head(&head, &e)); /* the reader has checked it */
+    if (r->foreign == 0 && r->term != 0 && e.term > r->term)
+        r->foreign = index;
     reach(r, index, segment->term);
     return index <= r->last ? r->take(r->arg, index, entry, error) : T4_OK;
 }
@@ -71,6 +84,13 @@ fetch(void *l, uint64_t last, wal_replay_fn *take, void *arg, struct error *erro
 {
     return read_chain(&(struct reading){.l = l, .last = last, .take = take, .arg = arg},
                       error);
+}
+
+/* True if the store's history has gone on without this log's entries up to `index`. */
+static bool
+has_replaced(const struct reading *chain, uint64_t index)
+{
+    return chain->foreign != 0 && chain->foreign <= index;
 }
 
 static bool
@@ -148,13 +168,22 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
     l->opened = false; /* the repair may take long */
     if (status == T4_OK)
         status = acquire_check_store(l, error);
+    if (status == T4_OK && plan.remains.has_end)
+        chain.term =
+            larger(plan.remains.term, larger(l->memory.led_term, l->memory.place.term));
     if (status == T4_OK)
         status = read_chain(&chain, error);
     if (status == T4_OK) {
-        bool can_repair = fills_gap(&chain, &plan.remains, flushed);
+        /* After a re-seed, the store may have other entries than those that we uploaded. */
+        bool is_forked = has_replaced(
+            &chain, larger(l->memory.place.last_index, plan.remains.object_frontier));
+        bool can_repair = !is_forked && fills_gap(&chain, &plan.remains, flushed);
 
-        if (has_every_write(&chain, &plan.remains, flushed) &&
+        if (!is_forked && has_every_write(&chain, &plan.remains, flushed) &&
             (!can_repair || newest(l)->index > plan.remains.last))
+            return wal_set_aside(options, l->data_dir, folder, error);
+        if (!can_repair && l->options.set.discard_divergent_tail &&
+            (is_forked || has_replaced(&chain, plan.remains.last)))
             return wal_set_aside(options, l->data_dir, folder, error);
         if (!can_repair) {
             *error = damage;

@@ -1,0 +1,109 @@
+"""cases.py - runs the tests of t4 recover, each in a set-up of the drill, and holds what they share.
+
+A case is a generator that yields (is_ok, what it shows, details).
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import concurrent.futures
+import glob
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import t4test
+from drill import Drill, play
+from operations import empty
+from sites import Setup, path_of
+
+CASES = []
+
+
+def case(shape, standby=False, hosted="", seal=False, users=False):
+    def add(function):
+        CASES.append((function, Setup(shape, standby, hosted, seal, users)))
+    return add
+
+
+def look(d, *words):
+    return json.loads(d.world.t4("recover", *words, "--json").stdout)
+
+
+def commands(plan):
+    return [(step["action"], *step["words"][:2]) for step in plan["steps"] if step["action"] in ("run", "type")]
+
+
+def copies(plan, *members):
+    return {copy["name"]: tuple(copy.get(member) for member in members) for copy in plan["copies"]}
+
+
+def serves(d, machine, database=""):
+    """The ledger checks the answer."""
+    return any(d.ledger.write(machine, database, durable=True) for _ in t4test.polls(60))
+
+
+def zero(path):
+    with open(path, "r+b") as segment:
+        segment.write(bytes(os.path.getsize(path) - 32))
+
+
+def set_store_back(d, site=None):
+    site = site or d.world.primary
+    empty(path_of(site.store))
+    subprocess.run(["cp", "-aT", d.store_snapshots[site][1], path_of(site.store)], check=True)
+
+
+def ruin(folder):
+    """No repair can mend that database."""
+    Path(folder, "manifest+/latest").unlink()
+    for path in *Path(folder).glob("wal+/*"), *Path(folder).glob("checkpoint+/**/manifest"):
+        zero(path)
+
+
+def damage_before_intact_slots(d):
+    """Returns the revision before the damaged write."""
+    east = d.world.primary
+    machine, = east.machines
+    before = max(d.ledger.books["blue"].meaning)
+    d.ledger.write(machine, "blue", durable=True)
+    slot = max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*"))
+    state = d.ledger.write(machine, "blue", durable=True)
+    d.must("the copy", lambda: all((d.ledger.read(m, "blue") or set()) >= state for m in d.world.running()))
+    east.kill()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    zero(slot)
+    return before
+
+
+def run_case(function, setup):
+    d = Drill(0, [], t4test.T4.binary, setup)
+    results = []
+    try:
+        d.set_up()
+        results += [(is_ok, f"{function.__name__}: {what}", *map(str, more)) for is_ok, what, *more in function(d)]
+    finally:
+        d.world.close(keep=False)
+        if os.environ.get("STORY") or not results or not all(result[0] for result in results):
+            print("\n".join(d.world.story), file=sys.stderr)
+    return results
+
+
+def run_sequence(sequence):
+    seed, _, names = sequence.partition(":")
+    title, failure = play(int(seed), names.split(","))
+    return [(failure is None, "the drill: " + title, str(failure))]
+
+
+def run_cases(*sequences):
+    """The program's arguments choose cases by name, and "drill" chooses the sequences."""
+    tap = t4test.Tap()
+    jobs = [(run_case, *row) for row in CASES if row[0].__name__ in sys.argv[1:] or not sys.argv[1:]]
+    jobs += [(run_sequence, sequence) for sequence in sequences if "drill" in sys.argv[1:] or not sys.argv[1:]]
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        for results in pool.map(lambda job: job[0](*job[1:]), jobs):
+            for result in results:
+                tap.ok(*result)
+    tap.done()

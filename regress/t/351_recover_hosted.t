@@ -1,0 +1,505 @@
+#!/usr/bin/python3
+"""351_recover_hosted.t - t4 recover brings back the branches and the tenants of a server.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import glob
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+from cases import case, commands, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from operations import damage_last_write, empty  # noqa: E402
+from sites import copy_tree, path_of  # noqa: E402
+
+
+def keep_older_tenant(d, loses_store):
+    east = d.world.primary
+    machine, old, book = east.machines[0], east.machines[0].disk, d.ledger.books["blue"]
+    kept = d.ledger.read(machine, "blue")
+    # The catalog must not fork too, and has not uploaded its record of the backup yet.
+    d.must("its upload", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    machine.swap_disk()
+    d.ledger.excuse("the take-over")
+    machine.start("--take-over-now")
+    d.must("the other history", lambda: serves(d, machine, "blue"))
+    machine.stop()
+    highest, book.promised = max(book.meaning), set(kept)
+    if loses_store:
+        empty(path_of(east.store))
+    plan = look(d, east.store, old.path, machine.disk.path, "--keep=" + old.path)
+    for step in plan["steps"]:
+        if step["action"] != "start":
+            d.operator.do(step | {"gives_up": []})
+    machine.start()
+    return any(f"--above-revision={highest}" in step["words"] for step in plan["steps"]) and serves(d, machine, "blue")
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant(d):
+    yield keep_older_tenant(d, False), "the chosen history of a tenant goes on above the other's revisions"
+
+
+@case("asynchronous", hosted="fleet")
+def forked_tenant_without_store(d):
+    yield keep_older_tenant(d, True), "a re-seed does not take the history that was given up"
+
+
+@case("single", hosted="fleet")
+def tenant_forked_without_era(d):
+    east = d.world.primary
+    machine, old = east.machines[0], east.machines[0].disk
+    machine.stop()
+    copy_tree(path_of(east.store), earlier := d.world.new_name("earlier"))
+    d.store_snapshots[east] = (east.store, earlier)
+    machine.start()
+    d.must("two writes", lambda: serves(d, machine, "blue") and serves(d, machine, "blue"))
+    machine.stop()
+    machine.swap_disk()
+    set_store_back(d)
+    d.ledger.excuse("the old store")
+    d.ledger.revisions_may_recur = True
+    for _ in range(2):  # until its term and its index are higher
+        machine.start()
+        d.must("the other history", lambda: serves(d, machine, "blue") and serves(d, machine, "blue"))
+        machine.stop()
+    plan = look(d, old.path, machine.disk.path)
+    yield any(h["relation"] == "forked" for copy in plan["copies"] for h in copy["databases"]), \
+        "a tenant that went on after its store was set back has forked from its old directory", plan
+
+
+@case("asynchronous", hosted="fleet")
+def copy_ahead_and_behind(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--upload-max-age=1h")
+    d.must("a segment after its fence", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    d.must("a write that waits", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}) and serves(d, machine, "blue"))
+    with d.frozen():
+        copy_tree(machine.disk.path, copy := d.world.new_name("copy"))
+    d.must("a later one", lambda: serves(d, machine, "blue"))
+    machine.kill()
+    shutil.rmtree(machine.disk.path)
+    os.rename(copy, machine.disk.path)
+    step, = look(d, machine.disk.path)["steps"]
+    yield "--discard-divergent-tail" not in step["words"], "a copied disk can upload what it has beyond the store", step
+    for key in ("leader-lock", "manifest+/latest"):
+        Path(path_of(east.store), "catalog", key).unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    step, = look(d, machine.disk.path)["steps"]
+    d.operator.do(step)
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield machine.runs and any(machine.disk.path in loss["text"] for loss in step["gives_up"]), \
+        "but not behind the fence of a repair, so the plan names those writes, and starts without them", step, machine.last_log()
+
+
+@case("asynchronous", hosted="branch")
+def branch(d):
+    east = d.world.primary
+    machine, copy = east.machines[0], d.world.new_name("copy")
+    d.admin("branch", "fork", "unused")
+    d.ledger.write(machine, "")
+    machine.kill()
+    copy_tree(machine.disk.path, copy)
+    plan = look(d, east.store, copy, "--to=" + east.new_store())
+    yield commands(plan) == [("run", "store", "reseed")] and any("all of unused" in loss["text"] for loss in plan["steps"][0]["gives_up"]), \
+        "a re-seed from a copied directory names the branch that only the store has", plan
+
+
+@case("lock", hosted="fleet")
+def displaced(d):
+    east = d.world.primary
+    old = [machine.disk.path for machine in east.machines]
+    lock, = glob.glob(path_of(east.store) + "/db/blue.*/leader-lock")
+    d.must("its members", lambda: d.ledger.write(east.machines[0], "blue") and b"members 3" in Path(lock).read_bytes())
+    d.must("the catalog's upload", lambda: east.machines[0].ask("catalog", "/v3/kv/deleterange", {"key": "bm9uZQ=="}, durable=True))
+    east.kill()
+    d.world.t4("recover", f"--object-store={east.store}/catalog", "--accept-loss", "--take-over-now")
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new servers", lambda: all(machine.leads() for machine in east.machines))
+    plan = look(d, *old, "--endpoints=" + ",".join(m.address for m in east.machines))
+    yield "blue" in str(plan["steps"]), "a tenant does not wait for disks that new ones have replaced", plan
+
+
+@case("single", hosted="branch")
+def damaged_below_old_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    stored = {name: max(book.meaning) for name, book in d.ledger.books.items()}
+    for name in stored:
+        d.must("a later one", lambda: d.ledger.write(machine, name))
+    machine.kill()
+    set_store_back(d)
+    for name, revision in stored.items():
+        d.ledger.excuse("both losses", lambda write: write.revision > revision, name)
+    for _ in range(2):
+        damage_last_write(machine.disk)
+    plan = look(d, machine.disk.path, "--take-over-now")
+    lost = {loss.get("database"): loss.get("after_revision") for step in plan["steps"] for loss in step["gives_up"]}
+    yield lost == stored, "a log that damage has made shorter than the store's shows that the store was set back", plan
+    if lost:
+        d.operator.recover()
+        yield all(serves(d, machine, name) for name in stored), "main and the branch keep the store's writes, and their revisions jump"
+
+
+def gives_up_damaged_slot(d, prepare):
+    """Damages the last slot of a tenant, and lets an election fail."""
+    east = d.world.primary
+    d.must("a write", lambda: serves(d, east.machines[0], "blue"))
+    east.kill()
+    blue, = glob.glob(path_of(east.store) + "/db/blue.*")
+    prepare(lock := Path(blue, "leader-lock"))
+    zero(max(glob.glob(blue + "/wal+/*")))
+
+    def term():
+        return int(re.search(rb"^term (\d+)$", lock.read_bytes(), re.M)[1])
+    before = term()
+    east.start()
+    d.must("a candidate", lambda: any(m.ask("blue", "/v3/kv/put", {"key": "eA=="}, 0.3) for m in east.machines) or term() > before)
+    east.kill()
+    plan = look(d, *(machine.disk.path for machine in east.machines))
+    return any("--accept-loss" in step["words"] for step in plan["steps"])
+
+
+@case("majority", hosted="fleet")
+def members_lack_damaged_end(d):
+    def damage(_):
+        for machine in d.world.primary.machines:
+            damage_last_write(machine.disk)
+    yield gives_up_damaged_slot(d, damage), "a failed election does not make the plan wait for an upload that no member can make"
+
+
+@case("lock", hosted="fleet")
+def damaged_fence_of_repair(d):
+    def repair(lock):
+        lock.unlink()
+        d.world.t4("store", "repair", "--object-store=" + d.world.primary.store, "--leadership-lease=1s")
+    yield gives_up_damaged_slot(d, repair), "a failed election does not hide that no member has the fence of a repair"
+
+
+@case("single", hosted="branch")
+def leftover_of_branch(d):
+    east = d.world.primary
+    east.kill()
+    slot = Path(max(glob.glob(path_of(east.store) + "/branches+/*/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(east.store))
+    slot.parent.mkdir(parents=True, exist_ok=True)
+    slot.write_bytes(late)
+    plan = look(d, east.store, "--backup=" + d.backups[-1].name, "--to=" + east.new_store())
+    done = d.world.t4(*plan["steps"][0]["words"])
+    yield done.returncode == 0, "a backup is not sent to an emptied prefix that a late upload has reached", plan, done
+
+
+def follows_plan(d):
+    """Carries out the plan's steps other than starts. Returns the plan, or False if a step is refused."""
+    plan = d.operator.look(d.operator.arguments(None))
+    return all(d.operator.do(step | {"gives_up": []}) for step in plan["steps"] if step["action"] not in ("start", "other")) and plan
+
+
+def empty_but_last_slot(d, folder):
+    slot = Path(max(glob.glob(f"{path_of(d.world.primary.store)}{folder}/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(d.world.primary.store))
+    slot.write_bytes(late)
+
+
+@case("single", hosted="fleet")
+def tenant_and_catalog_apart(d):
+    east = d.world.primary
+    machine, root = east.machines[0], path_of(east.store)
+
+    def serves_again():
+        machine.start()
+        is_served = serves(d, machine, "blue")
+        machine.stop()
+        return is_served
+
+    machine.stop()
+    ruin(*glob.glob(root + "/db/blue.*"))
+    follows_plan(d)  # it clears the prefix
+    plan = follows_plan(d)
+    yield plan and commands(plan) and serves_again(), "a tenant that no repair can mend comes back from a directory", plan
+    machine.swap_disk()  # nothing opens blue on this one
+    older, = d.world.shelf
+    d.world.shelf.clear()
+    machine.start()
+    d.must("the catalog", machine.leads)
+    machine.stop()
+    ruin(root + "/catalog")
+    plan = follows_plan(d)
+    yield plan and plan["next_store"] == east.store and "all of blue" not in str([step["gives_up"] for step in plan["steps"]]) and serves_again(), \
+        "the loss of a catalog does not cost a tenant that only the store has", plan
+    machine.swap_disk(older)
+    d.world.shelf.clear()
+    empty_but_last_slot(d, "/db/blue.*")
+    yield follows_plan(d), "a tenant's late upload from a lost disk does not stop a re-seed"
+
+
+@case("single", hosted="branch")
+def refusals_of_reseed(d):
+    east = d.world.primary
+    machine, first = east.machines[0], east.store
+    machine.stop()
+    copy_tree(machine.disk.path, older := d.world.new_name("older"))
+    copy_tree(path_of(first), unfenced := d.world.new_name("old"))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store, "--accept-loss")
+    empty(path_of(east.store))
+    shutil.rmtree(path_of(first))
+    os.rename(unfenced, path_of(first))
+    plan = follows_plan(d)
+    yield plan, "a re-seed that was killed while it left a sound store is resumed"
+    if not plan:
+        return
+    machine.start()
+    d.must("the new store", lambda: serves(d, machine) and serves(d, machine, "preview"))
+    machine.kill()
+    copy_tree(path_of(east.store), later := d.world.new_name("later"))
+
+    def reseeds(*directories):
+        plan = look(d, east.store, *directories, "--to=" + east.new_store())
+        return d.world.t4(*plan["steps"][0]["words"]).returncode == 0
+
+    empty_but_last_slot(d, "")
+    copy_tree(older, oldest := d.world.new_name("oldest"))
+    yield reseeds(machine.disk.path, oldest), "a late upload does not stop a re-seed that has a disk from an earlier store"
+    shutil.rmtree(path_of(first))
+    os.rename(later, path_of(first))
+    east.store = first
+    empty_but_last_slot(d, "/branches+/*")
+    yield reseeds(older), "nor does a branch's late upload from a lost disk"
+
+
+@case("majority", hosted="branch")
+def survivor_and_namesake(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    d.must("every copy of the branch", lambda: all(serves(d, machine, "preview") for machine in east.machines))
+    third.stop()
+    d.ledger.excuse("its removal", database="preview")
+    d.must("a leader", lambda: serves(d, first))
+    d.replace_hosted("preview")
+    d.must("the new branch", lambda: serves(d, first, "preview") and serves(d, first))
+    slot = max(glob.glob(path_of(east.store) + "/wal+/*"))
+    d.must("a later slot", lambda: serves(d, first))
+    east.kill()
+    zero(slot)
+    done = d.world.t4("recover", "--object-store=" + east.store, "--alone", "--take-over-now")
+    yield done.returncode == 0, "a damaged slot before intact ones does not stop --alone", done
+    empty(path_of(east.store))
+    yield follows_plan(d) and commands(follows_plan(d) or {"steps": []}) == [("run", "store", "reseed")], \
+        "an earlier branch of the same name does not stop a re-seed"
+
+
+@case("asynchronous", hosted="fleet")
+def stray_segment(d):
+    east = d.world.primary
+    machine, = east.machines
+    east.kill()
+    old = d.world.new_name("old")
+    copy_tree(path_of(east.store), old)
+    blue, = (os.path.basename(path) for path in glob.glob(old + "/db/blue.*"))
+    slot = f"db/{blue}/wal+/{len(os.listdir(f'{old}/db/{blue}/wal+')):020}"
+    shutil.rmtree(path_of(east.store))
+    d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store)
+    d.ledger.excuse("the restore")
+    machine.swap_disk()
+    machine.start()
+    d.must("that slot", lambda: d.ledger.write(machine, "blue", durable=True) and os.path.exists(f"{path_of(east.store)}/{slot}"))
+    machine.swap_disk()
+    d.world.shelf.clear()
+    shutil.copy(f"{path_of(east.store)}/{slot}", f"{old}/{slot}")
+    shutil.rmtree(path_of(east.store))
+    os.rename(old, path_of(east.store))
+    d.ledger.excuse("the old store")
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a segment of another history is moved out of a store that was set back"
+
+
+@case("single", hosted="fleet")
+def lost_twice(d):
+    east = d.world.primary
+    machine, = east.machines
+    for _ in range(2):
+        d.ledger.write(machine, "blue")
+    east.kill()
+    os.unlink(max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*")))
+    damage_last_write(machine.disk)
+    d.ledger.books["blue"].promised.remove(max(d.ledger.books["blue"].promised))
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a tenant goes on above a write that both its log and its store have lost"
+
+
+@case("single", hosted="fleet")
+def tenant_on_replaced_disk(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.swap_disk()
+    zero(max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*")))
+    machine.start()
+    d.must("the catalog", machine.leads)
+    d.operator.finds_old_disks = True
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a tenant's damaged end comes back from a disk that another has replaced"
+
+
+@case("single", hosted="fleet")
+def catalog_before_tenant(d):
+    east = d.world.primary
+    east.kill()
+    for slot in sorted(glob.glob(path_of(east.store) + "/catalog/wal+/*"))[-2:]:
+        zero(slot)
+    for key in ("leader-lock", "manifest+/latest"):
+        os.unlink(*glob.glob(f"{path_of(east.store)}/db/blue.*/{key}"))
+    Path(path_of(east.store), "catalog/leader-lock").unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    d.operator.recover()
+    yield serves(d, east.machines[0], "blue"), "a damaged catalog is mended before the re-seed of a tenant, which must read it"
+
+
+@case("single", hosted="fleet")
+def damaged_middle(d):
+    before = damage_before_intact_slots(d)
+    plan = look(d, d.world.primary.store)
+    yield [loss["after_revision"] for loss in plan["steps"][0]["gives_up"]] == [before], \
+        "without another copy, the plan gives up a damaged slot and the intact ones after it", plan
+    d.operator.recover()
+    yield serves(d, d.world.primary.machines[0], "blue"), "and the tenant goes on"
+
+
+@case("single", hosted="fleet")
+def tenant_only_in_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    d.must("its upload", lambda: d.ledger.write(machine, "blue", durable=True))
+    machine.stop()
+    machine.swap_disk()  # nothing opens blue on this one
+    machine.start()
+
+    def put():
+        return machine.ask("catalog", "/v3/kv/put", {"key": "L3cveA=="}, 5, True)  # /w/x
+    d.must("a write", put)
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    for _ in range(2):
+        d.must("a write", put)
+    seen = int(machine.ask("catalog", "/v3/kv/range", {"key": "eA=="})["header"]["revision"])
+    machine.kill()
+    set_store_back(d)
+    damage_last_write(machine.disk)
+    machine.start()
+    d.must("its refusal", lambda: not machine.runs)
+    damage_last_write(machine.disk)
+    plan = look(d, machine.disk.path)
+    lost = [loss["text"] for step in plan["steps"] for loss in step["gives_up"]]
+    yield commands(plan) == [("run", "store", "reseed")] and "blue" not in str(lost), "a re-seed keeps a tenant that only the store has", plan
+    if "blue" in str(lost):
+        return
+    yield all(d.operator.do(step) for step in plan["steps"]), "its steps succeed", plan
+    machine.start()
+    yield serves(d, machine, "blue") and int(put()["header"]["revision"]) > seen + 1, "the tenant has its writes, and the catalog's revisions jump"
+
+
+@case("single", hosted="fleet")
+def restored_twice(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.swap_disk()
+    for writes, flags in ((20, ()), (1, ("--discard-divergent-tail",))):
+        shutil.rmtree(path_of(east.store))
+        d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store)
+        machine.start(*flags)
+        for _ in range(writes):
+            d.must("a write", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}))
+        machine.stop()
+    machine.start()
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield machine.runs, "a disk's notes about the same term of another history accuse no store", machine.last_log()
+
+
+@case("single", hosted="fleet")
+def own_key(d):
+    east = d.world.primary
+    machine, keys = east.machines[0], Path(d.world.new_name("keys"))
+    keys.mkdir()
+    Path(keys, "red").write_text("one:" + "1a" * 32)
+    Path(keys, "red").chmod(0o600)
+    machine.stop()
+    machine.start(flag := f"--database-key-dir={keys}")
+    d.must("the sealed tenant", lambda: d.admin("database", "create", "red", "--no-auth", "--seal-key=red"))
+    endpoint = "--endpoints=" + machine.address
+    plan = look(d, endpoint)
+    yield [step["action"] for step in plan["steps"]] == ["other"] and "seal key" in plan["steps"][0]["text"], \
+        "a tenant is not taken for lost without its key", plan
+    plan = look(d, endpoint, flag)
+    yield plan["steps"] == [], "and needs nothing with it", plan
+
+
+@case("single", hosted="fleet")
+def newer_backup(d):
+    east = d.world.primary
+    d.must("a backup", d.take_backup)
+    east.kill()
+    set_store_back(d)
+    plan = look(d, east.store, "--backup=" + d.backups[-1].name)
+    yield "higher revision than blue" in str(plan["steps"]), "a backup shows that a tenant was set back", plan
+
+
+@case("single", hosted="fleet")
+def fleet(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    for name, slot in (("old", -1), ("older", 0)):
+        d.create_hosted(name)
+        d.admin("database", "drop", name)
+        zero(sorted(glob.glob(f"{path_of(east.store)}/db/{name}.*/wal+/*"))[slot])
+    for _ in range(5):
+        d.ledger.write(machine, "blue")
+    machine.swap_disk()
+    os.unlink(sorted(glob.glob(f"{path_of(east.store)}/db/blue.*/wal+/*"))[-5])
+    book = d.ledger.books["blue"]
+    book.promised -= set(sorted(book.promised)[-5:])
+    plan = look(d, east.store, "--take-over-now")
+    yield commands(plan)[0][:2] == ("run", "recover") and plan["steps"][0]["gives_up"][0]["database"] == "blue", "one tenant's log has a hole", plan
+    d.world.t4("recover", east.store, "--apply=" + plan["plan"], "--take-over-now")
+    machine.start()
+    yield serves(d, machine, "blue"), "it goes on without that end"
+    yield not d.take_backup(), "a damaged database that was dropped stops the backup"
+    d.world.shelf.clear()
+    d.operator.follow_plan()
+    yield d.take_backup(), "until the plan leaves it out"
+
+
+@case("single", hosted="fleet")
+def reseeded_below_intact_writes(d):
+    east = d.world.primary
+    machine, = east.machines
+    keys = [max(d.ledger.write(machine, "blue")) for _ in range(2)]
+    east.kill()
+    for path in Path(machine.disk.path).glob("db/*/wal/*.wal"):
+        with open(path, "r+b") as log:
+            if (at := log.read(1 << 20).rfind(b"/w/%d" % keys[0])) > 0:
+                log.seek(at)
+                log.write(b"???")
+    empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
+    d.ledger.books["blue"].promised -= set(keys)
+    d.operator.recover()
+    yield serves(d, machine, "blue"), "a tenant does not join the rest of its damaged log to the re-seeded history"
+
+
+run_cases()

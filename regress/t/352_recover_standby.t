@@ -1,0 +1,441 @@
+#!/usr/bin/python3
+"""352_recover_standby.t - t4 recover brings back a database that has a standby.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import glob
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+import t4test  # noqa: E402
+from advice import listing  # noqa: E402
+from cases import case, commands, copies, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from operations import empty, restore_in_place  # noqa: E402
+from sites import copy_tree, path_of  # noqa: E402
+
+
+@case("single", standby=True, seal=True, users=True)
+def standby(d):
+    east, west = d.world.sites
+    key, endpoint = d.world.seal_flags, "--endpoints=" + west.machines[0].address
+    plan = look(d, endpoint, *d.world.login, *key)
+    yield copies(plan, "role") == {west.machines[0].address: ("standby",), west.store: ("standby",), east.store: ("primary",)}, \
+        "a standby's server leads to both stores", plan
+    plan = look(d, endpoint, *key)
+    yield [step["action"] for step in plan["steps"]] == ["other"], "without a login it describes nothing, and is not taken for lost", plan
+    plan = look(d, east.store.removeprefix("seal+"))
+    yield "sealed" in plan["steps"][0]["text"] and not commands(plan), "nor is a sealed store without its key", plan
+
+    east.kill()
+    empty(path_of(east.store))
+    east.standby_of = west.store
+    east.machines[0].swap_disk()
+    east.start()
+    yield east.machines[0].process.wait(60) == 1 and "is still its standby" in east.machines[0].last_log(), \
+        "a primary that has lost everything does not become the standby of its standby", east.machines[0].last_log()
+    words = (west.store, *key)
+    plan = look(d, *words)
+    yield commands(plan) == [("type", "standby", "promote")] and "plan" not in plan, "a promotion is only proposed", plan
+    yield "the primary's servers and their data directories" in plan["unseen"], "and the primary's disks are missed", plan
+
+
+@case("asynchronous", standby=True, hosted="branch")
+def late_branch(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.kill()
+    ids = Path(path_of(east.store), "cluster")
+    mark = ids.read_bytes()
+    empty(path_of(east.store))
+    ids.write_bytes(mark)  # as a running server does
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    plan = look(d, east.store)
+    yield [copy["databases"][0]["name"] for copy in plan["copies"] if copy["name"] == east.store and copy["databases"]] == ["preview"], \
+        "a repair from the standby brings the branches back", plan
+    shutil.rmtree(path_of(west.store) + "/branches+")
+    empty(path_of(east.store))
+    plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "reseed")], "a standby that has not copied a branch yet does not fill the store", plan
+
+
+@case("asynchronous", standby=True, hosted="branch")
+def lagging_branch(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    for _ in range(2):
+        d.ledger.write(east.machines[0], "preview", durable=True)
+    east.kill()
+    empty(path_of(east.store))
+    plan = look(d, east.store, east.machines[0].disk.path, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "reseed")], "nor does one whose copy of a branch lags", plan
+
+
+@case("single", standby=True, hosted="branch")
+def after_promotion(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    slot = sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-1]
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    machine.swap_disk()  # its file site goes on saying that it is a standby's
+    os.unlink(*glob.glob(path_of(west.store) + "/branches+/*/manifest+/latest"))
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    for _ in range(2):
+        step = look(d, west.store)["steps"][0]
+        if step["action"] in ("clear", "run"):
+            d.operator.do(step | {"words": [*step["words"], "--leadership-lease=1s"]})
+    machine.start()
+    yield serves(d, machine) and "repair" in step["words"] and serves(d, machine, "preview"), \
+        "a branch that the promotion has skipped is repaired", step
+    machine.kill()
+    ruin(path_of(west.store))
+    plan = look(d, machine.disk.path, d.world.shelf[-1].path, "--to=" + west.new_store())
+    yield all(d.operator.do(step) for step in plan["steps"] if step["action"] in ("clear", "run")), \
+        "a disk from before the promotion does not stop a re-seed", plan
+    zero(slot)
+    empty(path_of(west.store))
+    step = look(d, west.store, east.store, "--to=" + west.new_store())["steps"][0]
+    yield step["words"][:1] == ["restore"] and d.world.t4(*step["words"]).returncode == 0, \
+        "as the last resort, the old primary's store is restored up to its damage", step
+
+
+@case("single", standby=True)
+def fork_without_common_slot(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    machine.stop()
+    machine.start()  # the standby's term will not be below that of the other history
+    d.must("a write", lambda: serves(d, machine))
+    restore_in_place(d)
+    set_back_behind_standby(d)
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("the other history", lambda: machine.ask("", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    machine.stop()
+    for name in os.listdir(path_of(east.store) + "/wal+"):  # as t4 forget does
+        Path(path_of(west.store), "wal+", name).unlink(missing_ok=True)
+    before = listing(path_of(east.store))
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    yield "another history" in done.stdout and listing(path_of(east.store)) == before, "a repair takes nothing from another history", done
+
+
+def set_back_behind_standby(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    west.kill()
+    set_store_back(d)
+    return east, west
+
+
+@case("single", standby=True)
+def emptied_before_first_copy(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    east.cut_off()
+    machine.swap_disk()
+    west.store = west.new_store()
+    machine.start()
+    d.must("its role", lambda: "this server copies" in machine.last_log())
+    empty(path_of(west.store))
+    east.reconnect()
+    yield any("has lost its object site" in machine.last_log() for _ in t4test.polls(60)), "a standby that is emptied before its first copy says why it waits"
+    d.operator.recover()
+    yield d.ledger.read(machine, ""), "and the plan starts it anew"
+
+
+@case("single", standby=True)
+def leader_after_standby(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    copied_slot(d, "")
+    west.kill()
+    machine.swap_disk()
+    machine.start()
+    d.must("a write", lambda: serves(d, machine))
+    machine.kill()
+    Path(machine.disk.path, "store-slots").unlink()  # a power cut may take the newest notes
+    set_store_back(d)
+    words = (east.store, "--standby-of=" + west.store, machine.disk.path, *(disk.path for disk in d.world.shelf))
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "reseed")], "a repair from a standby that knows only an earlier leader would cost the last one's write", plan
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--force", "--leadership-lease=1s")
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "reseed")], "and so would a start after that repair", plan
+
+
+@case("single", standby=True)
+def started_too_early(d):
+    east, west = set_back_behind_standby(d)
+    machine, = east.machines
+    words = (east.store, "--standby-of=" + west.store)
+    plan = look(d, *words)
+    yield commands(plan) == [("run", "store", "repair")], "the standby brings a store that was set back up to date", plan
+    disk = machine.disk
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("a new leader", lambda: "INFO ready" in machine.last_log())
+    machine.stop()
+    plan = look(d, *words, disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "but not after a new leader has taken its next slot", plan
+
+
+@case("single", standby=True)
+def repaired_too_early(d):
+    east, west = set_back_behind_standby(d)
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
+    words = (east.store, "--standby-of=" + west.store)
+    plan = look(d, *words, east.machines[0].disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "after its fence, a disk fills a new store", plan
+    plan = look(d, *words)
+    yield commands(plan) == [("type", "standby", "promote")], "and without one, the standby is the best that is left", plan
+
+
+def copied_slot(d, database):
+    """Writes, and returns the standby's slot with that write, and the revision before it."""
+    east, west = d.world.sites
+    before = max(d.ledger.books[database].meaning)
+    state = d.ledger.write(east.machines[0], database, durable=True, seconds=60)
+    d.must("the copy", lambda: (d.ledger.read(west.machines[0], database) or set()) >= state)
+    folder = {"": "", "preview": "/branches+/*", "blue": "/db/blue.*"}[database]
+    return Path(max(glob.glob(f"{path_of(west.store)}{folder}/wal+/*"))), before
+
+
+@case("single", standby=True, hosted="fleet")
+def standby_loses_slot(d):
+    east, west = d.world.sites
+    slot, _ = copied_slot(d, "blue")
+    slot.unlink()
+    d.ledger.write(east.machines[0], "blue")
+    done = d.world.t4("standby", "switchover", "--object-store=" + west.store)
+    yield slot.exists(), "a slot that a running standby loses is copied again"
+    yield done.returncode == 0 and serves(d, west.machines[0], "blue"), "a switchover waits for that", done
+
+
+@case("single", standby=True)
+def switchover_before_reseed(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=1h")
+    d.must("the question", lambda: b"asked" in Path(path_of(west.store), "site").read_bytes())
+    switchover.kill()
+    d.world.finish(switchover)
+    east.kill()
+    empty(path_of(east.store))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    east.start()
+    d.must("the primary", lambda: serves(d, east.machines[0]))
+    d.operator.follow_plan()
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    yield any(not d.operator.follow_plan() for _ in range(3)), "the advice ends, although a switchover was killed before a re-seed"
+
+
+@case("single", standby=True, hosted="fleet")
+def standby_set_back(d):
+    east, west = d.world.sites
+    done = d.world.t4("backup", "restore", d.backups[0].name, "--only=blue", "--endpoints=" + west.machines[0].address)
+    yield done.returncode == 1 and len(glob.glob(path_of(west.store) + "/db/blue.*")) == 1, \
+        "a restore of one database leaves nothing in a standby", done
+    with d.frozen():
+        copy_tree(path_of(west.store), old := d.world.new_name("old"))
+    d.create_hosted("red")
+    d.must("its rest", lambda: d.admin("database", "sleep", "red"))
+    manifest, = glob.glob(path_of(east.store) + "/db/red.*/manifest+/latest")
+    copy, report = Path(manifest.replace(path_of(east.store), path_of(west.store))), Path(path_of(west.store), "catalog/probe+/copier")
+    d.must("its copy", copy.exists)
+    last = report.read_bytes()
+    d.must("a newer report", lambda: report.read_bytes() != last)
+    with d.frozen():
+        empty(path_of(west.store))
+        subprocess.run(["cp", "-aT", old, path_of(west.store)], check=True)
+    yield any(copy.exists() for _ in t4test.polls(60)), "a standby that is set back copies a sleeping tenant again"
+
+
+@case("lock", standby=True)
+def both_sites_set_back(d):
+    east, west = d.world.sites
+    copied_slot(d, "")
+    west.stop()  # a start records how far the server has read
+    west.start()
+    d.must("the restart", lambda: d.ledger.read(west.machines[0], ""))
+    for site in d.world.sites:
+        site.kill()
+        set_store_back(d, site)
+    east.start()
+    for _ in range(6):  # the log grows beyond its old end
+        d.must("a write", lambda: serves(d, east.machines[0]))
+    west.start()
+    yield any((d.ledger.read(west.machines[0], "") or set()) >= d.ledger.books[""].promised for _ in t4test.polls(60)), \
+        "a standby's server follows a log whose end was uploaded again in other segments", west.machines[0].last_log()
+
+
+def promote_over_gap(d, database):
+    east, west = d.world.sites
+    slot, kept = copied_slot(d, database)
+    copied_slot(d, database)
+    east.cut_off()
+    west.kill()
+    slot.unlink()
+    disk, before = west.machines[0].disk.path, listing(path_of(west.store))
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    yield done.returncode == 1 and f"after revision {kept}\n" in done.stderr and listing(path_of(west.store)) == before, \
+        "a promotion does not take a gap for the end of the log", done
+    if done.returncode == 0:
+        return
+    plan = look(d, west.store, disk)
+    aside, promotion = plan["steps"][0], plan["steps"][-1]
+    yield aside["action"] == "set aside" and "--accept-loss" in promotion["words"] and \
+        (database, kept) in [(loss.get("database"), loss.get("after_revision")) for loss in promotion["gives_up"]], \
+        "the plan saves the standby's disk, and names the loss", plan
+    done = d.world.t4("wal", "export", "--data-dir=" + re.search(r"that (\S+) has, up to", aside["text"])[1])
+    yield f'"revision":{max(d.ledger.books[database].meaning)},' in done.stdout, "that disk has the last write", done
+    for step in plan["steps"]:
+        d.operator.do(step)
+    west.start()
+    yield serves(d, west.machines[0], database), "the plan leads to a primary"
+
+
+@case("single", standby=True, hosted="fleet")
+def gap_in_tenant(d):
+    yield from promote_over_gap(d, "blue")
+
+
+@case("single", standby=True, hosted="branch")
+def gap_in_branch(d):
+    yield from promote_over_gap(d, "preview")
+
+
+@case("single", standby=True)
+def standby_loses_end(d):
+    east, west = d.world.sites
+    slot, kept = copied_slot(d, "")
+    east.kill()
+    empty(path_of(east.store))
+    slot.unlink()
+    noticed = any("has lost a part of its log" in west.machines[0].last_log() for _ in t4test.polls(60))
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    yield noticed and done.returncode == 1 and f"after revision {kept}\n" in done.stderr, "a promotion knows how far the copy had come", done
+    for step in look(d, west.store, west.machines[0].disk.path, "--endpoints=" + west.machines[0].address)["steps"]:
+        d.operator.do(step)
+    west.start()
+    yield serves(d, west.machines[0]), "the plan leads to a primary"
+
+
+@case("single", standby=True, hosted="fleet")
+def damaged_middle_with_standby(d):
+    damage_before_intact_slots(d)
+    east, west = d.world.sites
+    plan = look(d, east.store, "--standby-of=" + west.store)
+    yield commands(plan) == [("run", "store", "repair")] and not plan["steps"][0]["gives_up"], \
+        "a tenant's damaged slot comes back from the standby", plan
+    d.operator.recover()
+    yield serves(d, east.machines[0], "blue"), "and the tenant has every write"
+
+
+@case("single", standby=True)
+def restore_from_standby(d):
+    restore_in_place(d)
+    east, west = set_back_behind_standby(d)
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store)
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--force")
+    yield done.returncode == 0, "a repair from the standby brings the checkpoint of a restore along with the log", done.stdout
+
+
+@case("majority", standby=True)
+def fenced_old_store(d):
+    east, west = d.world.sites
+    east.kill()
+    d.world.t4("recover", "--object-store=" + east.store, "--accept-loss", "--take-over-now")  # its term is above the fence's
+    d.ledger.excuse("--accept-loss")
+    for machine in east.machines[1:]:
+        machine.swap_disk()
+    east.standby_of = None  # so they learn only from their own store
+    east.start()
+    d.must("the votes", lambda: all("elects the leader" in machine.last_log().rpartition("INFO ready")[2] for machine in east.machines[1:]))
+    with d.frozen():
+        set_store_back(d)
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    east.machines[0].kill()
+    yield any(len(east.running()) < 2 for _ in t4test.polls(60)), "voters obey a fence in a store that was set back"
+
+
+@case("single", standby=True)
+def promoted_store_is_damaged(d):
+    east, west = d.world.sites
+    east.cut_off()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.must("a write", lambda: serves(d, west.machines[0]))
+    west.kill()
+    east.reconnect()
+    for key in ("leader-lock", "manifest+/latest"):
+        Path(path_of(west.store), key).unlink()
+    plan = look(d, west.store, east.store)
+    yield [step["words"] for step in plan["steps"]] == [["store", "repair", "--object-store=" + west.store]], \
+        "a promoted store that has lost its lock and its manifest is repaired, and the old primary stays off", plan
+    Path(path_of(west.store), "site").unlink()
+    plan = look(d, west.store, east.store)
+    yield any(west.store in loss["text"] for step in plan["steps"] for loss in step["gives_up"]), \
+        "if nothing shows the promotion, a start on the other store names that loss", plan
+
+
+@case("single", standby=True, hosted="fleet")
+def restored_beside_promoted(d):
+    east, west = d.world.sites
+    east.kill()
+    west.stop()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    west.start()
+    yield serves(d, west.machines[0], "blue"), "the promoted site has a write"
+    d.world.t4("backup", "restore", d.backups[0].name, "--object-store=" + (restored := east.new_store()))
+    plan = look(d, west.store, restored)
+    yield sorted(plan["choices"]) == sorted([west.store, restored]), "a restored backup beside it needs a choice", plan
+
+
+@case("single", standby=True, hosted="fleet")
+def promoted_after_reseeds(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    east.kill()
+    for _ in range(2):
+        empty(path_of(east.store))
+        east.store = east.new_store()
+        d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+        machine.start(names_other_site=False)
+        d.must("the new store", machine.leads)
+        machine.kill()
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    machine.start(names_other_site=False)
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs, "a promotion fences a primary that has moved on", done
+
+
+@case("single", standby=True)
+def reseeded_after_repair(d):
+    east, west = d.world.sites
+    east.kill()
+    os.unlink(path_of(east.store) + "/manifest+/latest")
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    d.must("its copy", lambda: re.search(rb"\ncounter \d{16}", Path(path_of(west.store), "manifest+/latest").read_bytes()))
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    east.start()
+    yield d.operator.is_well(30) is None, "the standby follows a re-seed from a disk that has not seen the last repair"
+
+
+run_cases()
