@@ -124,6 +124,17 @@ term_is_repair_of(uint64_t term, uint64_t earlier)
     return earlier > 0 && term > earlier && (term - earlier) % REPAIR_TERMS == 0;
 }
 
+/* After several repairs, a wider range would also match the terms of a re-seed. */
+bool
+term_is_repair_up_to(uint64_t term, uint64_t last)
+{
+    const uint64_t terms_back = 64;
+
+    return term >= last &&
+           (term - last < REPAIR_TERMS ||
+            (last > 0 && (term - last + terms_back) % REPAIR_TERMS <= terms_back));
+}
+
 bool
 lock_suits_cluster(const struct lock_object *l)
 {

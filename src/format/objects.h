@@ -114,6 +114,8 @@ lock_is_retired(const struct lock_object *l)
     10007u /* a prime, so other jumps of the term are not its multiples */
 bool lock_is_repaired(const struct lock_object *l);
 bool term_is_repair_of(uint64_t term, uint64_t earlier);
+/* Also true if repairs began from a term before `last`, because the store was set back. */
+bool term_is_repair_up_to(uint64_t term, uint64_t last);
 
 /*
  * `t4 recover --alone` turns voters into members with this incarnation.  Any of them may lead,

@@ -41,7 +41,8 @@ servable(const struct recovery_plan *p, const struct found_copy *c,
 static bool
 is_set_back(const struct found_database *d, const struct lock_object *lock)
 {
-    return lock->term > d->asked_term && !lock_is_repaired(lock);
+    return lock->term > d->asked_term &&
+           !(lock_is_repaired(lock) && term_is_repair_up_to(lock->term, d->asked_term));
 }
 
 /* A single server gets a new incarnation with --moved, even if that start then fails. */

@@ -62,8 +62,7 @@ turn_is_ours(const struct leadership *l)
             (l->memory.joining && l->memory.taken.was_ours &&
              lock->term + 1 == l->memory.term) ||
             (lock_is_repaired(lock) &&
-             (lock->term - l->memory.term < REPAIR_TERMS ||
-              term_is_repair_of(lock->term, l->memory.term) ||
+             (term_is_repair_up_to(lock->term, l->memory.term) ||
               term_is_repair_of(lock->term, l->memory.led_term))));
 }
 
