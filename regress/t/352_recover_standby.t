@@ -438,4 +438,14 @@ def reseeded_after_repair(d):
     yield d.operator.is_well(30) is None, "the standby follows a re-seed from a disk that has not seen the last repair"
 
 
+@case("single", standby=True, hosted="branch")
+def branch_of_forked_log(d):
+    east, west = set_back_behind_standby(d)
+    copied = copies(look(d, west.store), "databases")[west.store][0][0]["revision"]
+    d.world.t4("recover", "--object-store=" + east.store, "--accept-loss", "--take-over-now", "--above-revision=100")
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--force", "--leadership-lease=1s")
+    yield "another history" in done.stdout and copies(look(d, east.store), "databases")[east.store][0][0]["revision"] == copied, \
+        "a repair copies a branch back, although the log of its parent has gone on without the standby", done
+
+
 run_cases()

@@ -299,14 +299,15 @@ repair_pair(struct pair *p, struct buffer *queue, struct error *error)
                     object_url(p->copy->store));
     else
         status = put_back_all(p, error);
-    if (status != T4_OK ||
-        objectlog_read_registry(p->own->log, &registry, error) != T4_OK)
+    /* Each branch has a log of its own, which may still fit. */
+    if ((status != T4_OK && !p->is_forked) ||
+        objectlog_read_registry(p->own->log, &registry, &(struct error){0}) != T4_OK)
         return status;
     for (size_t i = 0; i < registry->n; i++)
         if (registry->line[i].name[0] != '\0')
             buffer_append(queue, &(struct branch_folder){id, registry->line[i].id},
                           sizeof(struct branch_folder));
-    return T4_OK;
+    return status;
 }
 
 void
