@@ -115,7 +115,7 @@ def roll_back_disk(d: "Drill") -> None:
     subprocess.run(["cp", "-aT", "--sparse=always", snapshot, original.path], check=True)
     original.served = {}
     d.world.say(f"the disk of {machine.name} is rolled back")
-    others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk is no witness (I4)
+    others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk cannot show the loss (I4)
     if len(others) < 2 and (d.world.setup.shape != "single" or machine.site in d.hurt_stores):
         d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored)
         d.ledger.revisions_may_recur = True
@@ -196,10 +196,10 @@ def empty_bucket(d: "Drill") -> None:
 def note_unwitnessed(d: "Drill", site: Site) -> None:
     """Only a disk that has seen a newer state can tell that the store was set back (I16).
 
-    A start shows a server its own database, if that has a lock. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
+    A start shows a server its own database, if that has a lock and a manifest. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
     """
     present = {machine.disk for machine in site.machines}
-    is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_lock for disk in present)
+    is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_database for disk in present)
 
     def is_unseen(write) -> bool:
         return not write.disks & present and any(disk.machine.site is site for disk in write.disks)

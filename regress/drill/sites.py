@@ -62,7 +62,7 @@ class Disk:
         self.machine = machine
         self.path = machine.world.new_name(machine.name + "-disk")
         self.served = {}  # for each database, the most keys that a server has shown from it
-        self.saw_no_lock = False  # at its last start
+        self.saw_no_database = False  # at its last start, the store lacked its lock or its manifest
 
     @property
     def is_used(self) -> bool:
@@ -89,7 +89,8 @@ class Machine:
         if self.runs or self.site.is_down:
             return
         self.store = self.site.store
-        self.disk.saw_no_lock = not any(os.path.exists(os.path.join(path_of(self.store), *name, "leader-lock")) for name in ((), ("catalog",)))
+        own = os.path.join(path_of(self.store), "catalog" * (setup.hosted == "fleet"))
+        self.disk.saw_no_database = not all(os.path.exists(os.path.join(own, name)) for name in ("leader-lock", "manifest+/latest"))
         words = [world.program, "run", "--data-dir=" + self.disk.path, "--listen=" + self.address,
                  "--object-store=" + self.store, *FAST, *world.seal_flags, *flags]
         if setup.size > 1:
