@@ -129,7 +129,7 @@ def damage_last_write(disk: Disk) -> None:
             at = log.read(1 << 20).rfind(b"/w/")
             if at > 0:
                 log.seek(at)
-                log.write(b"???")
+                log.write(b".")  # one bit; more damage may look like a torn tail (I3)
     disk.served = {}
 
 

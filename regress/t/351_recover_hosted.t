@@ -495,7 +495,7 @@ def reseeded_below_intact_writes(d):
         with open(path, "r+b") as log:
             if (at := log.read(1 << 20).rfind(b"/w/%d" % keys[0])) > 0:
                 log.seek(at)
-                log.write(b"???")
+                log.write(b".")
     empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
     d.ledger.books["blue"].promised -= set(keys)
     d.operator.recover()
