@@ -523,4 +523,23 @@ def fork_beyond_old_store(d):
         "revisions pass those of a fork that was given up, even if the store has no trace of it", plan
 
 
+@case("single")
+def lost_restore_before_late_slot(d):
+    east = d.world.primary
+    machine, = east.machines
+    restore_in_place(d)
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    with d.frozen():
+        set_store_back(d)
+    for _ in range(2):  # these reach the store before the server notices
+        d.ledger.write(machine, "")
+    machine.kill()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
+    machine.start()
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    machine.kill()
+    plan = look(d, machine.disk.path)
+    yield commands(plan) == [("run", "store", "reseed")], "a leader that has passed the gap does not hide a lost restore", plan
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")

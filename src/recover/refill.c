@@ -763,7 +763,6 @@ static bool
 lacks_restore(const struct found_database *stored, const struct found_database *directory)
 {
     return database_contains(directory, stored) &&
-           directory->summary.generation > stored->summary.generation &&
            (databases_compare(directory, stored).causes & ERA_BIT(ERA_RESTORE)) != 0;
 }
 
