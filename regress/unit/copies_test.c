@@ -471,7 +471,7 @@ only_a_deliberate_step_succeeds_a_copy(void **state)
 static void
 each_piece_of_evidence_counts(void **state)
 {
-    static struct era_list founded, reseeded, in_doubt, adopted;
+    static struct era_list founded, reseeded, in_doubt, adopted, restored;
     /* clang-format off */
     static const struct {
         struct copy_summary a, b;
@@ -505,6 +505,8 @@ each_piece_of_evidence_counts(void **state)
         {NEW(12, 12, 4), COPY(&reseeded, 11, 10, 3), COPY_FORKED, 10, COPY_AHEAD},
         {NEW(12, 12, 4), COPY(&reseeded, 11, 11, 3), COPY_FORKED, 10, COPY_UNKNOWN},
         {NEW(12, 10, 2), COPY(&adopted, 11, 11, 3), COPY_FORKED, 10, COPY_BEHIND},
+        {NEW(8, 8, 3), COPY(&restored, 14, 14, 3), COPY_FORKED, 0, 0},
+        {NEW(12, 12, 2), COPY(&restored, 14, 14, 3), COPY_FORKED, 10, 0},
         /* Without eras: generations, jumps of the term or the revision, and chains. */
         {OLD(10, 5, 2), OLD(12, 5, 2), COPY_BEHIND, 10, 0},
         {OLD(10, 10, 2), OLD(12, 12, 3, 3, {0}, 1), COPY_UNKNOWN, 0, 0},
@@ -529,7 +531,8 @@ each_piece_of_evidence_counts(void **state)
 
     (void)state;
     eras_found(&founded, 1, 2, 1, 0);
-    reseeded = adopted = founded;
+    reseeded = adopted = restored = founded;
+    add_era(&restored, 3, ERA_RESTORE, 11);
     add_era(&reseeded, 1, ERA_RESEED, 11);
     add_era(&adopted, 2, ERA_ADOPTION, 11);
     in_doubt = reseeded;

@@ -139,8 +139,11 @@ static bool
 has_gone_on(const struct copy_summary *s, const struct era *next,
             const struct copy_summary *other)
 {
+    const struct copy_summary before = part_before(s, next);
+
     /* Nobody chose to give up anything: the store must have been set back. */
-    if (next->cause == ERA_ADOPTION && other->committed > next->after)
+    if ((ERA_BIT(next->cause) & ERAS_WITH_LOSS) == 0 &&
+        (other->committed > next->after || lacks_committed(other, &before)))
         return false;
     return !has_later_term(other, s);
 }
