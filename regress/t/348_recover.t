@@ -542,4 +542,23 @@ def lost_restore_before_late_slot(d):
     yield commands(plan) == [("run", "store", "reseed")], "a leader that has passed the gap does not hide a lost restore", plan
 
 
+@case("single")
+def remains_of_new_database(d):
+    east = d.world.primary
+    machine, = east.machines
+    store, disk = Path(path_of(east.store)), machine.disk
+    ids = (store / "cluster").read_bytes()
+    machine.swap_disk()
+    empty(store)
+    machine.start()
+    d.must("the new database", lambda: machine.ask("", "/v3/kv/put", {"key": "AA=="}))
+    machine.kill()
+    (store / "cluster").write_bytes(ids)  # as it does when it meets a server of the old one
+    for name in "leader-lock", "manifest+/latest":
+        (store / name).unlink()
+    plan = look(d, disk.path, "--to=" + east.new_store())
+    done = d.world.t4(*plan["steps"][0]["words"])
+    yield done.returncode == 0, "a re-seed avoids a prefix with the segments of another database", plan, done
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")

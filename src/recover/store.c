@@ -140,7 +140,8 @@ struct roots {
     struct cluster_object cluster;
     struct manifest_object manifest;
     bool has_cluster, has_manifest, has_other, is_claimed;
-    const char *lost; /* the key of one that is */
+    const char *lost;               /* the key of one that is */
+    char last_slot[SLOT_KEY_BYTES]; /* only read if one is lost */
 };
 
 /* Leaves r->text empty if the object is missing, or if the store cannot return it. */
@@ -177,8 +178,11 @@ static t4_status
 note_key(void *roots, struct t4_slice key, const struct t4_object_info *info)
 {
     struct roots *r = roots;
+    uint64_t slot;
 
     (void)info;
+    if (slot_key_parse(key, &slot))
+        slot_key(r->last_slot, slot);
     r->is_claimed |= slice_equal(key, slice_str(MOVING_KEY)) ||
                      slice_equal(key, slice_str(RESTORING_KEY));
     r->has_other |= slice_has_prefix(key, slice_str("checkpoint/")) ||
@@ -203,6 +207,19 @@ list_remains(struct roots *r, struct found_database *d, struct error *error)
         r->has_other |= status == T4_E_CORRUPT; /* a truncated file */
     }
     return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+/* A database that was created in an emptied prefix gives `cluster` back, but leaves its segments. */
+static void
+ask_last_segment(struct roots *r, struct found_database *d)
+{
+    struct segment s;
+
+    if (r->last_slot[0] != '\0' &&
+        objectlog_fetch(r->log, r->last_slot, SEGMENT_OBJECT_MAX, &r->text,
+                        &(struct error){0}) == T4_OK &&
+        segment_decode(buffer_slice(&r->text), &s) == T4_OK)
+        d->lineage = s.lineage;
 }
 
 /* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
@@ -246,6 +263,8 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
                : has_lock || r->has_manifest     ? STATE_DAMAGED
                : r->has_other                    ? STATE_ROOTLESS
                                                  : STATE_EMPTY;
+    if (d->state == STATE_ROOTLESS && r->has_cluster)
+        ask_last_segment(r, d);
     if (d->state == STATE_UNFINISHED)
         d->problem = "a restore or a move has begun to fill it";
     else if (d->state == STATE_ROOTLESS)
