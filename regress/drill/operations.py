@@ -331,6 +331,7 @@ def reseed(d: "Drill") -> None:
         d.ledger.doomed.add(target)  # a disk from before a switchover knows nothing of the other site (I17)
         d.ledger.from_before_switchover.add(target)
     if took_effect(runs) and target != site.store:
+        d.ledger.may_split |= site.store in d.promoted_stores  # only that store said that the old site needs a fence (I17)
         d.ledger.doomed |= {target} if site.store in d.ledger.doomed else set()  # until it finds the fence (I17)
         d.ledger.doomed.add(site.store)
     if succeeded(runs):
