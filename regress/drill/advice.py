@@ -116,7 +116,7 @@ class Operator:
         for loss in step["gives_up"]:
             if "after_revision" in loss:
                 self.ledger.excuse("the plan", lambda write: write.revision > loss["after_revision"], loss["database"])
-            elif "database" in loss and (step["action"] == "run" or step["action"] == "other" and "copy" not in step):
+            elif "database" in loss and (step["action"] in ("run", "type") or step["action"] == "other" and "copy" not in step):
                 self.ledger.excuse("the plan", database=loss["database"])
             elif loss["text"] == "the branches and the history":
                 for branch in filter(None, self.ledger.books):

@@ -448,4 +448,14 @@ def branch_of_forked_log(d):
         "a repair copies a branch back, although the log of its parent has gone on without the standby", done
 
 
+@case("single", standby=True, hosted="branch")
+def damaged_copy_of_branch(d):
+    east, west = d.world.sites
+    west.kill()
+    east.cut_off()
+    os.unlink(*glob.glob(path_of(west.store) + "/branches+/*/manifest+/latest"))
+    plan = look(d, west.store)
+    yield "preview" in [loss.get("database") for loss in plan["steps"][0]["gives_up"]], "a promotion names a branch whose copy is damaged", plan
+
+
 run_cases()

@@ -523,6 +523,12 @@ promote(struct recovery_plan *p)
     EACH_DATABASE (d, p->standby)
         if (d->has_state)
             step_loses_after(p, s, d, "");
+        else
+            step_loses(
+                s, d->name,
+                inventory_text(p->inventory,
+                               "any writes to %s that the standby's damaged copy lacks",
+                               database_label(d)));
     if (p->standby->is_fleet || p->standby->databases.len > sizeof(void *))
         step_loses(s, NULL, "the databases and branches that the standby has not copied");
     p->store_url = p->standby->url;
