@@ -458,4 +458,16 @@ def damaged_copy_of_branch(d):
     yield "preview" in [loss.get("database") for loss in plan["steps"][0]["gives_up"]], "a promotion names a branch whose copy is damaged", plan
 
 
+@case("single", standby=True)
+def late_upload_in_standby(d):
+    west = d.world.other
+    west.kill()
+    slot = Path(max(glob.glob(path_of(west.store) + "/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(west.store))
+    slot.write_bytes(late)
+    d.operator.follow_plan()
+    yield d.operator.is_well(30) is None, "a standby is not started on a prefix that has only a stray segment"
+
+
 run_cases()

@@ -268,7 +268,13 @@ must_copy_anew(struct recovery_plan *p)
 {
     const struct found_database *own = own_database(p->standby);
 
-    if (own->standing != STANDING_KEPT || own->state == STATE_EMPTY)
+    if (own->standing != STANDING_KEPT)
+        return false;
+    /* Without `site` and a lock, its servers take only an empty prefix. */
+    if (p->standby->site.counter == 0 &&
+        (own->state == STATE_ROOTLESS || (own->state == STATE_EMPTY && own->has_cluster)))
+        return true;
+    if (own->state == STATE_EMPTY)
         return false;
     if (own->state == STATE_SOUND)
         return own->has_lost_end
