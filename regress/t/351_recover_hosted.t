@@ -15,6 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
+import t4test  # noqa: E402
 from cases import case, commands, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
 from operations import damage_last_write, empty  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
@@ -500,6 +501,27 @@ def reseeded_below_intact_writes(d):
     d.ledger.books["blue"].promised -= set(keys)
     d.operator.recover()
     yield serves(d, machine, "blue"), "a tenant does not join the rest of its damaged log to the re-seeded history"
+
+
+@case("lock", hosted="fleet")
+def candidate_holds_lock(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    for other in east.machines[1:]:
+        other.stop()
+    d.must("a write", lambda: serves(d, machine, "blue"))
+    machine.stop()
+    blue, = glob.glob(path_of(east.store) + "/db/blue.*")
+    machine.swap_disk()
+    zero(max(glob.glob(blue + "/wal+/*")))
+    before = Path(blue, "leader-lock").read_bytes()
+    machine.start()
+    d.must("a candidate", lambda: machine.ask("blue", "/v3/kv/put", {"key": "eA=="}, 0.3) or Path(blue, "leader-lock").read_bytes() != before)
+
+    def is_accepted():
+        step = look(d, east.store, "--endpoints=" + machine.address)["steps"][0]
+        return "--take-over-now" in step["words"] and d.world.t4(*step["words"]).returncode == 0
+    yield any(is_accepted() for _ in t4test.polls(30)), "a server that cannot open a tenant does not pass for its leader"
 
 
 run_cases()

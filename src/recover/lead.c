@@ -426,6 +426,19 @@ give_up_tails(struct recovery_plan *p, const struct found_database *stored,
     }
 }
 
+/* Such a server takes the lock again and again, which the command would take for a sign of a leader. */
+static bool
+is_held_in_vain(const struct recovery_plan *p, const struct found_database *stored)
+{
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = servable(p, c, stored);
+
+        if (d != NULL && c->is_running && is_holder(d, &stored->lock))
+            return !d->leads && stored->lock.n_members == 0;
+    }
+    return false;
+}
+
 /* Returns false if the plan must re-seed instead. */
 static bool
 plan_lock(struct recovery_plan *p, const struct found_database *d, struct start *start)
@@ -464,7 +477,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     else if (loses_end && v.need == NEEDS_NOTHING && lock_has_votes(&d->lock))
         v.need = NEEDS_ALONE;
     if (v.need == NEEDS_ALONE || v.need == NEEDS_NEW_MEMBERS)
-        free_lock(p, d, v.need, start->knows_all_leaders && !has_own_servers);
+        free_lock(p, d, v.need,
+                  (start->knows_all_leaders && !has_own_servers) ||
+                      is_held_in_vain(p, d));
     start->accept_loss |= loses_end && v.need != NEEDS_NEW_MEMBERS;
     if (loses_end && v.need != NEEDS_NEW_MEMBERS)
         step_loses_after(p, &start->losses, d, "that the log has lost");
