@@ -524,4 +524,19 @@ def candidate_holds_lock(d):
     yield any(is_accepted() for _ in t4test.polls(30)), "a server that cannot open a tenant does not pass for its leader"
 
 
+@case("single", hosted="branch")
+def repair_beside_fuller_disk(d):
+    east = d.world.primary
+    machine, old = east.machines[0], east.machines[0].disk.path
+    machine.stop()
+    machine.swap_disk()
+    branch = Path(*glob.glob(path_of(east.store) + "/branches+/*+"))
+    (branch / "leader-lock").unlink()
+    max(branch.glob("wal+/*")).unlink()
+    machine.start()
+    d.must("the new disk", machine.leads)
+    plan = look(d, old, "--endpoints=" + machine.address)
+    yield [step["action"] for step in plan["steps"]] == ["stop", "run"], "a server that lacks a disk's writes stops before the repair that would let it lead", plan
+
+
 run_cases()

@@ -75,22 +75,6 @@ is_replaced(const struct recovery_plan *p, const struct found_database *d)
     return false;
 }
 
-static struct found_database *
-find_holder(const struct recovery_plan *p, const struct found_database *stored)
-{
-    struct found_database *holder = NULL;
-
-    EACH_COPY (c, p->inventory) {
-        struct found_database *d = servable(p, c, stored);
-
-        if (d != NULL && !d->is_copied && !is_replaced(p, d) &&
-            !is_set_back(d, &stored->lock) && is_holder(d, &stored->lock) &&
-            (holder == NULL || database_beats(d, holder)))
-            holder = d;
-    }
-    return holder;
-}
-
 static bool
 share_address(const struct found_copy *a, const struct found_copy *b)
 {
@@ -107,6 +91,22 @@ is_displaced(const struct recovery_plan *p, const struct found_copy *c)
             share_address(c, other))
             return true;
     return false;
+}
+
+static struct found_database *
+find_holder(const struct recovery_plan *p, const struct found_database *stored)
+{
+    struct found_database *holder = NULL;
+
+    EACH_COPY (c, p->inventory) {
+        struct found_database *d = servable(p, c, stored);
+
+        if (d != NULL && !d->is_copied && !is_replaced(p, d) && !is_displaced(p, c) &&
+            !is_set_back(d, &stored->lock) && is_holder(d, &stored->lock) &&
+            (holder == NULL || database_beats(d, holder)))
+            holder = d;
+    }
+    return holder;
 }
 
 static struct found_database *

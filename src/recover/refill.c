@@ -16,15 +16,38 @@
 
 #define HISTORY_LOSS "time travel to before the loss"
 
+/* True if a lock that is made anew may let the running servers go on without a stopped disk's writes. */
+static bool
+may_strand_writes(const struct recovery_plan *p, bool force)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c) {
+            const struct found_database *stored = copy_find(p->primary, d->name);
+            bool is_elsewhere = database_contains(stored, d);
+
+            if (c->is_running || d != best_directory(p, d->name) ||
+                (!force && stored != NULL && stored->state == STATE_SOUND))
+                continue;
+            EACH_COPY (other, p->inventory)
+                is_elsewhere |= other->is_running && is_primary_directory(p, other) &&
+                                database_contains(copy_find(other, d->name), d);
+            if (!is_elsewhere)
+                return true;
+        }
+    return false;
+}
+
 struct plan_step *
 refill_repair(struct recovery_plan *p, const struct found_copy *store,
               const struct found_copy *from, bool force, const char *text)
 {
+    /* The repair of a built-in store needs its directory's lock. */
+    bool stops =
+        store->is_built_in || (store == p->primary && may_strand_writes(p, force));
     struct plan_step *s;
 
-    EACH_COPY (
-        c, p->inventory) /* the repair of a built-in store needs its directory's lock */
-        if (store->is_built_in && strcmp(c->address, store->address) == 0)
+    EACH_COPY (c, p->inventory)
+        if (stops && strcmp(c->address, store->address) == 0)
             step_stop(p, c);
     s = step_command(p, ACTION_RUN, store, "store repair", text);
     step_word(p, s, "--object-store=%s", store->url);
