@@ -253,7 +253,7 @@ class Operator:
                 return True
         is_done = all(self.do(step) for step in steps)
         if is_done and url and os.path.exists(path_of(url)):
-            if any("promote" in step["words"] for step in steps):
+            if any("promote" in step["words"] for step in steps) or world.other.store == url != world.primary.store:
                 world.primary = self.site_of(url, False)
             world.primary.store = url
             # A promoted site that the plan could not see wins when it returns (I17).
