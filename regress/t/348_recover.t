@@ -561,4 +561,15 @@ def remains_of_new_database(d):
     yield done.returncode == 0, "a re-seed avoids a prefix with the segments of another database", plan, done
 
 
+@case("majority")
+def voters_meet_lock_of_single_server(d):
+    east = d.world.primary
+    d.must("a write", lambda: serves(d, east.machines[0]))
+    east.kill()
+    for _ in range(2):
+        d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--accept-loss", "--leadership-lease=1s")
+    d.operator.follow_plan()
+    yield any(east.machines[0].leads() for _ in t4test.polls(30)), "voters take a lock that a repair has made for a single server"
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")

@@ -65,6 +65,10 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  "%.200s holds the lock, but is down, unreachable or running without "
                  "--peer-listen; if its disk is lost, " RECOVER_HINT,
                  l->address);
+    else if (l->counter > 0 && l->released && !lock_suits_cluster(l))
+        snprintf(out, size,
+                 "a repair has made the lock for a single server; restart this server "
+                 "once with --take-over-now");
     else
         snprintf(out, size, "waiting for a leader");
 }

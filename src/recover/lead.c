@@ -493,6 +493,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         give_up_tails(p, d, start);
     start->will_upload |= d->has_lost_end && !loses_end;
     start->take_over_now |= v.need == NEEDS_TAKE_OVER;
+    /* Only a start takes such a lock, and voters start without the store unless they get a flag. */
+    start->take_over_now |=
+        is_own && is_freed && best != NULL && best->copy->n_servers > 0;
     if (is_own) {
         start->has_leader = v.has_leader;
         start->knows_all_leaders = v.need == NEEDS_ALONE || v.need == NEEDS_NEW_MEMBERS ||
