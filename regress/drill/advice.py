@@ -213,7 +213,7 @@ class Operator:
         if self.world.other.is_cut_off:
             self.world.other.reconnect()
         elif self.waits.count(step["text"]) > 1 and step["words"]:
-            self.run(step["words"])
+            self.run(step["words"] + self.drill.skip_wait() * (step["words"][0] == "recover"))
         elif self.waits.count(step["text"]) > 2 and is_standby:
             self.set_up_standby()
 

@@ -572,4 +572,17 @@ def voters_meet_lock_of_single_server(d):
     yield any(east.machines[0].leads() for _ in t4test.polls(30)), "voters take a lock that a repair has made for a single server"
 
 
+@case("majority")
+def waiting_voter(d):
+    east = d.world.primary
+    first, second, _ = east.machines
+    d.must("the voters", lambda: serves(d, first) and b"rule votes" in Path(path_of(east.store), "leader-lock").read_bytes())
+    east.kill()
+    first.start()
+    d.must("its answer", lambda: first.ask("", "/v3/maintenance/status", {}))
+    steps = look(d, second.disk.path, "--endpoints=" + first.address)["steps"]
+    yield (steps[0]["action"], steps[-1]["action"], steps[-1]["words"][-1:]) == ("start", "wait", ["--alone"]), \
+        "voters that may wait in vain are told of a way out, after the starts", steps
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")

@@ -349,6 +349,28 @@ free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_nee
                      "that only the lost servers had");
 }
 
+/* Voters go by the list in their logs, which may have more servers than the lock's. */
+void
+lead_offer_alone(struct recovery_plan *p)
+{
+    const struct found_database *stored = own_database(p->primary),
+                                *best = best_directory(p, "");
+    bool is_waiting = false;
+    struct plan_step *s;
+
+    EACH_COPY (c, p->inventory)
+        is_waiting |= is_primary_directory(p, c) && c->is_running && !plan_stops(p, c);
+    if (!is_waiting || !lock_has_votes(&stored->lock) || best == NULL)
+        return;
+    s = step_command(
+        p, ACTION_WAIT, p->primary, "recover",
+        "Wait for the voters to elect a leader; /readyz says what they wait for. "
+        "If they need servers that are lost, let them go on without those:");
+    step_word(p, s, "--object-store=%s", stored->place);
+    step_word(p, s, "--alone");
+    step_loses_after(p, s, best, "that only the lost servers had");
+}
+
 /* A directory that the lock does not name, but that has more than the store. */
 static bool
 has_stranded_writes(const struct recovery_plan *p, const struct found_database *stored)

@@ -261,6 +261,8 @@ note_doubts(struct recovery_plan *p)
 static void
 note_waits(struct recovery_plan *p, const struct start *start)
 {
+    if (!start->has_leader && !changes_store(p))
+        lead_offer_alone(p);
     if (!start->has_leader && p->steps.len == 0)
         step_add(p, ACTION_WAIT, p->primary,
                  "Wait for the servers to elect a leader; /readyz says what they wait "

@@ -94,6 +94,8 @@ struct start {
 };
 /* Frees the locks that none of the copies can take.  False: the plan must re-seed instead. */
 bool plan_locks(struct recovery_plan *p, struct start *start);
+/* Adds nothing unless voters are running. */
+void lead_offer_alone(struct recovery_plan *p);
 /* Adds nothing for a member that the inventory has.  `list` has the members' names. */
 void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
                              uint64_t id);
