@@ -308,6 +308,7 @@ def forced():
         b.near.control("hold put branches/0")
         with b.killed("promote", "--force"):
             wait_for("main to open", lambda: b.line("leader-lock", "promoted-index"))
+        says(t4("recover", b.url), 0, "that the old site has", "t4 recover says what the unfinished promotion gives up")
         b.far.control("outage")
         manifest, = b.path.glob("branches+/*/manifest+/latest")
         intact = manifest.read_bytes()

@@ -151,11 +151,25 @@ finish_move(struct recovery_plan *p)
     return true;
 }
 
+/* Without a leader, a primary may need more servers than those that run. */
+static bool
+has_server(const struct inventory *i, const char *address)
+{
+    EACH_COPY (c, i)
+        if (c->is_running && strcmp(c->address, address) == 0 &&
+            own_database(c) != NULL &&
+            (own_database(c)->leads || own_database(c)->follows ||
+             (c->site.role != SITE_PRIMARY && c->site.role != SITE_YIELDING)))
+            return true;
+    return false;
+}
+
 /* The servers of both sites finish a switchover, or undo it. */
 static bool
 finish_switchover(struct recovery_plan *p)
 {
     struct found_copy *changing = NULL, *other;
+    struct plan_step *wait;
 
     EACH_COPY (c, p->inventory)
         if (c->kind == KIND_STORE && copy_is_kept(c) && c->site.role != SITE_PRIMARY &&
@@ -169,7 +183,8 @@ finish_switchover(struct recovery_plan *p)
         return false;
     EACH_COPY (c, p->inventory)
         if (c->kind == KIND_DIRECTORY && copy_is_kept(c) && !c->is_running &&
-            c->url != NULL) {
+            c->url != NULL && !has_server(p->inventory, c->address) &&
+            (!changing->site.must_fence || strcmp(c->address, changing->address) == 0)) {
             struct plan_step *s =
                 step_add(p, ACTION_START, c, "Start the server on %s.", c->name);
 
@@ -181,9 +196,18 @@ finish_switchover(struct recovery_plan *p)
                        "with an empty data directory.",
                        changing->name),
               "--object-store=%s", changing->url);
-    step_add(
+    wait = step_add(
         p, ACTION_WAIT, changing,
         "Wait until the servers have finished or undone it, which takes up to a minute.");
+    if (!changing->site.must_fence)
+        return true;
+    wait->text =
+        "Wait until the servers have finished the promotion, which takes up to a minute. "
+        "Keep clients away from the old site.";
+    p->store_url = changing->url;
+    EACH_DATABASE (d, changing)
+        if (d->has_state)
+            step_loses_after(p, wait, d, "that the old site has");
     return true;
 }
 
