@@ -470,4 +470,22 @@ def late_upload_in_standby(d):
     yield d.operator.is_well(30) is None, "a standby is not started on a prefix that has only a stray segment"
 
 
+@case("single", standby=True)
+def reseeded_log_is_damaged(d):
+    east, west = d.world.sites
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.kill()
+    before = copies(look(d, west.store), "revision")[west.store]
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    east.start()
+    d.must("a write", lambda: serves(d, east.machines[0]))
+    east.kill()
+    zero(min(glob.glob(path_of(east.store) + "/wal+/*")))
+    west.start()
+    d.must("its attempt", lambda: "cannot copy" in west.machines[0].last_log() or not west.running())
+    yield copies(look(d, west.store), "revision")[west.store] == before, "a standby keeps its writes until a re-seeded log can replace them"
+
+
 run_cases()

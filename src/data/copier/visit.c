@@ -267,9 +267,9 @@ read_source(struct visit *v)
     return status;
 }
 
+/* Close it with follower_close_log(). */
 static t4_status
-compare_with_source(struct visit *v, const struct copy_summary *copy,
-                    enum copy_relation *out)
+open_source(struct visit *v, struct objectlog **out)
 {
     const struct follower *f = v->follower;
     const struct objectlog_options options = {
@@ -279,14 +279,24 @@ compare_with_source(struct visit *v, const struct copy_summary *copy,
         .timeout_ns = f->options.timeout_ns,
         .use = USE_EXAMINE};
     enum objectlog_found found;
-    struct objectlog *log;
-    t4_status status = objectlog_open(&options, &log, &found, v->r.error);
+    t4_status status = objectlog_open(&options, out, &found, v->r.error);
 
-    if (status == T4_OK) {
-        status = objectlog_compare(log, copy, out, v->r.error);
-        objectlog_close(log);
-    }
-    object_close(options.store);
+    if (status != T4_OK)
+        object_close(options.store);
+    return status;
+}
+
+static t4_status
+compare_with_source(struct visit *v, const struct copy_summary *copy,
+                    enum copy_relation *out)
+{
+    struct objectlog *log;
+    t4_status status = open_source(v, &log);
+
+    if (status != T4_OK)
+        return status;
+    status = objectlog_compare(log, copy, out, v->r.error);
+    follower_close_log(log);
     return status;
 }
 
@@ -329,6 +339,40 @@ copy_up_to(struct visit *v, struct chain_floor *floor, uint64_t until, bool is_h
     return status == T4_OK ? round_copy_slots(&v->r, until) : status;
 }
 
+static t4_status
+stop_at_entry(void *wanted, uint64_t index, struct t4_slice entry,
+              const struct segment *segment, struct error *error)
+{
+    (void)entry, (void)segment, (void)error;
+    return index >= *(const uint64_t *)wanted ? T4_E_CANCELLED : T4_OK;
+}
+
+/*
+ * A re-seeded log may begin before the target's end, so the target has less until it has copied that
+ * far.  It takes that step only if those entries can be read, and its lock then tells a promotion of them.
+ */
+static t4_status
+prepare_step_back(struct visit *v, const struct chain_floor *place)
+{
+    uint64_t end = v->b->image.end.last_index;
+    struct objectlog_tail tail;
+    struct objectlog *log;
+    t4_status status;
+
+    if (place->next_slot <= v->b->image.end.next_slot || place->last_index >= end)
+        return T4_OK;
+    if ((status = open_source(v, &log)) != T4_OK)
+        return status;
+    objectlog_begin_at(log, place);
+    status = objectlog_read(log, stop_at_entry, &end, &tail, v->r.error);
+    follower_close_log(log);
+    if (status == T4_OK)
+        return error_set(v->r.error, T4_E_PRECONDITION,
+                         "the log of %s ends before that of its copy",
+                         object_url(v->follower->options.source));
+    return status == T4_E_CANCELLED ? record_end(v) : status;
+}
+
 /*
  * The target has no log yet, or the source's does not continue it.  It then skips to the newest
  * checkpoint, and gets its history afterwards.
@@ -343,10 +387,10 @@ begin_log(struct visit *v)
 
     if (b->stored.counter == 0)
         status = copier_wait(v->r.copier, round_copy_cluster(&v->r), v->r.error);
-    else if (place.next_slot > b->stored.floor.next_slot)
-        status = publish_ready(v, place, place);
-    else /* only history is missing */
+    else if (place.next_slot <= b->stored.floor.next_slot) /* only history is missing */
         place = b->stored.floor;
+    else if ((status = prepare_step_back(v, &place)) == T4_OK)
+        status = publish_ready(v, place, place);
     if (status == T4_OK && floor.next_slot < d->manifest.floor.next_slot)
         status = known_list(v->r.copier, v->r.error);
     begin_at(d, &floor);
