@@ -539,4 +539,23 @@ def repair_beside_fuller_disk(d):
     yield [step["action"] for step in plan["steps"]] == ["stop", "run"], "a server that lacks a disk's writes stops before the repair that would let it lead", plan
 
 
+@case("lock", hosted="fleet")
+def new_disks(d):
+    east = d.world.primary
+    lock = Path(*glob.glob(path_of(east.store) + "/db/blue.*/leader-lock"))
+    d.must("its members", lambda: d.ledger.write(east.machines[0], "blue") and b"members 3" in lock.read_bytes())
+    d.must("the catalog's upload", lambda: east.machines[0].ask("catalog", "/v3/kv/deleterange", {"key": "bm9uZQ=="}, durable=True))
+    east.kill()
+    d.world.t4("recover", f"--object-store={east.store}/catalog", "--accept-loss", "--take-over-now")
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    for machine in east.machines:
+        d.must("its copy", lambda: machine.ask("blue", "/v3/kv/range", {"key": "eA=="}, 0.3) or "whole checkpoint database=blue" in machine.last_log())
+    east.kill()
+    empty(path_of(east.store))
+    done = d.world.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines), "--to=" + east.store, "--accept-loss")
+    yield re.search("saved blue .* later writes", done.stdout), "new disks that have only read a tenant from the store do not vouch for its last writes", done
+
+
 run_cases()

@@ -598,7 +598,8 @@ boot(struct server *s, const char *flags)
         d->format = ids.found ? ids.data_format : world.format;
     }
     ids = (struct leadership_ids){true, CLUSTER, d->lineage, d->generation,
-                                  has(flags, "raise") ? world.format : d->format};
+                                  .data_format =
+                                      has(flags, "raise") ? world.format : d->format};
     leadership_set_ids(s->l, &ids, d->incarnation);
     return status == T4_OK ? open_log(s, flags) : status;
 }

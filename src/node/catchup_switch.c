@@ -190,7 +190,7 @@ switch_log(struct core *c, const struct copy_description *d, const char *dir,
            struct error *error)
 {
     const struct leadership_ids ids = {true, d->cluster_id, d->lineage, d->generation,
-                                       d->data_format};
+                                       .data_format = d->data_format};
     struct leadership_recollection memory = {.lock_counter = d->lock_counter,
                                              .manifest_counter = d->manifest_counter,
                                              .place = d->place};

@@ -831,7 +831,7 @@ lead_identify(struct lead *l, struct error *error)
         .idle_rounds = on_idle_rounds,
     };
     struct leadership_ids ids = {true, id->cluster_id, id->lineage, id->generation,
-                                 id->format};
+                                 .data_format = id->format};
     t4_status status = leadership_new(&options, &l->core->leadership, error);
 
     if (status != T4_OK)
@@ -851,7 +851,8 @@ lead_identify(struct lead *l, struct error *error)
         status = leadership_identify(l->core->leadership, &there, error);
         if (status == T4_OK && !there.found && o->clustered)
             status = create_store(l, &ids, &there, error);
-        else if (status == T4_OK && o->clustered && o->guest == NULL)
+        else if (status == T4_OK && o->clustered &&
+                 (o->guest == NULL || there.has_members))
             /* It may replace a lost disk, whose last writes the store lacks. */
             status = identity_note_new_log(l->core, error);
         if (status != T4_OK)
@@ -970,7 +971,7 @@ lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
     struct core *c = l->core;
     const struct identity *id = &c->identity;
     struct leadership_ids ids = {true, id->cluster_id, id->lineage, id->generation,
-                                 id->format};
+                                 .data_format = id->format};
     struct evaluation *e;
     t4_status status;
 

@@ -89,6 +89,7 @@ leadership_identify(struct leadership *l, struct leadership_ids *ids, struct err
         return status;
     l->opened = true;
     ids->found = true;
+    ids->has_members = objectlog_lock(l->chain)->n_members > 0;
     ids->data_format = objectlog_lock(l->chain)->data_format;
     ids->cluster_id = objectlog_lock(l->chain)->cluster_id;
     ids->lineage = objectlog_lock(l->chain)->lineage;

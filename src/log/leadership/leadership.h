@@ -169,6 +169,7 @@ struct leadership_ids {
     uint64_t cluster_id, lineage, generation;
     /* In leadership_set_ids(): the lowest format to lead with. */
     uint32_t data_format;
+    bool has_members; /* so the store may lack acknowledged writes */
 };
 
 /*
