@@ -11,6 +11,7 @@ import dataclasses
 import itertools
 import json
 import os
+import pathlib
 import random
 import signal
 import sys
@@ -35,11 +36,15 @@ class Backup:
     name: str  # a snapshot's path, or a URL
 
 
+def chance_of(seed: int, names: list[str]) -> random.Random:
+    return random.Random(f"{seed} {names}")
+
+
 class Drill:
     """One sequence of operations, in one set-up."""
 
     def __init__(self, seed: int, names: list[str], program: str, setup: Setup | None = None) -> None:
-        self.rng = random.Random(f"{seed} {names}")
+        self.rng = chance_of(seed, names)
         self.seed, self.names = seed, names
         setup = setup or Setup.draw(self.rng)
         setup.standby |= bool(NEEDS_STANDBY & set(names))
@@ -240,6 +245,27 @@ def random_sequence(seed: int) -> tuple[int, list[str]]:
     return seed, rng.choices(list(OPERATIONS), k=rng.randint(3, LONGEST))
 
 
+def parse(text: str) -> tuple[int, list[str]]:
+    return int(text.partition(":")[0]), list(filter(None, text.partition(":")[2].split(",")))
+
+
+def sequence_near_found(seed: int) -> tuple[int, list[str]]:
+    """Changes a sequence that once failed, and keeps its servers. A fix often misses such a neighbor."""
+    rng = random.Random(seed)
+    found = [parse(line) for line in pathlib.Path(__file__).with_name("found").read_text().split()]
+    old_seed, names = rng.choice(found)
+    old = Setup.draw(chance_of(old_seed, names))
+    names = list(names)
+    for _ in range(rng.randint(1, 3)):
+        at = rng.randint(0, len(names))
+        names[at:at + rng.randint(0, 1)] = [rng.choice(rng.choice(found)[1])]
+    del names[LONGEST:]
+    while True:
+        setup = Setup.draw(chance_of(seed := rng.randrange(10**9), names))
+        if (setup.shape, setup.standby, setup.hosted) == (old.shape, old.standby, old.hosted):
+            return seed, names
+
+
 def play(seed: int, names: list[str], program: str = t4test.T4.binary) -> tuple[str, str | None]:
     """Returns the sequence in words, and what went wrong."""
     drill = Drill(seed, names, program)
@@ -254,16 +280,17 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1, help="of the pairs' set-ups, and of the first random sequence")
     parser.add_argument("--pairs", type=int, nargs="?", const=len(OPERATIONS) ** 2, default=0, help="all ordered pairs, or so many")
     parser.add_argument("--minutes", type=float, default=0, help="then begin random sequences for this long")
+    parser.add_argument("--near-found", action="store_true", help="make those from the sequences in the file found")
     parser.add_argument("--jobs", type=int, default=4 * os.cpu_count(), help="sequences at a time; they mostly wait")
     parser.add_argument("--program", default=t4test.T4.binary, help="another release; the advice stays this one's")
     options = parser.parse_args()
 
     def sequences() -> Iterator[tuple[int, list[str]]]:
-        for text in options.sequence:
-            yield int(text.partition(":")[0]), list(filter(None, text.partition(":")[2].split(",")))
+        yield from map(parse, options.sequence)
         yield from all_pairs(options.seed)[:options.pairs]
         end = time.monotonic() + options.minutes * 60
-        yield from itertools.takewhile(lambda _: time.monotonic() < end, map(random_sequence, itertools.count(options.seed)))
+        draw = sequence_near_found if options.near_found else random_sequence
+        yield from itertools.takewhile(lambda _: time.monotonic() < end, map(draw, itertools.count(options.seed)))
 
     todo, played, failed, began = sequences(), 0, 0, time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
