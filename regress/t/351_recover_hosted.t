@@ -558,4 +558,24 @@ def new_disks(d):
     yield re.search("saved blue .* later writes", done.stdout), "new disks that have only read a tenant from the store do not vouch for its last writes", done
 
 
+@case("single", hosted="fleet")
+def tenant_adopted_twice(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    copy_tree(path_of(east.store), earlier := d.world.new_name("earlier"))
+    d.store_snapshots[east] = (east.store, earlier)
+    disks = []
+    for _ in range(2):  # both histories reach the same term, index and revision
+        machine.swap_disk()
+        machine.start()
+        d.must("a write", lambda: machine.ask("blue", "/v3/kv/put", {"key": "eA=="}, 60))
+        machine.stop()
+        disks.append(machine.disk.path)
+        set_store_back(d)
+    plan = look(d, *disks)
+    yield {database["relation"] for copy in plan["copies"] if copy["name"] in disks for database in copy["databases"]} == {"forked"}, \
+        "a tenant that two servers have continued from one state has forked", plan
+
+
 run_cases()

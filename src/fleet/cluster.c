@@ -406,6 +406,19 @@ struct question {
     bool is_confirmed;
 };
 
+uint64_t
+cluster_hosts_id(const struct fleet *f)
+{
+    struct server_list list;
+    uint64_t id = 0;
+
+    roster_list(f->cluster->network.roster, &list);
+    for (uint32_t i = 0; i < list.n; i++)
+        if (!list.server[i].is_replica)
+            id ^= list.server[i].id;
+    return id;
+}
+
 bool
 cluster_peer_leads(struct fleet *f, uint64_t peer, uint64_t id)
 {

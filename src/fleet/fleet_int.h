@@ -242,6 +242,8 @@ void cluster_suspect(struct fleet *f, const char *name);
 bool cluster_lists(struct fleet *f, uint64_t server);
 /* Asks the peer, and waits briefly.  False: it does not lead that database, or is silent. */
 bool cluster_peer_leads(struct fleet *f, uint64_t peer, uint64_t id);
+/* The same on all servers, until one is added or replaced. */
+uint64_t cluster_hosts_id(const struct fleet *f);
 void cluster_on_closed(struct fleet *f, const char *name);
 void cluster_tick(struct fleet *f);
 /* After the last database has closed.  The network is not used any more. */

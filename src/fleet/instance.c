@@ -282,6 +282,8 @@ instance_open(struct fleet_database *d, struct error *error)
     i->options.data_dir = i->directory;
     node_header(service_node(d->fleet->options.own), &own);
     i->options.new_member_id = own.member_id;
+    i->options.host_id =
+        d->fleet->cluster != NULL ? cluster_hosts_id(d->fleet) : own.member_id;
     if (d->fleet->catalog != NULL)
         tenant_guard_store(d);
     sleepers_take(d->fleet->sleepers, d->name, i->id, &i->options.known_loss);

@@ -59,7 +59,7 @@ struct era {
 struct era_list {
     /* About the newest entry.  No manifest has these. */
     uint64_t term;
-    uint64_t writer; /* the directory's incarnation; 0: a command */
+    uint64_t writer; /* the directory's incarnation, or its hosts' id; 0: a command */
     uint64_t epoch;  /* of the chain that it was meant for (format/epoch.h) */
     uint32_t n;      /* 0: an older format */
     struct era era[ERAS_MAX];

@@ -126,16 +126,21 @@ core_eras_are_due(const struct core *c, const struct entry *head)
            eras_are_kept(list, c->identity.format);
 }
 
+/* A hosted database moves among its hosts, whose copies come and go.  That would soon fill the list. */
+uint64_t
+core_era_writer(const struct core *c)
+{
+    return c->options.guest != NULL ? c->options.host_id : c->identity.incarnation;
+}
+
 /*
  * A leader that has neither written nor witnessed the last term knows only what the store or its
- * disk holds now, and that may have been set back.  A host's directories are caches that come and
- * go, so they would soon fill the list.
+ * disk holds now, and that may have been set back.
  */
 static bool
 adopts_history(const struct core *c)
 {
-    return c->eras.list.writer != c->identity.incarnation && !c->eras.has_followed &&
-           c->options.guest == NULL;
+    return c->eras.list.writer != core_era_writer(c) && !c->eras.has_followed;
 }
 
 void
@@ -143,7 +148,7 @@ core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
                struct era_list *out)
 {
     struct new_era era = {out, .after_term = c->eras.list.term,
-                          .writer = c->identity.incarnation, .slot = c->eras.slot};
+                          .writer = core_era_writer(c), .slot = c->eras.slot};
 
     *out = c->eras.list;
     era.in_doubt = head->index - 1 - committed;

@@ -37,6 +37,8 @@ void core_save_eras(struct core *c, uint64_t index);
 /* The directory is about to get another history. */
 void core_forget_saved_eras(struct core *c);
 
+/* The value for era_list.writer in this node's entries. */
+uint64_t core_era_writer(const struct core *c);
 /* [role] True if the entry that is being built must carry the list. */
 bool core_eras_are_due(const struct core *c, const struct entry *head);
 /* [role] Then makes that list.  Give it to core_set_eras() once the entry is certain. */

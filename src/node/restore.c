@@ -521,7 +521,7 @@ static void
 begin_era(struct restore *r, struct core *core, struct system_records *next)
 {
     const struct checkpoint_object *c = &r->checkpoint;
-    struct new_era era = {&r->eras, ERA_RESTORE, .writer = core->identity.incarnation};
+    struct new_era era = {&r->eras, ERA_RESTORE, .writer = core_era_writer(core)};
 
     core_read_eras(core, &r->eras);
     if (r->eras.n == 0) /* log_attempt() has begun the list, if the format has one */

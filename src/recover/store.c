@@ -331,7 +331,7 @@ check_entry(void *check, uint64_t index, struct t4_slice bytes,
 }
 
 /*
- * A branch or a tenant begins no era when it wakes on another server (I18).  If its store was set
+ * A branch or a tenant begins no era when it wakes on another of its hosts (I18).  If its store was set
  * back and has gone on, only the entries show that an old directory is not merely behind.
  */
 static void

@@ -290,7 +290,7 @@ segment_create(struct wal *w, uint64_t number, uint64_t bytes, struct segment **
     if (status != T4_OK)
         goto fail_file;
     /*
-     * After a failed sync, the new name may or may not be durable, so there is no way back.
+     * After a failed sync, the new name may or may not be durable, so we cannot undo the rename.
      * NOTFOUND means that no sync was tried.  The next attempt replaces the file.
      */
     status = env->sync_dir(env->state, w->options.dir, error);
