@@ -100,7 +100,7 @@ class Machine:
             words.append("--wal-sync-upload=false")
         if setup.hosted == "fleet":
             words.append("--fleet")
-        self.standby_of = self.site.standby_of if names_other_site else None
+        self.standby_of = self.site.standby_of if names_other_site and self.site.standby_of != self.store else None
         if self.standby_of:
             words += ["--standby-of=" + self.standby_of, "--standby-interval=300ms"]
         world.say(f"start {self.name} on {self.disk.path}, {self.store} {' '.join(flags)}")
