@@ -412,7 +412,7 @@ run_member(struct server *s, const char *flags)
     }
     if (status == T4_OK && wins)
         status = leadership_begin_term(l, a->term, has(flags, "alone"),
-                                       has(flags, "lost"), a, &s->error);
+                                       number_in(flags, "had=", 0), a, &s->error);
     return status;
 }
 

@@ -157,7 +157,7 @@ keep_tail(struct core *c, const struct copy_description *d, const char *old_dir,
         status = wal_inspect_above(c->options.env, old_dir, d->last - 1, keep_entry, NULL,
                                    &t, &old, error);
     if (status == T4_OK && old.damaged > 0) /* we may have acknowledged more */
-        status = identity_renew(c, error);
+        status = identity_renew(c, 0, error);
     if (status == T4_OK)
         status = staged_log_sync(&t.log, error);
     if (status == T4_OK)

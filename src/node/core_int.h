@@ -183,9 +183,11 @@ t4_status identity_upgrade(struct core *c, struct error *error);
 /* Records that the log is new.  Until it has caught up, it vouches for nothing in a re-seed. */
 t4_status identity_note_new_log(struct core *c, struct error *error);
 /* Records that the directory has lost entries, and takes a new incarnation. */
-t4_status identity_renew(struct core *c, struct error *error);
+t4_status identity_renew(struct core *c, uint64_t lost_index, struct error *error);
 /* True from then until the next function has run, also across restarts. */
 bool identity_has_lost_entries(struct core *c);
+/* The highest `lost_index` since it last caught up: that entry was committed.  0: unknown. */
+uint64_t identity_lost_index(struct core *c);
 /*
  * Records that this process has caught up with a leader. While the format allows going back, it
  * also stores the process's incarnation as the directory's: t4 0.3.0 may lead after a crash only

@@ -12,6 +12,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -209,12 +210,14 @@ identity_write(struct core *c, struct error *error)
     return write_with_format(c, c->identity.format, error);
 }
 
+#define INCOMPLETE_TEXT                                                                  \
+    "The log has lost entries, and no leader has restored them yet.\ncommitted "
+
 static void
-incomplete_text(void *arg, const struct env_stat *st, struct buffer *out)
+incomplete_text(void *lost_index, const struct env_stat *st, struct buffer *out)
 {
-    (void)arg, (void)st;
-    buffer_printf(out,
-                  "The log has lost entries, and no leader has restored them yet.\n");
+    (void)st;
+    buffer_printf(out, INCOMPLETE_TEXT "%" PRIu64 "\n", *(const uint64_t *)lost_index);
 }
 
 static void
@@ -230,11 +233,29 @@ identity_note_new_log(struct core *c, struct error *error)
     return env_replace_file(c->options.env, c->data_dir, WAL_NEW, new_text, NULL, error);
 }
 
-t4_status
-identity_renew(struct core *c, struct error *error)
+uint64_t
+identity_lost_index(struct core *c)
 {
-    t4_status status = env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE,
-                                        incomplete_text, NULL, error);
+    struct buffer text = {0};
+    uint64_t index = 0;
+
+    if (env_read_file(c->options.env, c->data_dir, WAL_INCOMPLETE, 256, &text,
+                      &(struct error){0}) == T4_OK &&
+        slice_has_prefix(buffer_slice(&text), slice_str(INCOMPLETE_TEXT))) {
+        buffer_append(&text, "", 1);
+        index = strtoull((const char *)text.data + strlen(INCOMPLETE_TEXT), NULL, 10);
+    }
+    buffer_free(&text);
+    return index;
+}
+
+t4_status
+identity_renew(struct core *c, uint64_t lost_index, struct error *error)
+{
+    uint64_t earlier = identity_lost_index(c);
+    t4_status status =
+        env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE, incomplete_text,
+                         earlier > lost_index ? &earlier : &lost_index, error);
 
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",

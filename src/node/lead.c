@@ -975,7 +975,7 @@ lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
     struct evaluation *e;
     t4_status status;
 
-    status = give_log(l, r) ? T4_OK : identity_renew(c, error);
+    status = give_log(l, r) ? T4_OK : identity_renew(c, r->lost_index, error);
     if (r->log.generation > ids.generation) /* the log learns it first */
         ids.generation = r->log.generation;
     if (c->options.database.data_format > ids.data_format)
@@ -1029,8 +1029,8 @@ t4_status
 lead_finish_log(struct lead *l, uint64_t term, bool alone,
                 struct leadership_acquired *out, struct error *error)
 {
-    t4_status status = leadership_begin_term(
-        l->core->leadership, term, alone, identity_has_lost_entries(l->core), out, error);
+    t4_status status = leadership_begin_term(l->core->leadership, term, alone,
+                                             identity_lost_index(l->core), out, error);
 
     return status == T4_OK ? follow_generation(l, out, error) : status;
 }

@@ -478,9 +478,15 @@ replace_log(struct evaluation *e, struct wal_options *options, struct recovered 
             struct error *error)
 {
     struct error damage = *error;
+    struct wal_remains remains = {0};
     char *folder;
-    t4_status status = wal_set_aside(options, e->core->data_dir, &folder, error);
+    t4_status status;
 
+    /* On a follower, nothing else would show that the store has been set back (I16). */
+    wal_find_remains(options, &remains, &(struct error){0});
+    out->lost_index =
+        remains.object_frontier > e->now.index ? remains.object_frontier : e->now.index;
+    status = wal_set_aside(options, e->core->data_dir, &folder, error);
     if (status == T4_OK)
         report_damage("the log is damaged; fetching it again from the object store and "
                       "the other servers",

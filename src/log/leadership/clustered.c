@@ -610,10 +610,9 @@ leadership_is_latecomer(const struct leadership *l)
 }
 
 t4_status
-leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
-                      bool has_lost_entries, struct leadership_acquired *out,
-                      struct error *error)
+leadership_begin_term(struct leadership *l, uint64_t term, bool alone, uint64_t once_had,
+                      struct leadership_acquired *out, struct error *error)
 {
     *out = (struct leadership_acquired){.term = term};
-    return simplify(join_begin_term(l, term, alone, has_lost_entries, out, error));
+    return simplify(join_begin_term(l, term, alone, once_had, out, error));
 }

@@ -39,11 +39,10 @@ struct join {
     bool wal_started;
     struct wal_group group;
     uint64_t appended;
-    bool rebased;            /* begun from the newest checkpoint */
-    bool keeps_engine;       /* the checkpoint must not destroy what the directory has */
-    bool is_alone;           /* the reset entry is for silent members */
-    bool is_ahead_of_store;  /* ... or for a leader that the store no longer shows */
-    bool cannot_check_store; /* ... or that only our lost entries would have shown */
+    bool rebased;           /* begun from the newest checkpoint */
+    bool keeps_engine;      /* the checkpoint must not destroy what the directory has */
+    bool is_alone;          /* the reset entry is for silent members */
+    bool is_ahead_of_store; /* ... or for a leader that the store no longer shows */
     /* A member's first applied entry that the chain contradicts, or 0. */
     uint64_t contradicted;
     bool may_be_late;        /* the chain has a jump of revisions that the log lacked */

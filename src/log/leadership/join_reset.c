@@ -60,9 +60,6 @@ why_reset(const struct join *j)
         return "going on alone, because no member could vouch for its log: writes that "
                "only silent or damaged members have are lost; revisions continue above "
                "all that may have been issued";
-    if (j->cannot_check_store)
-        return "this server's log has lost entries, so it cannot confirm that the store "
-               "has all writes; revisions continue above all that may have been issued";
     if (j->joint->was_half_taken)
         return "a command was interrupted while it took the lock; revisions continue "
                "above all that may have been issued";

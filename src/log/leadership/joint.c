@@ -832,7 +832,7 @@ join_more(struct leadership *l, struct leadership_acquired *a, struct error *err
 }
 
 t4_status
-join_begin_term(struct leadership *l, uint64_t term, bool alone, bool has_lost_entries,
+join_begin_term(struct leadership *l, uint64_t term, bool alone, uint64_t once_had,
                 struct leadership_acquired *out, struct error *error)
 {
     const struct previous_lock joint = {.rule = RULE_OBJECT};
@@ -845,10 +845,9 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone, bool has_lost_e
     t4_status status;
 
     /* Without members, only the chain commits.  So our log is all that shows later writes. */
-    j.is_ahead_of_store =
-        objectlog_lock(l->chain)->n_members == 0 && l->applied > l->uploaded;
-    j.cannot_check_store = objectlog_lock(l->chain)->n_members == 0 && has_lost_entries;
-    jumps = alone || l->log_is_short || j.is_ahead_of_store || j.cannot_check_store;
+    j.is_ahead_of_store = objectlog_lock(l->chain)->n_members == 0 &&
+                          (l->applied > l->uploaded || once_had > l->uploaded);
+    jumps = alone || l->log_is_short || j.is_ahead_of_store;
     l->local_end = wal_last_index(l->wal);
     l->eras_end = 0; /* the protocol may have replaced the tail */
     /* Invariants (3) and (4) of replication.h. */

@@ -363,11 +363,11 @@ t4_status leadership_fetch(struct leadership *l, uint64_t term, bool leads,
 bool leadership_is_latecomer(const struct leadership *l);
 /*
  * Follows a leader's fetch, once its log is complete. With `alone`, it uploads the log and
- * a reset entry (I10). It does the same if the log has lost entries and the lock names no
- * members. Errors are as for the fetch.
+ * a reset entry (I10). `once_had` is the last committed entry of a log that this directory
+ * has lost, or 0. Errors are as for the fetch.
  */
 t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
-                                bool has_lost_entries, struct leadership_acquired *out,
+                                uint64_t once_had, struct leadership_acquired *out,
                                 struct error *error);
 /* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);

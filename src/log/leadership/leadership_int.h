@@ -374,7 +374,7 @@ t4_status join_late(struct leadership *l, uint64_t term, struct leadership_acqui
                     struct error *error);
 /* As leadership_begin_term(). */
 t4_status join_begin_term(struct leadership *l, uint64_t term, bool alone,
-                          bool has_lost_entries, struct leadership_acquired *out,
+                          uint64_t once_had, struct leadership_acquired *out,
                           struct error *error);
 /* Before a term is taken: would our tail be refused? */
 t4_status check_tail(struct leadership *l, struct error *error);
