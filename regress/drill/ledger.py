@@ -97,7 +97,9 @@ class Ledger:
             book.doubtful.add(key)
             return None
         if not answer.get("succeeded"):
-            if answer["header"]["cluster_id"] == book.cluster_id and not book.promised:  # an allowed loss has taken its first key too
+            # An allowed loss may take the first key too. And once a new database has jumped, it no longer looks empty.
+            is_taken_for_ours = answer["header"]["cluster_id"] == book.cluster_id or int(answer["header"]["revision"]) > 1 << 36
+            if is_taken_for_ours and not book.promised:
                 machine.ask(database, "/v3/kv/put", {"key": encoded("/founded")}, seconds, True)
             else:
                 self.met_new_database = True
