@@ -488,4 +488,16 @@ def reseeded_log_is_damaged(d):
     yield copies(look(d, west.store), "revision")[west.store] == before, "a standby keeps its writes until a re-seeded log can replace them"
 
 
+@case("single", standby=True, hosted="fleet")
+def set_back_to_before_reseed(d):
+    east, west = d.world.sites
+    east.kill()
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    east.start()
+    set_back_behind_standby(d)
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--force", "--leadership-lease=1s")
+    yield done.returncode == 0, "a repair takes the base of a re-seed that the store's old manifest does not know", done
+
+
 run_cases()

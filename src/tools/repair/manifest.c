@@ -5,6 +5,7 @@
  */
 #include "base/hints.h"
 #include "data/checkpoint/list.h"
+#include "format/epoch.h"
 #include "plugin/object/parent.h"
 #include "tools/repair/repair_int.h"
 
@@ -51,6 +52,9 @@ list_checkpoints(const struct repair *r, const struct survey *s, uint64_t above,
                  struct manifest_object *m)
 {
     const struct found_checkpoint *c, *oldest = NULL;
+    /* A manifest from before a re-seed knows nothing of this log, whose base may be an earlier state. */
+    bool is_reseeded =
+        epoch_of(s->kept_from) > epoch_of(r->manifest.newest.place.next_slot);
 
     EACH (c, s->checkpoints) {
         const struct checkpoint_name *listed = listed_as(&r->manifest, c);
@@ -58,8 +62,9 @@ list_checkpoints(const struct repair *r, const struct survey *s, uint64_t above,
 
         /* One that has left the list may be losing its files right now. */
         if (c->is_contradicted || c->name.index <= above ||
-            (listed == NULL &&
-             (!is_continued || c->name.index <= r->manifest.newest.index)))
+            (is_reseeded ? !is_continued
+                         : listed == NULL && (!is_continued ||
+                                              c->name.index <= r->manifest.newest.index)))
             continue;
         /* Of two restores at one place, the first was cancelled. */
         if (m->n_checkpoints > 0 && c->name.index == m->newest.index)
