@@ -86,7 +86,7 @@ def run_case(function, setup):
         results += [(is_ok, f"{function.__name__}: {what}", *map(str, more)) for is_ok, what, *more in function(d)]
     finally:
         d.world.close(keep=False)
-        if os.environ.get("STORY") or not results or not all(result[0] for result in results):
+        if not results or not all(result[0] for result in results):
             print("\n".join(d.world.story), file=sys.stderr)
     return results
 

@@ -585,4 +585,18 @@ def waiting_voter(d):
         "voters that may wait in vain are told of a way out, after the starts", steps
 
 
+@case("single")
+def reseed_repeated(d):
+    east = d.world.primary
+    store = Path(path_of(east.store))
+    east.kill()
+    for folders in ("",), ("wal+", "manifest+", "checkpoint+"):  # the second time, the mark of the first attempt stays
+        for folder in folders:
+            empty(store / folder)
+        (store / "leader-lock").unlink(missing_ok=True)
+        done = d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    term = int(re.search(rb"^term (\d+)$", (store / "leader-lock").read_bytes(), re.M)[1])
+    yield term < 10_000_000, "a second attempt adds fewer terms than a promotion, which must win over it", term, done
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")

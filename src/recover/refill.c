@@ -16,7 +16,7 @@
 
 #define HISTORY_LOSS "time travel to before the loss"
 
-/* True if a lock that is made anew may let the running servers go on without a stopped disk's writes. */
+/* True if a new lock would let the running servers go on without the writes of a stopped disk. */
 static bool
 may_strand_writes(const struct recovery_plan *p, bool force)
 {

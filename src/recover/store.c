@@ -141,7 +141,7 @@ struct roots {
     struct manifest_object manifest;
     bool has_cluster, has_manifest, has_other, is_claimed;
     const char *lost;               /* the key of one that is */
-    char last_slot[SLOT_KEY_BYTES]; /* only read if one is lost */
+    char last_slot[SLOT_KEY_BYTES]; /* its key; set only if a small object is lost */
 };
 
 /* Leaves r->text empty if the object is missing, or if the store cannot return it. */

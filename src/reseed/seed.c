@@ -344,6 +344,26 @@ publish(struct seed *z, enum move_state mark, struct error *error)
 
 /* --- the whole ---------------------------------------------------------------------- */
 
+/* A repair takes its counters from the clock. */
+static uint64_t
+epoch_of_clock(const struct seed *z)
+{
+    struct env *env = z->subject->donor->env;
+
+    return epoch_of(env->wall_ns(env->state) / 1000);
+}
+
+/* Their step up to the clock's epoch does not count, or they would add more terms than a promotion. */
+static uint64_t
+epochs_of_earlier_attempts(const struct seed *z)
+{
+    uint64_t from = z->request->epoch, now = epoch_of_clock(z), found = z->found.epoch;
+
+    if (now > from + RANDOM_EPOCHS && found > now - RANDOM_EPOCHS)
+        from = now - RANDOM_EPOCHS;
+    return found > from && found - from < ATTEMPTS_MAX * RANDOM_EPOCHS ? found - from : 0;
+}
+
 static t4_status
 begin(struct seed *z, struct subject *s, struct error *error)
 {
@@ -361,9 +381,7 @@ begin(struct seed *z, struct subject *s, struct error *error)
         return error_set(error, T4_E_INVALID, "the request does not fit this copy");
     z->term = q->term + SKIPPED_TERMS;
     /* A repair would take a late segment with a higher term for the last leader's. */
-    if (z->found.epoch > q->epoch &&
-        z->found.epoch - q->epoch < ATTEMPTS_MAX * RANDOM_EPOCHS)
-        z->term += (z->found.epoch - q->epoch) * TERMS_PER_EPOCH;
+    z->term += epochs_of_earlier_attempts(z) * TERMS_PER_EPOCH;
     z->start = epoch_start((q->epoch > z->found.epoch ? q->epoch : z->found.epoch) + 1);
     z->checkpoint = (struct checkpoint_object){.cluster_id = s->identity.cluster_id,
                                                .lineage = s->identity.lineage,
@@ -391,11 +409,11 @@ static void
 skip_random_epochs(struct seed *z)
 {
     struct env *env = z->subject->donor->env;
-    uint64_t skipped, now = env->wall_ns(env->state) / 1000;
+    uint64_t skipped, now = epoch_of_clock(z);
 
-    /* A repair takes its counters from the clock.  A standby may have seen one that this copy has not. */
-    if (z->start <= now)
-        z->start = epoch_start(epoch_of(now) + 1);
+    if (epoch_of(z->start) <=
+        now) /* a standby may have seen a repair that this copy has not */
+        z->start = epoch_start(now + 1);
     env->random(env->state, &skipped, sizeof skipped);
     skipped %= RANDOM_EPOCHS;
     z->start += epoch_start(skipped);

@@ -348,8 +348,8 @@ stop_at_entry(void *wanted, uint64_t index, struct t4_slice entry,
 }
 
 /*
- * A re-seeded log may begin before the target's end, so the target has less until it has copied that
- * far.  It takes that step only if those entries can be read, and its lock then tells a promotion of them.
+ * A re-seeded log may begin before the target's end.  The target then lacks some writes until it has
+ * copied them again.  So we first check that they can be read, and note that end for a promotion.
  */
 static t4_status
 prepare_step_back(struct visit *v, const struct chain_floor *place)

@@ -15,7 +15,7 @@ struct reading {
     uint64_t end;     /* the last entry so far */
     uint64_t own_end; /* up to here, the chain has the entries that this log had */
     uint64_t term;    /* no entry of this log had a higher one; 0: unknown */
-    uint64_t foreign; /* the first entry that has; 0: none */
+    uint64_t foreign; /* the first entry of the chain with a higher term; 0: none */
     uint64_t last;    /* take() gets the entries up to here */
     wal_replay_fn *take;
     void *arg;
