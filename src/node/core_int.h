@@ -186,7 +186,7 @@ t4_status identity_note_new_log(struct core *c, struct error *error);
 t4_status identity_renew(struct core *c, uint64_t lost_index, struct error *error);
 /* True from then until the next function has run, also across restarts. */
 bool identity_has_lost_entries(struct core *c);
-/* The highest `lost_index` since it last caught up: that entry was committed.  0: unknown. */
+/* Returns the highest `lost_index` since the directory last caught up, or 0. */
 uint64_t identity_lost_index(struct core *c);
 /*
  * Records that this process has caught up with a leader. While the format allows going back, it

@@ -126,7 +126,7 @@ core_eras_are_due(const struct core *c, const struct entry *head)
            eras_are_kept(list, c->identity.format);
 }
 
-/* A hosted database moves among its hosts, whose copies come and go.  That would soon fill the list. */
+/* A hosted database often moves among its hosts.  An era for each move would soon fill the list. */
 uint64_t
 core_era_writer(const struct core *c)
 {

@@ -221,10 +221,9 @@ bool scripts_replay_write(struct evaluation *e, struct node_request *r);
 /* recover.c */
 struct recovered {
     struct wal_recovered log;
-    bool needs_base;    /* nothing can be served without a checkpoint */
-    bool log_was_short; /* the log is damaged, or ended before the engine */
-    uint64_t
-        lost_index; /* a log or an engine that was given up knew this entry to be committed */
+    bool needs_base;        /* nothing can be served without a checkpoint */
+    bool log_was_short;     /* the log is damaged, or ended before the engine */
+    uint64_t lost_index;    /* the last committed entry of a log that was replaced */
     bool log_was_healed;    /* it may lack entries that only the join brings back */
     bool accounts_in_doubt; /* an entry that may be committed changes users or roles */
     bool

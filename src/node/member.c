@@ -67,8 +67,7 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  l->address);
     else if (l->counter > 0 && l->released && !lock_suits_cluster(l))
         snprintf(out, size,
-                 "a repair has made the lock for a single server; restart this server "
-                 "once with --take-over-now");
+                 "a repair has made the lock for a single server; " RECOVER_HINT);
     else
         snprintf(out, size, "waiting for a leader");
 }

@@ -105,7 +105,7 @@ struct node_options {
     bool wants_majority;     /* so it starts and catches up without the store */
     struct usage *usage;     /* outlives the node; NULL: the node makes its own */
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
-    uint64_t host_id; /* a guest's: it stands for the directories of all its hosts */
+    uint64_t host_id; /* a guest's: identifies the set of servers that host it */
     struct shared_quota *shared_quota; /* outlives the node; may be NULL */
     struct scrub_settings scrub;
     struct store_loss known_loss; /* found while it slept */

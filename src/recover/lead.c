@@ -295,7 +295,7 @@ ask_damaged_directories(const struct recovery_plan *p, struct found_database *st
 
 /* --- the steps ---------------------------------------------------------------------- */
 
-/* The highest revision of a history that was given up, if the kept one may still come to it; or 0. */
+/* Returns the highest revision of the copies that were given up, or 0 if the kept one has passed it. */
 static int64_t
 revision_to_pass(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -337,8 +337,8 @@ free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_nee
 
     step_word(p, s, "--object-store=%s", d->place);
     step_word(p, s, need == NEEDS_ALONE ? "--alone" : "--accept-loss");
-    if (need == NEEDS_NEW_MEMBERS &&
-        above > 0) /* the store does not show these revisions */
+    /* The command cannot see these revisions in the store. */
+    if (need == NEEDS_NEW_MEMBERS && above > 0)
         step_word(p, s, "--above-revision=%" PRId64, above);
     if (is_checked && !p->inventory->set->lead.take_over_now)
         step_word(p, s, "--take-over-now");
@@ -515,7 +515,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         give_up_tails(p, d, start);
     start->will_upload |= d->has_lost_end && !loses_end;
     start->take_over_now |= v.need == NEEDS_TAKE_OVER;
-    /* Only a start takes such a lock, and voters start without the store unless they get a flag. */
+    /* A server takes such a lock only while it starts, and a voter only if it is given a flag. */
     start->take_over_now |=
         is_own && is_freed && best != NULL && best->copy->n_servers > 0;
     if (is_own) {
