@@ -578,4 +578,29 @@ def tenant_adopted_twice(d):
         "a tenant that two servers have continued from one state has forked", plan
 
 
+@case("single", hosted="branch")
+def repaired_after_reseed(d):
+    east = d.world.primary
+    machine, = east.machines
+    store = Path(path_of(east.store))
+
+    def lose_and_repair(name):
+        """Returns True if the object's counter has grown."""
+        def counter():
+            return int(re.search(rb"^counter (\d+)$", (store / name).read_bytes(), re.M)[1])
+        machine.stop()
+        before = counter()
+        (store / name).unlink()
+        d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+        return counter() > before
+    machine.stop()
+    empty(store)
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    yield lose_and_repair("branches+/latest"), "a repaired list of branches is not older than the re-seeded one"
+    lose_and_repair("leader-lock")
+    machine.start()
+    d.must("a leader", machine.leads)
+    yield lose_and_repair("leader-lock"), "a second repair of the lock passes the first, although the re-seed is ahead of the clock"
+
+
 run_cases()

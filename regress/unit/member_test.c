@@ -808,7 +808,7 @@ test_what_a_server_makes_of_the_lock(void **unused)
         stop_in_term(5);
         start();
         if (traits & LOST_ENTRIES)
-            assert_int_equal(identity_renew(&here.node->core, NULL), T4_OK);
+            assert_int_equal(identity_renew(&here.node->core, 0, NULL), T4_OK);
         plant_lock(traits);
         join(true);
         AWAIT(has_judged(here.node->core.member, &seen));

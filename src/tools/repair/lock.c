@@ -242,7 +242,6 @@ write_lock(struct repair *r, struct lock_object l, const char *how, struct error
 {
     struct env *env = r->options->env;
 
-    l.counter = repair_counter(r, r->lock.counter);
     l.claimant = 0;
     env->random(env->state, l.put_id, sizeof l.put_id);
     lock_encode(&r->text, &l);
@@ -271,6 +270,7 @@ commit_lock(struct repair *r, struct lock_object l, bool is_trusted, struct erro
         l.term = term;
         snprintf(how, sizeof how, "%s term %" PRIu64 " and data format %u",
                  is_trusted ? "kept, with" : "made anew, with", term, l.data_format);
+        l.counter = repair_counter(r, r->lock.counter);
         status = write_lock(r, l, how, error);
     }
     if (status == T4_OK && !is_trusted)
@@ -540,6 +540,7 @@ repair_release(struct repair *r, struct error *error)
             continue;
         if (l.n_members > 0)
             return give_up_members(r, error);
+        l.counter++;
         l.released = true;
         l.lease_ms = 0;
         /* Releases up to 0.4.0 jump only if the lock does not name the chain's last entry. */

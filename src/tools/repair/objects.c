@@ -130,6 +130,8 @@ repair_fault(const struct repair *r, const char *key)
     return NULL;
 }
 
+#define START_OF_2025_US UINT64_C(1735689600000000)
+
 /*
  * No object changes once a microsecond, so the time also passes the counters of earlier
  * repairs.  With a wrong clock, servers at worst refuse the object as an older one.
@@ -138,9 +140,14 @@ uint64_t
 repair_counter(const struct repair *r, uint64_t known)
 {
     uint64_t now = r->options->env->wall_ns(r->options->env->state) / 1000;
+    uint64_t least = r->least_counter > r->manifest.floor.next_slot
+                         ? r->least_counter
+                         : r->manifest.floor.next_slot;
 
-    if (known < r->least_counter)
-        known = r->least_counter;
+    /* A re-seed may be ahead of the clock.  We then add the milliseconds to its epoch. */
+    if (least >= now)
+        now = least + UINT32_MAX +
+              (now > START_OF_2025_US ? now - START_OF_2025_US : 0) / 1000;
     return known < now ? now : known + UINT32_MAX;
 }
 
