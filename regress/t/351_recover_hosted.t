@@ -159,7 +159,8 @@ def damaged_below_old_store(d):
 def gives_up_damaged_slot(d, prepare):
     """Damages the last slot of a tenant, and lets an election fail."""
     east = d.world.primary
-    d.must("a write", lambda: serves(d, east.machines[0], "blue"))
+    for _ in range(2):  # the first one may share its slot with earlier writes
+        d.must("a write", lambda: serves(d, east.machines[0], "blue"))
     east.kill()
     blue, = glob.glob(path_of(east.store) + "/db/blue.*")
     prepare(lock := Path(blue, "leader-lock"))

@@ -12,6 +12,7 @@
 #include <cmocka.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "base/env/file.h"
 #include "engine_bed.h"
@@ -289,9 +290,10 @@ only_a_lost_store_is_filled_and_above_all_its_remains(void **state)
         {{"s", .index = 1, .has_no_writer = true}, .verdict = FREE},
         {{"", .junk = "wal/00000000000000000001"}, .verdict = FREE},
         {{"s", .epoch = 9000}, .epoch = 9000},
-        {{"", .junk = "probe/reseed-0000009000"}, .epoch = 9000},
+        {{"s", .epoch = 1000000}, .epoch = 1000000}, /* ahead of the clock */
+        {{"", .junk = "probe/reseed-0001000000"}, .epoch = 1000000},
         {{"s", .epoch = 1, .junk = "probe/reseed-9999999999"}, .epoch = 1},
-        {{"s", .epoch = 1, .junk = "probe/reseed-00000090000"}, .epoch = 1},
+        {{"s", .epoch = 1, .junk = "probe/reseed-00010000000"}, .epoch = 1},
         {{"", .junk = "other"}, TAKEN, .is_elsewhere = true},
         {{"c", .junk = "other"}, FREE, .is_elsewhere = true},
         {{"b", .lineage = 1, .junk = "branches/0"}, FREE, .is_elsewhere = true},
@@ -303,6 +305,8 @@ only_a_lost_store_is_filled_and_above_all_its_remains(void **state)
     FOR_EACH_ROW(row, rows)
     {
         const char *url = row->is_elsewhere ? new : old;
+        uint64_t now = epoch_of((uint64_t)time(NULL) * 1000000);
+        uint64_t passed = row->epoch > now ? row->epoch : now;
 
         look_at(url);
         leave(&row->remains);
@@ -316,8 +320,9 @@ only_a_lost_store_is_filled_and_above_all_its_remains(void **state)
             continue;
         EXPECT(row, rows, seed(url) == T4_OK && read_lock());
         assert_true(lock.term > last_lock.term + 1000000 + row->epoch);
-        assert_in_range(epoch_of(lock.counter), row->epoch + 1, row->epoch + 4096);
-        has_skipped |= epoch_of(lock.counter) > row->epoch + 1;
+        assert_in_range(epoch_of(lock.counter), passed + 1,
+                        passed + 4096 + (passed == now));
+        has_skipped |= epoch_of(lock.counter) > passed + 2;
     }
     assert_true(has_skipped); /* or two seeds from one copy would share their slots */
     look_at(old);
@@ -599,7 +604,7 @@ the_previous_store_is_fenced_unless_another_uses_it(void **state)
     } rows[] = {{{.has = ""}, true},
                 {{.has = "l"}, true},
                 {{"clm", .cluster_id = 1}, false},
-                {{"clm", .epoch = 9000}, false},
+                {{"clm", .epoch = 1000000}, false},
                 {{"clm", .move = MOVE_PROMOTED}, false},
                 {{"", .junk = LOCK_KEY}, false}};
     struct buffer before = {0}, after = {0};
