@@ -243,7 +243,9 @@ class Operator:
         world.names += 1
         steps, url = plan["steps"], plan.get("next_store")
         if url and not any("promote" in step["words"] for step in steps):
-            owners = [site for site in world.sites if os.path.dirname(path_of(url)) == site.folder]
+            roles = {copy["name"]: copy["role"] for copy in plan["copies"]}
+            owners = [site for site in world.sites if os.path.dirname(path_of(url)) == site.folder and
+                      (roles.get(url), roles.get(site.store)) != ("primary", "standby")]  # its machines have a new job
             world.primary = owners[0] if keep and owners else self.site_of(url, False)
         if plan.get("plan") and not self.types_commands:
             while steps and steps[0]["action"] == "run":

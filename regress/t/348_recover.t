@@ -599,4 +599,22 @@ def reseed_repeated(d):
     yield term < 10_000_000, "a second attempt adds fewer terms than a promotion, which must win over it", term, done
 
 
-run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash")
+@case("single")
+def segments_of_another_database(d):
+    east = d.world.primary
+    store, other = Path(path_of(east.store)), d.backups[-1].name
+    disk = east.machines[0].disk
+    east.machines[0].swap_disk()
+    east.store, ours = other, east.store
+    east.start()
+    d.must("the other database", lambda: d.found(""))
+    east.kill()
+    empty(store)
+    shutil.copy(max(Path(path_of(other)).glob("wal+/*")), store / "wal+")
+    step = look(d, disk.path, "--to=" + east.new_store())["steps"][0]
+    yield "--to=" + ours not in step["words"] and d.world.t4(*step["words"]).returncode == 0, \
+        "a plan does not re-seed a prefix that has another database's segments", step
+
+
+run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
+          "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

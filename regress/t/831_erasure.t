@@ -127,6 +127,21 @@ def absent_servers():
                "a request with a lower number is carried out, but deletes no later file")
 
 
+def abandoned_request():
+    with Cluster(*QUICK) as cluster:
+        leader, follower = cluster.start(2)
+        retry(leader.client.put, b"kept", b"value")
+        follower.stop()
+        text = (b"t4-forgetting 1\nnumber 5\nindex 900\nrevision 900\ntime-ms 5\ncompacted-by 901\nunapplied 0\n"
+                b"phase 3\ndeleter 0\ndoomed \n")  # it holds clients, for a compaction that this history never had
+        Path(follower.data_dir, "forgotten").write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
+        follower.start(wait=False)
+        yield until(lambda: "run t4 forget again" in follower.log()) and until(follower.is_ready) and kept(follower.client), \
+            "a server drops a request from a history that was given up, says so, and serves"
+        forget(leader)
+        yield report(cluster.store.path, follower.name)["problem"] == "", "it carries out the next request"
+
+
 def unable_server():
     with Cluster(*QUICK) as cluster:
         leader, = cluster.start(1)
@@ -174,7 +189,7 @@ def sleeper():
         yield until(lambda: not holders(leader.data_dir, absent.data_dir)), "a server that was off cleans the directory of a sleeping tenant"
 
 
-CASES = [retention, absent_servers, unable_server, single_server, sleeper]
+CASES = [retention, absent_servers, abandoned_request, unable_server, single_server, sleeper]
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for future in [pool.submit(list, case()) for case in CASES]:
         for good, name in future.result():

@@ -49,12 +49,18 @@ add(int64_t revision, int64_t more)
     return revision > INT64_MAX - more ? INT64_MAX : revision + more;
 }
 
-static int64_t
-clock_revision(uint64_t now_ms)
+uint64_t
+jump_clock_ms(uint64_t now_ms)
 {
     uint64_t ms = now_ms > CLOCK_START_MS ? now_ms - CLOCK_START_MS : 0;
 
-    return (int64_t)(ms < CLOCK_MAX_MS ? ms : CLOCK_MAX_MS) * REVISIONS_PER_MS;
+    return ms < CLOCK_MAX_MS ? ms : CLOCK_MAX_MS;
+}
+
+static int64_t
+clock_revision(uint64_t now_ms)
+{
+    return (int64_t)jump_clock_ms(now_ms) * REVISIONS_PER_MS;
 }
 
 int64_t

@@ -59,6 +59,9 @@ int64_t jump_revision(struct jump j);
 /* The first step of that: the highest revision that `known`, `above` and `hidden` allow. */
 int64_t jump_highest_known(struct jump j);
 
+/* The milliseconds since 2025, within bounds even if the clock is wrong. */
+uint64_t jump_clock_ms(uint64_t now_ms);
+
 /* A promotion stores its size in `site` first, so that all its databases jump alike. */
 int64_t jump_promotion_size(bool was_taking_over);
 

@@ -137,6 +137,7 @@ erasure_hear(struct erasure *x, const struct given_up *news)
     is_new_request = tag != 0 && tag != x->tag;
     is_news = is_new_request || news->index != x->given_up.index;
     x->given_up.index = news->index;
+    x->is_named = tag != 0;
     if (tag != 0) { /* a leader that could not read the manifest may not know of it */
         x->given_up.request = news->request;
         x->tag = tag;
@@ -521,17 +522,24 @@ is_problem(t4_status status)
     return status != T4_OK && status != T4_E_BUSY && status != T4_E_UNAVAILABLE;
 }
 
+static bool
+lacks_compaction(struct erasure *x)
+{
+    struct published now = publication_now(x->publication);
+
+    return now.index < x->record.request.compacted_by ||
+           now.compacted < x->record.request.revision;
+}
+
 static t4_status
 clean(struct erasure *x, struct error *error)
 {
     const struct forgetting *r = &x->record.request;
-    struct published now = publication_now(x->publication);
-    uint64_t applied = now.index;
+    uint64_t applied = publication_now(x->publication).index;
     t4_status of_log, status;
     struct error log_error = {0};
 
-    if (applied < r->compacted_by || now.compacted < r->revision ||
-        !request_local_is_taken(x->core))
+    if (lacks_compaction(x) || !request_local_is_taken(x->core))
         return error_set(error, x->has_served ? T4_E_UNAVAILABLE : T4_E_BUSY,
                          "this server has not caught up");
     of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);
@@ -592,6 +600,40 @@ let_clients_in(struct erasure *x)
     if (x->tag == tag_of(&x->record.request) && atomic_exchange(&x->holds_clients, false))
         x->has_let_in = x->has_served = true;
     mutex_unlock(&x->lock);
+}
+
+/*
+ * Drops a request that was made in a history which has been given up, and so can never be carried
+ * out.  If the store has it after all, we hear of it again.
+ */
+static void
+drop_if_abandoned(struct erasure *x)
+{
+    struct erasure_record *r = &x->record;
+    const struct core *c = x->core;
+    bool is_abandoned =
+        r->phase >= ERASURE_BEGUN &&
+        (c->leading || c->follows || (c->member != NULL && x->has_served)) &&
+        lacks_compaction(x);
+
+    mutex_lock(&x->lock);
+    is_abandoned &= !x->is_named && x->tag == tag_of(&r->request);
+    if (is_abandoned) {
+        x->given_up.request = (struct forgetting){0};
+        x->tag = 0;
+        x->is_open = false;
+        x->has_let_in |= atomic_exchange(&x->holds_clients, false);
+    }
+    mutex_unlock(&x->lock);
+    if (!is_abandoned)
+        return;
+    LOG_WARN("an unfinished t4 forget belongs to a history that was given up", "hint",
+             "run t4 forget again", NULL);
+    r->request = (struct forgetting){.number = r->request.number};
+    r->doomed[0] = '\0';
+    enter(x, ERASURE_REPORTED);
+    save_record(x, &(struct error){0});
+    core_stir(x->core);
 }
 
 /* Returns false if it must pause. */
@@ -662,6 +704,7 @@ turn(void *erasure)
         return UNTIL_WOKEN;
     if (request.number != 0 && tag_of(&request) != tag_of(&x->record.request))
         adopt(x, &request);
+    drop_if_abandoned(x);
     if (now < x->retry_ns)
         return x->retry_ns - now;
     goes_on = x->record.phase == ERASURE_REPORTED || carry_out(x);

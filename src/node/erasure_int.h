@@ -8,7 +8,8 @@
  * Invariants
  *  (1) The log loses only what a checkpoint and the engine hold, and never the newest applied
  *      entry.  That one describes the present state.
- *  (2) Any request that differs from the recorded one is carried out, whatever its number.
+ *  (2) Any request that differs from the recorded one is carried out, whatever its number.  It is
+ *      dropped only if neither the store nor the present history has it.
  *  (3) A file with unapplied writes goes only if it was there when its request was recorded.
  *  (4) A report without a problem follows the durable removal of all that it covers.
  *
@@ -63,6 +64,7 @@ struct erasure {
     uint64_t checkpointed;    /* [lock] the index of its newest checkpoint */
     uint32_t tag;             /* [lock] of the newest request; 0: none */
     bool is_open;             /* [lock] that one is not reported yet */
+    bool is_named;            /* [lock] the last news had it */
 
     /* [thread] */
     struct erasure_record record;

@@ -664,6 +664,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     bool is_empty =
         old != NULL && old->standing == STANDING_KEPT && !p->primary->is_built_in &&
         (old->state == STATE_EMPTY || old->state == STATE_ROOTLESS) &&
+        !old->has_two_owners &&
         (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
     bool has_standby = database_counts(copied) && copied->state == STATE_SOUND;
     /* Until a running cluster has put its list back, a repair would make a single server's lock. */

@@ -209,7 +209,10 @@ list_remains(struct roots *r, struct found_database *d, struct error *error)
     return status == T4_E_CORRUPT ? T4_OK : status;
 }
 
-/* A database that was created in an emptied prefix gives `cluster` back, but leaves its segments. */
+/*
+ * A server may go on uploading to a prefix that was emptied.  And a database that was created there
+ * gives `cluster` back, but leaves its segments.
+ */
 static void
 ask_last_segment(struct roots *r, struct found_database *d)
 {
@@ -218,8 +221,10 @@ ask_last_segment(struct roots *r, struct found_database *d)
     if (r->last_slot[0] != '\0' &&
         objectlog_fetch(r->log, r->last_slot, SEGMENT_OBJECT_MAX, &r->text,
                         &(struct error){0}) == T4_OK &&
-        segment_decode(buffer_slice(&r->text), &s) == T4_OK)
+        segment_decode(buffer_slice(&r->text), &s) == T4_OK) {
+        d->has_two_owners = r->has_cluster && s.lineage != d->lineage;
         d->lineage = s.lineage;
+    }
 }
 
 /* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
@@ -263,7 +268,7 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
                : has_lock || r->has_manifest     ? STATE_DAMAGED
                : r->has_other                    ? STATE_ROOTLESS
                                                  : STATE_EMPTY;
-    if (d->state == STATE_ROOTLESS && r->has_cluster)
+    if (d->state == STATE_ROOTLESS)
         ask_last_segment(r, d);
     if (d->state == STATE_UNFINISHED)
         d->problem = "a restore or a move has begun to fill it";

@@ -411,8 +411,8 @@ skip_random_epochs(struct seed *z)
     struct env *env = z->subject->donor->env;
     uint64_t skipped, now = epoch_of_clock(z);
 
-    if (epoch_of(z->start) <=
-        now) /* a standby may have seen a repair that this copy has not */
+    /* A standby may have seen a repair that this copy has not. */
+    if (epoch_of(z->start) <= now)
         z->start = epoch_start(now + 1);
     env->random(env->state, &skipped, sizeof skipped);
     skipped %= RANDOM_EPOCHS;

@@ -275,7 +275,7 @@ choose_beginning(struct leadership *l, struct chain_floor *place)
         return BEGIN_BY_LOG;
     c = join_compare_checkpoint(l);
     /* No local entry needs to be compared. */
-    clean = place->last_index == l->local_end ||
+    clean = place->last_index == l->local_end || l->log_begins > l->local_end ||
             (c.relation == COPY_BEHIND && c.common == l->local_end);
     behind = l->local_end < m->newest.index;
     readable = place->next_slot >= m->archive.next_slot &&
@@ -321,6 +321,8 @@ last_proven(struct leadership *l, const struct chain_floor *place)
     if (!l->is_clustered && join_has_lost_its_end(l) && kept > place->last_index &&
         kept < objectlog_manifest(l->chain)->newest.index)
         return kept;
+    if (l->log_begins > 0 && kept > common) /* this disk has nothing older */
+        common = kept;
     return common > place->last_index ? common : place->last_index;
 }
 

@@ -5,6 +5,7 @@
  */
 #include <stdarg.h>
 
+#include "format/jump.h"
 #include "format/text.h"
 #include "tools/repair/repair_int.h"
 
@@ -130,8 +131,6 @@ repair_fault(const struct repair *r, const char *key)
     return NULL;
 }
 
-#define START_OF_2025_US UINT64_C(1735689600000000)
-
 /*
  * No object changes once a microsecond, so the time also passes the counters of earlier
  * repairs.  With a wrong clock, servers at worst refuse the object as an older one.
@@ -143,12 +142,10 @@ repair_counter(const struct repair *r, uint64_t known)
     uint64_t least = r->least_counter > r->manifest.floor.next_slot
                          ? r->least_counter
                          : r->manifest.floor.next_slot;
+    /* A re-seed may be ahead of the clock.  Counting on from there still orders the repairs. */
+    uint64_t counter = least < now ? now : least + UINT32_MAX + jump_clock_ms(now / 1000);
 
-    /* A re-seed may be ahead of the clock.  We then add the milliseconds to its epoch. */
-    if (least >= now)
-        now = least + UINT32_MAX +
-              (now > START_OF_2025_US ? now - START_OF_2025_US : 0) / 1000;
-    return known < now ? now : known + UINT32_MAX;
+    return known < counter ? counter : known + UINT32_MAX;
 }
 
 struct role_facts
