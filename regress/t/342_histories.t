@@ -370,10 +370,27 @@ def damaged_log_beside_old_store():
                server.log_tail())
 
 
+def earlier_fence():
+    with Site(1, OLD_FORMAT) as site:  # without eras, a term may leave only its fence
+        server = site.first
+        session(server, "k=old")
+        session(single(site))
+        server.options += ["--wal-sync-upload=false", "--upload-max-age=1h"]
+        server.start().client.put(b"k", b"acknowledged")
+        want = keys(server)
+        server.kill()
+        memory = pathlib.Path(server.data_dir, "store-memory")  # a start that doubts its place reads the whole log
+        text = re.sub(rb"(next-slot|chain-term|last-index) \d+", rb"\1 0", memory.read_bytes()).rpartition(b"crc ")[0]
+        text = re.sub(rb"hash \w+", b"hash " + b"0" * 64, text)
+        memory.write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
+        TAP.equal(session(server), want, "another server's fence from before our own term does not make our writes divergent")
+
+
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix,
              reseed_between_forks, second_discard, lost_keepalive, accepted_loss,
              restarted_member, replaced_tail, repaired_manifest, restore_as_first_write, short_log_after_restore,
-             slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine, damaged_log_beside_old_store):
+             slow_successor, old_disk_as_standby, newer_standby, jump_with_new_engine, damaged_log_beside_old_store,
+             earlier_fence):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

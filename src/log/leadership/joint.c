@@ -360,6 +360,17 @@ leave_fork(struct join *j, bool only_checks, struct error *error)
     return join_diverge(j, keep, error);
 }
 
+/* Another directory's fence does not condemn the entries that we wrote after a later fence of ours. */
+static bool
+is_fenced_off(const struct leadership *l, const struct objectlog_tail *tail)
+{
+    struct entry_state first = {0};
+
+    if (tail->foreign_fence && tail->own_term != 0)
+        join_own_state(l, tail->last_index + 1, &first, &(struct error){0});
+    return tail->foreign_fence && (tail->own_term == 0 || first.term < tail->own_term);
+}
+
 /* A start that will be refused must not depose the leader. */
 t4_status
 check_tail(struct leadership *l, struct error *error)
@@ -388,7 +399,7 @@ check_tail(struct leadership *l, struct error *error)
     objectlog_begin_at(l->chain, &place);
     status = objectlog_read(l->chain, look_at_entry, &j, &tail, error);
     wal_reader_close(j.local);
-    if (status == T4_OK && l->local_end > tail.last_index && tail.foreign_fence)
+    if (status == T4_OK && l->local_end > tail.last_index && is_fenced_off(l, &tail))
         status = join_refuse_tail(&j, tail.last_index, error);
     return status;
 }
@@ -608,7 +619,7 @@ read_chain(struct join *j, struct objectlog_tail *tail, struct error *error)
     if (status == T4_OK)
         status = join_flush(j, error);
     if (status == T4_OK && l->local_end > tail->last_index && !join_is_member(l) &&
-        (tail->foreign_fence || l->is_clustered))
+        (l->is_clustered || is_fenced_off(l, tail)))
         status = join_diverge(j, tail->last_index, error);
     /* What the chain lacks cannot be uploaded either, so it was left out of the store. */
     if (status == T4_OK && l->local_end > tail->last_index && !l->is_clustered &&

@@ -89,7 +89,12 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     t->term = s->term;
     if (s->fence) {
         /* A repair that knows of no leader writes 0. */
-        t->foreign_fence |= s->writer != 0 && s->writer != c->options.incarnation;
+        if (s->writer != 0 && s->writer != c->options.incarnation) {
+            t->foreign_fence = true;
+            t->own_term = 0;
+        } else if (s->writer != 0 && t->own_term == 0) {
+            t->own_term = s->term;
+        }
         t->ignored++;
         return T4_OK;
     }
