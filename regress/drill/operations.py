@@ -199,7 +199,8 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
     A start shows a server its own database, if that has a lock and a manifest. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
     """
     present = {machine.disk for machine in site.machines}
-    is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_database for disk in present)
+    is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_database for disk in present) or \
+        site.store in d.restored_stores  # the older disks have seen only another database there
 
     def is_unseen(write) -> bool:
         return not write.disks & present and any(disk.machine.site is site for disk in write.disks)
