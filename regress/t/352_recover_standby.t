@@ -500,4 +500,16 @@ def set_back_to_before_reseed(d):
     yield done.returncode == 0, "a repair takes the base of a re-seed that the store's old manifest does not know", done
 
 
+@case("single", standby=True, hosted="fleet")
+def emptied_tenant_with_late_upload(d):
+    east = d.world.primary
+    d.world.other.stop()
+    d.must("a write", lambda: d.ledger.write(east.machines[0], "blue"))
+    with d.frozen():
+        empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
+    d.must("a late upload", lambda: d.ledger.write(east.machines[0], "blue"))
+    plan = look(d, "--endpoints=" + east.machines[0].address, "--standby-of=" + d.world.other.store)
+    yield commands(plan) == [("run", "store", "reseed")], "its leader fills it again, and not a standby that lacks writes", plan
+
+
 run_cases()

@@ -115,6 +115,15 @@ clear_unrepairable(struct recovery_plan *p)
     return p->steps.len > before;
 }
 
+/* Its leader may have gone on uploading, which leaves too little for a repair. */
+static bool
+was_emptied(struct recovery_plan *p, const struct found_database *d)
+{
+    return d->state == STATE_EMPTY ||
+           (d->state == STATE_ROOTLESS &&
+            inventory_check_store(p->inventory, p->primary, NULL)->problems > 0);
+}
+
 bool
 refill_hosted(struct recovery_plan *p)
 {
@@ -134,7 +143,7 @@ refill_hosted(struct recovery_plan *p)
             d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
         needs_reseed |= is_gone(d) && d->state != STATE_DAMAGED && best != NULL;
         only_directory_has_all |=
-            d->state == STATE_EMPTY && best != NULL && p->standby != NULL &&
+            best != NULL && p->standby != NULL && was_emptied(p, d) &&
             !database_contains(copy_find(p->standby, d->name), best);
     }
     if (needs_repair && !only_directory_has_all &&
