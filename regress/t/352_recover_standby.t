@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import case, commands, copies, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
-from operations import empty, restore_in_place  # noqa: E402
+from operations import damage_last_write, empty, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -510,6 +510,20 @@ def emptied_tenant_with_late_upload(d):
     d.must("a late upload", lambda: d.ledger.write(east.machines[0], "blue"))
     plan = look(d, "--endpoints=" + east.machines[0].address, "--standby-of=" + d.world.other.store)
     yield commands(plan) == [("run", "store", "reseed")], "its leader fills it again, and not a standby that lacks writes", plan
+
+
+@case("single", standby=True, hosted="fleet")
+def emptied_tenant_remembered_longer(d):
+    east = d.world.primary
+    machine, = east.machines
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    d.world.other.stop()
+    d.must("a write", lambda: d.ledger.write(machine, "blue"))
+    machine.stop()
+    damage_last_write(machine.disk)
+    empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
+    plan = look(d, machine.disk.path, "--standby-of=" + d.world.other.store)
+    yield commands(plan) == [("run", "store", "reseed")], "no log is copied back that a disk knows to be too short", plan
 
 
 run_cases()

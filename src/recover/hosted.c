@@ -124,6 +124,22 @@ was_emptied(struct recovery_plan *p, const struct found_database *d)
             inventory_check_store(p->inventory, p->primary, NULL)->problems > 0);
 }
 
+/* Its log would then be too short for the directories, also if they only remember a longer one. */
+static bool
+is_standby_behind(const struct recovery_plan *p, const struct found_database *best)
+{
+    const struct found_database *copied = copy_find(p->standby, best->name);
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, best->name);
+
+        if (is_primary_directory(p, c) && database_counts(d) &&
+            database_contains(d, copied) && d->stored_index > copied->summary.last_index)
+            return true;
+    }
+    return !database_contains(copied, best);
+}
+
 bool
 refill_hosted(struct recovery_plan *p)
 {
@@ -142,9 +158,8 @@ refill_hosted(struct recovery_plan *p)
         needs_repair |=
             d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
         needs_reseed |= is_gone(d) && d->state != STATE_DAMAGED && best != NULL;
-        only_directory_has_all |=
-            best != NULL && p->standby != NULL && was_emptied(p, d) &&
-            !database_contains(copy_find(p->standby, d->name), best);
+        only_directory_has_all |= best != NULL && p->standby != NULL &&
+                                  was_emptied(p, d) && is_standby_behind(p, best);
     }
     if (needs_repair && !only_directory_has_all &&
         (refill_objects(p) || clear_unrepairable(p)))
