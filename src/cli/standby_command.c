@@ -397,6 +397,7 @@ promote_site(struct site_job *j)
     }
     progress_begin("standby promote", "run the same command again to finish", NULL);
     progress_show("promoting the standby");
+    j->sites.accepts_loss = j->flags->accept_loss;
     status = promotion_run(&j->sites, &j->error);
     progress_end();
     if (status == T4_E_EXISTS)
@@ -615,7 +616,7 @@ static const struct flag promotion_flags[] = {
     OTHER_SITE,
     SWITCH(standby_flags, force, "force", "give up the writes that the standby lacks"),
     SWITCH(standby_flags, accept_loss, "accept-loss",
-           "also give up the writes after a gap in the standby's log",
+           "also give up the writes after a gap or damage in the standby's log",
            .only_with = "force"),
     SWITCH(standby_flags, no_fence, "no-fence",
            "stop trying to mark the old primary's store as replaced, because it will "

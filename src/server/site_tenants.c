@@ -11,6 +11,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "catalog/stored.h"
+#include "log/leadership/recovery.h"
 
 #define WALKERS 64u
 
@@ -88,17 +89,44 @@ walk_tenants(void *walk)
     return NULL;
 }
 
+/* Returns 0 if it is not known. */
+static uint64_t
+last_intact_entry(const struct sites *s)
+{
+    struct objectlog *handle = sites_handle(s, s->own), *log;
+    struct recovery end = {0};
+    struct error ignored = {0};
+
+    if (objectlog_open(objectlog_options(handle), &log, &(enum objectlog_found){0},
+                       &ignored) == T4_OK) {
+        recovery_find_end(log, &end, &ignored);
+        objectlog_close(log);
+    }
+    objectlog_close(handle);
+    return end.index;
+}
+
 static t4_status
-walk_catalog(struct tenant_walk *w, struct error *error)
+read_records(struct tenant_walk *w, uint64_t index, struct error *error)
 {
     const struct sites *s = w->sites;
     const char *tmp = getenv("TMPDIR"); /* only for a huge catalog */
-    t4_status status =
-        stored_records_read(s->set, w->side == SIDE_OWN ? s->own : s->other,
-                            tmp != NULL ? tmp : "/tmp", 0, &w->records, error);
+
+    stored_records_free(&w->records);
+    w->records = (struct stored_records){0};
+    return stored_records_read(s->set, w->side == SIDE_OWN ? s->own : s->other,
+                               tmp != NULL ? tmp : "/tmp", index, &w->records, error);
+}
+
+static t4_status
+walk_catalog(struct tenant_walk *w, struct error *error)
+{
+    t4_status status = read_records(w, 0, error);
     struct thread thread[WALKERS];
     size_t n = 0;
 
+    if (status == T4_E_CORRUPT && w->side == SIDE_OWN && w->sites->accepts_loss)
+        status = read_records(w, last_intact_entry(w->sites), error);
     while (status == T4_OK && n < WALKERS && n < w->records.n)
         thread_start_or_run(&thread[n++], "t4-site-db", walk_tenants, w);
     while (n > 0)

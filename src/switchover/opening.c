@@ -58,6 +58,8 @@ open_as_it_is(struct visit *v, struct error *error)
     t4_status status = need_lock(c, error);
     struct lock_object next = *objectlog_lock(c);
 
+    if (status == T4_E_CORRUPT && v->branch != NULL) /* a repair makes its lock anew */
+        return T4_OK;
     if (status == T4_OK && next.move == MOVE_STANDBY)
         status = outrun_late_swaps(v, c, error);
     return status == T4_OK && (next.move == MOVE_STANDBY ||
@@ -141,7 +143,8 @@ t4_status
 open_site(const struct sites *s, enum site_side side, struct site_hold *h,
           struct error *error)
 {
-    const struct pass p = {.sites = s,
+    struct sites tolerant = *s;
+    const struct pass p = {.sites = &tolerant,
                            .hold = h,
                            .side = side,
                            .visit = open_as_it_is,
@@ -150,6 +153,8 @@ open_site(const struct sites *s, enum site_side side, struct site_hold *h,
     t4_status status;
 
     CHECK(h->site.role == SITE_OPENING && (h->site.jump == 0 || side == SIDE_OWN));
+    tolerant.accepts_loss =
+        true; /* nothing can mend a catalog while the site is closed */
     status = h->site.jump > 0 ? open_rest(s, h, error) : pass_run(&p, error);
     if (status == T4_OK)
         status = hold_set_role(h, SITE_PRIMARY, error);

@@ -6,8 +6,10 @@
 #include <stdio.h>
 
 #include "base/env/thread.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "log/leadership/recovery.h"
 #include "switchover/switchover_int.h"
 
 #define LOOK_NS (100 * MILLISECOND)
@@ -165,6 +167,8 @@ seize(struct visit *v, struct objectlog *c, struct lock_object *next,
     if (status == T4_OK && found != OBJECTLOG_COMPLETE)
         return error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
                          url_of_log(c));
+    if (status == T4_OK && c == v->own && v->pass->sites->accepts_loss)
+        status = recovery_give_up_damage(*out, &(struct recovery){0}, error);
     return status == T4_OK ? objectlog_fence(*out, next->term, error) : status;
 }
 
@@ -294,7 +298,9 @@ pass_damage(const struct visit *v, t4_status status, const struct error *error)
     LOG_WARN("skipping a damaged database", "store",
              url_of_log(v->pass->side == SIDE_OWN ? v->own : v->other), "reason",
              error->message, "hint",
-             "restore that object, and repeat t4 standby promote --force", NULL);
+             "restore that object, and repeat t4 standby promote --force; "
+             "otherwise " RECOVER_HINT,
+             NULL);
     ++*v->pass->n_damaged;
     return T4_OK;
 }

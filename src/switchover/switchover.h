@@ -34,6 +34,7 @@ struct sites {
     void (*waiting)(void *arg, const char *what);
     void *arg;
     bool uses_threads; /* to work on several branches at once */
+    bool accepts_loss; /* a log of `own` that has a damaged slot ends before it */
 };
 
 /* A handle for site_read().  Close it with objectlog_close(). */

@@ -142,7 +142,8 @@ struct replay {
     struct history_point *point;
     log_entry_fn *fn;
     void *arg;
-    bool passed; /* no later entry can belong to the moment */
+    bool passed;   /* no later entry can belong to the moment */
+    bool has_last; /* the moment names its last entry, and fn has taken that */
 };
 
 static t4_status
@@ -182,11 +183,14 @@ static t4_status
 take_stored(void *arg, uint64_t index, struct t4_slice bytes,
             const struct segment *segment, struct error *error)
 {
-    const struct replay *r = arg;
+    struct replay *r = arg;
+    /* read_running() may have delivered some entries before it gave up. */
+    t4_status status =
+        index > r->point->index ? take_entry(arg, index, bytes, error) : T4_OK;
 
     (void)segment;
-    /* read_running() may have delivered some entries before it gave up. */
-    return index > r->point->index ? take_entry(arg, index, bytes, error) : T4_OK;
+    r->has_last |= status == T4_OK && index == r->moment->index;
+    return status;
 }
 
 /*
@@ -278,6 +282,10 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     objectlog_begin_at(o->log, &base->place);
     if (m->counter > 0) /* a built-in store is empty until its first upload */
         status = objectlog_read(o->log, take_stored, r, &tail, error);
+    if (status == T4_E_CORRUPT && r->has_last) { /* the damage lies after the moment */
+        r->passed = true;
+        status = T4_E_CANCELLED;
+    }
     restore = manifest_restore_after(m, base->index);
     if (restore != NULL &&
         is_within(r->moment, restore->index, restore->revision, restore->time_ms))
@@ -311,7 +319,7 @@ history_replay(const struct history_options *o, const struct history_moment *mom
                struct history_point *point, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(o->log);
-    struct replay r = {moment, point, fn, arg, false};
+    struct replay r = {moment, point, fn, arg, false, false};
     bool has_log = keeps_log_after(m, base->index);
     t4_status status;
 
@@ -353,7 +361,7 @@ history_read_after(const struct history_options *o, const struct checkpoint_name
                    struct error *error)
 {
     struct history_point point = {.index = after->index};
-    struct replay r = {moment, &point, fn, arg, false};
+    struct replay r = {moment, &point, fn, arg, false, false};
     struct checkpoint_object base = {0};
     t4_status status;
 

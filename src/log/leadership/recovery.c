@@ -148,6 +148,24 @@ read_to_intact_end(struct objectlog *chain, uint64_t down_to, struct chain_end *
     return status == T4_OK ? recovery_find_end(chain, r, error) : status;
 }
 
+/* The segments after a damaged one cannot be applied, so they belong to the lost end. */
+static t4_status
+read_to_first_damage(struct objectlog *chain, struct chain_end *end, struct recovery *r,
+                     struct error *error)
+{
+    t4_status status = read_to_intact_end(chain, UINT64_MAX, end, r, error);
+
+    return status == T4_E_CORRUPT && objectlog_failed_slot(chain) != 0
+               ? read_to_intact_end(chain, objectlog_failed_slot(chain), end, r, error)
+               : status;
+}
+
+t4_status
+recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct error *error)
+{
+    return read_to_first_damage(chain, &(struct chain_end){0}, r, error);
+}
+
 /* The lock, or a segment after a missing one, shows that the log went further. */
 static bool
 has_hole(const struct chain_end *end, const struct recovery *r)
@@ -228,16 +246,10 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
         status = error_hint(
             error, "check the bucket and the prefix; if they are right, " RECOVER_HINT);
     } else if (out->is_needed || o->gives_up_lost_end) {
-        status = read_to_intact_end(chain, UINT64_MAX, &end, out, error);
-        /*
-         * The segments after a damaged one cannot be applied, so they belong to the lost end.
-         * With --alone, the survivors decide what becomes of it.
-         */
-        if (status == T4_E_CORRUPT &&
-            (o->is_alone || (o->gives_up_lost_end && o->accept_loss)) &&
-            objectlog_failed_slot(chain) != 0)
-            status =
-                read_to_intact_end(chain, objectlog_failed_slot(chain), &end, out, error);
+        /* With --alone, the survivors decide what becomes of the lost end. */
+        status = o->is_alone || (o->gives_up_lost_end && o->accept_loss)
+                     ? read_to_first_damage(chain, &end, out, error)
+                     : read_to_intact_end(chain, UINT64_MAX, &end, out, error);
         /* The segments that a leader has on their way look like a hole too. */
         out->is_needed |= end.n_damaged > 0 ||
                           (o->accept_loss && (o->above > 0 || has_hole(&end, out)));

@@ -45,6 +45,9 @@ struct objectlog;
 /* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
+/* The same up to a damaged slot.  The handle's next fence gives up the rest of the log. */
+t4_status recovery_give_up_damage(struct objectlog *chain, struct recovery *r,
+                                  struct error *error);
 /* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision and eras. */
 t4_status recovery_append_reset(struct objectlog *chain, enum era_cause cause,
                                 struct jump jump, struct recovery *r,
