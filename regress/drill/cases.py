@@ -44,6 +44,21 @@ def serves(d, machine, database=""):
     return any(d.ledger.write(machine, database, durable=True) for _ in t4test.polls(60))
 
 
+def first_command_works(d, *words):
+    """Carries out a plan up to its first command. By default the plan sees what the drill's operator would name."""
+    for step in d.operator.look(["recover", *words] if words else d.operator.arguments(None))["steps"]:
+        is_done = d.operator.do(step)
+        if step["action"] in ("run", "type"):
+            return is_done
+    return False
+
+
+def advice_keeps(d, database):
+    """The ledger raises if a write is gone that no plan has given up."""
+    d.operator.recover()
+    return serves(d, d.world.primary.running()[0], database)
+
+
 def zero(path):
     with open(path, "r+b") as segment:
         segment.write(bytes(os.path.getsize(path) - 32))

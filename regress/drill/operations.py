@@ -123,8 +123,8 @@ def roll_back_disk(d: "Drill") -> None:
     perhaps_restart(d, machine.site)
 
 
-def damage_last_write(disk: Disk) -> None:
-    for path in glob.glob(disk.path + "/**/wal/*.wal", recursive=True):
+def damage_last_write(disk: Disk, folders: str = "/**") -> None:
+    for path in glob.glob(disk.path + folders + "/wal/*.wal", recursive=True):
         with open(path, "r+b") as log:
             at = log.read(1 << 20).rfind(b"/w/")
             if at > 0:

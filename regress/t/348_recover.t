@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
-from cases import case, commands, copies, look, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import case, commands, copies, first_command_works, look, run_cases, serves, set_store_back, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -614,6 +614,25 @@ def segments_of_another_database(d):
     step = look(d, disk.path, "--to=" + east.new_store())["steps"][0]
     yield "--to=" + ours not in step["words"] and d.world.t4(*step["words"]).returncode == 0, \
         "a plan does not re-seed a prefix that has another database's segments", step
+
+
+@case("majority")
+def voter_left_at_old_store(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    third.kill()
+    d.must("a write that it lacks", lambda: serves(d, first))
+    east.kill()
+    copy_tree(path_of(east.store), unfenced := d.world.new_name("old"))
+    d.world.t4("store", "reseed", "--data-dir=" + first.disk.path, "--data-dir=" + second.disk.path,
+               "--to=" + (target := east.new_store()), "--accept-loss")
+    for key in "leader-lock", "manifest+/latest":  # as if it had been killed
+        Path(path_of(target), key).unlink()
+    shutil.rmtree(path_of(east.store))
+    os.rename(unfenced, path_of(east.store))
+    east.start()
+    d.must("the others' refusal", lambda: third.ask("", "/v3/maintenance/status", {}) and east.running() == [third])
+    yield first_command_works(d), "a server that still uses the old store does not stop the rest of a re-seed"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import case, commands, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
 from operations import damage_last_write, empty  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -602,6 +602,84 @@ def repaired_after_reseed(d):
     machine.start()
     d.must("a leader", machine.leads)
     yield lose_and_repair("leader-lock"), "a second repair of the lock passes the first, although the re-seed is ahead of the clock"
+
+
+@case("single", hosted="fleet")
+def late_tenant_in_next_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    copy_tree(machine.disk.path, older := d.world.new_name("older"))
+    empty(path_of(east.store))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    machine.start()
+    d.must("the new store", lambda: serves(d, machine, "blue"))
+    machine.kill()
+    slot = Path(max(glob.glob(path_of(east.store) + "/db/blue.*/wal+/*")))
+    late = slot.read_bytes()
+    empty(path_of(east.store))
+    slot.write_bytes(late)
+    yield first_command_works(d, east.store, older, "--to=" + east.new_store()), "a late upload does not stop a re-seed from a disk of the earlier store"
+
+
+@case("single", hosted="branch")
+def namesake_without_copy(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.swap_disk()
+    machine.start()  # it lists preview, but nothing opens it
+    d.must("the list", lambda: serves(d, machine) and any(b"preview" in p.read_bytes() for p in Path(machine.disk.path).glob("endpoints")))
+    machine.stop()
+    d.world.shelf.clear()
+    machine.swap_disk()
+    machine.start()
+    d.must("the third disk", lambda: serves(d, machine))
+    d.ledger.excuse("its removal", database="preview")
+    d.replace_hosted("preview")
+    d.must("the new branch", lambda: serves(d, machine, "preview"))
+    machine.stop()
+    empty(path_of(east.store))
+    d.operator.finds_old_disks = True
+    yield first_command_works(d), "an earlier branch that a disk only lists does not stop a re-seed"
+
+
+@case("asynchronous", hosted="branch")
+def branch_beside_damaged_main(d):
+    machine, = d.world.primary.machines
+    d.ledger.write(machine, "", durable=True)
+    d.ledger.write(machine, "")
+    d.ledger.write(machine, "preview")
+    machine.kill()
+    damage_last_write(machine.disk, "")
+    d.ledger.excuse("the damage", lambda write: not write.is_stored, "")
+    yield advice_keeps(d, "preview"), "damage in main's log costs no write to a branch"
+
+
+@case("single", hosted="fleet")
+def unopened_tenant_on_replaced_disk(d):
+    machine, = d.world.primary.machines
+    machine.swap_disk()
+    set_store_back(d)
+    machine.start()
+    d.must("the catalog", machine.leads)
+    d.operator.finds_old_disks = True
+    yield advice_keeps(d, "blue"), "a plan saves the writes that only a replaced disk has"
+
+
+@case("single", hosted="fleet")
+def unreleased_lock(d):
+    east = d.world.primary
+    east.kill()
+    lock, = Path(path_of(east.store)).glob("db/blue.*/leader-lock")
+    lock.unlink()
+    repair = d.world.spawn("store", "repair", "--object-store=" + east.store, "--leadership-lease=60s")
+    d.must("the new lock", lock.exists)
+    repair.kill()
+    d.world.finish(repair)
+    plan = look(d, east.store)
+    yield commands(plan) == [("run", "store", "repair")], "a repair that was killed before it released a lock is repeated", plan
 
 
 run_cases()

@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
-from cases import case, commands, copies, damage_before_intact_slots, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import advice_keeps, case, commands, copies, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -524,6 +524,87 @@ def emptied_tenant_remembered_longer(d):
     empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
     plan = look(d, machine.disk.path, "--standby-of=" + d.world.other.store)
     yield commands(plan) == [("run", "store", "reseed")], "no log is copied back that a disk knows to be too short", plan
+
+
+@case("single", standby=True)
+def fenced_after_forget(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    d.must("the forgetting", lambda: d.admin("forget", "--before=now", "--yes", "--wait=60s"))
+    slots = set(glob.glob(path_of(east.store) + "/wal+/*"))
+    d.must("two writes", lambda: serves(d, machine) and serves(d, machine))
+    east.kill()
+    for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - slots:
+        zero(path)
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    west.kill()
+    empty(path_of(west.store))
+    yield first_command_works(d, west.store, east.store, "--to=" + west.new_store()), "a fenced store whose intact log ends at its checkpoint can be restored"
+
+
+def kill_while_yielding(d, folder=""):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    site = Path(path_of(east.store), folder, "site")
+    east.kill()  # so the switchover cannot get any further
+    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=3s")
+    d.must("the yielding", lambda: site.exists() and b"yielding" in site.read_bytes())
+    switchover.kill()
+    d.world.finish(switchover)
+    return path_of(east.store)
+
+
+@case("single", standby=True, hosted="branch")
+def branch_lock_lost_in_switchover(d):
+    os.unlink(*glob.glob(kill_while_yielding(d) + "/branches+/*/leader-lock"))
+    yield advice_keeps(d, "preview"), "a branch without a lock does not keep a switchover from being undone"
+
+
+@case("single", standby=True, hosted="fleet")
+def catalog_damaged_in_switchover(d):
+    zero(max(glob.glob(kill_while_yielding(d, "catalog") + "/catalog/wal+/*")))
+    yield advice_keeps(d, "blue"), "a damaged catalog does not keep a switchover from being undone"
+
+
+def promote_damaged(d, folder, *flags):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.cut_off()
+    for slot in sorted(glob.glob(path_of(west.store) + folder + "/wal+/*"))[-2:]:
+        zero(slot)
+    d.note_promotion(east)
+    d.world.primary = west
+    d.ledger.excuse("the damage", lambda write: write.key > 0)
+    return d.world.t4("standby", "promote", "--object-store=" + west.store, "--force", *flags)
+
+
+@case("single", standby=True)
+def damaged_standby(d):
+    yield promote_damaged(d, "").returncode == 1, "a promotion does not give up a damaged end unasked"
+    yield advice_keeps(d, ""), "the plan finishes it"
+
+
+@case("single", standby=True, hosted="fleet")
+def damaged_tenant_of_standby(d):
+    yield "skipping a damaged" in promote_damaged(d, "/db/blue.*").stderr and advice_keeps(d, "blue"), "the plan opens a tenant that a promotion has skipped"
+
+
+@case("single", standby=True, hosted="fleet")
+def damaged_catalog_of_standby(d):
+    yield promote_damaged(d, "/catalog", "--accept-loss").returncode == 0 and advice_keeps(d, "blue"), "--accept-loss gives up a damaged end"
+
+
+@case("single", standby=True)
+def standby_without_manifest(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.stop()
+    east.cut_off()
+    Path(path_of(west.store), "manifest+/latest").unlink()
+    d.operator.follow_plan()
+    plan = d.operator.look(d.operator.arguments(None))
+    yield commands(plan) == [("run", "store", "reseed")] and first_command_works(d), "the standby's disk comes before a backup", plan
 
 
 run_cases()

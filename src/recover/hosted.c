@@ -82,20 +82,35 @@ clear_standby_locks(struct recovery_plan *p)
 {
     size_t before = p->steps.len;
 
-    EACH_DATABASE (d, p->primary) {
-        int length = (int)strcspn(d->place, "?");
-
+    EACH_DATABASE (d, p->primary)
         if (is_gone(d) && d->lock.move == MOVE_STANDBY)
-            step_add(
-                p, ACTION_CLEAR, d->copy,
-                "Move the object " LOCK_KEY " of %.*s to another place. The promotion "
-                "has skipped that damaged database, so its lock still keeps a repair "
-                "out.",
-                length, d->place)
-                ->place =
-                inventory_text(p->inventory, "%.*s/" LOCK_KEY, length, d->place);
-    }
+            step_clear_object(p, d, LOCK_KEY,
+                              "The promotion has skipped that damaged database, so its "
+                              "lock still keeps a repair out.");
     return p->steps.len > before;
+}
+
+bool
+refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store)
+{
+    struct plan_step *s = NULL;
+
+    EACH_DATABASE (d, store) {
+        if (store->site.jump == 0 || site_follows(&store->site) ||
+            d->state != STATE_SOUND || d->lock.move != MOVE_STANDBY ||
+            (store->site.role != SITE_PRIMARY && !d->has_lost_end))
+            continue;
+        if (s == NULL) {
+            s = step_command(
+                p, ACTION_TYPE, store, "standby promote",
+                "Finish the promotion, which a damaged database has held up.");
+            step_word(p, s, "--object-store=%s", p->store_url = store->url);
+            step_word(p, s, "--force");
+            step_word(p, s, "--accept-loss");
+        }
+        step_loses_after(p, s, d, "");
+    }
+    return s != NULL;
 }
 
 /* A re-seed fills only a prefix that has no lock, so what no repair can mend must go first. */
@@ -147,7 +162,7 @@ refill_hosted(struct recovery_plan *p)
 
     if (awaits_catalog(p))
         return false;
-    if (clear_standby_locks(p))
+    if (clear_standby_locks(p) || refill_resume_promotion(p, p->primary))
         return true;
     EACH_DATABASE (d, p->primary) {
         const struct found_database *best = best_directory(p, d->name);

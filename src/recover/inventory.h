@@ -79,6 +79,8 @@ struct found_database {
     enum store_state state;
     struct lock_object lock; /* zeros if it is lost */
     uint64_t manifest_term;
+    uint64_t
+        last_checkpoint; /* its index; 0 unless it has the last revision that can be read */
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
         is_mixed;         /* mixed: its lock or manifest is older than the rest */

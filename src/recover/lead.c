@@ -69,6 +69,8 @@ is_replaced(const struct recovery_plan *p, const struct found_database *d)
     if (d->name[0] == '\0' || d->copy->is_branch_server ||
         d->copy->peer_address[0] != '\0' || is_in_use(d->copy))
         return false;
+    if (!own_database(d->copy)->has_state || own_database(d->copy)->is_damaged)
+        return true; /* start.c starts no server on such a directory */
     EACH_COPY (other, p->inventory)
         if (is_primary_directory(p, other) && is_in_use(other))
             return true;
@@ -483,6 +485,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
 
     if ((would_not_jump && database_contains(best, d)) ||
         ((loses_end || must_pass || v.need == NEEDS_NEW_MEMBERS || takes_over ||
+          (best != NULL && is_replaced(p, best)) ||
           (v.has_leader ? d->has_lost_end && leads_damaged_voters(p, d)
                         : names_wrong_members(p, d))) &&
          has_stranded_writes(p, d))) {

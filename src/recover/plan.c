@@ -181,6 +181,7 @@ finish_switchover(struct recovery_plan *p)
          (other == NULL || !copy_is_kept(other) ||
           own_database(other)->state != STATE_SOUND || other->site.role == SITE_PRIMARY)))
         return false;
+    refill_resume_promotion(p, changing);
     EACH_COPY (c, p->inventory)
         if (c->kind == KIND_DIRECTORY && copy_is_kept(c) && !c->is_running &&
             c->url != NULL && !has_server(p->inventory, c->address) &&

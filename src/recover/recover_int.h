@@ -76,6 +76,10 @@ bool plan_stops(const struct recovery_plan *p, const struct found_copy *server);
 void step_stop(struct recovery_plan *p, const struct found_copy *server);
 struct plan_step *step_clear(struct recovery_plan *p, const struct found_database *d,
                              const char *why);
+/* `why` is a sentence. */
+struct plan_step *step_clear_object(struct recovery_plan *p,
+                                    const struct found_database *d, const char *key,
+                                    const char *why);
 void plan_note_unseen(struct recovery_plan *p, const char *text);
 /* Returns the URL of --to.  Without that flag, the plan shows NEW-URL instead. */
 const char *plan_new_store(struct recovery_plan *p);
@@ -122,6 +126,8 @@ const struct found_database *unlisted_branch(const struct recovery_plan *p);
 
 /* hosted.c: those that return a bool return true if they have added steps. */
 bool refill_hosted(struct recovery_plan *p);
+/* For the databases that a promotion could not open, because their logs were damaged. */
+bool refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store);
 /* After remove_abandoned().  A later plan could no longer see the revisions to jump over (I10). */
 bool refill_given_up(struct recovery_plan *p);
 /* For the branches and tenants of which no store or directory has a copy. */

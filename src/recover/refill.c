@@ -128,6 +128,16 @@ takes_all_donors(const struct recovery_plan *p)
     return true;
 }
 
+/* A directory that only lists a branch knows its id, which is the name of its folder. */
+static bool
+is_namesake(const struct found_database *d, const struct found_database *other)
+{
+    const char *id = strrchr(d->place, '/'), *other_id = strrchr(other->place, '/');
+
+    return d->name[0] != '\0' && !database_is_tenant(d) && id != NULL &&
+           other_id != NULL && strcmp(id, other_id) != 0;
+}
+
 /* Mirrors what t4 store reseed says of one database.  Returns true if that needs --accept-loss. */
 static bool
 name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
@@ -151,12 +161,15 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
             inventory_text(p->inventory, "all of %s, which no directory has", name));
         return true;
     }
+    /* Nothing has read that tenant's prefix, which may have such an upload too. */
+    must_accept |= is_in_place && stored == NULL && database_is_tenant(best);
     if (!best->leads)
         step_loses_after(p, s, best, "that a disk which is not named here has");
     EACH_COPY (c, p->inventory) {
         const struct found_database *d = copy_find(c, name);
 
-        must_accept |= d != NULL && d->lineage != 0 && c->kind == KIND_DIRECTORY &&
+        must_accept |= d != NULL && c->kind == KIND_DIRECTORY &&
+                       (d->lineage != 0 || is_namesake(d, best)) &&
                        (d->is_uncertain || !d->has_state);
         if (database_counts(d) && d->lineage == best->lineage &&
             !database_contains(best, d))
@@ -261,8 +274,13 @@ stop_donors(struct recovery_plan *p, bool stops_all)
     bool has_all_paths = true;
 
     EACH_COPY (c, p->inventory) {
+        const struct found_database *used =
+            own_database(inventory_store_at(p->inventory, c->address));
+        bool uses_other_store =
+            used != NULL && used->copy != p->primary && used->state == STATE_SOUND;
+
         if (!is_primary_directory(p, c) || !c->is_running ||
-            (!stops_all && !c->is_built_in &&
+            (!stops_all && !uses_other_store && !c->is_built_in &&
              (c->n_servers > 0 || own_database(c)->leads)))
             continue;
         step_stop(p, c);
@@ -500,7 +518,10 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         step_word(p, s, "--from=%s", backup->url);
         step_word(p, s, "--into=%s", p->store_url);
         /* The command reads one entry beyond its revision, and would fail at the damage. */
-        if (own->has_lost_end && own->revision > 1) {
+        if (own->has_lost_end && own->last_checkpoint > 0) {
+            step_word(p, s, "--checkpoint=%" PRIu64, own->last_checkpoint);
+            step_word(p, s, "--with-users");
+        } else if (own->has_lost_end && own->revision > 1) {
             kept.revision--;
             kept.time_ms = 0;
             step_word(p, s, "--to-revision=%" PRId64, kept.revision);
@@ -561,7 +582,8 @@ promote(struct recovery_plan *p)
 static bool
 free_last_directory(struct recovery_plan *p)
 {
-    const struct found_database *last = p->best;
+    const struct found_database *last = p->best, *stored;
+    size_t before = p->steps.len;
 
     EACH_COPY (c, p->inventory)
         if (p->best == NULL && c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
@@ -569,13 +591,20 @@ free_last_directory(struct recovery_plan *p)
             own_database(c)->standing == STANDING_REPLACED &&
             (last == NULL || database_beats(own_database(c), last)))
             last = own_database(c);
-    if (last == NULL || last->copy->kind != KIND_DIRECTORY ||
-        last->copy->site.role == SITE_PRIMARY)
+    if (last == NULL || last->copy->kind != KIND_DIRECTORY)
         return false;
-    clear_site_file(
-        p, last->copy,
-        "It is the best copy, but that file says that another site is the primary.");
-    return true;
+    if (last->copy->site.role != SITE_PRIMARY)
+        clear_site_file(
+            p, last->copy,
+            "It is the best copy, but that file says that another site is the primary.");
+    stored = own_database(inventory_store_at(p->inventory, last->copy->address));
+    if (stored != NULL && !stored->has_state && stored->lock.move == MOVE_STANDBY) {
+        step_stop(p, last->copy);
+        step_clear_object(p, stored, LOCK_KEY,
+                          "That standby is too damaged for a promotion, and its lock "
+                          "keeps a re-seed out.");
+    }
+    return p->steps.len > before;
 }
 
 /* Only a store lists branches, so a directory cannot add one that the store lacks. */
@@ -762,7 +791,6 @@ unlisted_branch(const struct recovery_plan *p)
 static void
 clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
 {
-    int length = (int)strcspn(stored->place, "?");
     char key[SLOT_KEY_BYTES];
     struct plan_step *s;
 
@@ -770,11 +798,9 @@ clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
         if (strcmp(c->address, stored->copy->address) == 0)
             step_stop(p, c);
     slot_key(key, stored->stray_slot);
-    s = step_add(p, ACTION_CLEAR, stored->copy,
-                 "Move the object %s of %.*s to another place. A server of another "
-                 "history wrote it after the store was set back.",
-                 key, length, stored->place);
-    s->place = inventory_text(p->inventory, "%.*s/%s", length, stored->place, key);
+    s = step_clear_object(
+        p, stored, key,
+        "A server of another history wrote it after the store was set back.");
     step_loses_after(p, s, stored, "");
 }
 

@@ -121,6 +121,19 @@ step_clear(struct recovery_plan *p, const struct found_database *d, const char *
     return s;
 }
 
+struct plan_step *
+step_clear_object(struct recovery_plan *p, const struct found_database *d,
+                  const char *key, const char *why)
+{
+    int length = (int)strcspn(d->place, "?");
+    struct plan_step *s = step_add(p, ACTION_CLEAR, d->copy,
+                                   "Move the object %s of %.*s to another place. %s", key,
+                                   length, d->place, why);
+
+    s->place = inventory_text(p->inventory, "%.*s/%s", length, d->place, key);
+    return s;
+}
+
 void
 plan_note_unseen(struct recovery_plan *p, const char *text)
 {

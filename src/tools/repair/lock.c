@@ -16,6 +16,7 @@
 #include "tools/repair/repair_int.h"
 
 #define LOCK_TRIES 10u
+#define RELEASED "released, so that any server may lead"
 
 /* --- reading ------------------------------------------------------------------------ */
 
@@ -527,8 +528,10 @@ repair_release(struct repair *r, struct error *error)
     if (r->options->set->lead.accept_loss)
         is_due = l.rule == RULE_LOCAL || l.n_members > 0;
     if (status != T4_OK || !lock_is_repaired(&l) || l.released || l.move != MOVE_NONE ||
-        !is_due || r->options->dry_run)
+        !is_due)
         return status;
+    if (r->options->dry_run) /* an earlier run was killed while it waited */
+        return write_lock(r, l, RELEASED, error);
     if (!r->run->only_releases) {
         buffer_append(&r->run->unreleased,
                       &(struct lock_seen){l.lineage, l.term, r->has_losses},
@@ -545,7 +548,7 @@ repair_release(struct repair *r, struct error *error)
         l.lease_ms = 0;
         /* Releases up to 0.4.0 jump only if the lock does not name the chain's last entry. */
         l.released_index -= l.released_index > 0 && !seen->has_losses;
-        return write_lock(r, l, "released, so that any server may lead", error);
+        return write_lock(r, l, RELEASED, error);
     }
     return T4_OK;
 }
