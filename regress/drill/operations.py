@@ -123,10 +123,10 @@ def roll_back_disk(d: "Drill") -> None:
     perhaps_restart(d, machine.site)
 
 
-def damage_last_write(disk: Disk, folders: str = "/**") -> None:
+def damage_last_write(disk: Disk, folders: str = "/**", key: bytes = b"/w/") -> None:
     for path in glob.glob(disk.path + folders + "/wal/*.wal", recursive=True):
         with open(path, "r+b") as log:
-            at = log.read(1 << 20).rfind(b"/w/")
+            at = log.read(1 << 20).rfind(key)
             if at > 0:
                 log.seek(at)
                 log.write(b".")  # one bit; more damage may look like a torn tail (I3)

@@ -682,4 +682,64 @@ def unreleased_lock(d):
     yield commands(plan) == [("run", "store", "repair")], "a repair that was killed before it released a lock is repeated", plan
 
 
+@case("single", hosted="fleet")
+def tenant_beside_released_catalog(d):
+    machine, = d.world.primary.machines
+    machine.swap_disk()
+    set_store_back(d)
+    machine.start()
+    d.must("the catalog", machine.leads)
+    machine.stop()
+    d.operator.finds_old_disks = True
+    yield advice_keeps(d, "blue"), "a plan saves the writes of a replaced disk, although its successor has stopped"
+
+
+@case("single", hosted="branch")
+def branch_beside_newer_branch(d):
+    east = d.world.primary
+    machine, = east.machines
+    last = max(glob.glob(path_of(east.store) + "/branches+/*/wal+/*"))
+    d.admin("branch", "fork", "other")
+    for _ in range(2):  # the second disk takes it further, and is lost
+        d.must("another branch", lambda: machine.ask("other", "/v3/kv/put", {"key": "eA=="}))
+        machine.swap_disk()
+        machine.start()
+    d.world.shelf.pop()
+    d.must("the third disk", lambda: serves(d, machine))
+    os.unlink(last)
+    d.operator.finds_old_disks = True
+    yield advice_keeps(d, "preview"), "a branch's last writes are saved, although only the store has another branch's"
+
+
+def damage_writes(d, n):
+    """Of three writes, only the first is uploaded. Returns what the plan gives up if the first n are damaged."""
+    machine, = d.world.primary.machines
+    machine.stop()
+    machine.start("--upload-max-age=1h")
+    d.must("an upload", lambda: serves(d, machine, "blue"))
+    keys = [max(d.ledger.write(machine, "blue", durable)) for durable in (True, False, False)]
+    machine.kill()
+    for key in keys[:n]:
+        damage_last_write(machine.disk, key=b"/w/%d" % key)
+    return [loss.get("database") for step in look(d, machine.disk.path)["steps"] for loss in step["gives_up"]]
+
+
+@case("asynchronous", hosted="fleet")
+def damage_beyond_store(d):
+    yield "blue" in damage_writes(d, 2) and advice_keeps(d, "blue"), "a tenant goes on without a damaged write that the store lacks"
+
+
+@case("asynchronous", hosted="fleet")
+def damage_within_store(d):
+    yield not damage_writes(d, 1) and advice_keeps(d, "blue"), "damage that the store can fill costs no later write"
+
+
+@case("asynchronous", hosted="fleet")
+def damaged_identity(d):
+    machine, = d.world.primary.machines
+    machine.kill()
+    Path(*glob.glob(machine.disk.path + "/db/*/identity")).write_text("damaged")
+    yield advice_keeps(d, "blue"), "a tenant's folder whose identity is damaged is set aside"
+
+
 run_cases()

@@ -571,8 +571,7 @@ def promote_damaged(d, folder, *flags):
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     west.kill()
     east.cut_off()
-    for slot in sorted(glob.glob(path_of(west.store) + folder + "/wal+/*"))[-2:]:
-        zero(slot)
+    zero(max(glob.glob(path_of(west.store) + folder + "/wal+/*")))
     d.note_promotion(east)
     d.world.primary = west
     d.ledger.excuse("the damage", lambda write: write.key > 0)

@@ -69,6 +69,7 @@ take_database(struct inventory *i, struct found_copy *c, const T4__V1__HeldDatab
     d->manifest_counter = h->manifest_counter;
     d->stored_index = h->stored_index;
     d->oldest_index = h->oldest_index;
+    d->last_damaged = h->last_damaged;
     d->incarnation = h->incarnation;
     d->asked_term = h->asked_term > r->term ? h->asked_term : r->term;
     d->leads = r->leads;
@@ -78,6 +79,8 @@ take_database(struct inventory *i, struct found_copy *c, const T4__V1__HeldDatab
     d->is_damaged = h->is_damaged;
     d->is_diverged = h->is_diverged;
     d->has_lost_store = h->has_lost_store;
+    if (r->lineage == 0 && d->is_damaged)
+        d->problem = "its file identity is damaged";
     d->has_state = r->lineage != 0 && d->problem == NULL;
     if (!d->has_state)
         return;

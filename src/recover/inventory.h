@@ -67,7 +67,7 @@ struct found_database {
 
     /* In a directory */
     uint64_t incarnation, asked_term;
-    uint64_t oldest_index; /* of its log */
+    uint64_t oldest_index, last_damaged; /* entries of its log */
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */

@@ -62,6 +62,16 @@ is_in_use(const struct found_copy *c)
     return own != NULL && (own->leads || own->is_in_lock);
 }
 
+/* As start.c decides, if `other` is not in use. */
+static bool
+takes_seat(const struct found_copy *c, const struct found_copy *other)
+{
+    return is_in_use(c) ||
+           (!other->is_running &&
+            (c->is_running || (!own_database(c)->is_damaged &&
+                               database_beats(own_database(c), own_database(other)))));
+}
+
 /* A single server runs on one directory, so no other can serve its branches and tenants. */
 static bool
 is_replaced(const struct recovery_plan *p, const struct found_database *d)
@@ -72,7 +82,8 @@ is_replaced(const struct recovery_plan *p, const struct found_database *d)
     if (!own_database(d->copy)->has_state || own_database(d->copy)->is_damaged)
         return true; /* start.c starts no server on such a directory */
     EACH_COPY (other, p->inventory)
-        if (is_primary_directory(p, other) && is_in_use(other))
+        if (other != d->copy && is_primary_directory(p, other) &&
+            takes_seat(other, d->copy))
             return true;
     return false;
 }
@@ -238,7 +249,9 @@ lead_judge(struct recovery_plan *p, const struct found_database *stored)
         plan_note_unseen(
             p, inventory_text(p->inventory, "the last leader, %s", lock->address));
     /* A log that is damaged beyond the store's end may stop a start. */
-    if (holder != NULL && holder->is_damaged && database_contains(holder, stored))
+    if (holder != NULL && holder->is_damaged &&
+        (database_contains(holder, stored) ||
+         (lock->rule == RULE_LOCAL && holder->last_damaged > stored->summary.last_index)))
         holder = NULL;
     if (holder == NULL && lock->rule == RULE_LOCAL && !lock_is_half_taken(lock))
         v.need = NEEDS_TAKE_OVER;
@@ -381,7 +394,7 @@ has_stranded_writes(const struct recovery_plan *p, const struct found_database *
 
     return database_contains(best, stored) && best->revision > stored->revision &&
            best_directory(p, "") != NULL &&
-           (database_is_tenant(stored) || directories_contain(p, stored->copy));
+           (stored->name[0] != '\0' || directories_contain(p, stored->copy));
 }
 
 /* Voters elect a leader even if all their logs are damaged, but it cannot upload what they lack. */

@@ -229,16 +229,19 @@ remembers_too_much(const struct found_copy *c, const struct found_copy *store)
            own->manifest_counter > stored->manifest_counter;
 }
 
-/* The store has gone on from the damage, and a single server refuses the entries beyond it. */
+/* A single server refuses a folder without its identity, and entries beyond damage that the store has gone on from. */
 static void
 give_up_damaged_hosted(const struct found_copy *c, const struct found_copy *store)
 {
     EACH_DATABASE (d, c) {
         const struct found_database *stored = copy_find(store, d->name);
 
-        if (d->name[0] != '\0' && d->is_damaged && c->peer_address[0] == '\0' &&
-            database_counts(d) && database_contains(stored, d) &&
-            (databases_compare(stored, d).causes & ERAS_WITH_LOSS) != 0)
+        if (d->name[0] == '\0' || !d->is_damaged || c->peer_address[0] != '\0')
+            continue;
+        if (d->lineage == 0
+                ? database_counts(stored)
+                : database_counts(d) && database_contains(stored, d) &&
+                      (databases_compare(stored, d).causes & ERAS_WITH_LOSS) != 0)
             d->standing = STANDING_GIVEN_UP;
     }
 }

@@ -118,6 +118,7 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
         c->term = s->identity.memory.place.term;
     c->stored_index = found.object_frontier;
     c->oldest_index = found.oldest_index;
+    c->last_damaged = found.last_damaged;
     if (found.generation > c->generation)
         c->generation = found.generation;
     return status;

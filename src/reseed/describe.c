@@ -45,6 +45,14 @@ describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras
     r->eras = (ProtobufCBinaryData){eras->len, eras->data};
 }
 
+static bool
+has_damaged_identity(const struct subject *s)
+{
+    return s->identity.lineage == 0 &&
+           node_directory_look(s->donor->env, s->dir, &(struct node_directory_view){0},
+                               &(struct error){0}) == T4_E_CORRUPT;
+}
+
 /* Appends the database as `held` of the response. */
 static t4_status
 describe_database(struct subject *s, struct buffer *out, struct error *error)
@@ -74,8 +82,9 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.stored_slot = memory->place.next_slot;
     held.stored_index = copy_stored_end(s, &c);
     held.oldest_index = c.oldest_index;
+    held.last_damaged = c.last_damaged;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
-    held.is_damaged = c.is_damaged;
+    held.is_damaged = c.is_damaged || has_damaged_identity(s);
     held.is_diverged = c.is_diverged;
     held.has_lost_store = s->node != NULL && node_has_lost_store(s->node);
     r.n_held = 1;

@@ -133,8 +133,8 @@ struct copy {
     int64_t last_revision;
     struct voters_record voters; /* the newest list, if there is one */
     struct era_list eras;
-    uint64_t stored_index; /* its store once had the entries up to here */
-    uint64_t oldest_index; /* of its log */
+    uint64_t stored_index;               /* its store once had the entries up to here */
+    uint64_t oldest_index, last_damaged; /* entries of its log */
     bool leads, is_damaged, is_diverged;
     bool has_time; /* last_time_ms is that of an entry */
 };
