@@ -259,7 +259,9 @@ class Operator:
                 world.primary = self.site_of(url, False)
             world.primary.store = url
             # A promoted site that the plan could not see wins when it returns (I17).
-            if not any(copy["state"] == "no answer" and copy["name"] in self.drill.promoted_stores for copy in plan["copies"]):
+            if any(copy["state"] == "no answer" and copy["name"] in self.drill.promoted_stores - {url} for copy in plan["copies"]):
+                self.ledger.doomed |= {url} if self.ledger.doomed else set()
+            else:
                 self.ledger.doomed.discard(url)
         self.replace_missing(plan)
         return bool(keep or plan.get("plan") or any(step["action"] != "wait" for step in plan["steps"]))

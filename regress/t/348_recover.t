@@ -635,5 +635,78 @@ def voter_left_at_old_store(d):
     yield first_command_works(d), "a server that still uses the old store does not stop the rest of a re-seed"
 
 
+def diverge_member(d, has_higher_counters):
+    """Two re-seeds begin with the same state, and a disk of one history joins the other. Returns its machine."""
+    east, store = d.world.primary, Path(path_of(d.world.primary.store))
+    east.kill()
+    d.ledger.revisions_may_recur = True
+    seeds = []
+    for machine in east.machines[:2]:
+        empty(store)
+        d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+        counter = int(re.search(rb"counter (\d+)", (store / "leader-lock").read_bytes())[1])
+        seeds.append((counter, machine, store.rename(d.world.new_name("seed"))))
+        store.mkdir()
+    seeds.sort(key=lambda seed: seed[0], reverse=has_higher_counters)
+    for _, machine, seed in seeds:
+        east.kill()
+        store.rename(d.world.new_name("aside"))
+        seed.rename(store)
+        d.ledger.excuse("the re-seed")
+        east.machines[2].swap_disk()
+        machine.start()
+        east.machines[2].start()
+        d.must("a write", lambda: serves(d, machine) and serves(d, east.machines[2]))
+    d.world.shelf.clear()
+    stray = seeds[0][1]
+    stray.start()
+    d.must("the alarm", lambda: os.path.exists(stray.disk.path + "/diverged") and stray.ask("", "/v3/maintenance/status", {}))
+    return stray
+
+
+@case("majority")
+def diverged_witness(d):
+    stray = diverge_member(d, True)
+    plan = d.operator.look(d.operator.arguments(None))
+    yield commands(plan) == [], "a diverged member does not make the store look set back", plan
+    d.operator.follow_plan()
+    yield serves(d, stray), "its machine then serves again"
+
+
+@case("majority")
+def rebuilt_member(d):
+    stray = diverge_member(d, False)
+    stray.stop()
+    stray.start("--discard-divergent-tail")
+    d.must("the rebuild", lambda: d.ledger.write(stray, "", durable=True) and "phase 0" in Path(stray.disk.path, "diverged").read_text())
+    d.world.primary.kill()
+    empty(path_of(d.world.primary.store))
+    yield first_command_works(d, stray.disk.path), "a member that has rebuilt itself can fill a store"
+
+
+@case("lock")
+def follower_sees_lost_end(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    second.stop()
+    third.stop()
+    d.must("a lone leader", lambda: serves(d, first) and b"\nmembers" not in Path(path_of(east.store), "leader-lock").read_bytes())
+    with d.frozen():
+        copy_tree(path_of(east.store), old := d.world.new_name("old"))
+    d.store_snapshots[east] = (east.store, old)
+    third.start()
+    d.must("two members", lambda: serves(d, first) and b"members 2" in Path(path_of(east.store), "leader-lock").read_bytes())
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+        machine.start()
+    d.must("their wait", lambda: all("no contact with the 2 members" in machine.last_log() for machine in east.machines))
+    east.stop()
+    set_store_back(d)
+    d.ledger.excuse("the rollback")
+    east.start()
+    yield serves(d, second) and max(d.ledger.books[""].meaning) > 1 << 36, "new servers that find the end of the log lost jump their revisions"
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

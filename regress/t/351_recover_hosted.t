@@ -742,4 +742,27 @@ def damaged_identity(d):
     yield advice_keeps(d, "blue"), "a tenant's folder whose identity is damaged is set aside"
 
 
+@case("majority", hosted="fleet")
+def diverged_tenant(d):
+    east = d.world.primary
+    first, old = east.machines[0], east.machines[0].disk
+    for machine in east.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    set_store_back(d)
+    d.ledger.excuse("the loss")
+    d.ledger.revisions_may_recur = True
+    d.operator.follow_plan()
+    d.must("another history", lambda: all(serves(d, machine, "blue") for machine in east.machines))
+    first.swap_disk(old)
+    d.world.shelf.clear()
+    first.start()
+    d.must("the alarm", lambda: d.ledger.read(first, "blue") is None and glob.glob(old.path + "/db/*/diverged"))
+    d.must("a leader", lambda: serves(d, east.machines[1], "blue") and east.machines[1].leads())
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield [bool(step["gives_up"]) for step in steps if step["action"] == "set aside"] == [True], "a member's diverged tenant is set aside", steps
+    d.operator.follow_plan()
+    yield serves(d, first, "blue"), "that member then serves it"
+
+
 run_cases()

@@ -529,17 +529,17 @@ def emptied_tenant_remembered_longer(d):
 @case("single", standby=True)
 def fenced_after_forget(d):
     east, west = d.world.sites
-    machine, = east.machines
     d.must("the forgetting", lambda: d.admin("forget", "--before=now", "--yes", "--wait=60s"))
-    slots = set(glob.glob(path_of(east.store) + "/wal+/*"))
-    d.must("two writes", lambda: serves(d, machine) and serves(d, machine))
+    d.must("authentication", lambda: d.admin("user", "add", "root:secret") and d.admin("auth", "enable"))
+    intact = slots(east)
+    d.must("a write", lambda: d.admin("put", "x", "y", "--user=root:secret"))
     east.kill()
-    for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - slots:
+    for path in slots(east) - intact:
         zero(path)
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     west.kill()
     empty(path_of(west.store))
-    yield first_command_works(d, west.store, east.store, "--to=" + west.new_store()), "a fenced store whose intact log ends at its checkpoint can be restored"
+    yield first_command_works(d, west.store, east.store, "--to=" + west.new_store()), "a fenced store can be restored up to its damage, with its users"
 
 
 def kill_while_yielding(d, folder=""):
@@ -604,6 +604,101 @@ def standby_without_manifest(d):
     d.operator.follow_plan()
     plan = d.operator.look(d.operator.arguments(None))
     yield commands(plan) == [("run", "store", "reseed")] and first_command_works(d), "the standby's disk comes before a backup", plan
+
+
+def slots(site, folder=""):
+    return set(glob.glob(path_of(site.store) + folder + "/wal+/*"))
+
+
+@case("single", standby=True, hosted="fleet")
+def tenant_behind_damaged_catalog(d):
+    east, west = d.world.sites
+    before = slots(east, "/catalog")
+    d.create_hosted("red")
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    blue, red = (Path(*glob.glob(f"{path_of(east.store)}/db/{name}.*/leader-lock")) for name in ("blue", "red"))
+    held = blue.read_bytes()
+    east.stop()
+    blue.write_bytes(held)  # so the switchover cannot get any further
+    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=3s")
+    d.must("the mark", lambda: b"standby" in red.read_bytes())
+    switchover.kill()
+    d.world.finish(switchover)
+    for slot in slots(east, "/catalog") - before:
+        zero(slot)
+    d.operator.recover()
+    yield any(east.machines[0].ask("red", "/v3/kv/put", {"key": "eA=="}) for _ in t4test.polls(60)), \
+        "a tenant that only the damaged part of the catalog lists is opened too"
+
+
+@case("single", standby=True)
+def damage_hides_promotion(d):
+    east, west = d.world.sites
+    last = os.path.basename(max(slots(west)))
+    east.kill()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    d.must("a write", lambda: serves(d, west.machines[0]))
+    used = max(d.ledger.books[""].meaning)
+    d.operator.set_up_standby()
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.kill()
+    for slot in slots(east):
+        if os.path.basename(slot) > last:
+            zero(slot)
+    done = d.world.t4("standby", "promote", "--object-store=" + east.store, "--force", "--accept-loss")
+    yield int(re.search(r"continue at (\d+)", done.stdout)[1]) > used, "a promotion jumps over a jump that the damage hides", done, used
+    yield "giving up the damaged end" in done.stderr, "it says what it gives up", done
+
+
+@case("single", standby=True, hosted="branch")
+def rejoin_beside_lost_branch(d):
+    east, west = d.world.sites
+    west.machines[0].swap_disk()
+    east.cut_off()
+    d.world.shelf.clear()
+    empty(os.path.dirname(*glob.glob(path_of(west.store) + "/branches+/*/cluster")))
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    east.reconnect()
+    yield first_command_works(d), "a branch that the new primary has lost does not stop a rejoin"
+
+
+@case("single", standby=True, hosted="fleet")
+def gap_in_dropped_tenant(d):
+    east, west = d.world.sites
+
+    def copy_of_last(folder):
+        return max(slots(east, folder)).replace(path_of(east.store), path_of(west.store))
+
+    d.create_hosted("red")
+    lost = copy_of_last("/db/red.*")
+    d.found("red")
+    later = copy_of_last("/db/red.*")
+    d.must("the drop", lambda: d.admin("database", "drop", "red"))
+    record = copy_of_last("/catalog")
+    d.must("the copy", lambda: all(map(os.path.exists, (lost, later, record))))
+    west.kill()
+    east.cut_off()
+    os.unlink(lost)
+    yield first_command_works(d, west.store), "a gap in a dropped tenant does not stop the plan's promotion"
+
+
+@case("single", standby=True, hosted="branch")
+def stray_slot_in_promoted_branch(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.cut_off()
+    last = Path(max(slots(west, "/branches+/*")))
+    shutil.copy(last, last.with_name("%020d" % (int(last.name) + 1)))
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    yield advice_keeps(d, "preview"), "a segment that does not continue the log does not keep a branch closed"
 
 
 run_cases()

@@ -14,6 +14,7 @@
 #include "format/text.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
+#include "node/eras.h"
 
 #define FILE_NAME "diverged"
 #define KIND "t4-diverged"
@@ -210,10 +211,10 @@ parse(struct t4_slice text)
 }
 
 static t4_status
-read_file(struct core *c, struct divergence_state *s, struct error *error)
+read_file(struct env *env, const char *data_dir, struct divergence_state *s,
+          struct error *error)
 {
-    struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, FILE_NAME), text[512];
+    char *path = env_path(data_dir, FILE_NAME), text[512];
     struct env_file *file;
     t4_status status = env->open(env->state, path, ENV_READONLY, &file, error);
     size_t got = 0;
@@ -225,6 +226,15 @@ read_file(struct core *c, struct divergence_state *s, struct error *error)
     env->close(env->state, file);
     *s = parse(slice_of(text, got));
     return status;
+}
+
+bool
+node_directory_is_diverged(struct env *env, const char *data_dir)
+{
+    struct divergence_state s;
+    t4_status status = read_file(env, data_dir, &s, &(struct error){0});
+
+    return status == T4_OK ? s.phase != DIVERGENCE_NONE : status != T4_E_NOTFOUND;
 }
 
 /* The server then starts like one with an empty disk, and its entries stay readable. */
@@ -256,7 +266,7 @@ divergence_open(struct core *c, bool *is_wrong, struct error *error)
 {
     struct divergence_state *s = &c->divergence.state;
     struct error unread = {0};
-    t4_status status = read_file(c, s, &unread);
+    t4_status status = read_file(c->options.env, c->data_dir, s, &unread);
 
     *is_wrong = false;
     if (status == T4_E_NOTFOUND)

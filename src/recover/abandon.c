@@ -15,7 +15,13 @@ name_lost_writes(struct recovery_plan *p, struct plan_step *s, const struct foun
         const struct found_database *best =
             d->has_state ? standing_best(p->inventory, d) : NULL;
 
-        if (!d->has_state || (only != NULL && d != only) || database_contains(best, d))
+        if (only != NULL && d != only)
+            continue;
+        if (d->is_diverged && !d->has_state)
+            step_loses(s, d->name,
+                       inventory_text(p->inventory, "any writes to %s that only %s has",
+                                      database_label(d), c->name));
+        if (!d->has_state || database_contains(best, d))
             continue;
         step_loses(
             s, d->name,

@@ -90,25 +90,38 @@ clear_standby_locks(struct recovery_plan *p)
     return p->steps.len > before;
 }
 
+/* While the site is opening, its servers open the sound databases by themselves. */
+static bool
+is_left_closed(const struct found_database *d)
+{
+    const struct site_object *site = &d->copy->site;
+
+    return site->counter > 0 && d->state == STATE_SOUND && d->lock.move == MOVE_STANDBY &&
+           (site->role == SITE_PRIMARY ||
+            (site->role == SITE_OPENING && site->jump > 0 && d->has_lost_end));
+}
+
 bool
 refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store)
 {
     struct plan_step *s = NULL;
 
+    EACH_DATABASE (d, store)
+        if (is_left_closed(d) && d->stray_slot != 0)
+            refill_clear_stray_slot(p, d);
     EACH_DATABASE (d, store) {
-        if (store->site.jump == 0 || site_follows(&store->site) ||
-            d->state != STATE_SOUND || d->lock.move != MOVE_STANDBY ||
-            (store->site.role != SITE_PRIMARY && !d->has_lost_end))
+        if (!is_left_closed(d))
             continue;
         if (s == NULL) {
-            s = step_command(
-                p, ACTION_TYPE, store, "standby promote",
-                "Finish the promotion, which a damaged database has held up.");
+            s = step_command(p, ACTION_TYPE, store, "standby promote",
+                             "Open the databases that a change of roles has left closed "
+                             "because of damage.");
             step_word(p, s, "--object-store=%s", p->store_url = store->url);
             step_word(p, s, "--force");
             step_word(p, s, "--accept-loss");
         }
-        step_loses_after(p, s, d, "");
+        if (store->site.jump > 0)
+            step_loses_after(p, s, d, "");
     }
     return s != NULL;
 }

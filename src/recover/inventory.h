@@ -69,6 +69,7 @@ struct found_database {
     uint64_t incarnation, asked_term;
     uint64_t oldest_index, last_damaged; /* entries of its log */
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
+    bool has_seen_more;  /* than its log has */
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */
     /* A bit for each store's number: its log contradicts this one, or is not known to. */
@@ -79,8 +80,6 @@ struct found_database {
     enum store_state state;
     struct lock_object lock; /* zeros if it is lost */
     uint64_t manifest_term;
-    uint64_t
-        last_checkpoint; /* its index; 0 unless it has the last revision that can be read */
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
         is_mixed;         /* mixed: its lock or manifest is older than the rest */
@@ -142,6 +141,7 @@ struct found_copy {
     const char *copier_problem;
     struct buffer
         dropped; /* struct found_database *: tenants that every backup stumbles over */
+    bool has_dropped_gap;           /* in the log of a dropped tenant */
     bool has_leftovers;             /* its own database is empty, but the prefix is not */
     bool is_other_site;             /* it takes --standby-plugin-option */
     bool is_standby_of;             /* --standby-of names it */

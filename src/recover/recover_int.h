@@ -115,6 +115,8 @@ void refill_from_directories(struct recovery_plan *p,
                              const struct found_database *stored);
 struct plan_step *refill_clear_hosted(struct recovery_plan *p,
                                       const struct found_database *stored);
+void refill_clear_stray_slot(struct recovery_plan *p,
+                             const struct found_database *stored);
 /* `from` may be NULL. */
 struct plan_step *refill_repair(struct recovery_plan *p, const struct found_copy *store,
                                 const struct found_copy *from, bool force,
@@ -126,7 +128,7 @@ const struct found_database *unlisted_branch(const struct recovery_plan *p);
 
 /* hosted.c: those that return a bool return true if they have added steps. */
 bool refill_hosted(struct recovery_plan *p);
-/* For the databases that a promotion could not open, because their logs were damaged. */
+/* For the databases that a change of roles could not open. */
 bool refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store);
 /* After remove_abandoned().  A later plan could no longer see the revisions to jump over (I10). */
 bool refill_given_up(struct recovery_plan *p);

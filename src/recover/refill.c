@@ -170,7 +170,7 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
 
         must_accept |= d != NULL && c->kind == KIND_DIRECTORY &&
                        (d->lineage != 0 || is_namesake(d, best)) &&
-                       (d->is_uncertain || !d->has_state);
+                       (d->is_uncertain || d->has_seen_more || !d->has_state);
         if (database_counts(d) && d->lineage == best->lineage &&
             !database_contains(best, d))
             step_loses_after(p, s, best,
@@ -485,7 +485,6 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 {
     struct env *env = p->inventory->env;
     const struct found_database *own = own_database(backup);
-    struct found_database kept = *own;
     int64_t highest = highest_abandoned(p, true),
             clock = (int64_t)(env->wall_ns(env->state) / 1000);
     struct plan_step *s;
@@ -517,14 +516,8 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
                          "Copy it into an empty store.");
         step_word(p, s, "--from=%s", backup->url);
         step_word(p, s, "--into=%s", p->store_url);
-        /* The command reads one entry beyond its revision, and would fail at the damage. */
-        if (own->has_lost_end && own->last_checkpoint > 0) {
-            step_word(p, s, "--checkpoint=%" PRIu64, own->last_checkpoint);
-            step_word(p, s, "--with-users");
-        } else if (own->has_lost_end && own->revision > 1) {
-            kept.revision--;
-            kept.time_ms = 0;
-            step_word(p, s, "--to-revision=%" PRId64, kept.revision);
+        if (own->has_lost_end && own->revision > 1) {
+            step_word(p, s, "--to-revision=%" PRId64, own->revision);
             step_word(p, s, "--with-users");
         }
     }
@@ -537,7 +530,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
                                "any writes after the state that was copied into %s",
                                backup->name));
         else if (d->has_state && (backup->is_fleet || d == own))
-            step_loses_after(p, s, d == own ? &kept : d, "");
+            step_loses_after(p, s, d, "");
     step_loses(s, NULL,
                backup->is_fleet ? "the databases and branches that the backup lacks"
                                 : "the branches and the history");
@@ -550,7 +543,7 @@ static void
 promote(struct recovery_plan *p)
 {
     struct plan_step *s;
-    bool has_gap = false;
+    bool has_gap = p->standby->has_dropped_gap;
 
     EACH_DATABASE (d, p->standby)
         has_gap |= d->has_lost_end || d->has_free_slot;
@@ -788,8 +781,8 @@ unlisted_branch(const struct recovery_plan *p)
     return branch_missing_in(p->primary, own->copy);
 }
 
-static void
-clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
+void
+refill_clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
 {
     char key[SLOT_KEY_BYTES];
     struct plan_step *s;
@@ -852,7 +845,7 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     p->is_set_back = stored->name[0] == '\0';
     if (stored->stray_slot != 0 &&
         (!database_contains(directory, stored) || best_directory(p, "") == NULL))
-        clear_stray_slot(p, stored);
+        refill_clear_stray_slot(p, stored);
     else if (is_fenced &&
              (database_is_tenant(stored) ||
               (database_contains(directory, copied) && best_directory(p, "") != NULL)))

@@ -246,6 +246,35 @@ give_up_damaged_hosted(const struct found_copy *c, const struct found_copy *stor
     }
 }
 
+static bool
+has_leader(const struct inventory *i, const struct found_copy *store)
+{
+    EACH_COPY (c, i)
+        if (copy_is_kept(c) && own_database(c)->leads &&
+            strcmp(c->address, store->address) == 0)
+            return true;
+    return false;
+}
+
+/* --discard-divergent-tail covers only the server's own database, and keeps its counters. */
+static void
+give_up_diverged(const struct inventory *i, struct found_copy *c,
+                 const struct found_copy *store)
+{
+    EACH_DATABASE (d, c) {
+        const struct found_database *stored = copy_find(store, d->name);
+
+        if (!d->is_diverged || !database_counts(stored) ||
+            strcmp(c->address, store->address) != 0 || !has_leader(i, store))
+            continue;
+        if (d->name[0] != '\0')
+            d->standing = STANDING_GIVEN_UP;
+        else if (d->lock_counter > stored->lock_counter ||
+                 d->manifest_counter > stored->manifest_counter)
+            set_standing(c, STANDING_GIVEN_UP);
+    }
+}
+
 static void
 give_up_refused_directories(const struct inventory *i)
 {
@@ -257,6 +286,7 @@ give_up_refused_directories(const struct inventory *i)
                 remembers_too_much(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
             give_up_damaged_hosted(c, store);
+            give_up_diverged(i, c, store);
         }
 }
 

@@ -384,7 +384,6 @@ take_end(struct objectlog *log, const struct recovery *r, struct found_database 
     d->summary.eras = NULL;
     if (r->eras.n > 0)
         eras_encode(&d->eras, &r->eras);
-    d->last_checkpoint = m->newest.revision == r->revision ? m->newest.index : 0;
     d->revision = r->revision;
     d->time_ms = r->time_ms;
     d->has_state = true;
@@ -554,11 +553,11 @@ static void
 note_dropped(struct inventory *i, struct found_database *d)
 {
     buffer_free(&d->eras);
-    if (d->state == STATE_SOUND ? !d->has_damaged_end && !d->has_lost_history
-                                : d->state == STATE_SILENT)
-        return;
     mutex_lock(&i->lock);
-    buffer_append(&d->copy->dropped, &d, sizeof(struct found_database *));
+    d->copy->has_dropped_gap |= d->has_lost_end || d->has_free_slot;
+    if (d->state == STATE_SOUND ? d->has_damaged_end || d->has_lost_history
+                                : d->state != STATE_SILENT)
+        buffer_append(&d->copy->dropped, &d, sizeof(struct found_database *));
     mutex_unlock(&i->lock);
 }
 

@@ -242,8 +242,9 @@ copy_open(struct subject *s, bool applies_log, struct copy *out, struct error *e
     *out = (struct copy){0};
     if (s->identity.lineage == 0)
         return error_set(error, T4_E_NOTFOUND, "it has no copy");
-    out->is_diverged =
-        s->node != NULL ? node_is_diverged(s->node) : has_file(s, "diverged");
+    out->is_diverged = s->node != NULL
+                           ? node_is_diverged(s->node)
+                           : node_directory_is_diverged(s->donor->env, s->dir);
     if (out->is_diverged)
         return error_set(error, T4_E_CORRUPT, "its data differs from the other servers'");
     if (s->node != NULL)

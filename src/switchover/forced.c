@@ -51,7 +51,8 @@ promotion_run(const struct sites *s, struct error *error)
 
     while (status == T4_OK && site_follows(&h.site))
         status = decide_promotion(s, &h, error);
-    if (status == T4_OK && h.site.role == SITE_PRIMARY && h.site.jump > 0)
+    if (status == T4_OK && h.site.role == SITE_PRIMARY &&
+        (h.site.jump > 0 || s->accepts_loss))
         status = open_rest(s, &h, error);
     if (status == T4_OK)
         status = h.site.role == SITE_OPENING ? open_site(s, SIDE_OWN, &h, error)

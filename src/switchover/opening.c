@@ -94,7 +94,9 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
     if (status == T4_OK &&
         end.writer != site->change) { /* or an earlier run has jumped */
         status = recovery_append_reset(c, ERA_PROMOTION,
-                                       (struct jump){JUMP_PROMOTION, .size = site->jump},
+                                       (struct jump){JUMP_PROMOTION,
+                                                     .above = next.released_revision,
+                                                     .size = site->jump},
                                        &end, error);
         end.index++;
         end.revision = end.new_revision;
@@ -130,13 +132,14 @@ open_rest(const struct sites *s, const struct site_hold *h, struct error *error)
 {
     _Atomic uint64_t n_damaged = 0;
 
-    return pass_run(&(struct pass){.sites = s,
-                                   .hold = h,
-                                   .side = SIDE_OWN,
-                                   .visit = open_with_jump,
-                                   .n_damaged = &n_damaged,
-                                   .deadline_ns = UINT64_MAX},
-                    error);
+    return pass_run(
+        &(struct pass){.sites = s,
+                       .hold = h,
+                       .side = SIDE_OWN,
+                       .visit = h->site.jump > 0 ? open_with_jump : open_as_it_is,
+                       .n_damaged = &n_damaged,
+                       .deadline_ns = UINT64_MAX},
+        error);
 }
 
 t4_status

@@ -219,6 +219,8 @@ save_without_store(struct visit *v, struct error *error)
     const struct lock_object *lock = objectlog_lock(v->own);
     t4_status status = need_lock(v->own, error);
 
+    if (status == T4_E_CORRUPT && v->branch != NULL) /* all of its log is saved later */
+        return T4_OK;
     return status == T4_OK ? save_directories(v->pass->arg, lock->lineage,
                                               lock->promoted_index, error)
                            : status;

@@ -142,8 +142,8 @@ struct replay {
     struct history_point *point;
     log_entry_fn *fn;
     void *arg;
-    bool passed;   /* no later entry can belong to the moment */
-    bool has_last; /* the moment names its last entry, and fn has taken that */
+    bool passed;     /* no later entry can belong to the moment */
+    bool has_failed; /* with an entry, and not at the reading of one */
 };
 
 static t4_status
@@ -189,7 +189,7 @@ take_stored(void *arg, uint64_t index, struct t4_slice bytes,
         index > r->point->index ? take_entry(arg, index, bytes, error) : T4_OK;
 
     (void)segment;
-    r->has_last |= status == T4_OK && index == r->moment->index;
+    r->has_failed = status != T4_OK;
     return status;
 }
 
@@ -252,6 +252,13 @@ read_local(const struct history_options *o, struct replay *r, struct error *erro
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
+static bool
+has_arrived(const struct replay *r)
+{
+    return (r->moment->revision != 0 && r->moment->revision == r->point->revision) ||
+           (r->moment->index != 0 && r->moment->index == r->point->index);
+}
+
 /* Without this, a missing segment would pass for the log's end, and give an earlier state. */
 static t4_status
 check_end(const struct replay *r, uint64_t slot, uint64_t known_end, uint64_t known_index,
@@ -259,9 +266,7 @@ check_end(const struct replay *r, uint64_t slot, uint64_t known_end, uint64_t kn
 {
     char key[SLOT_KEY_BYTES];
 
-    if ((slot >= known_end && r->point->index >= known_index) ||
-        (r->moment->revision != 0 && r->moment->revision == r->point->revision) ||
-        (r->moment->index != 0 && r->moment->index == r->point->index))
+    if ((slot >= known_end && r->point->index >= known_index) || has_arrived(r))
         return T4_OK;
     slot_key(key, slot);
     error_set(error, T4_E_CORRUPT,
@@ -282,7 +287,8 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     objectlog_begin_at(o->log, &base->place);
     if (m->counter > 0) /* a built-in store is empty until its first upload */
         status = objectlog_read(o->log, take_stored, r, &tail, error);
-    if (status == T4_E_CORRUPT && r->has_last) { /* the damage lies after the moment */
+    if (status == T4_E_CORRUPT && !r->has_failed &&
+        has_arrived(r)) { /* the damage lies after the moment */
         r->passed = true;
         status = T4_E_CANCELLED;
     }

@@ -858,8 +858,9 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone, uint64_t once_h
     t4_status status;
 
     /* Without members, only the chain commits.  So our log is all that shows later writes. */
-    j.is_ahead_of_store = objectlog_lock(l->chain)->n_members == 0 &&
-                          (l->applied > l->uploaded || once_had > l->uploaded);
+    j.is_ahead_of_store =
+        objectlog_lock(l->chain)->n_members == 0 &&
+        (l->applied > l->uploaded || once_had > l->uploaded || l->gap_was_end);
     jumps = alone || l->log_is_short || j.is_ahead_of_store;
     l->local_end = wal_last_index(l->wal);
     l->eras_end = 0; /* the protocol may have replaced the tail */
@@ -871,6 +872,7 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone, uint64_t once_h
         return status;
     l->ids.generation = j.generation;
     l->options.set.accept_loss = false; /* it applies to the start only */
+    l->gap_was_end = false;
     join_describe(&j, jumps, out);
     return T4_OK;
 }

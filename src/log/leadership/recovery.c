@@ -12,7 +12,11 @@
  */
 #include "log/leadership/recovery.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/hints.h"
+#include "base/log.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
 #include "plugin/object/clock.h"
@@ -163,7 +167,16 @@ read_to_first_damage(struct objectlog *chain, struct chain_end *end, struct reco
 t4_status
 recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct error *error)
 {
-    return read_to_first_damage(chain, &(struct chain_end){0}, r, error);
+    struct chain_end end = {0};
+    t4_status status = read_to_first_damage(chain, &end, r, error);
+    char revision[24];
+
+    snprintf(revision, sizeof revision, "%" PRId64, r->revision);
+    if (status == T4_OK && end.n_damaged > 0)
+        LOG_WARN("giving up the damaged end of a log", "store",
+                 object_url(objectlog_options(chain)->store), "newest_kept", revision,
+                 NULL);
+    return status;
 }
 
 /* The lock, or a segment after a missing one, shows that the log went further. */
