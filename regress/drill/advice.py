@@ -50,6 +50,7 @@ class Operator:
         self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
         self.finds_old_disks = self.rng.random() < 0.5
         self.waits = []
+        self.repairs_in_vain = 0
         self.left_out = set()  # backups; the operations still need the first one
         self.freed = None  # the disk whose file site he has just deleted
         self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
@@ -92,6 +93,10 @@ class Operator:
     def choose(self, plan: dict) -> str | None:
         """He recognizes an empty database, but between two forks he may take either."""
         real = [copy for copy in plan["copies"] if copy.get("revision", 0) > 1]
+        self.repairs_in_vain += any("choose a backup with --keep" in step["text"] for step in plan["steps"])
+        if self.repairs_in_vain > 1:
+            self.repairs_in_vain = 0
+            return [copy["name"] for copy in real if copy["role"] == "backup"][-1]
         live = [copy for copy in real if copy["role"] != "backup"]
         freed, self.freed = self.freed, None
         if freed in plan["choices"]:

@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
-from cases import case, commands, copies, first_command_works, look, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import advice_keeps, case, commands, copies, first_command_works, look, run_cases, serves, set_store_back, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -684,13 +684,31 @@ def rebuilt_member(d):
     yield first_command_works(d, stray.disk.path), "a member that has rebuilt itself can fill a store"
 
 
+def leave_leader_alone(d):
+    east = d.world.primary
+    for machine in east.machines[1:]:
+        machine.stop()
+    d.must("a lone leader", lambda: d.ledger.write(east.machines[0], "") and b"\nmembers" not in Path(path_of(east.store), "leader-lock").read_bytes())
+    return east, *east.machines
+
+
+@case("lock")
+def follower_sees_gap(d):
+    east, first, second, _ = leave_leader_alone(d)
+    d.must("two segments", lambda: serves(d, first) and serves(d, first))
+    second.start()
+    d.must("two members", lambda: d.ledger.read(second, "") and b"members 2" in Path(path_of(east.store), "leader-lock").read_bytes())
+    second.stop()
+    d.must("a lone leader", lambda: b"\nmembers" not in Path(path_of(east.store), "leader-lock").read_bytes())
+    first.stop()
+    os.unlink(sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-2])
+    second.start()
+    yield serves(d, second) and max(d.ledger.books[""].meaning) < 1 << 36, "a gap before an intact end needs no jump", second.last_log()
+
+
 @case("lock")
 def follower_sees_lost_end(d):
-    east = d.world.primary
-    first, second, third = east.machines
-    second.stop()
-    third.stop()
-    d.must("a lone leader", lambda: serves(d, first) and b"\nmembers" not in Path(path_of(east.store), "leader-lock").read_bytes())
+    east, first, second, third = leave_leader_alone(d)
     with d.frozen():
         copy_tree(path_of(east.store), old := d.world.new_name("old"))
     d.store_snapshots[east] = (east.store, old)
@@ -706,6 +724,20 @@ def follower_sees_lost_end(d):
     d.ledger.excuse("the rollback")
     east.start()
     yield serves(d, second) and max(d.ledger.books[""].meaning) > 1 << 36, "new servers that find the end of the log lost jump their revisions"
+
+
+@case("single")
+def lost_checkpoint_of_restore(d):
+    machine, = d.world.primary.machines
+    restore_in_place(d)
+    machine.stop()
+    machine.swap_disk()
+    copy_tree(d.disk_snapshots[machine][1], machine.disk.path)
+    d.world.shelf.clear()
+    empty(path_of(d.world.primary.store) + "/run+")
+    plan = look(d, machine.disk.path)
+    yield "choose a backup" in plan["steps"][0]["text"], "no server is started that would need that checkpoint", plan
+    yield advice_keeps(d, ""), "a backup then brings the database back"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

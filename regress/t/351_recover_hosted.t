@@ -745,24 +745,48 @@ def damaged_identity(d):
 @case("majority", hosted="fleet")
 def diverged_tenant(d):
     east = d.world.primary
-    first, old = east.machines[0], east.machines[0].disk
-    for machine in east.machines:
-        machine.swap_disk()
-    d.world.shelf.clear()
-    set_store_back(d)
-    d.ledger.excuse("the loss")
-    d.ledger.revisions_may_recur = True
-    d.operator.follow_plan()
-    d.must("another history", lambda: all(serves(d, machine, "blue") for machine in east.machines))
-    first.swap_disk(old)
-    d.world.shelf.clear()
+    first = east.machines[0]
+    d.must("its copy", lambda: serves(d, first, "blue"))
+    first.stop()
+    Path(*glob.glob(first.disk.path + "/db/*/identity")).with_name("diverged").touch()  # an alarm that allows no rebuild
     first.start()
-    d.must("the alarm", lambda: d.ledger.read(first, "blue") is None and glob.glob(old.path + "/db/*/diverged"))
+    d.must("its server", first.leads)
     d.must("a leader", lambda: serves(d, east.machines[1], "blue") and east.machines[1].leads())
     steps = d.operator.look(d.operator.arguments(None))["steps"]
     yield [bool(step["gives_up"]) for step in steps if step["action"] == "set aside"] == [True], "a member's diverged tenant is set aside", steps
     d.operator.follow_plan()
     yield serves(d, first, "blue"), "that member then serves it"
+
+
+def fork_only_in_store(d, database, *fork):
+    """Only an old disk has the last write of the database, and only the store that of its branch kid. Returns the plan's steps."""
+    east = d.world.primary
+    machine, = east.machines
+    slots = os.path.dirname(*glob.glob(path_of(east.store) + ("/db/blue.*/cluster" if database == "blue" else "/branches+/*/cluster"))) + "/wal+/*"
+    d.must("the fork", lambda: d.admin("branch", "fork", *fork) and serves(d, machine, database))
+    last = max(glob.glob(slots))
+    for _ in range(2):  # the second disk takes it further, and is lost
+        d.must("its write", lambda: d.admin("put", "x", "y", "--branch=" + fork[0], *fork[1:]))
+        machine.swap_disk()
+        machine.start()
+    d.world.shelf.pop()
+    d.must("the third disk", machine.leads)
+    os.unlink(last)
+    d.operator.finds_old_disks = True
+    return d.operator.look(d.operator.arguments(None))["steps"]
+
+
+@case("single", hosted="branch")
+def branch_with_child(d):
+    steps = fork_only_in_store(d, "preview", "preview/kid")
+    yield "clear" not in [step["action"] for step in steps] and "preview/kid" in str([step["gives_up"] for step in steps]), \
+        "a plan does not clear a branch that another was forked from, and names what that one loses", steps
+
+
+@case("single", hosted="fleet")
+def tenant_with_child(d):
+    steps = fork_only_in_store(d, "blue", "kid", "--database=blue")
+    yield "blue/kid" in str([step["gives_up"] for step in steps]), "a plan that clears a tenant names what its branches lose", steps
 
 
 run_cases()

@@ -542,15 +542,23 @@ def fenced_after_forget(d):
     yield first_command_works(d, west.store, east.store, "--to=" + west.new_store()), "a fenced store can be restored up to its damage, with its users"
 
 
+def interrupt_switchover(d, is_far_enough):
+    for _ in t4test.polls(120):  # on a slow machine, it may time out before that
+        switchover = d.world.spawn("standby", "switchover", "--object-store=" + d.world.other.store, "--timeout=3s")
+        d.must("the switchover", lambda: is_far_enough() or switchover.poll() is not None)
+        switchover.kill()
+        d.world.finish(switchover)
+        if is_far_enough():
+            return
+    raise RuntimeError("no switchover has come far enough")
+
+
 def kill_while_yielding(d, folder=""):
-    east, west = d.world.sites
+    east = d.world.primary
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     site = Path(path_of(east.store), folder, "site")
     east.kill()  # so the switchover cannot get any further
-    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=3s")
-    d.must("the yielding", lambda: site.exists() and b"yielding" in site.read_bytes())
-    switchover.kill()
-    d.world.finish(switchover)
+    interrupt_switchover(d, lambda: site.exists() and b"yielding" in site.read_bytes())
     return path_of(east.store)
 
 
@@ -586,7 +594,9 @@ def damaged_standby(d):
 
 @case("single", standby=True, hosted="fleet")
 def damaged_tenant_of_standby(d):
-    yield "skipping a damaged" in promote_damaged(d, "/db/blue.*").stderr and advice_keeps(d, "blue"), "the plan opens a tenant that a promotion has skipped"
+    yield "skipping a damaged" in promote_damaged(d, "/db/blue.*").stderr, "a promotion skips a damaged tenant"
+    plan = look(d, d.world.primary.store)
+    yield commands(plan) == [("type", "standby", "promote")] and advice_keeps(d, "blue"), "the plan opens it", plan
 
 
 @case("single", standby=True, hosted="fleet")
@@ -612,7 +622,7 @@ def slots(site, folder=""):
 
 @case("single", standby=True, hosted="fleet")
 def tenant_behind_damaged_catalog(d):
-    east, west = d.world.sites
+    east = d.world.primary
     before = slots(east, "/catalog")
     d.create_hosted("red")
     d.must("the copy", lambda: d.operator.is_well(30) is None)
@@ -620,10 +630,7 @@ def tenant_behind_damaged_catalog(d):
     held = blue.read_bytes()
     east.stop()
     blue.write_bytes(held)  # so the switchover cannot get any further
-    switchover = d.world.spawn("standby", "switchover", "--object-store=" + west.store, "--timeout=3s")
-    d.must("the mark", lambda: b"standby" in red.read_bytes())
-    switchover.kill()
-    d.world.finish(switchover)
+    interrupt_switchover(d, lambda: b"standby" in red.read_bytes())
     for slot in slots(east, "/catalog") - before:
         zero(slot)
     d.operator.recover()

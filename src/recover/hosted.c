@@ -240,6 +240,18 @@ refill_lost_hosted(struct recovery_plan *p)
                      d->name, d->problem);
 }
 
+/* No log leads across a restore in place, so a directory from before one is as good as none. */
+static bool
+needs_checkpoint(const struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, ""),
+                                *own = own_database(p->primary);
+
+    return best == NULL ||
+           (database_contains(own, best) &&
+            (databases_compare(own, best).causes & ERA_BIT(ERA_RESTORE)) != 0);
+}
+
 bool
 refill_objects(struct recovery_plan *p)
 {
@@ -257,7 +269,7 @@ refill_objects(struct recovery_plan *p)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
     else if (check->problems > 0 && own_database(p->primary)->lock.released &&
-             best_directory(p, "") == NULL && !has_gone_hosted(p->primary))
+             needs_checkpoint(p) && !has_gone_hosted(p->primary))
         step_loses(
             refill_repair(p, p->primary, NULL, false,
                           "Rebuild the lost objects from the rest of the store. If a "

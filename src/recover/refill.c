@@ -328,7 +328,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     int64_t above = highest_abandoned(p, false);
     bool is_lost =
         old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
-    bool has_branches = false, has_damaged_log = false;
+    bool loses_merges = false, has_damaged_log = false;
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
@@ -357,11 +357,11 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
         step_word(p, s, "--accept-loss");
     step_loses(s, NULL, HISTORY_LOSS);
     EACH_DATABASE (d, own->copy) {
-        has_branches |= d->name[0] != '\0' && !database_is_tenant(d);
+        loses_merges |= d->name[0] != '\0' && !database_is_tenant(d);
         has_damaged_log |=
             d->name[0] != '\0' && d->is_damaged && own->copy->peer_address[0] == '\0';
     }
-    if (has_branches)
+    if (loses_merges)
         step_loses(s, NULL, "merging and resetting the present branches");
     for (uint32_t k = 0; k < own->copy->n_servers && !own->leads; k++)
         lead_note_unseen_member(p, own->copy, own->copy->server_id[k]);
@@ -417,6 +417,24 @@ reseed_own_database(struct recovery_plan *p)
     p->can_start = false; /* the tenants may need steps of their own */
 }
 
+static bool
+descends_from(const struct found_database *d, const struct found_database *ancestor)
+{
+    size_t length = strlen(ancestor->name);
+
+    return strncmp(d->name, ancestor->name, length) == 0 && d->name[length] == '/';
+}
+
+/* Its prefix lists them, and holds the checkpoints that they were forked from. */
+static bool
+has_branches(const struct found_database *stored)
+{
+    EACH_DATABASE (d, stored->copy)
+        if (descends_from(d, stored))
+            return true;
+    return false;
+}
+
 struct plan_step *
 refill_clear_hosted(struct recovery_plan *p, const struct found_database *stored)
 {
@@ -424,6 +442,18 @@ refill_clear_hosted(struct recovery_plan *p, const struct found_database *stored
         step_clear(p, stored, "so that it can be filled again from the data directories");
 
     step_loses(s, NULL, HISTORY_LOSS);
+    EACH_DATABASE (d, stored->copy) {
+        const struct found_database *best = best_directory(p, d->name);
+
+        if (!descends_from(d, stored) || database_contains(best, d))
+            continue;
+        if (best != NULL)
+            step_loses_after(p, s, best, "that only the store has");
+        else
+            step_loses(s, d->name,
+                       inventory_text(p->inventory, "all of %s, which no directory has",
+                                      d->name));
+    }
     return s;
 }
 
@@ -432,7 +462,8 @@ void
 refill_from_directories(struct recovery_plan *p, const struct found_database *stored)
 {
     if (database_is_tenant(stored) ||
-        (stored->name[0] != '\0' && !directories_contain(p, p->primary)))
+        (stored->name[0] != '\0' && !directories_contain(p, p->primary) &&
+         !has_branches(stored)))
         refill_clear_hosted(p, stored);
     else
         reseed_own_database(p);

@@ -722,6 +722,19 @@ read_parent(struct inventory *i, struct found_copy *c, struct object_store *stor
                                        : "its parent has lost inherited files";
 }
 
+/* A switchover that has begun meanwhile must not make its marks look like leftovers. */
+static void
+read_site_again(struct inventory *i, struct found_copy *c, struct object_store *store)
+{
+    const struct objectlog_options options = reader_options(i, store);
+    struct objectlog *log = objectlog_new(&options);
+    struct site_object now;
+
+    if (site_read(log, &now, &(struct error){0}) == T4_OK && now.counter > 0)
+        c->site = now;
+    objectlog_close(log);
+}
+
 void
 store_read_databases(struct inventory *i, struct found_copy *c)
 {
@@ -746,6 +759,8 @@ store_read_databases(struct inventory *i, struct found_copy *c)
     }
     if (c->is_fleet && own->state != STATE_SILENT && own->state != STATE_UNFINISHED)
         read_tenants(i, c, own->has_state ? store : NULL);
+    if (store != NULL && c->site.counter > 0 && c->site.role == SITE_PRIMARY)
+        read_site_again(i, c, store);
     object_close(store);
     copy_sort(c);
 }

@@ -574,7 +574,8 @@ pass_gap(struct leadership *l, struct findings *f, struct error *error)
         (covered->next_slot <= f->free ||
          l->memory.place.next_slot < covered->next_slot)) {
         f->from = l->memory.place;
-        l->gap_was_end = f->last < f->from.next_slot && !led_last(l);
+        l->gap_was_end =
+            (f->last == 0 || f->last + 1 < f->from.next_slot) && !led_last(l);
     } else if (covered->next_slot > f->free) {
         f->from = *covered;
         remember_checkpoint(l);
