@@ -708,4 +708,40 @@ def stray_slot_in_promoted_branch(d):
     yield advice_keeps(d, "preview"), "a segment that does not continue the log does not keep a branch closed"
 
 
+@case("single", standby=True, hosted="branch")
+def branches_come_back_first(d):
+    east, west = d.world.sites
+    east.kill()
+    empty(path_of(east.store))
+    said = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s").stdout
+    yield said.index("branches/latest is missing: taken") < said.index("wal/"), "a repair that is killed leaves no log without its branches", said
+
+
+def lose_in_promotion(d, key):
+    """A promotion stops before its jump, and the store then loses an object."""
+    east, west = d.world.sites
+    west.kill()
+    east.cut_off()
+    store = Path(path_of(west.store))
+    slot = Path(max(slots(west)))
+    intact = slot.read_bytes()
+    zero(slot)
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    slot.write_bytes(intact)
+    (store / key).unlink()
+    d.note_promotion(east)
+    d.world.primary = west
+    return b"role opening" in (store / "site").read_bytes() and advice_keeps(d, "") and max(d.ledger.books[""].meaning) > 1 << 44
+
+
+@case("single", standby=True)
+def promotion_without_lock(d):
+    yield lose_in_promotion(d, "leader-lock"), "an unfinished promotion that has lost its lock still jumps"
+
+
+@case("single", standby=True)
+def promotion_without_manifest(d):
+    yield lose_in_promotion(d, "manifest+/latest"), "so does one that has lost its manifest"
+
+
 run_cases()

@@ -947,7 +947,13 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
           inventory_check_store(p->inventory, p->primary, NULL)->problems == 0 &&
           !p->primary->check.has_failed));
 
-    if (is_repairable)
+    if (is_ours && own->state == STATE_DAMAGED && !own->has_state &&
+        own->lock.move == MOVE_STANDBY && p->primary->site.counter > 0 &&
+        !site_follows(&p->primary->site))
+        step_clear_object(p, own, LOCK_KEY,
+                          "A change of roles cannot open that damaged database, and its "
+                          "lock keeps a repair out.");
+    else if (is_repairable)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
     else if (is_ours && own->state == STATE_DAMAGED && database_counts(copied) &&

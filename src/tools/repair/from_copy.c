@@ -158,13 +158,20 @@ check_same_history(struct pair *p, struct error *error)
 }
 
 static t4_status
+note_remains(struct pair *p, const char *key, bool is_here, struct error *error)
+{
+    (void)key, (void)error;
+    p->has_remains |= is_here;
+    return T4_OK;
+}
+
+static t4_status
 put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *error)
 {
     const struct manifest_object *m = &p->own->manifest;
     uint64_t first, last = 0;
     bool is_needed = p->takes_all;
 
-    p->has_remains |= is_here;
     if (slot_key_parse(slice_str(key), &last))
         is_needed |= last >= m->floor.next_slot;
     else if (archive_key_parse(slice_str(key), &first, &last))
@@ -267,14 +274,19 @@ put_back_all(struct pair *p, struct error *error)
         (!has_manifest || own->options->force ||
          manifest_restore_after(&copy->manifest, own->manifest.newest.index) != NULL);
     status = check_same_history(p, error);
-    for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
-        status = each_of_copy(p, kinds[i], put_back_if_needed, error);
+    for (size_t i = 0; i < N_KINDS && status == T4_OK && !has_manifest; i++)
+        status = each_of_copy(p, kinds[i], note_remains, error);
     /* Running servers put their ids into an emptied prefix. */
     was_empty |= !has_manifest && !p->has_remains;
-    /* Otherwise the store's own folders know better which branches exist. */
+    /*
+     * Otherwise the store's own folders know better which branches exist.  The lists come first,
+     * because a log without them looks like a whole database that has no branches.
+     */
     for (size_t i = 0; i < sizeof lists / sizeof *lists && status == T4_OK && was_empty;
          i++)
         status = put_back(p, lists[i], error);
+    for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
+        status = each_of_copy(p, kinds[i], put_back_if_needed, error);
     return status == T4_OK && has_manifest && own->lock.move != MOVE_REMOVED
                ? put_back_faults(p, error)
                : status;

@@ -197,6 +197,12 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
     status = find_format(r, s, m, &l->data_format, error);
     if (status == T4_OK && l->move == MOVE_NONE)
         status = mark_promotion(r, l, error);
+    /* Only the mark makes an unfinished promotion jump (I10). */
+    if (l->move == MOVE_NONE && r->lock_at.state != STORED_INTACT &&
+        r->run->site.role == SITE_OPENING && r->run->site.jump > 0) {
+        l->move = MOVE_STANDBY;
+        memcpy(l->moved, r->run->site.other, sizeof l->moved);
+    }
     if (!is_async && l->move == MOVE_NONE)
         name_members(r, s->term, l);
     if (l->n_members > 0) {
