@@ -740,5 +740,22 @@ def lost_checkpoint_of_restore(d):
     yield advice_keeps(d, ""), "a backup then brings the database back"
 
 
+@case("majority")
+def lone_voter_after_repair(d):
+    east = d.world.primary
+    first, second, third = east.machines
+    lock = Path(path_of(east.store), "leader-lock")
+    d.must("the voters", lambda: serves(d, first) and b"rule votes" in lock.read_bytes())
+    Path(path_of(east.store), "manifest+/latest").unlink()
+    lock.unlink()
+    d.must("the alarm", lambda: "leader-lock is missing" in first.last_log())
+    second.kill()
+    third.kill()
+    d.must("the end of the term", lambda: not first.leads())
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    plan = d.operator.look(d.operator.arguments(None))
+    yield commands(plan) == [] and "start" in [step["action"] for step in plan["steps"]], "a repaired store needs its voters, and no further repair", plan
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

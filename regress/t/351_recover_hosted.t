@@ -694,23 +694,6 @@ def tenant_beside_released_catalog(d):
     yield advice_keeps(d, "blue"), "a plan saves the writes of a replaced disk, although its successor has stopped"
 
 
-@case("single", hosted="branch")
-def branch_beside_newer_branch(d):
-    east = d.world.primary
-    machine, = east.machines
-    last = max(glob.glob(path_of(east.store) + "/branches+/*/wal+/*"))
-    d.admin("branch", "fork", "other")
-    for _ in range(2):  # the second disk takes it further, and is lost
-        d.must("another branch", lambda: machine.ask("other", "/v3/kv/put", {"key": "eA=="}))
-        machine.swap_disk()
-        machine.start()
-    d.world.shelf.pop()
-    d.must("the third disk", lambda: serves(d, machine))
-    os.unlink(last)
-    d.operator.finds_old_disks = True
-    yield advice_keeps(d, "preview"), "a branch's last writes are saved, although only the store has another branch's"
-
-
 def damage_writes(d, n):
     """Of three writes, only the first is uploaded. Returns what the plan gives up if the first n are damaged."""
     machine, = d.world.primary.machines
@@ -759,7 +742,7 @@ def diverged_tenant(d):
 
 
 def fork_only_in_store(d, database, *fork):
-    """Only an old disk has the last write of the database, and only the store that of its branch kid. Returns the plan's steps."""
+    """Only an old disk has the last write of the database, and only the store that of a new branch. Returns the plan's steps."""
     east = d.world.primary
     machine, = east.machines
     slots = os.path.dirname(*glob.glob(path_of(east.store) + ("/db/blue.*/cluster" if database == "blue" else "/branches+/*/cluster"))) + "/wal+/*"
@@ -774,6 +757,12 @@ def fork_only_in_store(d, database, *fork):
     os.unlink(last)
     d.operator.finds_old_disks = True
     return d.operator.look(d.operator.arguments(None))["steps"]
+
+
+@case("single", hosted="branch")
+def branch_beside_newer_branch(d):
+    fork_only_in_store(d, "preview", "other")
+    yield advice_keeps(d, "preview"), "a branch's last writes are saved, although only the store has another branch's"
 
 
 @case("single", hosted="branch")

@@ -762,6 +762,14 @@ has_later_term(const struct found_database *d, const struct found_database *stor
            database_contains(d, stored) && d->summary.last_term > stored->lock.term;
 }
 
+/* Without a leader, a server does not learn that a repair has ended the loss. */
+static bool
+still_lacks_store(const struct found_database *d, const struct found_database *stored)
+{
+    return d->has_lost_store &&
+           (d->leads || d->follows || !lock_is_repaired(&stored->lock));
+}
+
 /* Returns a copy that has seen a later state of this stored database, or NULL. */
 static const struct found_database *
 find_witness(const struct recovery_plan *p, const struct found_database *stored)
@@ -775,7 +783,8 @@ find_witness(const struct recovery_plan *p, const struct found_database *stored)
                 ? !database_contains(stored, d) && d->has_state && !stored->has_lost_end
                 : c->kind == KIND_DIRECTORY && c->moved_from[0] == '\0' &&
                       strcmp(c->address, stored->copy->address) == 0 &&
-                      (d->has_lost_store || d->lock_counter > stored->lock_counter ||
+                      (still_lacks_store(d, stored) ||
+                       d->lock_counter > stored->lock_counter ||
                        d->manifest_counter > stored->manifest_counter ||
                        has_later_term(d, stored)))
             return d;

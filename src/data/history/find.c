@@ -143,7 +143,7 @@ struct replay {
     log_entry_fn *fn;
     void *arg;
     bool passed;     /* no later entry can belong to the moment */
-    bool has_failed; /* with an entry, and not at the reading of one */
+    bool has_failed; /* an entry was read, but could not be taken */
 };
 
 static t4_status
@@ -287,8 +287,8 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     objectlog_begin_at(o->log, &base->place);
     if (m->counter > 0) /* a built-in store is empty until its first upload */
         status = objectlog_read(o->log, take_stored, r, &tail, error);
-    if (status == T4_E_CORRUPT && !r->has_failed &&
-        has_arrived(r)) { /* the damage lies after the moment */
+    /* Damage after the moment does not concern it. */
+    if (status == T4_E_CORRUPT && !r->has_failed && has_arrived(r)) {
         r->passed = true;
         status = T4_E_CANCELLED;
     }
