@@ -220,7 +220,8 @@ def bad_disk():
         os.rename(server.data_dir, server.data_dir + "-moved")
         wait_for("a refusal", is_refused)
         os.rename(server.data_dir + "-moved", server.data_dir)
-        TAP.ok(wait_for("a write", lambda: api.put("/keys/last", b"v").status < 300), "a moved directory refuses writes only until it is back")
+        TAP.ok(any(api.put("/keys/last", b"v").status < 300 for _ in t4test.polls(120)),
+               "a moved directory refuses writes only until it is back", server.log_tail())
         os.rename(server.data_dir, server.data_dir + "-removed")
         shutil.rmtree(server.data_dir + "-removed", ignore_errors=True)
         wait_for("a refusal", is_refused)
@@ -237,6 +238,22 @@ def bad_disk():
         TAP.equal(Rest(server.start()).get("/keys/last").status, 200, "and has the acknowledged writes")
 
 
+def moved_before_upload():
+    for _ in t4test.polls(120):
+        with t4test.T4(["--upload-max-age=1s"]) as server:
+            api, moved = Rest(server.start()), server.data_dir + "-moved"
+            api.put("/keys/kept", b"v")
+            os.rename(server.data_dir, moved)
+            if os.path.exists(moved + "/store/leader-lock"):  # the upload was faster
+                continue
+            wait_for("the upload to fail", lambda: "store-memory" in server.log())
+            os.rename(moved, server.data_dir)
+            wait_for("a write", lambda: api.put("/keys/last", b"v").status < 300, 30)
+            TAP.equal(api.get("/keys/kept").status, 200, "the first upload into a moved directory does not end the server")
+            return
+    raise TimeoutError("each upload came before the move")
+
+
 def older_server():
     old = grpc.server(futures.ThreadPoolExecutor(1))
     port = old.add_insecure_port("127.0.0.1:0")
@@ -247,7 +264,7 @@ def older_server():
            "a server without the method does not pass for healthy", done.stdout)
 
 
-for part in (one_server, bad_disk, cluster, branch_server, standby, fleet, failed_branch, older_server):
+for part in (one_server, bad_disk, moved_before_upload, cluster, branch_server, standby, fleet, failed_branch, older_server):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

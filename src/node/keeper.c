@@ -469,6 +469,8 @@ keeper_start(struct keeper *k)
                          at.revision, at.compacted);
     mutex_unlock(&k->lock);
     compactor_free(&before);
+    /* A folder that is moved before our first look could not be recognized when it returns. */
+    limits_find_log(k->limits);
     atomic_store(&k->core->keeper_mode, KEEPER_STIRRED);
     lazy_start(&k->core->keeper, "t4-keeper", keep, k);
     lazy_wake(&k->core->keeper);

@@ -239,8 +239,10 @@ posix_stat(void *state, const char *path, struct env_stat *out, struct error *er
         .volume_bytes = (uint64_t)fs.f_blocks * fs.f_frsize,
     };
     /* Old kernels, some file systems and some sandboxes do not report the birth time. */
-    if (statx(AT_FDCWD, path, 0, STATX_BTIME, &more) == 0 &&
-        (more.stx_mask & STATX_BTIME) != 0)
+    if (statx(AT_FDCWD, path, 0, STATX_BTIME, &more) != 0)
+        return errno == ENOENT ? error_file(error, FILE_OP_READ, errno, "examine", path)
+                               : T4_OK;
+    if ((more.stx_mask & STATX_BTIME) != 0)
         out->born_ns = ns_of(more.stx_btime.tv_sec, more.stx_btime.tv_nsec);
     return T4_OK;
 }

@@ -127,6 +127,13 @@ take(struct leadership *l, struct error *error)
     return status;
 }
 
+bool
+built_in_is_away(const struct leadership *l, t4_status status, const struct error *why)
+{
+    return l->options.built_in && status == T4_E_NOTFOUND &&
+           error_is_in(why, l->data_dir);
+}
+
 t4_status
 built_in_take(struct leadership *l, struct error *error)
 {
@@ -137,8 +144,9 @@ built_in_take(struct leadership *l, struct error *error)
         return T4_OK;
     status = take(l, &why);
     l->taken = status == T4_OK;
-    if (status == T4_E_NOSPACE || acquire_is_passing(status)) {
-        /* Its disk is full or failing. Only the next start's speed depends on it. */
+    if (status == T4_E_NOSPACE || acquire_is_passing(status) ||
+        built_in_is_away(l, status, &why)) {
+        /* Its disk is full, failing or moved. Only the next start's speed depends on it. */
         leadership_note_degraded(l, &why);
         l->retry_ns = l->options.env->boot_ns(l->options.env->state) + RETRY_NS;
         return T4_E_BUSY;

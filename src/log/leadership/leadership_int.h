@@ -390,6 +390,9 @@ t4_status acquire_built_in(struct leadership *l, struct leadership_acquired *out
  * try again at l->retry_ns.
  */
 t4_status built_in_take(struct leadership *l, struct error *error);
+/* True if the data directory was moved or removed.  An exit would then lose the last copy. */
+bool built_in_is_away(const struct leadership *l, t4_status status,
+                      const struct error *why);
 
 /* kept_lock.c */
 bool kept_lock_is_wanted(const struct leadership *l);

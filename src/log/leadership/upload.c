@@ -400,15 +400,15 @@ collect(struct leadership *l, struct batch *b, struct error *error)
 }
 
 /*
- * While we lead, the memory only saves the next start some reading. A full disk is
- * therefore not fatal: we retry with a later segment.
+ * While we lead, the memory only saves the next start some reading. A full disk or a moved
+ * folder is therefore not fatal: we retry with a later segment.
  */
 static t4_status
 remember(struct leadership *l, struct error *error)
 {
     t4_status status = store_memory_write(l, error);
 
-    if (status != T4_E_NOSPACE)
+    if (status != T4_E_NOSPACE && !built_in_is_away(l, status, error))
         return status;
     atomic_store(&l->remember, true);
     return T4_OK;
