@@ -118,6 +118,25 @@ def overtaken():
         return cold(first), first.log()
 
 
+def takes_over():
+    """A single server checks the log before it takes the lock, and the leader removes that log."""
+    with Cluster(*OFTEN) as cluster:
+        first, second = cluster.add(), cluster.add("--take-over-now", "--log-level=debug", "--object-store-timeout=10m")
+        first.peer = second.peer = None
+        first.start()
+        for key, value in COLD.items():
+            first.client.put(key, value)
+        wait_for("a checkpoint", lambda: metric(first, "t4_checkpoints_total"))
+        second.store.control("hold get wal/", "hold list wal/")
+        second.start(wait=False)
+        wait_for("the read", lambda: "holding a request for wal/" in second.log())
+        for _ in range(2):
+            retire(cluster, first, [*Path(cluster.store.path, "sst+").glob("*"), *Path(cluster.store.path, "log+").glob("*")])
+        second.store.control()
+        second.wait_ready()
+        return cold(second), second.log()
+
+
 def hands_over():
     """The server that gets no files is made the leader. Returns the old value of a key that it lacks."""
     with Cluster(*OFTEN) as cluster:
@@ -128,7 +147,7 @@ def hands_over():
         return retry(loading.client.put, b"cold0", prev_kv=True).prev_kv.value
 
 
-CASES = {"was deposed while it read the log": overtaken,
+CASES = {"was deposed while it read the log": overtaken, "takes over from a single server": takes_over,
          "was frozen meanwhile": frozen, "kept following, but got no file": stalled,
          "is elected afterwards": elected, "is restarted afterwards": restarted}
 with ThreadPoolExecutor(len(CASES) + 1) as pool:  # they mostly wait

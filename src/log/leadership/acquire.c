@@ -439,6 +439,18 @@ note_older_damage(struct leadership *l, struct error *error)
                           "store; also check the disk");
 }
 
+/* The leader still runs, so its retention may remove the part of the log that we read. */
+static t4_status
+check_logs(struct leadership *l, struct error *error)
+{
+    uint64_t counter = objectlog_manifest(l->chain)->counter;
+    t4_status status = l->is_detached ? T4_OK : check_loss(l, error);
+
+    if (status == T4_OK && (status = check_tail(l, error)) == T4_E_CORRUPT)
+        note_older_damage(l, error);
+    return status == T4_E_INVALID ? join_unless_overtaken(l, counter, status) : status;
+}
+
 /* These checks can refuse the start, so they run before we depose the leader. */
 static t4_status
 await_turn(struct leadership *l, struct error *error)
@@ -446,10 +458,8 @@ await_turn(struct leadership *l, struct error *error)
     t4_status status =
         l->is_detached ? detached_check_turn(l, error) : turn_wait(l, error);
 
-    if (status == T4_OK && !l->is_detached)
-        status = check_loss(l, error);
-    if (status == T4_OK && (status = check_tail(l, error)) == T4_E_CORRUPT)
-        note_older_damage(l, error);
+    if (status == T4_OK)
+        status = check_logs(l, error);
     if (status == T4_E_INVALID && l->chain != NULL)
         note_later_leader(l);
     return status;
