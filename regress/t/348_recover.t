@@ -757,5 +757,73 @@ def lone_voter_after_repair(d):
     yield commands(plan) == [] and "start" in [step["action"] for step in plan["steps"]], "a repaired store needs its voters, and no further repair", plan
 
 
+def other_key(path):
+    Path(path).write_text("first:" + "1a" * 32)
+    Path(path).chmod(0o600)
+    return f"--object-store-encryption-key-file={path}"
+
+
+def only_asks(plan):
+    return [step["action"] for step in plan["steps"]] == ["other"]
+
+
+def lose_roots(site):
+    for name in "cluster", "leader-lock", "manifest+/latest":
+        Path(path_of(site.store), name).unlink()
+
+
+@case("single")
+def plain_store_with_key(d):
+    east = d.world.primary
+    east.stop()
+    plan = look(d, east.store, other_key(d.world.new_name("keys")), "--backup=" + d.backups[0].name, "--to=" + east.new_store())
+    yield only_asks(plan), "a key does not make a plain store look lost", plan
+
+
+@case("single", seal=True)
+def sealed_log_without_key(d):
+    east = d.world.primary
+    east.stop()
+    lose_roots(east)
+    disk = east.machines[0].disk.path
+    yield commands(look(d, east.store, disk, *d.world.seal_flags)) == [("run", "store", "repair")], "with its key, a repair is enough"
+    for what, words in ("a wrong key", (east.store, other_key(d.world.new_name("keys")))), ("no key", (east.store.removeprefix("seal+"),)):
+        plan = look(d, *words, disk)
+        yield only_asks(plan), f"with {what}, a sealed log is not taken for lost", plan
+
+
+@case("single", hosted="fleet")
+def tenant_key_without_catalog(d):
+    east = d.world.primary
+    machine, keys = east.machines[0], Path(d.world.new_name("keys"))
+    keys.mkdir()
+    other_key(keys / "red")
+    machine.stop()
+    machine.start(flag := f"--database-key-dir={keys}")
+    d.must("the sealed tenant", lambda: d.admin("database", "create", "red", "--no-auth", "--seal-key=red") and d.found("red"))
+    machine.stop()
+    empty(path_of(east.store) + "/catalog")
+    done = d.world.t4(*look(d, east.store, machine.disk.path)["steps"][0]["words"])
+    yield "--database-key-dir" in done.stdout + done.stderr, "a re-seed names the flag that a tenant's key needs", done
+    yield first_command_works(d, east.store, machine.disk.path, flag), "and works with it"
+
+
+@case("single", seal=True)
+def lost_name_key(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    empty(path_of(east.store))
+    d.must("a checkpoint", lambda: first_command_works(d))
+    machine.start()
+    d.must("a write", lambda: serves(d, machine))
+    machine.stop()
+    os.unlink(path_of(east.store) + "/seal+/names")
+    plan = look(d, east.store, machine.disk.path, "--to=" + east.new_store(), *d.world.seal_flags)
+    yield commands(plan) == [("run", "store", "reseed")], "no start brings seal/names back", plan
+    lose_roots(east)
+    yield first_command_works(d), "and the re-seed goes to a new prefix"
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -778,4 +778,20 @@ def tenant_with_child(d):
     yield "blue/kid" in str([step["gives_up"] for step in steps]), "a plan that clears a tenant names what its branches lose", steps
 
 
+@case("lock", hosted="fleet")
+def damaged_again(d):
+    east = d.world.primary
+    first = east.machines[0]
+    d.must("its copy", lambda: serves(d, first, "blue"))
+    first.stop()
+    identity = Path(*glob.glob(first.disk.path + "/db/*/identity"))
+    copy_tree(str(identity.parent), str(identity.parent) + ".damaged")  # as the first damage has left it
+    identity.write_text("damaged")
+    first.start()
+    d.must("its server", first.leads)
+    d.must("a leader", lambda: serves(d, east.machines[1], "blue") and east.machines[1].leads())
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield "set aside" in [step["action"] for step in steps], "a member's tenant that is damaged again is set aside", steps
+
+
 run_cases()

@@ -744,4 +744,59 @@ def promotion_without_manifest(d):
     yield lose_in_promotion(d, "manifest+/latest"), "so does one that has lost its manifest"
 
 
+@case("single", standby=True)
+def both_sites_reseeded(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    continued = []
+    for site in west, east:
+        site.kill()
+    for site in east, west:
+        disk = site.machines[0].disk.path
+        empty(path_of(site.store))
+        Path(disk, "site").unlink(missing_ok=True)
+        said = d.world.t4("store", "reseed", "--data-dir=" + disk, "--to=" + site.store).stdout
+        continued += map(int, re.findall(r"revisions continue at (\d+)", said))
+    yield len(continued) == 2 and continued[1] > continued[0] + (1 << 36), "a re-seed from a standby's disk gets above the primary's", continued
+
+
+@case("single", standby=True, hosted="fleet")
+def diverged_on_standby(d):
+    machine, = d.world.other.machines
+    machine.stop()
+    Path(*glob.glob(machine.disk.path + "/db/*/identity")).with_name("diverged").touch()
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield "set aside" in [step["action"] for step in steps], "a standby's diverged tenant is set aside", steps
+
+
+@case("single", standby=True, hosted="fleet")
+def tenant_lock_lost_in_switchover(d):
+    os.unlink(*glob.glob(kill_while_yielding(d, "catalog") + "/db/blue.*/leader-lock"))
+    done = d.world.t4("standby", "switchover", "--abort", "--object-store=" + d.world.other.store)
+    yield done.returncode == 0, "a tenant without a lock does not keep a switchover from being undone", done
+
+
+def jumps_although_skipped(d, database, pattern):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    east.cut_off()
+    store = Path(path_of(west.store))
+    next(store.glob(pattern)).unlink()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    return advice_keeps(d, database) and max(d.ledger.books[database].meaning) > 1 << 44 and not list(store.rglob("skipped"))
+
+
+@case("single", standby=True, hosted="fleet")
+def skipped_tenant(d):
+    yield jumps_although_skipped(d, "blue", "db/blue.*/leader-lock"), "a tenant that a promotion has skipped still jumps"
+
+
+@case("single", standby=True, hosted="branch")
+def skipped_branch(d):
+    yield jumps_although_skipped(d, "preview", "branches+/*/manifest+/latest"), "so does a branch without a manifest"
+
+
 run_cases()

@@ -16,7 +16,7 @@
 #define POWER(n) (INT64_C(1) << (n))
 #define GAP POWER(36) /* the revisions that a server may give out without an upload */
 #define YEAR(n) ((uint64_t)((n)-1970) * 31556952000)
-#define BY_CLOCK 7 /* of two with this rank, the later one is higher */
+#define BY_CLOCK 8 /* of two with this rank, the later one is higher */
 
 /* The higher the rank, the later an operator turns to it, so it must get above all lower ones. */
 static const struct side {
@@ -30,10 +30,11 @@ static const struct side {
     {"a re-seed", 2, .jump = {JUMP_RESEED}},
     {"t4 recover of voters", 3, .jump = {JUMP_LOST_TAIL, .had_voters = true}},
     {"a re-seed of voters", 4, .jump = {JUMP_RESEED, .had_voters = true}},
-    {"a promotion during a switchover", 5, .jump = {JUMP_PROMOTION},
+    {"a re-seed from a standby's disk", 5, .jump = {JUMP_RESEED, .was_standby = true}},
+    {"a promotion during a switchover", 6, .jump = {JUMP_PROMOTION},
      .was_taking_over = true},
-    {"a reused name", 6, .jump = {JUMP_REUSED_NAME}},
-    {"a promotion", 6, .jump = {JUMP_PROMOTION}},
+    {"a reused name", 7, .jump = {JUMP_REUSED_NAME}},
+    {"a promotion", 7, .jump = {JUMP_PROMOTION}},
     {"a restored fleet", BY_CLOCK, .jump = {JUMP_LOST_FLEET}},
     {"a copy", BY_CLOCK, .jump = {JUMP_COPY}},
 };

@@ -111,8 +111,8 @@ fleet_open_store_beside(struct object_store *own, const struct settings *set,
         return error_hint(error, "put the file into --database-key-dir");
     }
     if (folder == NULL) {
-        error_set(error, T4_E_INVALID, "this server has no folder of seal keys");
-        return error_hint(error, "start it with --database-key-dir");
+        error_set(error, T4_E_INVALID, "its seal key needs --database-key-dir");
+        return error_hint(error, "add that flag, with the folder of the key files");
     }
     path = env_path(folder, seal_key);
     status = object_open_guest(host, url, path, out, error);

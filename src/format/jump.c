@@ -7,6 +7,7 @@
  *   cause        gaps                    leaves room for
  *   lost tail    1, or 65 with voters    writes that were not uploaded; the voters' own jumps
  *   re-seed      5, or 69 with voters    a few lost tails
+ *                101 from a standby      a re-seed of its primary
  *   promotion    256, or 128             a re-seed or t4 recover, and many lost tails
  *   reused name  128 above the clock     the same, and whatever nothing records any more
  *   lost fleet   640 plus the clock      promotions, reused names, and an earlier restore
@@ -25,6 +26,7 @@
 #define VOTERS_ROOM (64 * GAP)
 /* More would outrun the room that promotions and restores of backups leave for a re-seed. */
 #define RESEED_SKIPPED_JUMPS 4
+#define STANDBY_ROOM (96 * GAP)
 #define PROMOTION_ROOM (256 * GAP)
 #define NAME_ROOM (128 * GAP)
 #define FLEET_ROOM (512 * GAP)
@@ -83,7 +85,9 @@ jump_revision(struct jump j)
     case JUMP_REPLACED_STATE: return add(known, STEP);
     case JUMP_LOST_TAIL:
     case JUMP_TEMPLATE: return add(known, lost_tail);
-    case JUMP_RESEED: return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP + lost_tail);
+    case JUMP_RESEED:
+        return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP +
+                              (j.was_standby ? STANDBY_ROOM + ONE_JUMP : lost_tail));
     case JUMP_PROMOTION: return add(add(known, higher(j.size, GAP)), STEP);
     case JUMP_BUMP: return add(known, higher(j.size, 0));
     case JUMP_REUSED_NAME: return add(higher(known, clock), NAME_ROOM);

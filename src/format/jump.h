@@ -44,10 +44,11 @@ struct jump {
     int64_t known; /* the highest revision of the history that goes on */
     int64_t
         above; /* the highest that the operator, or another history, is known to have used */
-    uint64_t hidden; /* jumps that damaged disks may have made after `known` */
-    bool had_voters; /* they jump without the store */
-    uint64_t now_ms; /* the wall clock */
-    int64_t size;    /* JUMP_BUMP, and JUMP_PROMOTION: see jump_promotion_size() */
+    uint64_t hidden;  /* jumps that damaged disks may have made after `known` */
+    bool had_voters;  /* they jump without the store */
+    bool was_standby; /* JUMP_RESEED: the disk is a standby's */
+    uint64_t now_ms;  /* the wall clock */
+    int64_t size;     /* JUMP_BUMP, and JUMP_PROMOTION: see jump_promotion_size() */
 };
 
 /*

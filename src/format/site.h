@@ -27,6 +27,9 @@ enum site_role {
     SITE_FENCED    /* a promotion has replaced it, for good */
 };
 
+/* An empty object in a database that a promotion has skipped, and that still needs its jump. */
+#define SKIPPED_KEY "probe/skipped"
+
 struct site_object {
     uint64_t counter; /* 0: the store has no such object */
     uint8_t put_id[PUT_ID_BYTES];

@@ -89,6 +89,7 @@ struct found_database {
     bool has_free_slot;   /* before a segment; that need not be a loss */
     bool ends_with_fence; /* of some server; only known if a directory may have more */
     bool has_cluster, has_reseed_mark;
+    bool has_lost_names; /* of its seal, so only a new prefix can take checkpoints */
     bool has_two_owners; /* `cluster` and the last segment are of different databases */
     /* A server went on writing after the store was set back. */
     bool has_later_slots; /* their term is above the lock's */

@@ -717,7 +717,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     bool is_empty =
         old != NULL && old->standing == STANDING_KEPT && !p->primary->is_built_in &&
         (old->state == STATE_EMPTY || old->state == STATE_ROOTLESS) &&
-        !old->has_two_owners &&
+        !old->has_two_owners && !old->has_lost_names &&
         (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
     bool has_standby = database_counts(copied) && copied->state == STATE_SOUND;
     /* Until a running cluster has put its list back, a repair would make a single server's lock. */
@@ -956,9 +956,12 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
           inventory_check_store(p->inventory, p->primary, NULL)->problems == 0 &&
           !p->primary->check.has_failed));
 
-    if (is_ours && own->state == STATE_DAMAGED && !own->has_state &&
-        own->lock.move == MOVE_STANDBY && p->primary->site.counter > 0 &&
-        !site_follows(&p->primary->site))
+    if (is_ours && own->has_lost_names &&
+        (best_directory(p, "") == NULL || !best_directory(p, "")->leads))
+        replace_store(p, keep);
+    else if (is_ours && own->state == STATE_DAMAGED && !own->has_state &&
+             own->lock.move == MOVE_STANDBY && p->primary->site.counter > 0 &&
+             !site_follows(&p->primary->site))
         step_clear_object(p, own, LOCK_KEY,
                           "A change of roles cannot open that damaged database, and its "
                           "lock keeps a repair out.");

@@ -261,16 +261,20 @@ static void
 give_up_diverged(const struct inventory *i, struct found_copy *c,
                  const struct found_copy *store)
 {
+    bool is_standby = copy_role(i, c) == STORE_IS_STANDBY;
+
     EACH_DATABASE (d, c) {
         const struct found_database *stored = copy_find(store, d->name);
+        bool lacks_identity = d->name[0] != '\0' && d->lineage == 0 && d->is_damaged;
 
-        if (!d->is_diverged || !database_counts(stored) ||
-            strcmp(c->address, store->address) != 0 || !has_leader(i, store))
+        if (!(d->is_diverged || lacks_identity) || !database_counts(stored) ||
+            (!is_standby && strcmp(c->address, store->address) != 0) ||
+            !has_leader(i, store))
             continue;
         if (d->name[0] != '\0')
             d->standing = STANDING_GIVEN_UP;
-        else if (d->lock_counter > stored->lock_counter ||
-                 d->manifest_counter > stored->manifest_counter)
+        else if (!is_standby && (d->lock_counter > stored->lock_counter ||
+                                 d->manifest_counter > stored->manifest_counter))
             set_standing(c, STANDING_GIVEN_UP);
     }
 }
@@ -280,13 +284,15 @@ give_up_refused_directories(const struct inventory *i)
 {
     EACH_COPY (store, i)
         EACH_COPY (c, i) {
-            if (!is_writable_store(i, store) || copy_role(i, c) == STORE_IS_STANDBY)
+            if (!is_writable_store(i, store))
+                continue;
+            give_up_diverged(i, c, store);
+            if (copy_role(i, c) == STORE_IS_STANDBY)
                 continue;
             if ((c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&
                 remembers_too_much(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
             give_up_damaged_hosted(c, store);
-            give_up_diverged(i, c, store);
         }
 }
 

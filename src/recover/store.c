@@ -22,6 +22,8 @@
 #include "log/objectlog/compare.h"
 #include "log/objectlog/damage.h"
 #include "log/objectlog/site.h"
+#include "plugin/object/redirect.h"
+#include "plugin/object/seal.h"
 #include "recover/recover_int.h"
 #include "standby/standby.h"
 #include "tools/backup/backup.h"
@@ -213,18 +215,37 @@ list_remains(struct roots *r, struct found_database *d, struct error *error)
  * A server may go on uploading to a prefix that was emptied.  And a database that was created there
  * gives `cluster` back, but leaves its segments.
  */
-static void
-ask_last_segment(struct roots *r, struct found_database *d)
+static t4_status
+ask_last_segment(struct roots *r, struct found_database *d, struct error *error)
 {
+    t4_status status = T4_E_NOTFOUND;
     struct segment s;
 
-    if (r->last_slot[0] != '\0' &&
-        objectlog_fetch(r->log, r->last_slot, SEGMENT_OBJECT_MAX, &r->text,
-                        &(struct error){0}) == T4_OK &&
-        segment_decode(buffer_slice(&r->text), &s) == T4_OK) {
+    if (r->last_slot[0] != '\0')
+        status =
+            objectlog_fetch(r->log, r->last_slot, SEGMENT_OBJECT_MAX, &r->text, error);
+    if (status == T4_OK && segment_decode(buffer_slice(&r->text), &s) == T4_OK) {
         d->has_two_owners = r->has_cluster && s.lineage != d->lineage;
         d->lineage = s.lineage;
     }
+    /* The seal key is wrong, or was not given. */
+    return status == T4_E_DENIED || status == T4_E_INVALID ? status : T4_OK;
+}
+
+/* Without that object, a seal can neither find nor add a checkpoint's files. */
+static bool
+has_lost_names(struct roots *r)
+{
+    struct error ignored = {0};
+    t4_status status =
+        objectlog_list(r->log, "sst/", "", object_note_any, &(bool){false}, &ignored);
+
+    if (status != T4_E_UNAVAILABLE)
+        return false;
+    status = objectlog_fetch(r->log, SEAL_NAMES_KEY, OBJECT_TEXT_MAX, &r->text, &ignored);
+    if (status == T4_OK && r->text.len > 0) /* it is a secret */
+        explicit_bzero(r->text.data, r->text.len);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
 }
 
 /* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
@@ -268,8 +289,10 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
                : has_lock || r->has_manifest     ? STATE_DAMAGED
                : r->has_other                    ? STATE_ROOTLESS
                                                  : STATE_EMPTY;
-    if (d->state == STATE_ROOTLESS)
-        ask_last_segment(r, d);
+    if (d->state == STATE_ROOTLESS && (status = ask_last_segment(r, d, error)) != T4_OK)
+        return status;
+    d->has_lost_names = d->name[0] == '\0' && d->state != STATE_EMPTY &&
+                        seal_covers(d->place) && has_lost_names(r);
     if (d->state == STATE_UNFINISHED)
         d->problem = "a restore or a move has begun to fill it";
     else if (d->state == STATE_ROOTLESS)
@@ -799,6 +822,25 @@ read_site_and_servers(struct inventory *i, struct found_copy *c,
     mem_free(list);
 }
 
+/* Through a seal, every object of a plain store looks damaged. */
+static bool
+is_plain(struct inventory *i, const struct found_copy *c, const char *url)
+{
+    struct cluster_object cluster;
+    struct object_store *store;
+    struct buffer text = {0};
+    struct error ignored = {0};
+    bool is = open_existing(i, c, object_url_inner(url), &store, &ignored) == T4_OK &&
+              store != NULL &&
+              object_get(store, slice_str(CLUSTER_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                         OBJECT_RETRY(PATIENCE_NS), &text, NULL, &ignored) == T4_OK &&
+              cluster_decode(buffer_slice(&text), &cluster) == T4_OK;
+
+    object_close(store);
+    buffer_free(&text);
+    return is;
+}
+
 /* Returns false if the place has no trace of a database. */
 static bool
 read_own_roots(struct inventory *i, struct found_copy *c, struct found_database *own)
@@ -811,6 +853,12 @@ read_own_roots(struct inventory *i, struct found_copy *c, struct found_database 
         note_failure(i, own, &error);
     if (store != NULL)
         read_database(i, store, own, false);
+    if (own->state == STATE_ROOTLESS && seal_covers(c->url) &&
+        is_plain(i, c, own->place)) {
+        error_set(&error, T4_E_INVALID, "the store is not sealed");
+        error_hint(&error, "leave out the keys, or name a sealed store first");
+        note_failure(i, own, &error);
+    }
     if (store != NULL && own->state != STATE_SILENT)
         read_site_and_servers(i, c, store);
     object_close(store);

@@ -190,7 +190,8 @@ add_reset(struct seed *z, struct error *error)
     const struct copy *c = &z->copy;
     uint64_t generation = c->generation + jump_generations(JUMP_RESEED);
     struct jump jump = {JUMP_RESEED, .known = c->last_revision,
-                        .above = z->request->jump_above, .had_voters = has_voters(z)};
+                        .above = z->request->jump_above, .had_voters = has_voters(z),
+                        .was_standby = z->subject->identity.memory.was_standby};
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};

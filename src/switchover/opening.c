@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/hints.h"
+#include "base/log.h"
 #include "format/entry.h"
 #include "format/jump.h"
 #include "log/leadership/recovery.h"
@@ -58,8 +60,12 @@ open_as_it_is(struct visit *v, struct error *error)
     t4_status status = need_lock(c, error);
     struct lock_object next = *objectlog_lock(c);
 
-    if (status == T4_E_CORRUPT && v->branch != NULL) /* a repair makes its lock anew */
+    /* A repair makes its lock anew. */
+    if (status == T4_E_CORRUPT && (v->branch != NULL || v->is_tenant)) {
+        LOG_WARN("a database has lost its lock, and stays closed", "reason",
+                 error->message, "hint", RECOVER_HINT, NULL);
         return T4_OK;
+    }
     if (status == T4_OK && next.move == MOVE_STANDBY)
         status = outrun_late_swaps(v, c, error);
     return status == T4_OK && (next.move == MOVE_STANDBY ||
@@ -103,6 +109,9 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
     }
     if (status == T4_OK)
         status = recovery_publish_eras(c, &end, error);
+    if (status == T4_OK)
+        status =
+            objectlog_remove(c, (struct t4_slice[]){slice_str(SKIPPED_KEY)}, 1, error);
     next.promoted_index = next.released_index = end.index;
     next.released_revision = end.revision;
     return status == T4_OK ? unmark(v, c, &next, error) : status;
@@ -127,6 +136,26 @@ open_with_jump(struct visit *v, struct error *error)
     return status;
 }
 
+/* The pass skips a damaged database, and a repair may then replace its lock with the mark. */
+static t4_status
+open_or_note_damage(struct visit *v, struct error *error)
+{
+    t4_status status = open_with_jump(v, error), noted;
+    bool has_log = false;
+    struct error why;
+
+    if ((status != T4_E_CORRUPT && status != T4_E_NOTFOUND) ||
+        v->pass->hold->site.role != SITE_OPENING || (v->branch == NULL && !v->is_tenant))
+        return status;
+    noted = objectlog_list(v->own, "wal/", "", object_note_any, &has_log, &why);
+    if (noted == T4_OK && has_log)
+        noted = objectlog_create(v->own, SKIPPED_KEY, slice_str(""), &why);
+    if (noted == T4_OK || noted == T4_E_EXISTS)
+        return status;
+    *error = why;
+    return noted;
+}
+
 t4_status
 open_rest(const struct sites *s, const struct site_hold *h, struct error *error)
 {
@@ -136,7 +165,7 @@ open_rest(const struct sites *s, const struct site_hold *h, struct error *error)
         &(struct pass){.sites = s,
                        .hold = h,
                        .side = SIDE_OWN,
-                       .visit = h->site.jump > 0 ? open_with_jump : open_as_it_is,
+                       .visit = h->site.jump > 0 ? open_or_note_damage : open_as_it_is,
                        .n_damaged = &n_damaged,
                        .deadline_ns = UINT64_MAX},
         error);
@@ -156,8 +185,8 @@ open_site(const struct sites *s, enum site_side side, struct site_hold *h,
     t4_status status;
 
     CHECK(h->site.role == SITE_OPENING && (h->site.jump == 0 || side == SIDE_OWN));
-    tolerant.accepts_loss =
-        true; /* nothing can mend a catalog while the site is closed */
+    /* Nothing can mend a catalog while the site is closed, so it is read up to any damage. */
+    tolerant.accepts_loss = true;
     status = h->site.jump > 0 ? open_rest(s, h, error) : pass_run(&p, error);
     if (status == T4_OK)
         status = hold_set_role(h, SITE_PRIMARY, error);

@@ -316,6 +316,7 @@ struct leadership_recollection {
     bool built_in;
     /* Built-in store only: the last server stopped cleanly and uploaded everything. */
     bool all_in_store;
+    bool was_standby; /* it has followed a standby's store, and has not led since */
     uint64_t lock_counter, manifest_counter; /* highest seen */
     struct chain_floor place;                /* the chain has been this long */
     uint64_t term;                           /* the last that it has asked for */

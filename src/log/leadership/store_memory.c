@@ -104,6 +104,9 @@ leadership_recall(struct env *env, const char *data_dir,
     out->built_in = strcmp(m.url, BUILT_IN_URL) == 0;
     /* See finish() in upload.c and look_at_past() in built_in.c. */
     out->all_in_store = out->built_in && m.lock_counter > 0 && m.led_term == 0;
+    /* See follow.c.  A take-over that was not completed can look the same. */
+    out->was_standby = m.joining && m.taken.rule == RULE_OBJECT && !m.taken.was_ours &&
+                       !m.taken.released;
     out->rule = m.rule;
     out->term = m.term;
     out->place = m.place;

@@ -182,6 +182,7 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
 {
     uint64_t own = r->options->own_incarnation;
     bool is_async = s->rule == RULE_LOCAL || (own != 0 && !r->is_hosted);
+    struct stored skipped = {0};
     t4_status status;
 
     *l = (struct lock_object){.cluster_id = r->ids.cluster_id,
@@ -197,9 +198,12 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
     status = find_format(r, s, m, &l->data_format, error);
     if (status == T4_OK && l->move == MOVE_NONE)
         status = mark_promotion(r, l, error);
-    /* Only the mark makes an unfinished promotion jump (I10). */
+    if (status == T4_OK && r->run->site.jump > 0)
+        status = repair_read(r, SKIPPED_KEY, OBJECT_TEXT_MAX, &skipped, error);
+    /* Only the mark makes a promotion jump that is unfinished, or has skipped us (I10). */
     if (l->move == MOVE_NONE && r->lock_at.state != STORED_INTACT &&
-        r->run->site.role == SITE_OPENING && r->run->site.jump > 0) {
+        r->run->site.jump > 0 &&
+        (r->run->site.role == SITE_OPENING || skipped.state != STORED_MISSING)) {
         l->move = MOVE_STANDBY;
         memcpy(l->moved, r->run->site.other, sizeof l->moved);
     }
