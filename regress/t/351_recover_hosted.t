@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import fcntl
 import glob
 import os
 import re
@@ -792,6 +793,20 @@ def damaged_again(d):
     d.must("a leader", lambda: serves(d, east.machines[1], "blue") and east.machines[1].leads())
     steps = d.operator.look(d.operator.arguments(None))["steps"]
     yield "set aside" in [step["action"] for step in steps], "a member's tenant that is damaged again is set aside", steps
+
+
+@case("single", hosted="fleet")
+def tenant_that_fails_to_open(d):
+    machine, = d.world.primary.machines
+    machine.stop()
+    with open(*glob.glob(machine.disk.path + "/db/*/lock"), "r+") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        machine.start()
+        d.must("the failure", lambda: not d.ledger.write(machine, "blue") and any(
+            "could not open blue" in step["text"] for step in d.operator.look(d.operator.arguments(None))["steps"]))
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield [step["words"][:3] for step in steps] == [["database", "wake", "blue"]], "a plan does not call a failing tenant well", steps
+    yield all(d.operator.run(step["words"]) for step in steps) and not d.operator.look(d.operator.arguments(None))["steps"], "its command wakes the tenant"
 
 
 run_cases()

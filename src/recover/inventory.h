@@ -69,6 +69,7 @@ struct found_database {
     uint64_t incarnation, asked_term;
     uint64_t oldest_index, last_damaged; /* entries of its log */
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
+    const char *failure; /* why its running server could not open it; or NULL */
     bool has_seen_more;  /* than its log has */
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */

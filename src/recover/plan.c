@@ -283,6 +283,28 @@ note_doubts(struct recovery_plan *p)
                  branch->name);
 }
 
+/* The other steps rest on what the copies show, but a server can fail for other reasons. */
+static void
+note_first_failure(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (d->failure != NULL && d->name[0] != '\0' && copy_is_kept(c) &&
+                p->steps.len == 0) {
+                struct plan_step *s = step_command(
+                    p, ACTION_WAIT, c, "database wake",
+                    inventory_text(
+                        p->inventory,
+                        "%s could not open %s: %s. Remove that cause. The server then "
+                        "tries again with the next request, or with:",
+                        c->name, d->name, d->failure));
+
+                step_word(p, s, "%s", d->name);
+                s->endpoints = c->endpoint;
+                s->needs_no_settings = true;
+            }
+}
+
 static void
 note_waits(struct recovery_plan *p, const struct start *start)
 {
@@ -379,6 +401,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
         refill_lost_hosted(p);
         note_waits(p, &start);
         note_doubts(p);
+        note_first_failure(p);
     }
     buffer_free(&start.losses.losses);
 }

@@ -53,6 +53,13 @@ has_damaged_identity(const struct subject *s)
                                &(struct error){0}) == T4_E_CORRUPT;
 }
 
+static void
+copy_failure(void *text, const struct fleet_view *v)
+{
+    if (v->last_failure != NULL)
+        *(char **)text = mem_strdup(v->last_failure);
+}
+
 /* Appends the database as `held` of the response. */
 static t4_status
 describe_database(struct subject *s, struct buffer *out, struct error *error)
@@ -61,9 +68,14 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     T4__V1__HeldDatabase held = T4__V1__HELD_DATABASE__INIT, *list = &held;
     struct leadership_recollection *memory = &s->identity.memory;
     struct buffer eras = {0};
+    char *failure = NULL;
     struct copy c;
     t4_status status = copy_open(s, false, &c, error);
 
+    if (s->donor->options.fleet != NULL && s->request->name[0] != '\0')
+        fleet_look(s->donor->options.fleet, s->request->name, copy_failure, &failure);
+    if (failure != NULL)
+        held.failure = failure;
     if (status == T4_OK && !c.leads)
         status = copy_check_has_entries(&c, &memory->place, error);
     if (status != T4_OK)
@@ -91,6 +103,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     r.held = &list;
     append_response(out, &r);
     buffer_free(&eras);
+    mem_free(failure);
     copy_close(&c);
     /* These say nothing about the copy, so nobody may give it up because of them. */
     return status == T4_E_TIMEOUT || status == T4_E_NOMEM || status == T4_E_DENIED ||
