@@ -277,11 +277,13 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
     }
     /*
      * Failed elections make lost slots look like fences, and hide a repair.  So a member needs a
-     * whole log, with an entry of the last term that has written to the store.
+     * whole log that is longer than the store's, and ends in the last term that has written there.
      */
     if (best != NULL && best->copy->peer_address[0] != '\0' &&
         (best->is_uncertain ||
-         (stored->has_damaged_end && best->summary.last_term < stored->manifest_term)))
+         (stored->has_damaged_end &&
+          (best->summary.last_term < stored->manifest_term ||
+           best->summary.last_index <= stored->summary.last_index))))
         return false;
     /* No disk has the fence of a repair. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
