@@ -102,7 +102,7 @@ def return_old_disks(d: "Drill") -> None:
 
 @operation
 def roll_back_disk(d: "Drill") -> None:
-    """As a volume's snapshot does, it keeps the inode of the file that would show a copy."""
+    """As a volume's snapshot does, it keeps the inodes of the files that would show a copy."""
     machine = d.rng.choice(a_site(d, d.world.primary).machines)
     machine.kill()
     original, snapshot = d.disk_snapshots[machine]
@@ -110,7 +110,7 @@ def roll_back_disk(d: "Drill") -> None:
         machine.swap_disk(original)
     for root, _, names in os.walk(original.path):
         for name in names:
-            if name != "identity" or not os.path.exists(os.path.join(snapshot + root[len(original.path):], name)):
+            if name not in ("identity", "place") or not os.path.exists(os.path.join(snapshot + root[len(original.path):], name)):
                 os.unlink(os.path.join(root, name))
     subprocess.run(["cp", "-aT", "--sparse=always", snapshot, original.path], check=True)
     original.served = {}

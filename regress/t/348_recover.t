@@ -278,6 +278,9 @@ def restored_copy(d):
 @case("lock")
 def set_back(d):
     east = d.world.primary
+    east.kill()  # if only segments were lost, the leader could put them back
+    east.start()
+    d.must("a new term", lambda: all(d.ledger.write(machine, "", durable=True) for machine in east.machines))
     with d.frozen():
         set_store_back(d)
     words = ("store", "reseed", "--endpoints=" + ",".join(m.address for m in east.machines), "--to=" + east.new_store(), "--accept-loss")
@@ -823,6 +826,23 @@ def lost_name_key(d):
     yield commands(plan) == [("run", "store", "reseed")], "no start brings seal/names back", plan
     lose_roots(east)
     yield first_command_works(d), "and the re-seed goes to a new prefix"
+
+
+@case("majority")
+def voters_lack_damaged_end(d):
+    east = d.world.primary
+    d.must("the uploads", lambda: d.ledger.write(east.machines[0], "", durable=True))
+    east.kill()
+    for path in sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-2:]:
+        zero(path)
+    for machine in east.machines:
+        shutil.rmtree(machine.disk.path)
+        copy_tree(d.disk_snapshots[machine][1], machine.disk.path)
+    east.start("--moved")
+    d.must("a write", lambda: east.machines[0].ask("", "/v3/kv/put", {"key": "eA=="}))
+    d.must("the refusal", lambda: any("cannot show that it has those writes" in m.last_log() for m in east.machines))
+    plan = d.operator.look(d.operator.arguments(None))
+    yield commands(plan) == [("run", "store", "reseed")], "the plan does not wait for voters that lack the damaged end", plan["steps"]
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

@@ -92,13 +92,12 @@ def after_promotion(d):
     os.unlink(*glob.glob(path_of(west.store) + "/branches+/*/manifest+/latest"))
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     d.note_promotion(east)
-    for _ in range(2):
+    for _ in range(3):
         step = look(d, west.store)["steps"][0]
-        if step["action"] in ("clear", "run"):
-            d.operator.do(step | {"words": [*step["words"], "--leadership-lease=1s"]})
+        d.operator.do(step | {"words": step["words"] + ["--leadership-lease=1s"] * ("repair" in step["words"])})
     machine.start()
-    yield serves(d, machine) and "repair" in step["words"] and serves(d, machine, "preview"), \
-        "a branch that the promotion has skipped is repaired", step
+    yield serves(d, machine) and serves(d, machine, "preview") and max(d.ledger.books["preview"].meaning) > 1 << 44, \
+        "a branch that the promotion has skipped is repaired, and still jumps", step
     machine.kill()
     ruin(path_of(west.store))
     plan = look(d, machine.disk.path, d.world.shelf[-1].path, "--to=" + west.new_store())
@@ -744,20 +743,23 @@ def promotion_without_manifest(d):
     yield lose_in_promotion(d, "manifest+/latest"), "so does one that has lost its manifest"
 
 
-@case("single", standby=True)
-def both_sites_reseeded(d):
-    east, west = d.world.sites
-    d.must("the copy", lambda: d.operator.is_well(30) is None)
-    continued = []
-    for site in west, east:
+def reseed_both(d, database):
+    """Re-seeds east and west, each from its own disk. Returns the revisions at which that database continues."""
+    for site in d.world.sites:
         site.kill()
-    for site in east, west:
+    for site in d.world.sites:
         disk = site.machines[0].disk.path
         empty(path_of(site.store))
         Path(disk, "site").unlink(missing_ok=True)
         said = d.world.t4("store", "reseed", "--data-dir=" + disk, "--to=" + site.store).stdout
-        continued += map(int, re.findall(r"revisions continue at (\d+)", said))
-    yield len(continued) == 2 and continued[1] > continued[0] + (1 << 36), "a re-seed from a standby's disk gets above the primary's", continued
+        yield int(re.search(f"saved {database} .*revisions continue at ([0-9]+)", said)[1])
+
+
+@case("single", standby=True)
+def both_sites_reseeded(d):
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east, west = reseed_both(d, "the server's own")
+    yield west > east + (1 << 36), "a re-seed from a standby's disk gets above the primary's", east, west
 
 
 @case("single", standby=True, hosted="fleet")
@@ -776,27 +778,78 @@ def tenant_lock_lost_in_switchover(d):
     yield done.returncode == 0, "a tenant without a lock does not keep a switchover from being undone", done
 
 
-def jumps_although_skipped(d, database, pattern):
+def promote_without(d, pattern, but_last=False):
+    """The standby's store loses these objects before its promotion."""
     east, west = d.world.sites
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     west.kill()
     east.cut_off()
     store = Path(path_of(west.store))
-    next(store.glob(pattern)).unlink()
+    for path in sorted(filter(Path.is_file, store.glob(pattern)))[:-1 if but_last else None]:
+        path.unlink()
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     d.note_promotion(east)
     d.world.primary = west
-    return advice_keeps(d, database) and max(d.ledger.books[database].meaning) > 1 << 44 and not list(store.rglob("skipped"))
+    assert list(store.rglob("skipped"))
+    return store
 
 
 @case("single", standby=True, hosted="fleet")
 def skipped_tenant(d):
-    yield jumps_although_skipped(d, "blue", "db/blue.*/leader-lock"), "a tenant that a promotion has skipped still jumps"
+    store = promote_without(d, "db/blue.*/leader-lock")
+    yield advice_keeps(d, "blue") and max(d.ledger.books["blue"].meaning) > 1 << 44 and not list(store.rglob("skipped")), \
+        "a tenant that a promotion has skipped still jumps"
 
 
-@case("single", standby=True, hosted="branch")
-def skipped_branch(d):
-    yield jumps_although_skipped(d, "preview", "branches+/*/manifest+/latest"), "so does a branch without a manifest"
+@case("single", standby=True, hosted="fleet")
+def skipped_tenant_reseeded(d):
+    store = promote_without(d, "db/blue.*/**/*", but_last=True)
+    yield advice_keeps(d, "blue") and not list(store.rglob("skipped")), "after a re-seed, it no longer counts as skipped"
+
+
+@case("single", standby=True, hosted="fleet")
+def sleeper_after_switchover(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    for site in east, west:
+        d.world.t4("database", "sleep", "blue", "--endpoints=" + site.machines[0].address)
+    d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
+    d.must("a leader", west.machines[0].leads)
+    standby, primary = reseed_both(d, "blue")
+    yield standby > primary + (1 << 36), "the re-seeds of both sites differ for a tenant that has slept through a switchover", standby, primary
+
+
+def set_back_before_restore(d):
+    """The standby has a restore in place. The primary's store lacks it, but has a later segment."""
+    east = d.world.primary
+    machine, = east.machines
+    revision = max(d.ledger.books["blue"].meaning)
+    d.must("a write", lambda: serves(d, machine, "blue"))
+    d.ledger.excuse("the restore", lambda write: write.revision > revision, "blue")
+    d.must("the restore", lambda: d.world.t4("restore", "--in-place", f"--to-revision={revision}", "--database=blue", "--endpoints=" + machine.address).returncode == 0)
+    d.ledger.check()
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    d.world.other.kill()
+    d.must("two writes", lambda: serves(d, machine, "blue") and serves(d, machine, "blue"))
+    east.kill()
+    last = Path(max(slots(east, "/db/blue.*")))
+    segment = last.read_bytes()
+    set_store_back(d)
+    last.write_bytes(segment)
+    return machine
+
+
+@case("single", standby=True, hosted="fleet")
+def restore_on_standby_and_disk(d):
+    set_back_before_restore(d)
+    yield advice_keeps(d, "blue"), "a store does not get the segments after a restore without that restore"
+
+
+@case("single", standby=True, hosted="fleet")
+def restore_only_on_standby(d):
+    set_back_before_restore(d).swap_disk()
+    d.world.shelf.clear()
+    yield advice_keeps(d, "blue"), "nor if only the standby has it"
 
 
 run_cases()

@@ -881,7 +881,8 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     if (find_witness(p, stored) == NULL && !is_lost_twice && !stored->has_later_slots &&
         stored->stray_slot == 0 && !lacks_restore(stored, directory))
         return false;
-    stored->problem = "it was set back to an earlier state";
+    if (!stored->has_damaged_end)
+        stored->problem = "it was set back to an earlier state";
     p->is_set_back = stored->name[0] == '\0';
     if (stored->stray_slot != 0 &&
         (!database_contains(directory, stored) || best_directory(p, "") == NULL))
@@ -901,7 +902,8 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
                       "Bring the store up to date from the standby.");
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
               stored->stray_slot == 0 && unlisted_branch(p) == NULL &&
-              !lacks_restore(stored, directory)) ||
+              !lacks_restore(stored, directory) &&
+              !(stored->has_damaged_end && database_contains(directory, stored))) ||
              directory == NULL || best_directory(p, "") == NULL)
         name_unseen_writes(p,
                            refill_repair(p, p->primary, NULL, true,
@@ -929,10 +931,12 @@ refill_end_from_standby(struct recovery_plan *p, const struct found_database *st
         p->standby != NULL ? copy_find(p->standby, stored->name) : NULL;
 
     if (!stored->has_lost_end || !database_counts(copied) ||
+        lacks_restore(stored, best_directory(p, stored->name)) ||
         database_contains(stored, copied) ||
         inventory_check_store(p->inventory, p->primary, p->standby)->repairs == 0)
         return false;
-    refill_repair(p, p->primary, p->standby, false,
+    /* Only a new manifest can list that restore. */
+    refill_repair(p, p->primary, p->standby, lacks_restore(stored, copied),
                   "Copy the end of the log back from the standby.");
     return true;
 }

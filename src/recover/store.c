@@ -416,9 +416,10 @@ static void
 judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
 {
     uint64_t index = d->summary.last_index;
-    /* Each term has a fence and perhaps a barrier.  Any other slot has at least one entry. */
-    uint64_t fences =
-        d->lock.term > end->intact.term ? 2 * (d->lock.term - end->intact.term) : 0;
+    /* Each term in the manifest has a fence and perhaps a barrier.  Any other slot has an entry. */
+    uint64_t fences = d->manifest_term > end->intact.term
+                          ? 2 * (d->manifest_term - end->intact.term)
+                          : 0;
     /* A leader that dies leaves a gap among the segments that were on their way. */
     bool has_gap = end->known_index > index &&
                    (end->has_proven_gap || end->last - end->first >= WINDOW_MAX);

@@ -18,6 +18,7 @@
 #include "format/entry.h"
 #include "format/epoch.h"
 #include "format/jump.h"
+#include "format/site.h"
 #include "log/replication/replication.h"
 #include "node/cluster.h"
 #include "plugin/object/clock.h"
@@ -183,6 +184,16 @@ has_voters(const struct seed *z)
     return voters_are_open(&z->copy.voters, z->checkpoint.lineage, z->copy.generation);
 }
 
+/* A branch or a tenant may have slept through a change of roles. */
+static bool
+was_standby(const struct subject *s)
+{
+    struct leadership_recollection own;
+
+    leadership_recall(s->donor->env, s->donor->own_dir, &own, &(struct error){0});
+    return own.was_standby || s->identity.memory.was_standby;
+}
+
 /* I10.  A member that returns with more entries then saves and reports them. */
 static t4_status
 add_reset(struct seed *z, struct error *error)
@@ -191,7 +202,7 @@ add_reset(struct seed *z, struct error *error)
     uint64_t generation = c->generation + jump_generations(JUMP_RESEED);
     struct jump jump = {JUMP_RESEED, .known = c->last_revision,
                         .above = z->request->jump_above, .had_voters = has_voters(z),
-                        .was_standby = z->subject->identity.memory.was_standby};
+                        .was_standby = was_standby(z->subject)};
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};
@@ -316,6 +327,9 @@ publish(struct seed *z, enum move_state mark, struct error *error)
 
     if (status == T4_OK) /* after the manifest, which tells the next attempt this epoch */
         status = target_raise_registry(z->subject, z->start, error);
+    if (status == T4_OK) /* or a later repair would close the database */
+        status = objectlog_remove(z->subject->log,
+                                  (struct t4_slice[]){slice_str(SKIPPED_KEY)}, 1, error);
     if (z->request->keeps_leading) {
         if (z->leader.lock.data_format < lock->data_format)
             z->leader.lock.data_format = lock->data_format;

@@ -345,7 +345,8 @@ attach(struct leadership *l, struct error *error)
             l->options.diverged(l->options.arg, error);
             return T4_E_PRECONDITION;
         }
-        if (acquire_is_passing(status) || !leadership_store_is_lost(l))
+        if (acquire_is_passing(status) ||
+            !(leadership_store_is_lost(l) || l->damaged.is_refused))
             leadership_note_degraded(l, error);
         else
             store_check_report(l, error->message); /* the reason may have changed */

@@ -224,6 +224,10 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
 static void
 explain_lock(struct repair *r, const struct lock_object *l)
 {
+    if (l->move == MOVE_STANDBY && r->run->site.role == SITE_PRIMARY)
+        repair_tell(r, REPAIR_NOTE,
+                    "the promotion has skipped this database; to open it, repeat t4 "
+                    "standby promote --force");
     if (l->move != MOVE_NONE)
         return;
     if (lock_has_votes(l))
