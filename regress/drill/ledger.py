@@ -10,6 +10,7 @@ import base64
 import dataclasses
 import itertools
 import os
+import re
 import signal
 import time
 from collections.abc import Callable
@@ -134,8 +135,10 @@ class Ledger:
         return writers, is_split
 
     def is_split_excused(self) -> bool:
-        """Only --standby-of leads the servers of such a store to the record of the switchover."""
+        """Only --standby-of leads the servers of such a store to the record of the switchover or the promotion (I17)."""
         primary = self.world.primary.store
+        if any(re.search("is not fenced.* holds another database", m.last_log()) for m in self.world.primary.running()):
+            return self.may_split or any(m.standby_of != primary for m in self.world.other.running())
         has_record = any(os.path.exists(os.path.join(path_of(primary), folder, "site")) for folder in ("", "catalog"))
         return self.may_split or any(m.store in self.from_before_switchover and (m.standby_of != primary or not has_record)
                                      for m in self.world.running())
