@@ -845,5 +845,14 @@ def voters_lack_damaged_end(d):
     yield commands(plan) == [("run", "store", "reseed")], "the plan does not wait for voters that lack the damaged end", plan["steps"]
 
 
+@case("single")
+def store_out_of_sight(d):
+    east = d.world.primary
+    machine, = east.machines
+    os.rename(east.folder, east.folder + "-unmounted")  # the server has the store open
+    plan = look(d, east.store, "--endpoints=" + machine.address, "--to=" + d.world.url(d.world.new_name("store")))
+    yield [step["action"] for step in plan["steps"]] == ["wait"], "a store that only this machine cannot reach is not replaced", plan["steps"]
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -61,6 +61,16 @@ node_has_lost_store(struct node *n)
 }
 
 bool
+node_reaches_store(struct node *n)
+{
+    struct leadership_view view = {0};
+
+    if (n->core.leadership != NULL)
+        leadership_look(n->core.leadership, &view);
+    return view.state == LEADERSHIP_LEADING && !view.degraded && !view.is_lost;
+}
+
+bool
 node_holds_term(struct node *n)
 {
     return leadership_state(n->core.leadership) == LEADERSHIP_LEADING ||

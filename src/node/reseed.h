@@ -29,6 +29,8 @@ t4_status node_read_copy(struct node *n, struct mvcc_reader *reader,
 bool node_holds_term(struct node *n);
 /* True if it has found the lock or the manifest missing, damaged or older. */
 bool node_has_lost_store(struct node *n);
+/* It leads, and its last requests to the store have succeeded. */
+bool node_reaches_store(struct node *n);
 /*
  * Stops uploads and checkpoints, and waits until all that was uploaded is published.  It may be
  * repeated, for the newest lock.  UNAVAILABLE: the node does not lead.

@@ -80,6 +80,7 @@ take_database(struct inventory *i, struct found_copy *c, const T4__V1__HeldDatab
     d->is_damaged = h->is_damaged;
     d->is_diverged = h->is_diverged;
     d->has_lost_store = h->has_lost_store;
+    d->reaches_store = h->reaches_store;
     if (h->failure[0] != '\0')
         d->failure = inventory_text(i, "%s", h->failure);
     if (r->lineage == 0 && d->is_damaged)

@@ -73,6 +73,7 @@ struct found_database {
     bool has_seen_more;  /* than its log has */
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */
+    bool reaches_store;  /* its server leads, and has no trouble with the store */
     /* A bit for each store's number: its log contradicts this one, or is not known to. */
     uint64_t contradicting, agreeing;
     uint64_t contradicted_index; /* the first entry that has shown it */

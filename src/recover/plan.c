@@ -364,6 +364,24 @@ ask_for_writable(struct recovery_plan *p)
                  best->copy->name);
 }
 
+/* A mount or a firewall may keep only this machine from the store. */
+static bool
+ask_for_access(struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, ""),
+                                *stored = own_database(p->primary);
+
+    if (best == NULL || !best->reaches_store || stored == NULL ||
+        stored->state != STATE_SILENT ||
+        strcmp(best->copy->address, p->primary->address) != 0)
+        return false;
+    step_add(p, ACTION_WAIT, p->primary,
+             "The leader at %s still uses the store %s, but this machine cannot read it. "
+             "Restore that access, or run t4 recover on one of the servers.",
+             best->copy->name, p->primary->name);
+    return true;
+}
+
 static void
 plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -372,7 +390,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 
     ask_for_writable(p);
     stop_abandoned(p);
-    if (finish_move(p) || finish_switchover(p) ||
+    if ((keep == NULL && ask_for_access(p)) || finish_move(p) || finish_switchover(p) ||
         ((keep == NULL || copy_is_live(keep)) && plan_outside(p)))
         return;
     is_sound = !refill_primary(p, keep) && !refill_hosted(p);

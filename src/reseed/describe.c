@@ -99,6 +99,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.is_damaged = c.is_damaged || has_damaged_identity(s);
     held.is_diverged = c.is_diverged;
     held.has_lost_store = s->node != NULL && node_has_lost_store(s->node);
+    held.reaches_store = s->node != NULL && node_reaches_store(s->node);
     r.n_held = 1;
     r.held = &list;
     append_response(out, &r);
