@@ -14,7 +14,7 @@ import time
 from typing import TYPE_CHECKING
 
 import t4test
-from sites import Disk, Site, Violation, copy_tree, path_of
+from sites import Disk, Machine, Site, Violation, copy_tree, path_of
 
 if TYPE_CHECKING:
     from drill import Drill
@@ -100,10 +100,8 @@ def return_old_disks(d: "Drill") -> None:
         disk.machine.start()
 
 
-@operation
-def roll_back_disk(d: "Drill") -> None:
+def roll_back(d: "Drill", machine: Machine) -> None:
     """As a volume's snapshot does, it keeps the inodes of the files that would show a copy."""
-    machine = d.rng.choice(a_site(d, d.world.primary).machines)
     machine.kill()
     original, snapshot = d.disk_snapshots[machine]
     if machine.disk is not original:
@@ -115,6 +113,12 @@ def roll_back_disk(d: "Drill") -> None:
     subprocess.run(["cp", "-aT", "--sparse=always", snapshot, original.path], check=True)
     original.served = {}
     d.world.say(f"the disk of {machine.name} is rolled back")
+
+
+@operation
+def roll_back_disk(d: "Drill") -> None:
+    machine = d.rng.choice(a_site(d, d.world.primary).machines)
+    roll_back(d, machine)
     others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk cannot show the loss (I4)
     if len(others) < 2 and (d.world.setup.shape != "single" or machine.site in d.hurt_stores):
         d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored)

@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import advice_keeps, case, commands, copies, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
-from operations import damage_last_write, empty, restore_in_place  # noqa: E402
+from operations import damage_last_write, empty, restore_in_place, roll_back  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -850,6 +850,28 @@ def restore_only_on_standby(d):
     set_back_before_restore(d).swap_disk()
     d.world.shelf.clear()
     yield advice_keeps(d, "blue"), "nor if only the standby has it"
+
+
+@case("asynchronous", standby=True)
+def leader_behind_its_standby(d):
+    east = d.world.primary
+    machine, = east.machines
+    for _ in range(2):  # so the old disk's next term is one that the standby knows
+        d.must("the copy", lambda: d.operator.is_well(30) is None)
+        machine.kill()
+        machine.start()
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    set_store_back(d)
+    roll_back(d, machine)
+    d.ledger.excuse("the old disk and the old store")
+    d.ledger.revisions_may_recur = True
+    machine.start()
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    revision = d.ledger.books[""].writes[max(d.ledger.books[""].writes)].revision
+    plan = d.operator.look(d.operator.arguments(None))
+    yield plan["choices"] or any(loss.get("after_revision", revision) < revision for step in plan["steps"] for loss in step["gives_up"]), \
+        "a promotion names the writes of a primary that went back with its store", plan
 
 
 run_cases()

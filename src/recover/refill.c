@@ -570,6 +570,24 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 
 /* --- the primary's own database ----------------------------------------------------- */
 
+/* A server that leads behind its standby gives the standby's revisions to other writes. */
+static void
+name_second_history(struct recovery_plan *p, struct plan_step *s)
+{
+    EACH_DATABASE (d, p->standby) {
+        const struct found_database *best = best_directory(p, d->name),
+                                    *stored = p->primary != NULL
+                                                  ? copy_find(p->primary, d->name)
+                                                  : NULL;
+
+        if (best != NULL && best->copy->is_running && database_contains(d, stored) &&
+            !database_contains(stored, d))
+            step_loses_after(
+                p, s, stored,
+                "that the primary has accepted since its store was set back");
+    }
+}
+
 static void
 promote(struct recovery_plan *p)
 {
@@ -597,6 +615,7 @@ promote(struct recovery_plan *p)
                 inventory_text(p->inventory,
                                "any writes to %s that the standby's damaged copy lacks",
                                database_label(d)));
+    name_second_history(p, s);
     if (p->standby->is_fleet || p->standby->databases.len > sizeof(void *))
         step_loses(s, NULL, "the databases and branches that the standby has not copied");
     p->store_url = p->standby->url;
