@@ -874,4 +874,33 @@ def leader_behind_its_standby(d):
         "a promotion names the writes of a primary that went back with its store", plan
 
 
+@case("single", standby=True)
+def half_copied_reseed(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    for site in west, east:
+        site.kill()
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + east.machines[0].disk.path, "--to=" + east.store)
+    for folder in "sst+", "run+", "checkpoint+":
+        shutil.copytree(Path(path_of(east.store), folder), Path(path_of(west.store), folder), dirs_exist_ok=True)
+    empty(path_of(east.store))
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s")
+    revisions = copies(look(d, east.store, west.store), "revision")
+    yield done.returncode == 0 and revisions[east.store] == revisions[west.store], "a repair leaves out a re-seed that the standby had begun to copy", done, revisions
+
+
+@case("majority", standby=True)
+def standbys_objects_under_leader(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    d.must("a write", lambda: serves(d, east.machines[0]))
+    with d.frozen():
+        empty(path_of(east.store))
+        shutil.copytree(path_of(west.store), path_of(east.store), dirs_exist_ok=True)
+    promised = set(d.ledger.books[""].promised)
+    yield advice_keeps(d, "") and promised <= d.ledger.read(d.world.primary.running()[0], ""), "servers that lead are not taken for a standby's"
+
+
 run_cases()

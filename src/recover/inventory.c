@@ -165,6 +165,14 @@ copy_role(const struct inventory *i, const struct found_copy *c)
     const struct found_database *own = own_database(c), *stored = own_database(store);
     enum store_role role;
 
+    /*
+     * A standby's servers elect no leader, so its objects must have got into our prefix.  If we
+     * had looked during a switchover instead, the store would have all our writes.
+     */
+    if (c->kind == KIND_DIRECTORY && database_counts(own) &&
+        (own->leads || own->follows) && stored != NULL &&
+        role_of_store(store) == STORE_IS_STANDBY && !database_contains(stored, own))
+        return STORE_IS_PRIMARY;
     if (c->kind != KIND_DIRECTORY || own == NULL || stored == NULL ||
         stored->lineage != own->lineage || stored->lock.counter == 0 ||
         stored->standing == STANDING_GIVEN_UP)

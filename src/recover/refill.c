@@ -207,8 +207,23 @@ clear_site_file(struct recovery_plan *p, const struct found_copy *c, const char 
 static void
 clear_old_roles(struct recovery_plan *p)
 {
+    const struct found_database *best = best_directory(p, "");
+    const struct found_copy *store =
+        inventory_store_at(p->inventory, best->copy->address);
+    bool is_overwritten = best->copy->is_running && store != NULL &&
+                          site_follows(&store->site) &&
+                          copy_role(p->inventory, best->copy) == STORE_IS_PRIMARY;
+
     EACH_COPY (c, p->inventory)
-        if (is_primary_directory(p, c) && c->site.role != SITE_PRIMARY &&
+        if (is_overwritten && strcmp(c->address, store->address) == 0)
+            step_stop(p, c);
+    if (is_overwritten)
+        step_clear(p, own_database(store),
+                   "because a standby's copy has replaced the primary's objects there");
+    /* Until it stops, a server may still copy that store's role into its directory. */
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) &&
+            (c->site.role != SITE_PRIMARY || is_overwritten) &&
             own_database(c)->lineage == p->best->lineage &&
             (!c->is_running || plan_stops(p, c)))
             clear_site_file(

@@ -8,6 +8,7 @@
 #include "data/copier/copier.h"
 #include "format/archive.h"
 #include "format/branch_limits.h"
+#include "format/epoch.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/compare.h"
 #include "plugin/object/parent.h"
@@ -165,6 +166,25 @@ note_remains(struct pair *p, const char *key, bool is_here, struct error *error)
     return T4_OK;
 }
 
+/* The copier had begun on a re-seeded log, and the copy's manifest still describes the old one. */
+static bool
+is_of_unfinished_epoch(struct pair *p, const char *key)
+{
+    struct checkpoint_object c;
+    struct checkpoint_name name;
+    struct stored at;
+    uint64_t slot = 0;
+
+    if (checkpoint_key_parse(slice_str(key), &name.term, &name.revision, &name.index) &&
+        repair_read(p->copy, key, OBJECT_TEXT_MAX, &at, &(struct error){0}) == T4_OK &&
+        at.state == STORED_INTACT &&
+        checkpoint_decode(buffer_slice(&p->copy->text), &c) == T4_OK)
+        slot = c.place.next_slot;
+    else
+        slot_key_parse(slice_str(key), &slot);
+    return epoch_of(slot) > epoch_of(p->copy->manifest.newest.place.next_slot);
+}
+
 static t4_status
 put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *error)
 {
@@ -176,7 +196,9 @@ put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *
         is_needed |= last >= m->floor.next_slot;
     else if (archive_key_parse(slice_str(key), &first, &last))
         is_needed |= last >= m->archive.next_slot;
-    return is_needed && !is_here && last < p->end_slot ? put_back(p, key, error) : T4_OK;
+    return is_needed && !is_here && last < p->end_slot && !is_of_unfinished_epoch(p, key)
+               ? put_back(p, key, error)
+               : T4_OK;
 }
 
 /* --- what verify finds -------------------------------------------------------------- */
