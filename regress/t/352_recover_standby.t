@@ -896,9 +896,8 @@ def standbys_objects_under_leader(d):
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     west.kill()
     d.must("a write", lambda: serves(d, east.machines[0]))
-    with d.frozen():
-        empty(path_of(east.store))
-        shutil.copytree(path_of(west.store), path_of(east.store), dirs_exist_ok=True)
+    os.rename(path_of(east.store), d.world.new_name("old"))  # the servers have it open, so they go on leading
+    shutil.copytree(path_of(west.store), path_of(east.store))
     promised = set(d.ledger.books[""].promised)
     yield advice_keeps(d, "") and promised <= d.ledger.read(d.world.primary.running()[0], ""), "servers that lead are not taken for a standby's"
 

@@ -245,7 +245,8 @@ explain_lock(struct repair *r, const struct lock_object *l)
         repair_tell(
             r, REPAIR_NOTE,
             "revisions will jump, unless the next server has the last leader's data "
-            "directory");
+            "directory; in a cluster, start that one first, or writes that the store "
+            "lacks are lost");
     else if (r->options->own_incarnation == 0)
         repair_tell(r, REPAIR_NOTE,
                     "only the last leader's data directory may lead, because it may have "
