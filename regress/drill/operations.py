@@ -346,6 +346,8 @@ def reseed(d: "Drill") -> None:
             for machine in site.machines:
                 if machine.disk not in disks and d.rng.random() < 0.5:
                     machine.swap_disk()
+                    if "saved" not in said:  # the store is as it was, and that disk may have been the only witness (I16)
+                        note_lost_disks(d, site)
     site.reconnect()
     site.start()
 

@@ -854,5 +854,25 @@ def store_out_of_sight(d):
     yield [step["action"] for step in plan["steps"]] == ["wait"], "a store that only this machine cannot reach is not replaced", plan["steps"]
 
 
+@case("asynchronous")
+def empty_disk_that_saw_a_reseed(d):
+    east = d.world.primary
+    machine, = east.machines
+    east.kill()
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    machine.start()
+    d.must("a write", lambda: serves(d, machine))
+    machine.kill()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    machine.start()
+    d.must("the refusal", lambda: not machine.runs)
+    set_store_back(d)
+    d.ledger.excuse("the lost disk and the old store")
+    d.ledger.revisions_may_recur = True
+    yield advice_keeps(d, ""), "a disk that remembers more than any repair restores is set aside"
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -279,6 +279,34 @@ give_up_diverged(const struct inventory *i, struct found_copy *c,
     }
 }
 
+/* A repair raises the counters only to the clock, and those of a lost re-seed may be higher. */
+static bool
+outranks_repair(const struct found_database *d, const struct found_database *stored)
+{
+    return database_counts(stored) && d->lineage == stored->lineage && !d->leads &&
+           !d->follows && lock_is_repaired(&stored->lock) &&
+           d->lock_counter > stored->lock_counter &&
+           (!d->has_state || database_contains(stored, d));
+}
+
+static void
+give_up_unrepairable(struct found_copy *c, const struct found_copy *store)
+{
+    bool has_more = false;
+
+    if (c->kind != KIND_DIRECTORY || strcmp(c->address, store->address) != 0 ||
+        own_database(c) == NULL)
+        return;
+    EACH_DATABASE (d, c) {
+        has_more |=
+            database_counts(d) && !database_contains(copy_find(store, d->name), d);
+        if (d->name[0] != '\0' && outranks_repair(d, copy_find(store, d->name)))
+            d->standing = STANDING_GIVEN_UP;
+    }
+    if (!has_more && outranks_repair(own_database(c), own_database(store)))
+        set_standing(c, STANDING_GIVEN_UP);
+}
+
 static void
 give_up_refused_directories(const struct inventory *i)
 {
@@ -293,6 +321,7 @@ give_up_refused_directories(const struct inventory *i)
                 remembers_too_much(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
             give_up_damaged_hosted(c, store);
+            give_up_unrepairable(c, store);
         }
 }
 
