@@ -224,7 +224,8 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
 static void
 explain_lock(struct repair *r, const struct lock_object *l)
 {
-    if (l->move == MOVE_STANDBY && r->run->site.role == SITE_PRIMARY)
+    if (l->move == MOVE_STANDBY && r->run->site.role == SITE_PRIMARY &&
+        r->run->site.jump > 0)
         repair_tell(r, REPAIR_NOTE,
                     "the promotion has skipped this database; to open it, repeat t4 "
                     "standby promote --force");
