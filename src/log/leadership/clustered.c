@@ -345,11 +345,13 @@ attach(struct leadership *l, struct error *error)
             l->options.diverged(l->options.arg, error);
             return T4_E_PRECONDITION;
         }
-        if (acquire_is_passing(status) ||
-            !(leadership_store_is_lost(l) || l->damaged.is_refused))
+        if (acquire_is_passing(status) || !leadership_store_is_lost(l) ||
+            l->damaged.is_refused)
             leadership_note_degraded(l, error);
-        else
-            store_check_report(l, error->message); /* the reason may have changed */
+        /* The reason may have changed.  A damaged end that our log lacks is a loss too. */
+        if (!acquire_is_passing(status) &&
+            (leadership_store_is_lost(l) || l->damaged.is_refused))
+            store_check_report(l, error->message);
         while (env_now_ns(l->options.env) < until)
             if (leadership_pause(l, SECOND, error) != T4_OK)
                 return T4_E_CANCELLED;
