@@ -814,7 +814,7 @@ def sleeper_after_switchover(d):
     for site in east, west:
         d.world.t4("database", "sleep", "blue", "--endpoints=" + site.machines[0].address)
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
-    d.must("a leader", west.machines[0].leads)
+    d.must("a write", lambda: serves(d, west.machines[0], "blue"))
     standby, primary = reseed_both(d, "blue")
     yield standby > primary + (1 << 36), "the re-seeds of both sites differ for a tenant that has slept through a switchover", standby, primary
 
