@@ -140,9 +140,10 @@ def sleepers():
         server.options += ["--sleep-after=1s", BRIEF[1]]
         server.act("blue", "sleep")  # without a checkpoint
         server.stop()
-        server.start()
         folder = next(pathlib.Path(east.store.path).glob("db/blue.*"))
         plan = folder / "probe+/expiry"
+        plan.unlink(missing_ok=True)  # a visit before the stop has planned with the old --checkpoint-interval
+        server.start()
         TAP.ok(until(lambda: is_clean(folder) and plan.exists() and b"due-ms 0\n" in plan.read_bytes()),
                "a sleeper gives it up, and then has nothing due")
         TAP.equal((server.show("blue")["run_state"], server.log().count("sleeping")), ("asleep", 1), "it has woken once, for a checkpoint")
