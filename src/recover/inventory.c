@@ -169,9 +169,10 @@ copy_role(const struct inventory *i, const struct found_copy *c)
      * A standby's servers elect no leader, so its objects must have got into our prefix.  If we
      * had looked during a switchover instead, the store would have all our writes.
      */
-    if (c->kind == KIND_DIRECTORY && database_counts(own) &&
-        (own->leads || own->follows) && stored != NULL &&
-        role_of_store(store) == STORE_IS_STANDBY && !database_contains(stored, own))
+    if (c->kind == KIND_DIRECTORY && own != NULL && own->has_state &&
+        own->standing == STANDING_KEPT && (own->leads || own->follows) &&
+        stored != NULL && role_of_store(store) == STORE_IS_STANDBY &&
+        !database_contains(stored, own))
         return STORE_IS_PRIMARY;
     if (c->kind != KIND_DIRECTORY || own == NULL || stored == NULL ||
         stored->lineage != own->lineage || stored->lock.counter == 0 ||
