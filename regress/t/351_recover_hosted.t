@@ -802,9 +802,11 @@ def tenant_that_fails_to_open(d):
     with open(*glob.glob(machine.disk.path + "/db/*/lock"), "r+") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         machine.start()
-        d.must("the failure", lambda: not d.ledger.write(machine, "blue") and any(
-            "could not open blue" in step["text"] for step in d.operator.look(d.operator.arguments(None))["steps"]))
-    steps = d.operator.look(d.operator.arguments(None))["steps"]
+        for _ in t4test.polls(120):  # once the lock is free, the server may open the tenant by itself
+            d.ledger.write(machine, "blue")
+            steps = d.operator.look(d.operator.arguments(None))["steps"]
+            if any("could not open blue" in step["text"] for step in steps):
+                break
     yield [step["words"][:3] for step in steps] == [["database", "wake", "blue"]], "a plan does not call a failing tenant well", steps
     yield all(d.operator.run(step["words"]) for step in steps) and not d.operator.look(d.operator.arguments(None))["steps"], "its command wakes the tenant"
 
