@@ -474,6 +474,7 @@ def restore_backup(d: "Drill") -> None:
     first.swap_disk()
     if "://" in backup.name and world.setup.hosted != "fleet" and len(d.backups) > 1 and d.rng.random() < 0.7:
         d.backups.remove(backup)  # the servers run on the copy itself
+        d.ledger.doomed |= {backup.name} if site.store in d.ledger.doomed else set()  # a killed promotion may have finished
         site.store, words = backup.name, ["verify", "--object-store=" + backup.name]
     elif world.setup.hosted == "fleet":
         words = ["backup", "restore", backup.name, "--object-store=" + site.store]

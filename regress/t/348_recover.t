@@ -874,5 +874,28 @@ def empty_disk_that_saw_a_reseed(d):
     yield advice_keeps(d, ""), "a disk that remembers more than any repair restores is set aside"
 
 
+@case("lock")
+def repair_killed_among_new_servers(d):
+    east = d.world.primary
+    lock, servers = (Path(path_of(east.store), name) for name in ("leader-lock", "servers"))
+
+    def members():
+        return re.findall(rb"\nmember (\w+)", lock.read_bytes())
+
+    d.must("the members", lambda: len(members()) == 3)
+    east.kill()
+    before, old, left = lock.read_bytes(), members(), []
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new servers", lambda: not any(b"\nserver " + member in servers.read_bytes() for member in old))
+    east.kill()
+    for _ in range(2):
+        lock.write_bytes(before)  # as if the first run were killed before its last step
+        d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
+        left.append(members())
+    yield old and left == [old, old], "the lock still waits for the old disks", old, left
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

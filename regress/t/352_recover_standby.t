@@ -902,4 +902,49 @@ def standbys_objects_under_leader(d):
     yield advice_keeps(d, "") and promised <= d.ledger.read(d.world.primary.running()[0], ""), "servers that lead are not taken for a standby's"
 
 
+def repair_from_standby(d, database):
+    """The standby lacks the last write, and the repair knows of no cluster."""
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    d.must("a write", lambda: d.ledger.write(east.machines[0], database))
+    east.kill()
+    empty(path_of(east.store))
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s")
+    folder = next(Path(path_of(east.store)).glob(f"db/{database}.*")) if database else Path(path_of(east.store))
+    holder = re.search(b"holder (.{8})", (folder / "leader-lock").read_bytes())[1]
+    return [m for m in east.machines if not any(holder in path.read_bytes() for path in Path(m.disk.path).glob("**/identity"))]
+
+
+@case("lock", standby=True)
+def follower_after_repair(d):
+    follower = repair_from_standby(d, "")[0]
+    follower.start()
+    yield serves(d, follower), "a follower that starts first keeps the writes that the standby lacked"
+
+
+@case("lock", standby=True, hosted="fleet")
+def follower_opens_tenant_after_repair(d):
+    follower = repair_from_standby(d, "blue")[0]
+    follower.start()
+    yield serves(d, follower, "blue"), "also those of a tenant"
+
+
+@case("lock", standby=True)
+def old_disk_of_other_site(d):
+    east, west = d.world.sites
+    d.retire_disk(east.machines[-1])
+    old, = d.world.shelf
+    d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
+    d.world.primary = west
+    d.must("a write", lambda: serves(d, west.machines[0]))
+    for site in west, east:
+        site.kill()
+        empty(path_of(site.store))
+    d.operator.finds_old_disks = True
+    plan = d.operator.look(d.operator.arguments(None))
+    started = {step.get("copy") for step in plan["steps"] if step["action"] == "start" and not step["standby"]}
+    yield started == {m.disk.path for m in west.machines}, "the primary gets no fourth server from the other site's shelf", old.path, plan
+
+
 run_cases()

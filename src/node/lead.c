@@ -795,6 +795,7 @@ lead_identify(struct lead *l, struct error *error)
         .env = o->env,
         .store = o->store,
         .data_dir = l->core->data_dir,
+        .server_dir = o->server_dir,
         .address = l->core->lock_address,
         .rule = o->commit_rule,
         .incarnation = id->incarnation,

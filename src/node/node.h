@@ -54,6 +54,7 @@ struct usage_refusal;
 struct node_options {
     struct env *env;
     const char *data_dir;
+    const char *server_dir;     /* in a cluster, it has a copy of the list of servers */
     const char *name;           /* --node-id, shown as the member's name */
     const char *advertise_urls; /* comma separated client URLs of this member */
     const struct t4_engine_ops *engine_ops; /* adopted table; NULL: the memory engine */

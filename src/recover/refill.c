@@ -203,23 +203,29 @@ clear_site_file(struct recovery_plan *p, const struct found_copy *c, const char 
         inventory_text(p->inventory, "%s/" SITE_KEY, c->path != NULL ? c->path : "");
 }
 
-/* A re-seed judges a directory by its own file, which may be from before a change of roles. */
-static void
-clear_old_roles(struct recovery_plan *p)
+/* Returns true if a standby's objects have taken the place of the primary's. */
+static bool
+clear_overwritten_store(struct recovery_plan *p)
 {
     const struct found_database *best = best_directory(p, "");
     const struct found_copy *store =
         inventory_store_at(p->inventory, best->copy->address);
-    bool is_overwritten = best->copy->is_running && store != NULL &&
-                          site_follows(&store->site) &&
-                          copy_role(p->inventory, best->copy) == STORE_IS_PRIMARY;
 
+    if (!best->copy->is_running || store == NULL || !site_follows(&store->site) ||
+        copy_role(p->inventory, best->copy) != STORE_IS_PRIMARY)
+        return false;
     EACH_COPY (c, p->inventory)
-        if (is_overwritten && strcmp(c->address, store->address) == 0)
+        if (strcmp(c->address, store->address) == 0)
             step_stop(p, c);
-    if (is_overwritten)
-        step_clear(p, own_database(store),
-                   "because a standby's copy has replaced the primary's objects there");
+    step_clear(p, own_database(store),
+               "because a standby's copy has replaced the primary's objects there");
+    return true;
+}
+
+/* A re-seed judges a directory by its own file, which may be from before a change of roles. */
+static void
+clear_old_roles(struct recovery_plan *p, bool is_overwritten)
+{
     /* Until it stops, a server may still copy that store's role into its directory. */
     EACH_COPY (c, p->inventory)
         if (is_primary_directory(p, c) &&
@@ -352,7 +358,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
                             (p->is_set_back && !all_donors_know_of_loss(p))))
         return;
     set_aside_rivals(p, is_in_place);
-    clear_old_roles(p);
+    clear_old_roles(p, clear_overwritten_store(p));
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
     if (old == NULL || old->state != STATE_SOUND || !is_in_place)
         reseed_branch_servers(p, p->store_url);

@@ -211,6 +211,15 @@ apply_choice(const struct inventory *i, const struct found_copy *keep)
     give_up_other_primaries(i, keep);
 }
 
+static bool
+has_more_than(const struct found_copy *c, const struct found_copy *store)
+{
+    EACH_DATABASE (d, c)
+        if (database_counts(d) && !database_contains(copy_find(store, d->name), d))
+            return true;
+    return false;
+}
+
 /*
  * A re-seed raises the counters only above those that its own disks have seen.  A start on a disk
  * that has seen higher ones would take the new store for an old one.
@@ -220,11 +229,9 @@ remembers_too_much(const struct found_copy *c, const struct found_copy *store)
 {
     const struct found_database *own = own_database(c), *stored = own_database(store);
 
-    if (c->kind != KIND_DIRECTORY || c->is_running || !has_outlived(store, c))
+    if (c->kind != KIND_DIRECTORY || c->is_running || !has_outlived(store, c) ||
+        has_more_than(c, store))
         return false;
-    EACH_DATABASE (d, c)
-        if (database_counts(d) && !database_contains(copy_find(store, d->name), d))
-            return false;
     return own->lock_counter > stored->lock_counter ||
            own->manifest_counter > stored->manifest_counter;
 }
@@ -292,17 +299,15 @@ outranks_repair(const struct found_database *d, const struct found_database *sto
 static void
 give_up_unrepairable(struct found_copy *c, const struct found_copy *store)
 {
-    bool has_more = false;
+    bool has_more;
 
     if (c->kind != KIND_DIRECTORY || strcmp(c->address, store->address) != 0 ||
         own_database(c) == NULL)
         return;
-    EACH_DATABASE (d, c) {
-        has_more |=
-            database_counts(d) && !database_contains(copy_find(store, d->name), d);
+    has_more = has_more_than(c, store);
+    EACH_DATABASE (d, c)
         if (d->name[0] != '\0' && outranks_repair(d, copy_find(store, d->name)))
             d->standing = STANDING_GIVEN_UP;
-    }
     if (!has_more && outranks_repair(own_database(c), own_database(store)))
         set_standing(c, STANDING_GIVEN_UP);
 }

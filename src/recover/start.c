@@ -6,28 +6,42 @@
 #include "recover/recover_int.h"
 
 static bool
+lists_server(const struct found_copy *c, uint64_t member_id)
+{
+    for (uint32_t k = 0; k < c->n_servers; k++)
+        if (c->server_id[k] == member_id)
+            return true;
+    return false;
+}
+
+static bool
 is_listed(const struct found_copy *store, uint64_t member_id)
 {
     const struct lock_object *lock = &own_database(store)->lock;
 
-    for (uint32_t k = 0; k < store->n_servers; k++)
-        if (store->server_id[k] == member_id)
-            return true;
     for (uint32_t k = 0; k < lock->n_members; k++)
         if (lock->member[k].id == member_id)
             return true;
-    return store->n_servers == 0;
+    return store->n_servers == 0 || lists_server(store, member_id);
 }
 
 static bool
 is_replica(const struct found_copy *c)
 {
-    bool is_member =
-        c->n_servers == 0 || c->kind != KIND_DIRECTORY || c->peer_address[0] == '\0';
+    return c->n_servers > 0 && c->kind == KIND_DIRECTORY && c->peer_address[0] != '\0' &&
+           !lists_server(c, c->member_id);
+}
 
+/* Such as a disk of the other site, from the time when that was the primary. */
+static bool
+is_of_other_servers(const struct found_copy *c, const struct found_database *best)
+{
+    if (best == NULL || best->copy->n_servers == 0 || c->n_servers == 0)
+        return false;
     for (uint32_t k = 0; k < c->n_servers; k++)
-        is_member |= c->server_id[k] == c->member_id;
-    return !is_member;
+        if (lists_server(best->copy, c->server_id[k]))
+            return false;
+    return true;
 }
 
 /* The branch that has replaced main, or NULL. */
@@ -97,6 +111,9 @@ claim_of(const struct recovery_plan *p, const struct found_copy *c, bool is_stan
         return 3;
     if (keeps_running(p, c))
         return 2;
+    if (!is_standby && is_of_other_servers(c, best_directory(p, "")) &&
+        (store == NULL || !lists_server(store, c->member_id)))
+        return 0;
     return store == NULL || store->n_servers == 0
                ? c->n_servers > 0 || (own->has_state && !own->is_damaged)
                : is_listed(store, c->member_id);

@@ -901,7 +901,7 @@ open_node(struct server *s, struct error *error)
 
     node_options_default(&options);
     node_options_take(&options, set);
-    options.data_dir = s->options.own_dir;
+    options.data_dir = options.server_dir = s->options.own_dir;
     options.usage = s->usage;
     options.backlog_bytes = s->memory.backlog;
     options.watch_bytes = s->memory.watches;

@@ -13,6 +13,8 @@
 
 #include "base/hints.h"
 #include "log/leadership/leadership_int.h"
+#include "log/replication/replication.h"
+#include "log/roster/roster.h"
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
 #define SETUP_LOOK_NS (100 * MILLISECOND)
@@ -83,6 +85,40 @@ needs_conversion(const struct leadership *l)
             l->memory.rule != RULE_OBJECT && l->local_end > 0);
 }
 
+/*
+ * A repair that finds no list of servers takes a cluster for a single server, and lets any server
+ * lead.  A member still has that list, so it makes the servers compare their logs first (I4).
+ */
+static t4_status
+name_forgotten_members(struct leadership *l, struct error *error)
+{
+    struct lock_object next = *objectlog_lock(l->chain);
+    struct server_list list;
+    t4_status status;
+
+    if (!lock_is_repaired(&next) || !next.released || next.rule != RULE_LOCAL ||
+        turn_is_ours(l) || l->memory.rule != RULE_OBJECT || l->local_end == 0 ||
+        l->options.set.take_over_now || l->options.set.accept_loss ||
+        l->options.server_dir == NULL)
+        return T4_OK;
+    CHECK(next.n_members == 0);
+    roster_read_copy(l->options.env, l->options.server_dir, &list);
+    for (uint32_t i = 0; i < list.n; i++)
+        if (!list.server[i].is_replica)
+            next.member[next.n_members++] =
+                (struct lock_member){list.server[i].id, cluster_stand_in(next.holder)};
+    if (next.n_members < 2)
+        return T4_OK;
+    next.released = false;
+    next.rule = RULE_OBJECT;
+    next.is_watched = true;
+    next.lease_ms = l->options.set.lease_ns / MILLISECOND;
+    if (next.data_format < DATA_FORMAT_MEMBERS)
+        next.data_format = DATA_FORMAT_MEMBERS;
+    status = objectlog_write_lock(l->chain, &next, error);
+    return status == T4_OK ? open_store(l, error) : status;
+}
+
 /* Leads one term as a single server, which uploads everything and releases the lock. */
 static t4_status
 convert(struct leadership *l, struct error *error)
@@ -130,7 +166,8 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
                           "add --data-format=%u; t4 0.1.0 then refuses this database",
                           DATA_FORMAT_MEMBERS);
     }
-    if (needs_conversion(l))
+    status = name_forgotten_members(l, error);
+    if (status == T4_OK && needs_conversion(l))
         status = convert(l, error);
     l->is_clustered = true;
     if (status == T4_OK)

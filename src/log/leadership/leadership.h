@@ -69,7 +69,9 @@ struct leadership_options {
     struct env *env;
     struct object_store *store; /* owned by the caller */
     const char *data_dir;
-    const char *address;   /* ours, for other servers' messages */
+    const char
+        *server_dir;     /* in a cluster, it has a copy of the list of servers; or NULL */
+    const char *address; /* ours, for other servers' messages */
     enum commit_rule rule; /* the rule to lead by */
     uint64_t incarnation;
     struct lead_settings set; /* window: 1 to WINDOW_MAX */

@@ -123,8 +123,9 @@ find_format(struct repair *r, const struct survey *s, const struct manifest_obje
 static bool
 awaits_unlisted_members(struct repair *r, uint64_t newest_term)
 {
-    if (r->lock_at.state != STORED_INTACT || r->lock.term < newest_term ||
-        r->lock.released)
+    /* An unfinished repair has raised the term everywhere else. */
+    if (r->lock_at.state != STORED_INTACT || r->lock.released ||
+        (r->lock.term < newest_term && !term_is_repair_of(newest_term, r->lock.term)))
         return false;
     for (uint32_t i = 0; i < r->lock.n_members; i++)
         if (servers_find(&r->servers, r->lock.member[i].id) == NULL)
@@ -246,8 +247,8 @@ explain_lock(struct repair *r, const struct lock_object *l)
         repair_tell(
             r, REPAIR_NOTE,
             "revisions will jump, unless the next server has the last leader's data "
-            "directory; in a cluster, start that one first, or writes that the store "
-            "lacks are lost");
+            "directory; start the servers that still have their disks first, or writes "
+            "that the store lacks are lost");
     else if (r->options->own_incarnation == 0)
         repair_tell(r, REPAIR_NOTE,
                     "only the last leader's data directory may lead, because it may have "
