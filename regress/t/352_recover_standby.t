@@ -902,32 +902,72 @@ def standbys_objects_under_leader(d):
     yield advice_keeps(d, "") and promised <= d.ledger.read(d.world.primary.running()[0], ""), "servers that lead are not taken for a standby's"
 
 
-def repair_from_standby(d, database):
-    """The standby lacks the last write, and the repair knows of no cluster."""
+def lock_of(site, database=""):
+    store = Path(path_of(site.store))
+    return (next(store.glob(f"db/{database}.*")) if database else store).joinpath("leader-lock").read_bytes()
+
+
+def stop_copying(d, database=""):
+    """Returns the primary's machines, with the leader first."""
     east, west = d.world.sites
+    d.must("the members", lambda: d.operator.is_well(30) is None and lock_of(east, database).count(b"\nmember ") == 3)
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     west.kill()
-    d.must("a write", lambda: d.ledger.write(east.machines[0], database))
+    holder = re.search(b"holder (.{8})", lock_of(east, database))[1]
+    return sorted(east.machines, key=lambda m: not any(holder in path.read_bytes() for path in Path(m.disk.path).glob("**/identity")))
+
+
+def repair_from_standby(d, database=""):
+    """The standby lacks the last write, and the repair knows of no cluster."""
+    east, west = d.world.sites
+    d.must("a write", lambda: d.ledger.write(east.running()[0], database, durable=True))
     east.kill()
     empty(path_of(east.store))
     d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s")
-    folder = next(Path(path_of(east.store)).glob(f"db/{database}.*")) if database else Path(path_of(east.store))
-    holder = re.search(b"holder (.{8})", (folder / "leader-lock").read_bytes())[1]
-    return [m for m in east.machines if not any(holder in path.read_bytes() for path in Path(m.disk.path).glob("**/identity"))]
 
 
 @case("lock", standby=True)
 def follower_after_repair(d):
-    follower = repair_from_standby(d, "")[0]
+    follower = stop_copying(d)[1]
+    repair_from_standby(d)
     follower.start()
     yield serves(d, follower), "a follower that starts first keeps the writes that the standby lacked"
 
 
 @case("lock", standby=True, hosted="fleet")
 def follower_opens_tenant_after_repair(d):
-    follower = repair_from_standby(d, "blue")[0]
+    follower = stop_copying(d, "blue")[1]
+    repair_from_standby(d, "blue")
     follower.start()
     yield serves(d, follower, "blue"), "also those of a tenant"
+
+
+@case("lock", standby=True)
+def former_leader_after_repair(d):
+    first = stop_copying(d)[0]
+    first.kill()
+    repair_from_standby(d)
+    d.ledger.excuse("the silence of the others")
+    first.start()
+    yield serves(d, first), "if the standby has missed a failover, the former leader reuses no revision"
+
+
+@case("lock", standby=True)
+def old_list_after_repair(d):
+    east = d.world.primary
+    d.retire_disk(replaced := east.machines[-1])
+    old, = d.world.shelf
+    stop_copying(d)
+    for machine in east.machines[:-1]:
+        machine.kill()
+    repair_from_standby(d)
+    d.ledger.excuse("the loss of the only disk that has it")
+    replaced.swap_disk(old)
+    before = lock_of(east)
+    replaced.start()
+    d.must("the lock", lambda: lock_of(east) != before)
+    east.start()
+    yield serves(d, east.machines[0]), "nor do servers whose list lacks the one that had the last write"
 
 
 @case("lock", standby=True)

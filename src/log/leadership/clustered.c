@@ -93,20 +93,23 @@ static t4_status
 name_forgotten_members(struct leadership *l, struct error *error)
 {
     struct lock_object next = *objectlog_lock(l->chain);
+    /* Our list may lack later servers, so only the last leader's can spare the jump (I10). */
+    uint64_t stand_in = cluster_stand_in(turn_is_ours(l) ? next.holder : 0);
     struct server_list list;
     t4_status status;
 
+    /* A directory that is behind the store may list only servers that are gone. */
     if (!lock_is_repaired(&next) || !next.released || next.rule != RULE_LOCAL ||
-        turn_is_ours(l) || l->memory.rule != RULE_OBJECT || l->local_end == 0 ||
-        l->options.set.take_over_now || l->options.set.accept_loss ||
-        l->options.server_dir == NULL)
+        l->memory.rule != RULE_OBJECT || l->local_end == 0 ||
+        l->local_end < next.released_index || l->options.set.take_over_now ||
+        l->options.set.accept_loss || l->options.server_dir == NULL)
         return T4_OK;
     CHECK(next.n_members == 0);
     roster_read_copy(l->options.env, l->options.server_dir, &list);
     for (uint32_t i = 0; i < list.n; i++)
         if (!list.server[i].is_replica)
             next.member[next.n_members++] =
-                (struct lock_member){list.server[i].id, cluster_stand_in(next.holder)};
+                (struct lock_member){list.server[i].id, stand_in};
     if (next.n_members < 2)
         return T4_OK;
     next.released = false;
