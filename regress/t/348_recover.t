@@ -897,5 +897,19 @@ def repair_killed_among_new_servers(d):
     yield old and left == [old, old], "the lock still waits for the old disks", old, left
 
 
+@case("asynchronous", hosted="branch")
+def words_of_a_take_over(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("the new server", machine.leads)
+    said = " ".join(d.world.t4("recover", east.store, "--endpoints=" + machine.address).stdout.split())
+    yield "Stop the server" in said and "--apply" not in said, "a plan without commands does not mention --apply", said
+    yield "Then read a key of each branch" in said and "Leave --take-over-now out" in said, "the plan says how the branch is taken over", said
+    said = " ".join(d.world.t4("recover", east.store, d.backups[-1].name).stdout.split())
+    yield re.findall(r"If (\S+) is only a backup, name it with --backup", said) == [d.backups[-1].name], "a backup that looks like a rival gets a hint", said
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -288,6 +288,29 @@ print_copy(const struct invocation *v, const struct recovery_plan *p,
 
 /* --- the plan ----------------------------------------------------------------------- */
 
+/* A copy that t4 restore --into has made looks like any store whose servers have stopped. */
+static bool
+may_be_backup(const struct recovery_plan *p, const struct found_database *d)
+{
+    if (d->copy->kind != KIND_STORE || !d->lock.released)
+        return false;
+    EACH_COPY (c, p->inventory)
+        if (c != d->copy && strcmp(c->address, d->copy->address) == 0)
+            return false;
+    return true;
+}
+
+static bool
+has_commands(const struct recovery_plan *p)
+{
+    const struct plan_step **s;
+
+    EACH (s, p->steps)
+        if ((*s)->action == ACTION_RUN)
+            return true;
+    return false;
+}
+
 static void
 print_choices(const struct invocation *v, const struct recovery_plan *p)
 {
@@ -308,6 +331,12 @@ print_choices(const struct invocation *v, const struct recovery_plan *p)
                (*d)->leads || (*d)->follows ? "; it serves clients now" : "");
     print_sentence("", "A higher revision does not mean more data. t4 inspect shows a "
                        "directory's keys.");
+    EACH (d, p->choices)
+        if (may_be_backup(p, *d))
+            print_sentence("", pool_printf(v->pool,
+                                           "If %s is only a backup, name it with "
+                                           "--backup=URL instead.",
+                                           (*d)->copy->name));
 }
 
 static void
@@ -390,7 +419,7 @@ recover_print(const struct invocation *v, const struct recovery_plan *p)
         printf(" To carry out step 1, add --apply=%s.", p->id);
     else if (runnable > 1)
         printf(" To carry out steps 1 to %zu, add --apply=%s.", runnable, p->id);
-    else if (step_at(p, 0)->action == ACTION_STOP)
+    else if (step_at(p, 0)->action == ACTION_STOP && has_commands(p))
         printf(" Once the servers have stopped, --apply can carry out the commands.");
     putchar('\n');
 }

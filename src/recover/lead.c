@@ -533,6 +533,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
         give_up_tails(p, d, start);
     start->will_upload |= d->has_lost_end && !loses_end;
     start->take_over_now |= v.need == NEEDS_TAKE_OVER;
+    start->takes_hosted |= v.need == NEEDS_TAKE_OVER && !is_own;
     /* A server takes such a lock only while it starts, and a voter only if it is given a flag. */
     start->take_over_now |=
         is_own && is_freed && best != NULL && best->copy->n_servers > 0;

@@ -319,7 +319,7 @@ note_waits(struct recovery_plan *p, const struct start *start)
         refill_by_leader(p);
     else if (start->will_upload)
         step_add(p, ACTION_WAIT, p->primary,
-                 "Wait for the leader to upload the lost writes again.");
+                 "Wait a minute for the leader to upload the lost writes again.");
     if (p->standby != NULL && (p->standby->copier_problem != NULL
                                    ? start->has_leader
                                    : p->standby->check.problems > 0 && p->steps.len == 0))

@@ -89,7 +89,8 @@ void plan_set_id(struct recovery_plan *p);
 /* What the primary's servers must be started with. */
 struct start {
     bool take_over_now, accept_loss, has_leader;
-    bool will_upload; /* the lost end of a log */
+    bool takes_hosted; /* --take-over-now is for a branch or a tenant */
+    bool will_upload;  /* the lost end of a log */
     bool
         knows_all_leaders; /* no server that was not seen can lead a branch or a tenant */
     const struct found_database

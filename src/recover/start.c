@@ -152,9 +152,17 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
                                  s->text);
     if (!is_standby && standby_takes_over(p))
         s->text = inventory_text(p->inventory, "%s Leave out --standby-of.", s->text);
-    if (start->take_over_now || start->accept_loss)
+    if (start->takes_hosted)
         s->text = inventory_text(p->inventory,
-                                 "%s Leave the last flag out of later starts.", s->text);
+                                 "%s Then read a key of each branch or database, because "
+                                 "a server takes one over only when it opens it.",
+                                 s->text);
+    if (start->take_over_now)
+        s->text = inventory_text(
+            p->inventory, "%s Leave --take-over-now out of later starts.", s->text);
+    if (start->accept_loss)
+        s->text = inventory_text(p->inventory,
+                                 "%s Leave --accept-loss out of later starts.", s->text);
     if (p->primary == NULL || !p->primary->is_built_in || url != p->primary->url)
         step_word(p, s, "--object-store=%s", url);
     if (is_standby)
