@@ -138,7 +138,7 @@ def one_line():
             out.write(ONE_LINE)
         source = os.path.join(t4test.SRC_DIR, "src")
         done = subprocess.run(
-            [os.environ.get("CC", "cc"), "-std=gnu11", "-D_GNU_SOURCE", "-I", root, "-I", source,
+            [*os.environ.get("CC", "cc").split(), "-std=gnu11", "-D_GNU_SOURCE", "-I", root, "-I", source,
              "-o", root + "/main", root + "/main.c", folder + "/settings.c",
              source + "/server/option_help.c", source + "/base/parse.c",
              source + "/base/distance.c"],
