@@ -4,6 +4,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import base64
+import collections
 import dataclasses
 import http.client
 import json
@@ -21,6 +22,7 @@ SHAPES = ("single", "asynchronous", "lock", "majority")
 PASSWORD = "secret"
 FAST = ["--metrics-addr=off", "--segment-max-size-mb=1", "--leadership-lease=1s", "--bcrypt-cost=4",
         "--scrub-interval=10s"]
+UNUSED_ADDRESSES: collections.deque[str] = collections.deque()
 
 
 class Violation(Exception):
@@ -57,6 +59,14 @@ def copy_tree(source: str, target: str) -> None:
     subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 
 
+def free_address() -> str:
+    """A long run needs more ports than there are, so it takes those of earlier sequences again."""
+    try:
+        return UNUSED_ADDRESSES.popleft()
+    except IndexError:
+        return f"127.0.0.1:{t4test.free_port()}"
+
+
 class Disk:
     def __init__(self, machine: "Machine") -> None:
         self.machine = machine
@@ -73,7 +83,7 @@ class Machine:
     def __init__(self, site: "Site", number: int) -> None:
         self.site, self.world = site, site.world
         self.name = f"{site.name}{number}"
-        self.address, self.peer = (f"127.0.0.1:{t4test.free_port()}" for _ in range(2))
+        self.address, self.peer = free_address(), free_address()
         self.disk = Disk(self)
         self.process = None
         self.store = self.standby_of = None  # the URLs that its process was started with
@@ -275,6 +285,7 @@ class World:
     def close(self, keep: bool) -> None:
         for machine in self.machines():
             machine.kill()
+            UNUSED_ADDRESSES.extend((machine.address, machine.peer))
         if not keep:
             shutil.rmtree(self.folder, ignore_errors=True)
 
