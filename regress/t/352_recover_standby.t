@@ -987,4 +987,29 @@ def old_disk_of_other_site(d):
     yield started == {m.disk.path for m in west.machines}, "the primary gets no fourth server from the other site's shelf", old.path, plan
 
 
+@case("single", standby=True)
+def reseed_undoes_promotion(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    for site in west, east:
+        site.kill()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    Path(machine.disk.path, "site").unlink()  # so a re-seed takes this disk, which has not seen the promotion
+    east.machines[0].swap_disk()
+    d.world.shelf.clear()
+    east.store, east.standby_of, d.world.primary = east.new_store(), west.store, west
+    east.start()
+    d.must("the promotion's copy", lambda: copies(look(d, east.store), "revision")[east.store][0] == copies(look(d, west.store), "revision")[west.store][0])
+    empty(path_of(west.store))
+    west.store = west.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + west.store)
+    west.start()
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    plan = d.operator.look(d.operator.arguments(None))
+    yield plan["choices"] and not plan["steps"], "a standby's copy of a promotion does not replace the site that was promoted", plan
+    d.operator.choose = lambda plan: west.store if plan["choices"] else None
+    yield advice_keeps(d, ""), "the operator can keep that site"
+
+
 run_cases()

@@ -78,6 +78,24 @@ is_retired(const struct inventory *i, const struct found_copy *c)
            (c->kind == KIND_STORE && awaits_fence_of_reseed(i, c));
 }
 
+/* The promoted site itself has gone back to before its promotion, which only its standby still has. */
+static bool
+has_undone_promotion(const struct inventory *i, const struct found_copy *promoted,
+                     const struct found_copy *old)
+{
+    const struct found_copy *standby = inventory_store_at(i, promoted->address), *primary;
+
+    if (standby == NULL || copy_role(i, standby) != STORE_IS_STANDBY)
+        return false;
+    primary = standby->other_site;
+    for (size_t k = 0; k < i->n && primary != NULL && primary->successor != NULL; k++)
+        primary = primary->successor;
+    return primary != NULL && strcmp(primary->address, old->address) == 0 &&
+           database_counts(own_database(primary)) &&
+           databases_compare(own_database(primary), own_database(promoted))
+               .other_was_promoted;
+}
+
 static bool
 was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
                   const struct found_copy *old)
@@ -96,6 +114,8 @@ was_promoted_over(const struct inventory *i, const struct found_copy *promoted,
         return true;
     if (!ours->has_state || !theirs->has_state ||
         !(k = databases_compare(ours, theirs)).other_was_promoted)
+        return false;
+    if (k.relation == COPY_FORKED && has_undone_promotion(i, promoted, old))
         return false;
     /* A restored backup is a decision too. */
     if (k.relation == COPY_FORKED)
