@@ -852,15 +852,18 @@ def restore_only_on_standby(d):
     yield advice_keeps(d, "blue"), "nor if only the standby has it"
 
 
-@case("asynchronous", standby=True)
-def leader_behind_its_standby(d):
+def names_second_history(d, forgets=False):
     east = d.world.primary
     machine, = east.machines
-    for _ in range(2):  # so the old disk's next term is one that the standby knows
+    for _ in range(1 if forgets else 2):  # so the old disk's next term is one that the standby knows
         d.must("the copy", lambda: d.operator.is_well(30) is None)
         machine.kill()
         machine.start()
     d.must("the copy", lambda: d.operator.is_well(30) is None)
+    if forgets:
+        d.must("forgetting", lambda: d.admin("forget", "--before=now", "--yes"))
+        d.must("the standby's checkpoint", lambda: any(Path(path_of(d.world.other.store)).glob("checkpoint+/**/manifest")) and
+               b"\ncheckpoints 0" not in Path(path_of(d.world.other.store), "manifest+/latest").read_bytes())
     east.kill()
     set_store_back(d)
     roll_back(d, machine)
@@ -870,8 +873,19 @@ def leader_behind_its_standby(d):
     d.must("a write", lambda: d.ledger.write(machine, ""))
     revision = d.ledger.books[""].writes[max(d.ledger.books[""].writes)].revision
     plan = d.operator.look(d.operator.arguments(None))
-    yield plan["choices"] or any(loss.get("after_revision", revision) < revision for step in plan["steps"] for loss in step["gives_up"]), \
-        "a promotion names the writes of a primary that went back with its store", plan
+    return plan["choices"] or any(loss.get("after_revision", 0) < revision for step in plan["steps"] for loss in step["gives_up"]), plan
+
+
+@case("asynchronous", standby=True)
+def leader_behind_its_standby(d):
+    is_named, plan = names_second_history(d)
+    yield is_named, "a promotion names the writes of a primary that went back with its store", plan
+
+
+@case("single", standby=True)
+def leader_behind_forgetful_standby(d):
+    is_named, plan = names_second_history(d, forgets=True)
+    yield is_named, "also if its store has them, and the standby has no log to compare", plan
 
 
 @case("single", standby=True)

@@ -591,7 +591,10 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 
 /* --- the primary's own database ----------------------------------------------------- */
 
-/* A server that leads behind its standby gives the standby's revisions to other writes. */
+/*
+ * A server that leads behind its standby gives the standby's revisions to other writes.  It may
+ * use a term again too, so no revision is known up to which both agree.
+ */
 static void
 name_second_history(struct recovery_plan *p, struct plan_step *s)
 {
@@ -603,9 +606,11 @@ name_second_history(struct recovery_plan *p, struct plan_step *s)
 
         if (best != NULL && best->copy->is_running && database_contains(d, stored) &&
             !database_contains(stored, d))
-            step_loses_after(
-                p, s, stored,
-                "that the primary has accepted since its store was set back");
+            step_loses(s, d->name,
+                       inventory_text(p->inventory,
+                                      "any writes to %s that the primary has accepted "
+                                      "since its store was set back",
+                                      database_label(d)));
     }
 }
 
