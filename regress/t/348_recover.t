@@ -20,7 +20,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import advice_keeps, case, commands, copies, first_command_works, look, run_cases, serves, set_store_back, zero  # noqa: E402
-from operations import damage_last_write, empty, restore_in_place  # noqa: E402
+from operations import damage_last_write, empty, restore_in_place, snapshot_of  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -909,6 +909,66 @@ def words_of_a_take_over(d):
     yield "Then read a key of each branch" in said and "Leave --take-over-now out" in said, "the plan says how the branch is taken over", said
     said = " ".join(d.world.t4("recover", east.store, d.backups[-1].name).stdout.split())
     yield re.findall(r"If (\S+) is only a backup, name it with --backup", said) == [d.backups[-1].name], "a backup that looks like a rival gets a hint", said
+
+
+def leave_later_slot(d):
+    """The store goes back to before the last leader's term, but has that leader's last segment."""
+    east = d.world.primary
+    machine = east.machines[0]
+    east.stop()
+    if len(east.machines) > 1:  # new servers would wait for the members that an earlier lock may name
+        d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+    machine.swap_disk()
+    east.start()
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    target = max(d.ledger.books[""].meaning)
+    d.must("the restore", lambda: d.admin("restore", "--in-place", f"--to-revision={target}"))
+    for _ in range(4):
+        d.must("a write", lambda: d.ledger.write(machine, "", durable=True))
+    east.kill()
+    last = Path(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    segment = last.read_bytes()
+    set_store_back(d)
+    last.write_bytes(segment)
+    d.ledger.excuse("--accept-loss")
+    return machine
+
+
+@case("single")
+def old_disk_after_recovery(d):
+    machine = leave_later_slot(d)
+    d.world.t4("recover", "--object-store=" + d.world.primary.store, "--accept-loss", "--take-over-now")
+    machine.start()
+    d.must("the start", lambda: not machine.runs or machine.leads())
+    yield not machine.runs and "t4 recover" in machine.last_log(), "the old disk does not continue its history behind the gap", machine.last_log()
+
+
+@case("single")
+def new_disk_accepts_later_slot(d):
+    machine = leave_later_slot(d)
+    machine.swap_disk()
+    machine.start("--accept-loss")
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    machine.stop()
+    machine.swap_disk()
+    machine.start()
+    d.must("the start", lambda: not machine.runs or machine.leads())
+    yield machine.runs and all(d.ledger.write(machine, "") for _ in range(10)), "a server that accepts the loss leaves a usable log", machine.last_log()
+
+
+@case("lock")
+def new_cluster_accepts_later_slot(d):
+    east = d.world.primary
+    leave_later_slot(d)
+    for machine in east.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    east.machines[0].start("--accept-loss")
+    d.must("the start", lambda: not east.running() or d.ledger.write(east.machines[0], ""))
+    east.kill()
+    yield "its lock is older than the segments" in east.machines[0].last_log(), \
+        "a member does not write below a segment that has its term, or a higher one", east.machines[0].last_log()
+    yield advice_keeps(d, ""), "the advice then works"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

@@ -517,6 +517,9 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     /* A new store continues the terms that this directory took in its built-in one. */
     if (lock->term == 1 && l->recovered_term > 1)
         term = l->recovered_term + 1;
+    /* A lock that was set back is behind the segments that we give up. */
+    if (l->loss.last_term > lock->term && l->loss.last_term >= term)
+        term = l->loss.last_term + 1;
     l->memory.term = term != 0 ? term : lock->term + 1;
     objectlog_want_format(l->chain, l->ids.data_format);
     status = acquire_note_counters(l, error);

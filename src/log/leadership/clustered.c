@@ -331,6 +331,15 @@ fence(struct leadership *l, uint64_t term, struct error *error)
     uint64_t counter = objectlog_manifest(l->chain)->counter;
     t4_status status = join_unless_overtaken(l, counter, check_loss(l, error));
 
+    /* Readers would take the segments that we give up for ours. */
+    if (status == T4_OK && l->loss.last_term >= term) {
+        error_set(error, T4_E_CORRUPT,
+                  "the store %s has lost a part of the log, and its lock is older than "
+                  "the segments after the gap",
+                  object_url(l->options.store));
+        error_cause(error, CAUSE_LOG_LOST);
+        status = error_hint(error, RECOVER_HINT);
+    }
     if (status == T4_OK)
         status = probing_result(l, error);
     if (status == T4_OK)

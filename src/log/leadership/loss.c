@@ -48,6 +48,7 @@ struct findings {
     uint64_t behind[BEHIND_MAX]; /* filled slots above it */
     uint32_t n_behind, n_fences; /* how many, and how many of those are fences */
     uint64_t last;               /* the highest of them; 0: none */
+    uint64_t highest_term;       /* of their segments */
     /* The log up to the free slot, if it had to be read. */
     struct objectlog_tail tail;
     int64_t revision;
@@ -286,6 +287,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
         if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK)
             continue;
         f->n_fences += s.fence;
+        if (!s.fence && s.term > f->highest_term)
+            f->highest_term = s.term;
         if (s.fence || s.term < f->tail.term)
             continue; /* no evidence, or a leftover */
         if (!released && f->behind[i] - f->free < WINDOW_MAX &&
@@ -399,6 +402,7 @@ accept_loss(struct leadership *l, const struct findings *f, struct chain_floor b
     struct objectlog_loss loss = {.begins = begins,
                                   .gap_end = l->gap_end,
                                   .last_slot = f->last,
+                                  .last_term = f->highest_term,
                                   .index = f->known_index};
     uint64_t entries =
         f->known_index > f->tail.last_index ? f->known_index - f->tail.last_index : 0;

@@ -200,7 +200,8 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
                                    ((loses_end || o->above > 0) && !r->lock.released))
             ? check_is_dead(o, chain, error)
             : T4_OK;
-    uint64_t term = 0;
+    /* A lock that was set back is behind the segments that we give up. */
+    uint64_t term = end->highest_term + 1;
 
     jump.had_voters = may_have_had_votes(&r->lock);
     jump.above =

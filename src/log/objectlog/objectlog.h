@@ -148,6 +148,8 @@ struct objectlog_loss {
     struct chain_floor begins;
     uint64_t gap_end; /* free slots below this one are lost, and get no fence */
     uint64_t last_slot, index;
+    uint64_t
+        last_term; /* of the segments after the gap; only a higher term gives them up */
     int64_t revision;
     /* The chain ends before damaged_from, and a take-over gives up the rest (damage.h). */
     bool has_damaged_end;
