@@ -971,5 +971,39 @@ def new_cluster_accepts_later_slot(d):
     yield advice_keeps(d, ""), "the advice then works"
 
 
+def return_after_reused_term(d, more_slots):
+    """A new disk has led the store that was set back, in the old disk's term."""
+    east = d.world.primary
+    machine, = east.machines
+    old = machine.disk
+    machine.kill()
+    machine.start()
+    d.must("two writes", lambda: serves(d, machine) and serves(d, machine))
+    machine.swap_disk()
+    end = len(glob.glob(path_of(east.store) + "/wal+/*"))
+    set_store_back(d)
+    d.ledger.excuse("a store that is old without a sign of it")
+    d.ledger.revisions_may_recur = True
+    machine.start()
+    d.must("the new history", lambda: serves(d, machine) and len(glob.glob(path_of(east.store) + "/wal+/*")) >= end + more_slots)
+    machine.stop()
+    machine.swap_disk(old)
+    machine.start()
+    d.must("the start", lambda: not machine.runs or "INFO leading" in machine.last_log())
+    return "that the history in" in machine.last_log(), machine.last_log()
+
+
+@case("single")
+def longer_history_returns(d):
+    is_refused, log = return_after_reused_term(d, -2)
+    yield is_refused, "the old disk does not take the new history for its own with a lost end", log
+
+
+@case("single")
+def equal_history_returns(d):
+    is_refused, log = return_after_reused_term(d, 0)
+    yield is_refused, "nor for its own, if both have as many segments", log
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

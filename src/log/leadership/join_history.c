@@ -135,8 +135,8 @@ join_may_skip_chain(struct leadership *l, const struct manifest_object *m)
 
 /* --- the remembered place ----------------------------------------------------------- */
 
-static void
-forget_place(struct leadership *l)
+void
+join_forget_place(struct leadership *l)
 {
     l->was_uploaded = larger(l->was_uploaded, l->memory.place.last_index);
     l->memory.place = (struct chain_floor){0};
@@ -155,7 +155,7 @@ join_meet_store(struct leadership *l)
     c = compare_with(l, copy_of_manifest(objectlog_manifest(l->chain)));
     if (c.relation != COPY_FORKED)
         return;
-    forget_place(l);
+    join_forget_place(l);
     /* These make a store anew, so its counters may be below those of our side of the fork. */
     if ((c.other_causes & ERAS_OF_NEW_STORE) != 0)
         l->memory.lock_counter = l->memory.manifest_counter = l->stored.manifest_counter =
@@ -203,6 +203,15 @@ look_back(struct leadership *l, const struct chain_floor *known, enum finding *o
     return status;
 }
 
+/* After a store was set back, another directory may have taken the term of our place again. */
+static bool
+has_place_in_last_term(const struct leadership *l)
+{
+    return l->memory.place.term == objectlog_manifest(l->chain)->term &&
+           (l->is_clustered || l->options.follow_ns != 0 || l->options.built_in ||
+            turn_is_ours(l));
+}
+
 /*
  * A segment after the place would show another history by its hash, and would be blamed for it.
  * If none follows, nothing would show it.
@@ -220,7 +229,7 @@ join_verify_place(struct leadership *l, struct error *error)
     if (l->wal == NULL || l->found != OBJECTLOG_COMPLETE ||
         (l->place_is_proven && !l->is_elected) || !remembers_database(l) ||
         l->memory.place.next_slot == 0 || l->memory.place.next_slot < known->next_slot ||
-        l->memory.place.term == m->term)
+        has_place_in_last_term(l))
         return T4_OK;
     status = look_back(l, known, &finding, error);
     if (status != T4_OK)
@@ -229,7 +238,7 @@ join_verify_place(struct leadership *l, struct error *error)
     /* For a leader, a missing segment is a loss, and the place is the evidence. */
     if (finding == PLACE_CONTRADICTED ||
         (finding == PLACE_MISSING && l->options.follow_ns != 0))
-        forget_place(l);
+        join_forget_place(l);
     return T4_OK;
 }
 

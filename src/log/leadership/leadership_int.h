@@ -356,6 +356,8 @@ bool turn_comes_back(struct leadership *l, bool has_tail);
 /* join_history.c */
 /* After an opening of the store: forgets what we remember of it, if that is of another history. */
 void join_meet_store(struct leadership *l);
+/* The next join then compares the entries from an earlier place on. */
+void join_forget_place(struct leadership *l);
 /* Forgets the remembered place if the chain has other segments there. */
 t4_status join_verify_place(struct leadership *l, struct error *error);
 /* True if a member may start without reading the chain of this manifest. */

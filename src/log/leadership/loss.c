@@ -52,6 +52,7 @@ struct findings {
     /* The log up to the free slot, if it had to be read. */
     struct objectlog_tail tail;
     int64_t revision;
+    uint64_t time_ms; /* of its last entry; 0: none was read */
     /* The furthest point that a witness reports. */
     uint64_t known_index;
     int64_t known_revision;
@@ -143,6 +144,7 @@ note_revision(void *arg, uint64_t index, struct t4_slice entry,
         return error_set(error, T4_E_CORRUPT,
                          "entry %" PRIu64 " in the store cannot be decoded", index);
     f->revision = e.revision;
+    f->time_ms = e.time_ms;
     return T4_OK;
 }
 
@@ -304,6 +306,19 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
 
 /* --- the check ------------------------------------------------------------------------------------------ */
 
+/* Then our place is not beyond a gap in this chain, but in a history that was set back (I18). */
+static bool
+contradicts_place(const struct leadership *l, const struct findings *f)
+{
+    uint64_t index = f->tail.last_index;
+    struct entry_state own;
+
+    return f->time_ms != 0 && remembers_place(l) && l->memory.place.next_slot > f->free &&
+           index <= l->memory.place.last_index && wal_has(l->wal, index) &&
+           join_own_state(l, index, &own, &(struct error){0}) == T4_OK &&
+           (own.time_ms != f->time_ms || own.revision != f->revision);
+}
+
 static t4_status
 look_once(struct leadership *l, struct findings *f, struct error *error)
 {
@@ -332,6 +347,10 @@ look(struct leadership *l, struct findings *f, struct error *error)
         bool there = false, moved = false;
         t4_status status = look_once(l, f, error);
 
+        if (status == T4_OK && contradicts_place(l, f)) {
+            join_forget_place(l);
+            status = look_once(l, f, error);
+        }
         if (status == T4_OK && f->lost_to > 0)
             status = is_there(l, f->free, &there, error);
         if (status == T4_OK && f->lost_to > 0 && !there)
