@@ -296,8 +296,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
         if (!released && f->behind[i] - f->free < WINDOW_MAX &&
             !segment_was_sent_after(&s, f->tail.term, f->tail.last_index))
             continue;
-        note_known(f, s.last_index, 0, f->behind[i], "%s exists and was written after it",
-                   key);
+        note_known(f, s.last_index, objectlog_last_revision(&s), f->behind[i],
+                   "%s exists and was written after it", key);
     }
     buffer_free(&object);
     /* It may be the only proof.  If it was archived meanwhile, the next listing lacks it too. */
@@ -790,6 +790,8 @@ give_up_end(struct leadership *l, const struct chain_end *e, struct error *error
     l->loss = (struct objectlog_loss){
         .gap_end = l->gap_end,
         .last_slot = e->last,
+        /* Marks may be our own, from an earlier attempt in this term. */
+        .last_term = is_accepted && !e->is_marked ? e->highest_term : 0,
         .index = may_have ? l->local_end : known,
         .revision = may_have ? lock->released_revision
                              : jump_highest_known(objectlog_end_jump(l->chain, e)),

@@ -214,8 +214,8 @@ skip_free_slots(struct listed_slots *l, uint64_t slot)
     return slot > lower + WINDOW_MAX ? lower + WINDOW_MAX : slot;
 }
 
-static int64_t
-last_revision(const struct segment *s)
+int64_t
+objectlog_last_revision(const struct segment *s)
 {
     struct buffer raw = {0};
     struct t4_slice entry;
@@ -268,6 +268,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
             resumes_at = s.first_index;
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
+            e->known_revision = objectlog_last_revision(&s);
             newest = s;
         }
         if (status == T4_OK && state == SLOT_SEGMENT && slot >= down_to &&
@@ -277,7 +278,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
             slot < down_to) {
             e->intact = (struct chain_floor){
                 .next_slot = slot + 1, .term = s.term, .last_index = s.last_index};
-            e->revision = last_revision(&s);
+            e->revision = objectlog_last_revision(&s);
         }
         if (status != T4_OK || (state != SLOT_DAMAGED && state != SLOT_MARKED))
             continue;
@@ -345,7 +346,8 @@ objectlog_end_jump(const struct objectlog *c, const struct chain_end *e)
              terms = c->manifest.term - e->intact.term + 1;
 
     return (struct jump){.cause = JUMP_LOST_TAIL,
-                         .known = e->revision,
+                         .known = e->known_revision > e->revision ? e->known_revision
+                                                                  : e->revision,
                          .above = c->leader.released_revision,
                          .hidden = slots < terms ? slots : terms};
 }

@@ -47,8 +47,9 @@ struct chain_end {
     /* The chain before them.  Its hash is not set. */
     struct chain_floor intact;
     int64_t revision;
-    uint64_t known_index; /* the newest entry of any intact segment */
-    bool has_proven_gap;  /* one was sent only after a missing slot had been filled */
+    uint64_t known_index;   /* the newest entry of any intact segment */
+    int64_t known_revision; /* after that entry; the gap before it may hide jumps */
+    bool has_proven_gap;    /* one was sent only after a missing slot had been filled */
     bool
         has_empty_gap; /* one continues the log, so the slots before it held only fences */
     uint64_t highest_term; /* of the intact slots */
@@ -61,6 +62,7 @@ chain_end_is_lost(const struct chain_end *e)
     return e->n_damaged > 0 || e->is_marked;
 }
 
+int64_t objectlog_last_revision(const struct segment *s);
 /* Intact segments above the slot `down_to` count as a part of the end.  UINT64_MAX: none do. */
 t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                                struct error *error);
