@@ -68,22 +68,46 @@ note_wrapped(void *arg, struct t4_slice key, const struct t4_object_info *info)
 }
 
 static t4_status
-read_key(struct t4_store *s, struct t4_call *call, const struct name *name)
+fetch_key(struct t4_store *s, struct t4_call *call, uint8_t key[SECRET_BYTES])
 {
+    const struct name name = {.plain = TEXT(NAMES_OBJECT), .stored = TEXT(NAMES_OBJECT)};
     struct t4_object_info info = {.size = sizeof info};
-    uint8_t key[SECRET_BYTES];
-    struct fixed_sink sink = {key, sizeof key};
+    struct fixed_sink sink = {key, SECRET_BYTES};
     t4_status status =
-        chunks_get(s, call, name, 0, T4_TO_THE_END, fill_fixed, &sink, &info);
+        chunks_get(s, call, &name, 0, T4_TO_THE_END, fill_fixed, &sink, &info);
 
-    if (status == T4_E_CORRUPT || (status == T4_OK && sink.room != 0))
-        status = key_is_lost(s, call);
+    return status == T4_E_CORRUPT || (status == T4_OK && sink.room != 0)
+               ? key_is_lost(s, call)
+               : status;
+}
+
+static void
+keep_key(struct t4_store *s, const uint8_t key[SECRET_BYTES], bool replaces)
+{
     pthread_mutex_lock(&s->lock);
-    if (status == T4_OK && !s->has_name_key) {
-        memcpy(s->name_key, key, sizeof key);
+    if (replaces || !s->has_name_key) {
+        memcpy(s->name_key, key, SECRET_BYTES);
         s->has_name_key = true;
     }
     pthread_mutex_unlock(&s->lock);
+}
+
+static void
+copy_key(struct t4_store *s, uint8_t key[SECRET_BYTES])
+{
+    pthread_mutex_lock(&s->lock);
+    memcpy(key, s->name_key, SECRET_BYTES);
+    pthread_mutex_unlock(&s->lock);
+}
+
+static t4_status
+read_key(struct t4_store *s, struct t4_call *call)
+{
+    uint8_t key[SECRET_BYTES];
+    t4_status status = fetch_key(s, call, key);
+
+    if (status == T4_OK)
+        keep_key(s, key, false);
     explicit_bzero(key, sizeof key);
     return status;
 }
@@ -109,7 +133,7 @@ static t4_status
 need_key(struct t4_store *s, struct t4_call *call, bool create)
 {
     const struct name name = {.plain = TEXT(NAMES_OBJECT), .stored = TEXT(NAMES_OBJECT)};
-    t4_status status = s->has_name_key ? T4_OK : read_key(s, call, &name);
+    t4_status status = s->has_name_key ? T4_OK : read_key(s, call);
     bool has_files = false;
 
     if (status != T4_E_NOTFOUND)
@@ -120,7 +144,7 @@ need_key(struct t4_store *s, struct t4_call *call, bool create)
         status = create ? create_key(s, call, &name) : T4_E_NOTFOUND;
     if (status != T4_OK)
         return status;
-    status = read_key(s, call, &name);
+    status = read_key(s, call);
     return status == T4_E_NOTFOUND ? key_is_lost(s, call) : status;
 }
 
@@ -128,30 +152,35 @@ t4_status
 name_key_put_back(struct t4_store *s, struct t4_call *call, struct t4_object_info *info)
 {
     const struct name name = {.plain = TEXT(NAMES_OBJECT), .stored = TEXT(NAMES_OBJECT)};
-    struct t4_put put = {.body = {s->name_key, sizeof s->name_key}};
+    uint8_t key[SECRET_BYTES];
+    struct t4_put put = {.body = {key, sizeof key}};
+    t4_status status;
 
-    return s->has_name_key ? chunks_put(s, call, &name, &put, info)
-                           : key_is_lost(s, call);
+    if (!s->has_name_key)
+        return key_is_lost(s, call);
+    copy_key(s, key);
+    status = chunks_put(s, call, &name, &put, info);
+    explicit_bzero(key, sizeof key);
+    return status;
 }
 
 /* --- names -------------------------------------------------------------------------- */
 
-static t4_status
-translate(struct t4_store *s, struct t4_call *call, struct name *name, bool hides)
+static bool
+translate_with(const uint8_t key[SECRET_BYTES], struct name *name, bool hides)
 {
     struct t4_slice *text = hides ? &name->stored : &name->plain;
     size_t at = name_hashed_folder(*text), n = hides ? HASH_BYTES : WRAPPED_BYTES;
     uint8_t from[WRAPPED_BYTES], to[WRAPPED_BYTES + 8], *end;
     EVP_CIPHER_CTX *x = EVP_CIPHER_CTX_new();
     int made = 0;
-    bool good =
-        x != NULL && hex_decode((const char *)text->data + at, from, n) &&
-        EVP_CipherInit_ex(x, EVP_aes_256_wrap(), NULL, s->name_key, NULL, hides) == 1 &&
-        EVP_CipherUpdate(x, to, &made, from, (int)n) == 1 && made > 0;
+    bool good = x != NULL && hex_decode((const char *)text->data + at, from, n) &&
+                EVP_CipherInit_ex(x, EVP_aes_256_wrap(), NULL, key, NULL, hides) == 1 &&
+                EVP_CipherUpdate(x, to, &made, from, (int)n) == 1 && made > 0;
 
     EVP_CIPHER_CTX_free(x);
     if (!good)
-        return key_is_lost(s, call);
+        return false;
     end = mempcpy(name->room, text->data, at);
     for (int i = 0; i < made; i++) {
         *end++ = (uint8_t)digits[to[i] >> 4];
@@ -159,7 +188,23 @@ translate(struct t4_store *s, struct t4_call *call, struct name *name, bool hide
     }
     end = mempcpy(end, text->data + at + 2 * n, text->len - at - 2 * n);
     *text = (struct t4_slice){name->room, (size_t)(end - name->room)};
-    return T4_OK;
+    return true;
+}
+
+/* A repair of an emptied store makes a new key, which a running server must then use too. */
+static t4_status
+translate(struct t4_store *s, struct t4_call *call, struct name *name, bool hides)
+{
+    uint8_t key[SECRET_BYTES];
+    bool good;
+
+    copy_key(s, key);
+    good = translate_with(key, name, hides);
+    if (!good && !hides && fetch_key(s, call, key) == T4_OK &&
+        (good = translate_with(key, name, false)))
+        keep_key(s, key, true);
+    explicit_bzero(key, sizeof key);
+    return good ? T4_OK : key_is_lost(s, call);
 }
 
 t4_status

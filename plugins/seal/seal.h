@@ -58,7 +58,7 @@ struct t4_store {
 
     pthread_mutex_t lock;
     _Atomic bool has_name_key;
-    uint8_t name_key[SECRET_BYTES]; /* set once, under the lock */
+    uint8_t name_key[SECRET_BYTES]; /* under the lock */
 };
 
 /* An object's name as the server knows it, and as the inner store does. */
