@@ -10,6 +10,7 @@
 #include "base/hints.h"
 #include "format/epoch.h"
 #include "format/servers.h"
+#include "format/site.h"
 #include "reseed/donor_int.h"
 
 #define EPOCH_DIGITS 10
@@ -167,6 +168,24 @@ check_cluster(const struct subject *s, struct error *error)
     return status;
 }
 
+/* That record would outlast the re-seed, and make repairs and the other site take us for a standby. */
+static t4_status
+check_site(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    struct site_object site;
+    t4_status status = fetch(s, SITE_KEY, &text, error);
+
+    if (status == T4_OK && site_decode(buffer_slice(&text), &site) == T4_OK &&
+        site_follows(&site)) {
+        error_set(error, T4_E_EXISTS, "%s is not empty: it has the remains of a standby",
+                  object_url(s->store));
+        status = error_hint(error, "add --to with an empty prefix");
+    }
+    buffer_free(&text);
+    return status;
+}
+
 t4_status
 target_examine(const struct subject *s, struct target_state *out, struct error *error)
 {
@@ -200,6 +219,8 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
                                    "in this one, " RECOVER_HINT);
     }
     buffer_free(&text);
+    if (status == T4_OK && !out->is_stored)
+        status = check_site(s, error);
     if (status != T4_OK || out->is_stored)
         return status;
     status =

@@ -92,14 +92,32 @@ each_of_copy(struct pair *p, const char *prefix, listed_fn *fn, struct error *er
     return status;
 }
 
+static bool
+read_segment(struct pair *p, struct repair *r, const char *key, struct segment *s)
+{
+    struct stored at;
+
+    return repair_read(r, key, COPIER_OBJECT_MAX, &at, &(struct error){0}) == T4_OK &&
+           has_good_text(p, r, &at) && segment_decode(buffer_slice(&r->text), s) == T4_OK;
+}
+
+/*
+ * Stops at a fence that has given up the copy's entries, because the leftovers after it may be the
+ * same in both.  With a manifest, the eras show that.
+ */
 static t4_status
 note_common_slot(struct pair *p, const char *key, bool is_here, struct error *error)
 {
+    struct segment s;
     uint64_t slot;
 
     (void)error;
-    if (is_here && slot_key_parse(slice_str(key), &slot))
-        p->end_slot = slot + 1;
+    if (p->is_forked || !is_here || !slot_key_parse(slice_str(key), &slot))
+        return T4_OK;
+    p->end_slot = slot + 1;
+    p->is_forked = p->own->manifest_at.state != STORED_INTACT &&
+                   read_segment(p, p->own, key, &s) && s.fence && s.writer != 0 &&
+                   read_segment(p, p->copy, key, &s) && !s.fence;
     return T4_OK;
 }
 

@@ -119,13 +119,19 @@ find_format(struct repair *r, const struct survey *s, const struct manifest_obje
     return status == T4_E_CORRUPT ? T4_OK : status;
 }
 
+/* An unfinished repair has raised the term everywhere else. */
+static bool
+has_newest_holder(const struct repair *r, uint64_t newest_term)
+{
+    return r->lock_at.state == STORED_INTACT && !r->lock.released &&
+           (r->lock.term >= newest_term || term_is_repair_of(newest_term, r->lock.term));
+}
+
 /* New servers list themselves while they wait for the members that have the newest writes. */
 static bool
 awaits_unlisted_members(struct repair *r, uint64_t newest_term)
 {
-    /* An unfinished repair has raised the term everywhere else. */
-    if (r->lock_at.state != STORED_INTACT || r->lock.released ||
-        (r->lock.term < newest_term && !term_is_repair_of(newest_term, r->lock.term)))
+    if (!has_newest_holder(r, newest_term))
         return false;
     for (uint32_t i = 0; i < r->lock.n_members; i++)
         if (servers_find(&r->servers, r->lock.member[i].id) == NULL)
@@ -182,13 +188,19 @@ invent_lock(struct repair *r, const struct survey *s, const struct manifest_obje
             struct lock_object *l, struct error *error)
 {
     uint64_t own = r->options->own_incarnation;
-    bool is_async = s->rule == RULE_LOCAL || (own != 0 && !r->is_hosted);
+    /* The log does not show an asynchronous leader that has uploaded nothing yet. */
+    bool holds_tail = has_newest_holder(r, s->term) && r->lock.rule == RULE_LOCAL &&
+                      r->lock.lease_ms == 0 && r->lock.move == MOVE_NONE &&
+                      !lock_is_half_taken(&r->lock);
+    bool is_async = holds_tail || s->rule == RULE_LOCAL || (own != 0 && !r->is_hosted);
     struct stored skipped = {0};
     t4_status status;
 
     *l = (struct lock_object){.cluster_id = r->ids.cluster_id,
                               .lineage = r->ids.lineage,
-                              .holder = own != 0 && !r->is_hosted ? own : s->writer,
+                              .holder = own != 0 && !r->is_hosted ? own
+                                        : holds_tail              ? r->lock.holder
+                                                                  : s->writer,
                               .rule = RULE_LOCAL,
                               .released_index = s->end.last_index,
                               .released_revision = s->revision,
