@@ -121,7 +121,7 @@ class Operator:
         for loss in step["gives_up"]:
             if "after_revision" in loss:
                 self.ledger.excuse("the plan", lambda write: write.revision > loss["after_revision"], loss["database"])
-            elif loss["text"].endswith("since its store was set back"):
+            elif loss["text"].endswith("went back to an earlier state"):
                 self.ledger.excuse("the plan", lambda write: not write.is_copied, loss["database"])
             elif "database" in loss and (step["action"] in ("run", "type") or step["action"] == "other" and "copy" not in step):
                 self.ledger.excuse("the plan", database=loss["database"])

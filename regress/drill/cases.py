@@ -70,6 +70,28 @@ def set_store_back(d, site=None):
     subprocess.run(["cp", "-aT", d.store_snapshots[site][1], path_of(site.store)], check=True)
 
 
+def leave_later_slots(d, n=1):
+    """The store is set back, but has the last n segments, as if a running leader had added them."""
+    east = d.world.primary
+    east.kill()
+    segments = {path: Path(path).read_bytes() for path in sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-n:]}
+    set_store_back(d)
+    for path, segment in segments.items():
+        Path(path).write_bytes(segment)
+    d.ledger.excuse("--accept-loss")
+    return list(segments)
+
+
+def write_some(d, n):
+    for _ in range(n):
+        d.must("a write", lambda: d.ledger.write(d.world.primary.machines[0], "", durable=True))
+    return d.ledger.books[""].writes[max(d.ledger.books[""].writes)].revision
+
+
+def accept_loss(d):
+    d.world.t4("recover", "--object-store=" + d.world.primary.store, "--accept-loss", "--take-over-now")
+
+
 def ruin(folder):
     """No repair can mend that database."""
     Path(folder, "manifest+/latest").unlink()

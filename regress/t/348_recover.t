@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
-from cases import advice_keeps, case, commands, copies, first_command_works, look, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import accept_loss, advice_keeps, case, commands, copies, first_command_works, leave_later_slots, look, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, snapshot_of  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -911,7 +911,7 @@ def words_of_a_take_over(d):
     yield re.findall(r"If (\S+) is only a backup, name it with --backup", said) == [d.backups[-1].name], "a backup that looks like a rival gets a hint", said
 
 
-def leave_later_slot(d):
+def leave_later_term(d):
     """The store goes back to before the last leader's term, but has that leader's last segment."""
     east = d.world.primary
     machine = east.machines[0]
@@ -920,24 +920,17 @@ def leave_later_slot(d):
         d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
     machine.swap_disk()
     east.start()
-    d.must("a write", lambda: d.ledger.write(machine, ""))
-    target = max(d.ledger.books[""].meaning)
+    target = write_some(d, 1)
     d.must("the restore", lambda: d.admin("restore", "--in-place", f"--to-revision={target}"))
-    for _ in range(4):
-        d.must("a write", lambda: d.ledger.write(machine, "", durable=True))
-    east.kill()
-    last = Path(max(glob.glob(path_of(east.store) + "/wal+/*")))
-    segment = last.read_bytes()
-    set_store_back(d)
-    last.write_bytes(segment)
-    d.ledger.excuse("--accept-loss")
+    write_some(d, 4)
+    leave_later_slots(d)
     return machine
 
 
 @case("single")
 def old_disk_after_recovery(d):
-    machine = leave_later_slot(d)
-    d.world.t4("recover", "--object-store=" + d.world.primary.store, "--accept-loss", "--take-over-now")
+    machine = leave_later_term(d)
+    accept_loss(d)
     machine.start()
     d.must("the start", lambda: not machine.runs or machine.leads())
     yield not machine.runs and "t4 recover" in machine.last_log(), "the old disk does not continue its history behind the gap", machine.last_log()
@@ -945,7 +938,7 @@ def old_disk_after_recovery(d):
 
 @case("single")
 def new_disk_accepts_later_slot(d):
-    machine = leave_later_slot(d)
+    machine = leave_later_term(d)
     machine.swap_disk()
     machine.start("--accept-loss")
     d.must("a write", lambda: d.ledger.write(machine, ""))
@@ -959,7 +952,7 @@ def new_disk_accepts_later_slot(d):
 @case("lock")
 def new_cluster_accepts_later_slot(d):
     east = d.world.primary
-    leave_later_slot(d)
+    leave_later_term(d)
     for machine in east.machines:
         machine.swap_disk()
     d.world.shelf.clear()
@@ -1003,6 +996,59 @@ def longer_history_returns(d):
 def equal_history_returns(d):
     is_refused, log = return_after_reused_term(d, 0)
     yield is_refused, "nor for its own, if both have as many segments", log
+
+
+@case("single")
+def damaged_later_slot(d):
+    machine, = d.world.primary.machines
+    machine.stop()
+    machine.start()
+    write_some(d, 7)
+    zero(leave_later_slots(d, 3)[-1])
+    for flag, writes in ("--accept-loss", 10), ("--take-over-now", 1):
+        machine.swap_disk()
+        machine.start(flag)
+        d.must("the start", lambda: not machine.runs or machine.leads())
+        yield all(d.ledger.write(machine, "") for _ in range(writes)), f"a new disk with {flag} passes the slots that were given up", machine.last_log()
+
+
+@case("asynchronous")
+def gap_hides_jumps(d):
+    machine, = d.world.primary.machines
+    for _ in range(2):
+        machine.swap_disk()
+        d.ledger.excuse("--take-over-now")
+        machine.start("--take-over-now")
+        highest = write_some(d, 2)
+    leave_later_slots(d)
+    machine.swap_disk()
+    machine.start("--accept-loss", "--take-over-now")
+    yield write_some(d, 1) > highest, "revisions continue above those of the segment behind the gap"
+
+
+@case("single")
+def gap_hides_recovery(d):
+    machine, = d.world.primary.machines
+    for _ in range(2):
+        highest = write_some(d, 4)
+        leave_later_slots(d)
+        accept_loss(d)
+        machine.swap_disk()
+        machine.start()
+        yield write_some(d, 1) > highest, "so they do after t4 recover --accept-loss"
+
+
+@case("majority")
+def voters_lead_beyond_lost_end(d):
+    east = d.world.primary
+    write_some(d, 3)
+    d.must("forgetting", lambda: d.admin("forget", "--before=now", "--yes"))
+    write_some(d, 1)
+    east.kill()
+    set_store_back(d)
+    east.start()
+    d.must("a write", lambda: d.ledger.write(east.machines[0], ""))
+    yield advice_keeps(d, ""), "the plan does not wait for a leader whose log begins after the store's end"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

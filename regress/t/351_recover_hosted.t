@@ -811,4 +811,24 @@ def tenant_that_fails_to_open(d):
     yield all(d.operator.run(step["words"]) for step in steps) and not d.operator.look(d.operator.arguments(None))["steps"], "its command wakes the tenant"
 
 
+@case("single", hosted="fleet")
+def tenant_without_its_runs(d):
+    east = d.world.primary
+    machine, = east.machines
+    d.backups.clear()
+    d.must("the restore", lambda: d.admin("restore", "--in-place", f"--to-revision={max(d.ledger.books['blue'].meaning)}", "--database=blue"))
+    machine.swap_disk()
+    d.world.shelf.clear()
+    for path in glob.glob(path_of(east.store) + "/db/blue.*/run+/*"):
+        os.unlink(path)
+    machine.start()
+    d.must("the catalog", machine.leads)
+
+    def plan():
+        machine.ask("blue", "/v3/kv/range", {"key": "AA=="})
+        return d.operator.look(d.operator.arguments(None))["steps"]
+
+    yield any("No usable copy of blue" in step["text"] for _ in t4test.polls(20) for step in plan()), "the plan does not wait for a leader that cannot exist", plan()
+
+
 run_cases()

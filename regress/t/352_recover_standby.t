@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
-from cases import advice_keeps, case, commands, copies, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import accept_loss, advice_keeps, case, commands, copies, damage_before_intact_slots, first_command_works, leave_later_slots, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, roll_back  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -815,6 +815,8 @@ def sleeper_after_switchover(d):
         d.world.t4("database", "sleep", "blue", "--endpoints=" + site.machines[0].address)
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
     d.must("a write", lambda: serves(d, west.machines[0], "blue"))
+    d.world.t4("database", "create", "later", "--no-auth", "--endpoints=" + west.machines[0].address)
+    d.must("the new standby", lambda: "later" in d.world.t4("database", "list", "--endpoints=" + east.machines[0].address).stdout)
     standby, primary = reseed_both(d, "blue")
     yield standby > primary + (1 << 36), "the re-seeds of both sites differ for a tenant that has slept through a switchover", standby, primary
 
@@ -852,7 +854,7 @@ def restore_only_on_standby(d):
     yield advice_keeps(d, "blue"), "nor if only the standby has it"
 
 
-def names_second_history(d, forgets=False):
+def go_back_behind_standby(d, database="", forgets=False):
     east = d.world.primary
     machine, = east.machines
     for _ in range(1 if forgets else 2):  # so the old disk's next term is one that the standby knows
@@ -870,22 +872,39 @@ def names_second_history(d, forgets=False):
     d.ledger.excuse("the old disk and the old store")
     d.ledger.revisions_may_recur = True
     machine.start()
-    d.must("a write", lambda: d.ledger.write(machine, ""))
-    revision = d.ledger.books[""].writes[max(d.ledger.books[""].writes)].revision
-    plan = d.operator.look(d.operator.arguments(None))
-    return plan["choices"] or any(loss.get("after_revision", 0) < revision for step in plan["steps"] for loss in step["gives_up"]), plan
+    d.must("a write", lambda: d.ledger.write(machine, database))
+    return machine
 
 
 @case("asynchronous", standby=True)
 def leader_behind_its_standby(d):
-    is_named, plan = names_second_history(d)
-    yield is_named, "a promotion names the writes of a primary that went back with its store", plan
+    go_back_behind_standby(d)
+    yield advice_keeps(d, ""), "a promotion names the writes of a primary that went back with its store"
 
 
 @case("single", standby=True)
 def leader_behind_forgetful_standby(d):
-    is_named, plan = names_second_history(d, forgets=True)
-    yield is_named, "also if its store has them, and the standby has no log to compare", plan
+    go_back_behind_standby(d, forgets=True)
+    yield advice_keeps(d, ""), "also if its store has them, and the standby has no log to compare"
+
+
+@case("asynchronous", standby=True)
+def stopped_behind_standby(d):
+    go_back_behind_standby(d).kill()
+    yield advice_keeps(d, ""), "also if its server has stopped"
+
+
+@case("single", standby=True, hosted="fleet")
+def diskless_tenant_behind_standby(d):
+    go_back_behind_standby(d, "blue").swap_disk()
+    d.world.shelf.clear()
+    yield advice_keeps(d, "blue"), "clearing a tenant names the writes that only its prefix has"
+
+
+@case("asynchronous", standby=True, hosted="fleet")
+def refused_tenant_behind_standby(d):
+    go_back_behind_standby(d, "blue").kill()
+    yield advice_keeps(d, "blue"), "a tenant that its server refuses is not started again and again"
 
 
 @case("single", standby=True)
@@ -1001,8 +1020,7 @@ def old_disk_of_other_site(d):
     yield started == {m.disk.path for m in west.machines}, "the primary gets no fourth server from the other site's shelf", old.path, plan
 
 
-@case("single", standby=True)
-def reseed_undoes_promotion(d):
+def undo_promotion(d, is_in_place):
     east, west = d.world.sites
     machine, = west.machines
     d.must("the copy", lambda: d.operator.is_well(30) is None)
@@ -1016,14 +1034,105 @@ def reseed_undoes_promotion(d):
     east.start()
     d.must("the promotion's copy", lambda: copies(look(d, east.store), "revision")[east.store][0] == copies(look(d, west.store), "revision")[west.store][0])
     empty(path_of(west.store))
-    west.store = west.new_store()
+    west.store = west.store if is_in_place else west.new_store()
     d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + west.store)
     west.start()
     d.must("a write", lambda: d.ledger.write(machine, ""))
+    return west
+
+
+@case("single", standby=True)
+def undone_promotion_without_store(d):
+    west = undo_promotion(d, is_in_place=True)
+    west.kill()
+    empty(path_of(west.store))
+    plan = d.operator.look(d.operator.arguments(None))
+    yield plan["choices"], "a standby's copy of a promotion does not replace the promoted site's directory", plan
+
+
+@case("single", standby=True)
+def reseed_undoes_promotion(d):
+    west = undo_promotion(d, is_in_place=False)
     plan = d.operator.look(d.operator.arguments(None))
     yield plan["choices"] and not plan["steps"], "a standby's copy of a promotion does not replace the site that was promoted", plan
     d.operator.choose = lambda plan: west.store if plan["choices"] else None
     yield advice_keeps(d, ""), "the operator can keep that site"
+
+
+@case("single", standby=True)
+def both_sites_have_later_slot(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    target = write_some(d, 5)
+    d.must("the restore", lambda: d.admin("restore", "--in-place", f"--to-revision={target}"))
+    write_some(d, 1)
+    d.must("the copy", lambda: os.path.basename(max(slots(west), default="")) == os.path.basename(max(slots(east))) and
+           d.ledger.read(west.machines[0], "") == d.ledger.read(machine, ""))
+    west.kill()
+    leave_later_slots(d)
+    accept_loss(d)
+    machine.swap_disk()
+    machine.start()
+    write_some(d, 1)
+    machine.swap_disk()
+    os.unlink(path_of(east.store) + "/manifest+/latest")
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--from-copy=" + west.store)
+    machine.start()
+    yield serves(d, machine), "a repair from the standby does not bring back the history that was given up"
+
+
+@case("asynchronous", standby=True, hosted="branch")
+def reseed_into_standbys_remains(d):
+    east, west = d.world.sites
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    for site in west, east:
+        site.kill()
+    east.machines[0].swap_disk()
+    d.world.shelf.clear()
+    empty(path_of(east.store))
+    d.ledger.excuse("the loss of the primary", lambda write: not write.is_copied)
+    store, disk = Path(path_of(west.store)), west.machines[0].disk.path
+    for path in *store.glob("**/leader-lock"), store / "manifest+/latest", Path(disk, "site"):
+        path.unlink()
+    done = d.world.t4("store", "reseed", "--data-dir=" + disk, "--to=" + west.store, "--accept-loss")
+    yield done.returncode == 1 and "remains of a standby" in done.stdout + done.stderr, "a re-seed refuses a store that still calls itself a standby", done
+    yield advice_keeps(d, "preview"), "the plan takes another prefix"
+
+
+@case("lock", standby=True, seal=True)
+def repair_makes_new_seal_names(d):
+    east, west = d.world.sites
+    machine = east.machines[0]
+    target = write_some(d, 1)
+    d.must("the restore", lambda: d.admin("restore", "--in-place", f"--to-revision={target}"))
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    os.mkdir(repaired := d.world.new_name("repaired"))  # elsewhere, or the leader could put its own key back first
+    shutil.copy(Path(path_of(east.store), "servers"), repaired)
+    d.world.t4("store", "repair", "--object-store=" + d.world.url(repaired), "--from-copy=" + west.store, *d.world.seal_flags)
+    with d.frozen():
+        empty(path_of(east.store))
+        shutil.copytree(repaired, path_of(east.store), ignore=shutil.ignore_patterns(".*"), dirs_exist_ok=True)
+    target = write_some(d, 1)
+    yield any(d.admin("restore", "--in-place", f"--to-revision={target}") for _ in t4test.polls(30)), \
+        "a running server takes the key for names that a repair has made", machine.last_log()
+    yield d.world.t4("verify", "--object-store=" + east.store, *d.world.seal_flags).returncode == 0, "others can read its files"
+
+
+@case("asynchronous", standby=True)
+def forced_repair_after_promotion(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    for site in west, east:
+        site.kill()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    machine.start("--upload-max-age=1h")
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    machine.kill()
+    said = d.world.t4("store", "repair", "--object-store=" + west.store, "--force", "--leadership-lease=1s").stdout
+    yield "only the last leader's data directory may lead" in said, "a repair keeps the lock of a server that has not uploaded yet", said
+    machine.start()
+    yield serves(d, machine), "that server goes on"
 
 
 run_cases()

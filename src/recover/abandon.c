@@ -17,7 +17,7 @@ name_lost_writes(struct recovery_plan *p, struct plan_step *s, const struct foun
 
         if (only != NULL && d != only)
             continue;
-        if ((d->is_diverged || d->is_damaged) && !d->has_state)
+        if (((d->is_diverged || d->is_damaged) && !d->has_state) || d->failure != NULL)
             step_loses(s, d->name,
                        inventory_text(p->inventory, "any writes to %s that only %s has",
                                       database_label(d), c->name));

@@ -39,12 +39,12 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
         step_loses_after(p, s, saved, "");
         return;
     }
-    s = step_add(p, ACTION_OTHER, NULL,
-                 "No copy of %s was found. Name a backup or more data directories, or "
-                 "remove it with %s.",
-                 d->name,
-                 database_is_tenant(d) ? "t4 database drop --force"
-                                       : "t4 branch unfork --force");
+    s = step_add(
+        p, ACTION_OTHER, NULL,
+        "No usable copy of %s was found. Name a backup or more data directories, or "
+        "remove it with %s.",
+        d->name,
+        database_is_tenant(d) ? "t4 database drop --force" : "t4 branch unfork --force");
     s->place = d->name;
     step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
 }
@@ -211,6 +211,16 @@ refill_given_up(struct recovery_plan *p)
     return false;
 }
 
+/* Its server has tried, and neither a repair nor a directory has the objects that it lacks. */
+static bool
+is_unreadable(const struct recovery_plan *p, const struct found_database *d)
+{
+    const struct store_check *check = &p->primary->check;
+
+    return d->name[0] != '\0' && d->lacks_run && check->problems > 0 &&
+           check->repairs == 0 && best_directory(p, d->name) == NULL;
+}
+
 void
 refill_lost_hosted(struct recovery_plan *p)
 {
@@ -233,7 +243,8 @@ refill_lost_hosted(struct recovery_plan *p)
         s->needs_no_settings = true;
     }
     EACH_DATABASE (d, p->primary)
-        if (is_gone(d) && !p->primary->check.has_failed && !awaits_catalog(p))
+        if ((is_gone(d) || is_unreadable(p, d)) && !p->primary->check.has_failed &&
+            !awaits_catalog(p))
             give_up_hosted(p, d);
         else if (d->state == STATE_SILENT)
             step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",
@@ -296,8 +307,11 @@ refill_by_leader(struct recovery_plan *p)
     bool lacks_present = false;
     struct plan_step *s;
 
-    EACH_DATABASE (d, p->primary)
+    EACH_DATABASE (d, p->primary) {
+        if (is_unreadable(p, d))
+            return;
         lacks_present |= d->has_lost_end;
+    }
     if (lacks_present) {
         step_add(p, ACTION_WAIT, p->primary,
                  "Keep the servers running. The leader puts the lost writes back within "

@@ -88,6 +88,7 @@ struct found_database {
     bool looks_complete;  /* only a directory remembers its lost end */
     const char *key_file; /* of a tenant that has a seal key of its own */
     bool has_lost_fence;  /* that only hides the end of the log */
+    bool lacks_run;       /* of its newest checkpoint, and a server cannot open it */
     bool has_free_slot;   /* before a segment; that need not be a loss */
     bool ends_with_fence; /* of some server; only known if a directory may have more */
     bool has_cluster, has_reseed_mark;

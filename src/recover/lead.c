@@ -435,7 +435,8 @@ give_up_damaged_folders(struct recovery_plan *p, const struct found_database *st
         struct found_database *d = servable(p, c, stored);
 
         if (d != NULL && (!d->has_state || d->is_damaged ||
-                          (stored->looks_complete && database_contains(stored, d)))) {
+                          ((stored->looks_complete || d->failure != NULL) &&
+                           database_contains(stored, d)))) {
             d->standing = STANDING_GIVEN_UP;
             step_stop(p, c);
         }
@@ -478,6 +479,15 @@ is_held_in_vain(const struct recovery_plan *p, const struct found_database *stor
     return false;
 }
 
+/* A leader that has not fenced the log yet can mend it only from its own. */
+static bool
+leads_beyond_lost_end(const struct found_database *best,
+                      const struct found_database *stored)
+{
+    return best != NULL && stored->manifest_term < best->summary.term &&
+           best->oldest_index > stored->summary.last_index + 1;
+}
+
 /* Returns false if the plan must re-seed instead. */
 static bool
 plan_lock(struct recovery_plan *p, const struct found_database *d, struct start *start)
@@ -501,7 +511,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     if ((would_not_jump && database_contains(best, d)) ||
         ((loses_end || must_pass || v.need == NEEDS_NEW_MEMBERS || takes_over ||
           (best != NULL && is_replaced(p, best)) ||
-          (v.has_leader ? d->has_lost_end && leads_damaged_voters(p, d)
+          (v.has_leader ? d->has_lost_end && (leads_damaged_voters(p, d) ||
+                                              leads_beyond_lost_end(best, d))
                         : names_wrong_members(p, d))) &&
          has_stranded_writes(p, d))) {
         start->stranded = d;

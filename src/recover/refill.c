@@ -591,27 +591,27 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 
 /* --- the primary's own database ----------------------------------------------------- */
 
+static bool
+is_behind(const struct found_database *d, const struct found_database *other)
+{
+    return database_contains(other, d) && !database_contains(d, other);
+}
+
 /*
  * A server that leads behind its standby gives the standby's revisions to other writes.  It may
  * use a term again too, so no revision is known up to which both agree.
  */
 static void
-name_second_history(struct recovery_plan *p, struct plan_step *s)
+name_second_history(struct recovery_plan *p, struct plan_step *s,
+                    const struct found_database *copied)
 {
-    EACH_DATABASE (d, p->standby) {
-        const struct found_database *best = best_directory(p, d->name),
-                                    *stored = p->primary != NULL
-                                                  ? copy_find(p->primary, d->name)
-                                                  : NULL;
-
-        if (best != NULL && best->copy->is_running && database_contains(d, stored) &&
-            !database_contains(stored, d))
-            step_loses(s, d->name,
-                       inventory_text(p->inventory,
-                                      "any writes to %s that the primary has accepted "
-                                      "since its store was set back",
-                                      database_label(d)));
-    }
+    if (is_behind(best_directory(p, copied->name), copied) ||
+        (p->primary != NULL && is_behind(copy_find(p->primary, copied->name), copied)))
+        step_loses(s, copied->name,
+                   inventory_text(p->inventory,
+                                  "any writes to %s that the primary has accepted after "
+                                  "it went back to an earlier state",
+                                  database_label(copied)));
 }
 
 static void
@@ -624,6 +624,10 @@ promote(struct recovery_plan *p)
         has_gap |= d->has_lost_end || d->has_free_slot;
     if (has_gap)
         set_aside_fuller_standbys(p);
+    /* Until they meet the fence, they would acknowledge writes that are then lost (I17). */
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c))
+            step_stop(p, c);
     s = step_command(
         p, ACTION_TYPE, p->standby, "standby promote",
         "Make the standby the primary. Keep clients away from the old site.");
@@ -641,7 +645,8 @@ promote(struct recovery_plan *p)
                 inventory_text(p->inventory,
                                "any writes to %s that the standby's damaged copy lacks",
                                database_label(d)));
-    name_second_history(p, s);
+    EACH_DATABASE (d, p->standby)
+        name_second_history(p, s, d);
     if (p->standby->is_fleet || p->standby->databases.len > sizeof(void *))
         step_loses(s, NULL, "the databases and branches that the standby has not copied");
     p->store_url = p->standby->url;
@@ -781,7 +786,8 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         refill_from_standby(p);
     else if (has_standby && needs_standby(p))
         promote(p);
-    else if (is_empty && takes_all_donors(p) && database_contains(directory, p->best))
+    else if (is_empty && !site_follows(&p->primary->site) && takes_all_donors(p) &&
+             database_contains(directory, p->best))
         refill_by_reseed(p, true);
     else if (database_contains(directory, p->best))
         reseed_own_database(p);
@@ -932,6 +938,10 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
     if (stored->stray_slot != 0 &&
         (!database_contains(directory, stored) || best_directory(p, "") == NULL))
         refill_clear_stray_slot(p, stored);
+    else if (is_fenced && database_is_tenant(stored) &&
+             !database_contains(directory, copied) &&
+             (directory == NULL || !directory->leads))
+        name_second_history(p, refill_clear_hosted(p, stored), copied);
     else if (is_fenced &&
              (database_is_tenant(stored) ||
               (database_contains(directory, copied) && best_directory(p, "") != NULL)))

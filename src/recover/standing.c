@@ -91,9 +91,9 @@ has_undone_promotion(const struct inventory *i, const struct found_copy *promote
     for (size_t k = 0; k < i->n && primary != NULL && primary->successor != NULL; k++)
         primary = primary->successor;
     return primary != NULL && strcmp(primary->address, old->address) == 0 &&
-           database_counts(own_database(primary)) &&
-           databases_compare(own_database(primary), own_database(promoted))
-               .other_was_promoted;
+           (!database_counts(own_database(primary)) ||
+            databases_compare(own_database(primary), own_database(promoted))
+                .other_was_promoted);
 }
 
 static bool

@@ -454,6 +454,30 @@ has_later_slots(struct objectlog *log, const struct chain_end *end,
     return has;
 }
 
+/* Only a database that a server has failed to open is worth these requests. */
+static bool
+lacks_run(const struct inventory *i, struct objectlog *log,
+          const struct found_database *d)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(log)->newest;
+    t4_status status = T4_OK;
+    bool has_failed = false;
+
+    EACH_COPY (c, i) {
+        const struct found_database *held =
+            c->kind == KIND_DIRECTORY ? copy_find(c, d->name) : NULL;
+
+        has_failed |= held != NULL && held->failure != NULL;
+    }
+    for (uint32_t k = 0; has_failed && k < newest->n_runs && status == T4_OK; k++) {
+        struct run_index run = {0};
+
+        status = run_fetch(log, &newest->run[k], &run, &(struct error){0});
+        run_index_free(&run);
+    }
+    return status == T4_E_CORRUPT;
+}
+
 static t4_status
 read_log(const struct inventory *i, struct object_store *store, struct found_database *d,
          struct error *error)
@@ -476,6 +500,7 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         take_end(log, r, d);
         judge_end(&end, status != T4_OK, d);
         d->stray_slot = objectlog_stray_slot(log);
+        d->lacks_run = lacks_run(i, log, d);
         d->has_later_slots = has_later_slots(log, &end, d);
         d->has_lost_history =
             d->is_dropped && objectlog_check_chain(log, error) == T4_E_CORRUPT;
