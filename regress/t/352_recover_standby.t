@@ -815,8 +815,9 @@ def sleeper_after_switchover(d):
         d.world.t4("database", "sleep", "blue", "--endpoints=" + site.machines[0].address)
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
     d.must("a write", lambda: serves(d, west.machines[0], "blue"))
-    d.world.t4("database", "create", "later", "--no-auth", "--endpoints=" + west.machines[0].address)
-    d.must("the new standby", lambda: "later" in d.world.t4("database", "list", "--endpoints=" + east.machines[0].address).stdout)
+    for words in ("create", "later", "--no-auth"), ("drop", "later"):  # east then shows that its catalog follows the store
+        d.world.t4("database", *words, "--endpoints=" + west.machines[0].address)
+        d.must("the new standby", lambda: ("later" in d.world.t4("database", "list", "--endpoints=" + east.machines[0].address).stdout) == (words[0] == "create"))
     standby, primary = reseed_both(d, "blue")
     yield standby > primary + (1 << 36), "the re-seeds of both sites differ for a tenant that has slept through a switchover", standby, primary
 
