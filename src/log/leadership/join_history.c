@@ -162,6 +162,26 @@ join_meet_store(struct leadership *l)
             0;
 }
 
+bool
+join_has_first_entry(struct leadership *l, const struct segment *s)
+{
+    struct wal_reader *local = NULL;
+    struct error error = {0};
+    struct buffer raw = {0};
+    struct t4_slice stored, own;
+    uint64_t index;
+    bool same = decompress_append(&raw, s->payload, s->raw_bytes);
+    struct byte_reader r = reader_of(buffer_slice(&raw));
+
+    same = same && segment_entry_next(&r, &stored) &&
+           wal_reader_open_at(l->wal, s->first_index, &local, &error) == T4_OK &&
+           wal_reader_next(local, s->first_index, &index, &own, &error) == T4_OK &&
+           slice_equal(own, stored);
+    wal_reader_close(local);
+    buffer_free(&raw);
+    return same;
+}
+
 enum finding { PLACE_FOUND, PLACE_CONTRADICTED, PLACE_MISSING };
 
 /* Looks for the segment whose hash we remember.  Only fences and leftovers can follow it. */
@@ -188,6 +208,14 @@ look_back(struct leadership *l, const struct chain_floor *known, enum finding *o
             has_gap = true;
         } else if (sha256_is(buffer_slice(&object), place->hash)) {
             *out = has_gap ? PLACE_MISSING : PLACE_FOUND;
+            is_decided = true;
+        } else if (has_gap && s.term == place->term && !s.fence &&
+                   join_own_state(l, s.first_index, &(struct entry_state){0},
+                                  &(struct error){0}) == T4_OK &&
+                   !join_has_first_entry(l, &s)) {
+            /* One term has two histories, so our notes must not mend this one. */
+            own_slots_forget(l->options.env, l->data_dir);
+            *out = PLACE_CONTRADICTED;
             is_decided = true;
         } else if (s.term > place->term || (s.term == place->term && !s.fence)) {
             *out = s.term == place->term && has_gap ? PLACE_MISSING : PLACE_CONTRADICTED;

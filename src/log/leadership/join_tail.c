@@ -166,6 +166,7 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
     if (acknowledged && !l->options.set.discard_divergent_tail)
         return join_refuse_tail(j, keep, error);
     CHECK(!acknowledged || keep >= l->applied); /* that flag keeps the log unapplied */
+    j->may_be_late |= keep < l->was_uploaded;
     status = join_save_tail(j, keep, error);
     if (status != T4_OK)
         return status;

@@ -306,7 +306,7 @@ look_at_entry(void *arg, uint64_t index, struct t4_slice entry,
     t4_status status = T4_OK;
 
     (void)segment;
-    if (index <= j->l->local_end)
+    if (index <= j->l->local_end && join_tail_was_acknowledged(j->l, index - 1))
         status = join_compare_entry(j, index, entry, &same, error);
     return status == T4_OK && !same ? join_refuse_tail(j, index - 1, error) : status;
 }
@@ -388,7 +388,10 @@ check_tail(struct leadership *l, struct error *error)
         return leave_fork(&j, true, error);
     if (beginning == BEGIN_UNPROVEN && has_read_other_chain(l, &place))
         return join_refuse_state(l, error);
-    if (l->memory.rule == RULE_OBJECT || l->options.set.discard_divergent_tail)
+    /* Under the rule OBJECT, only entries that another chain had were acknowledged. */
+    if (l->options.set.discard_divergent_tail ||
+        (l->memory.rule == RULE_OBJECT &&
+         (l->was_uploaded == 0 || beginning != BEGIN_BY_LOG)))
         return T4_OK;
     switch (beginning) {
     case BEGIN_BY_CHECKPOINT: return T4_OK;
@@ -399,7 +402,8 @@ check_tail(struct leadership *l, struct error *error)
     objectlog_begin_at(l->chain, &place);
     status = objectlog_read(l->chain, look_at_entry, &j, &tail, error);
     wal_reader_close(j.local);
-    if (status == T4_OK && l->local_end > tail.last_index && is_fenced_off(l, &tail))
+    if (status == T4_OK && l->local_end > tail.last_index &&
+        join_tail_was_acknowledged(l, tail.last_index) && is_fenced_off(l, &tail))
         status = join_refuse_tail(&j, tail.last_index, error);
     return status;
 }

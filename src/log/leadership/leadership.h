@@ -69,9 +69,7 @@ struct leadership_options {
     struct env *env;
     struct object_store *store; /* owned by the caller */
     const char *data_dir;
-    const char
-        *server_dir;     /* in a cluster, it has a copy of the list of servers; or NULL */
-    const char *address; /* ours, for other servers' messages */
+    const char *address;   /* ours, for other servers' messages */
     enum commit_rule rule; /* the rule to lead by */
     uint64_t incarnation;
     struct lead_settings set; /* window: 1 to WINDOW_MAX */
@@ -91,6 +89,7 @@ struct leadership_options {
     /* Not 0: a standby, which never leads, and reads its store this often. */
     uint64_t follow_ns;
     struct metrics *metrics;
+    const char *server_dir; /* has a cluster's list of servers; may be NULL */
 
     /* All are called on the store thread, with no lock held. */
     void *arg;

@@ -356,6 +356,8 @@ bool turn_comes_back(struct leadership *l, bool has_tail);
 /* join_history.c */
 /* After an opening of the store: forgets what we remember of it, if that is of another history. */
 void join_meet_store(struct leadership *l);
+/* Two logs with the same entry agree on all earlier ones. */
+bool join_has_first_entry(struct leadership *l, const struct segment *s);
 /* The next join then compares the entries from an earlier place on. */
 void join_forget_place(struct leadership *l);
 /* Forgets the remembered place if the chain has other segments there. */

@@ -475,28 +475,6 @@ may_upload_again(const struct leadership *l, uint64_t index)
                             : l->options.built_in || turn_is_ours(l));
 }
 
-/* Two logs with the same entry agree on all earlier ones. */
-static bool
-has_first_entry(struct leadership *l, const struct segment *s)
-{
-    struct wal_reader *local = NULL;
-    struct error error = {0};
-    struct buffer raw = {0};
-    struct t4_slice stored, own;
-    uint64_t index;
-    bool same = has_entries_to(l, s->first_index) &&
-                decompress_append(&raw, s->payload, s->raw_bytes);
-    struct byte_reader r = reader_of(buffer_slice(&raw));
-
-    same = same && segment_entry_next(&r, &stored) &&
-           wal_reader_open_at(l->wal, s->first_index, &local, &error) == T4_OK &&
-           wal_reader_next(local, s->first_index, &index, &own, &error) == T4_OK &&
-           slice_equal(own, stored);
-    wal_reader_close(local);
-    buffer_free(&raw);
-    return same;
-}
-
 static t4_status
 read_slot(struct leadership *l, uint64_t slot, struct buffer *object, struct segment *s,
           struct error *error)
@@ -561,7 +539,8 @@ find_successor(struct leadership *l, struct findings *f, struct error *error)
                     term_is_repair_of(l->chain_term, s.term) ||
                     s.term == objectlog_manifest(l->chain)->term ||
                     (led_last(l) && s.term == l->memory.led_term)) &&
-                   has_first_entry(l, &s)) { /* so a lost fence did not leave it */
+                   has_entries_to(l, s.first_index) &&
+                   join_has_first_entry(l, &s)) { /* so a lost fence did not leave it */
             f->from = (struct chain_floor){.next_slot = f->behind[i],
                                            .term = s.term,
                                            .last_index = s.first_index - 1};

@@ -224,6 +224,25 @@ rebuild(const struct leadership *l, const struct manifest_object *m, const struc
     return sha256_is(buffer_slice(object), n->hash);
 }
 
+/* True if another history has taken a slot that we once filled. */
+static bool
+is_replaced(struct objectlog *chain, const struct buffer *notes, uint64_t slot)
+{
+    struct buffer object = {0};
+    char key[SLOT_KEY_BYTES];
+    struct note n;
+    bool is_other;
+
+    slot_key(key, slot);
+    is_other = decode_note(notes, slot % NOTES, &n) && n.slot == slot && n.is_stored &&
+               !n.head.fence &&
+               objectlog_fetch(chain, key, SEGMENT_OBJECT_MAX, &object,
+                               &(struct error){0}) == T4_OK &&
+               !sha256_is(buffer_slice(&object), n.hash);
+    buffer_free(&object);
+    return is_other;
+}
+
 /*
  * Adds the notes of damaged slots to *found, highest first.  A marked fence voids the notes below
  * it, so the search begins a little above ours.
@@ -247,6 +266,11 @@ find_damaged(struct objectlog *chain, const struct buffer *notes, uint64_t newes
 
         status = objectlog_read_slot(chain, slot, &state, error);
         intact = state == SLOT_DAMAGED ? 0 : intact + 1;
+        if (status == T4_OK && found->len > 0 && intact == 1 && state == SLOT_SEGMENT &&
+            is_replaced(chain, notes, slot)) {
+            buffer_clear(found);
+            break;
+        }
         /* If we never saw the response, the slot may have gone to a later leader. */
         if (status == T4_OK && state == SLOT_DAMAGED &&
             decode_note(notes, slot % NOTES, &n) && n.slot == slot &&
