@@ -979,11 +979,12 @@ def return_after_reused_term(d, more_slots):
     d.ledger.revisions_may_recur = True
     machine.start()
     d.must("the new history", lambda: serves(d, machine) and len(glob.glob(path_of(east.store) + "/wal+/*")) >= end + more_slots)
-    machine.stop()
     machine.swap_disk(old)
+    lock = Path(path_of(east.store), "leader-lock")
+    before = re.search(rb"\nterm \d+", lock.read_bytes())[0]
     machine.start()
     d.must("the start", lambda: not machine.runs or "INFO leading" in machine.last_log())
-    return "that the history in" in machine.last_log(), machine.last_log()
+    return "that the history in" in machine.last_log() and before + b"\n" in lock.read_bytes(), machine.last_log()
 
 
 @case("single")
@@ -1049,6 +1050,71 @@ def voters_lead_beyond_lost_end(d):
     east.start()
     d.must("a write", lambda: d.ledger.write(east.machines[0], ""))
     yield advice_keeps(d, ""), "the plan does not wait for a leader whose log begins after the store's end"
+
+
+def return_to_damaged_history(d, has_filled_slot):
+    """The old disk remembers the slot in which the new history has its damaged end. Returns the new disk."""
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 6)
+    machine.kill() if has_filled_slot else machine.swap_disk()
+    machine.start()
+    write_some(d, 1)
+    old = machine.disk
+    machine.swap_disk()
+    set_store_back(d)
+    d.ledger.excuse("a store that is old without a sign of it")
+    d.ledger.revisions_may_recur = True
+    machine.start()
+    end = 8 if has_filled_slot else int(re.search(r"next-slot (\d+)", Path(old.path, "store-memory").read_text())[1])
+    d.must("the new history", lambda: serves(d, machine) and len(glob.glob(path_of(east.store) + "/wal+/*")) >= end)
+    new = machine.disk
+    machine.swap_disk(old)
+    zero(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    machine.start()
+    d.must("the start", lambda: not machine.runs or d.ledger.write(machine, ""))
+    machine.swap_disk(new)
+    machine.start()
+    return machine
+
+
+@case("single")
+def old_disk_meets_damaged_place(d):
+    yield serves(d, return_to_damaged_history(d, False)), "an old disk does not drop the segments of a new history with a damaged end"
+
+
+@case("single")
+def old_disk_meets_damaged_slot(d):
+    yield serves(d, return_to_damaged_history(d, True)), "nor does it put its own segment there"
+
+
+@case("single", seal=True)
+def reseed_beside_damaged_site(d):
+    east = d.world.primary
+    east.kill()
+    site, text = Path(path_of(east.store), "site"), Path(path_of(east.store), "cluster").read_bytes()
+    empty(path_of(east.store))
+    site.write_bytes(text)
+    zero(site)
+    yield first_command_works(d), "a re-seed ignores a record of the site that cannot be read"
+
+
+@case("asynchronous")
+def repair_below_the_disks_term(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 1)
+    machine.kill()
+    d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+    for repairs in 2, 1:
+        machine.kill()
+        set_store_back(d)
+        for _ in range(repairs):
+            d.world.t4("store", "repair", "--object-store=" + east.store, "--force")
+        if repairs > 1:
+            machine.start()
+            d.must("the leader", lambda: "INFO leading" in machine.last_log())
+    yield advice_keeps(d, ""), "the plan starts no disk that has had a higher term than the repaired lock"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

@@ -831,4 +831,30 @@ def tenant_without_its_runs(d):
     yield any("No usable copy of blue" in step["text"] for _ in t4test.polls(20) for step in plan()), "the plan does not wait for a leader that cannot exist", plan()
 
 
+@case("asynchronous", hosted="fleet")
+def tenant_fails_for_another_reason(d):
+    east = d.world.primary
+    machine, = east.machines
+    folder, = glob.glob(path_of(east.store) + "/db/blue.*")
+    first = set(glob.glob(folder + "/run+/*"))
+    machine.stop()
+    machine.start("--checkpoint-interval=1s")
+    d.must("a second checkpoint", lambda: d.ledger.write(machine, "blue", durable=True) and
+           b"\ncheckpoints 1\n" not in Path(folder, "manifest+/latest").read_bytes())
+    machine.stop()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    for path in set(glob.glob(folder + "/run+/*")) - first:
+        os.unlink(path)
+    machine.start()
+    d.must("the catalog", machine.leads)
+    obstacle = Path(machine.disk.path, "db", folder.rpartition(".")[2])  # as on a full disk, the folder cannot be made
+    obstacle.parent.mkdir(exist_ok=True)
+    obstacle.touch()
+    machine.ask("blue", "/v3/kv/range", {"key": "AA=="}, 8)
+    plan = d.operator.look(d.operator.arguments(None))
+    yield not any(loss.get("database") == "blue" for step in plan["steps"] for loss in step["gives_up"]), \
+        "a tenant that an older checkpoint can open is not given up", plan
+
+
 run_cases()

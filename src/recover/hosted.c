@@ -217,7 +217,7 @@ is_unreadable(const struct recovery_plan *p, const struct found_database *d)
 {
     const struct store_check *check = &p->primary->check;
 
-    return d->name[0] != '\0' && d->lacks_run && check->problems > 0 &&
+    return d->name[0] != '\0' && d->lacks_checkpoint && check->problems > 0 &&
            check->repairs == 0 && best_directory(p, d->name) == NULL;
 }
 

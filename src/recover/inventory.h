@@ -84,13 +84,13 @@ struct found_database {
     uint64_t manifest_term;
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
-        is_mixed;         /* mixed: its lock or manifest is older than the rest */
-    bool looks_complete;  /* only a directory remembers its lost end */
-    const char *key_file; /* of a tenant that has a seal key of its own */
-    bool has_lost_fence;  /* that only hides the end of the log */
-    bool lacks_run;       /* of its newest checkpoint, and a server cannot open it */
-    bool has_free_slot;   /* before a segment; that need not be a loss */
-    bool ends_with_fence; /* of some server; only known if a directory may have more */
+        is_mixed;          /* mixed: its lock or manifest is older than the rest */
+    bool looks_complete;   /* only a directory remembers its lost end */
+    const char *key_file;  /* of a tenant that has a seal key of its own */
+    bool has_lost_fence;   /* that only hides the end of the log */
+    bool lacks_checkpoint; /* a server cannot open it, and has none to begin from */
+    bool has_free_slot;    /* before a segment; that need not be a loss */
+    bool ends_with_fence;  /* of some server; only known if a directory may have more */
     bool has_cluster, has_reseed_mark;
     bool has_lost_names; /* of its seal, so only a new prefix can take checkpoints */
     bool has_two_owners; /* `cluster` and the last segment are of different databases */

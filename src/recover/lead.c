@@ -37,10 +37,12 @@ servable(const struct recovery_plan *p, const struct found_copy *c,
                : NULL;
 }
 
-/* The directory has been put back to a time before its last term. */
+/* The directory has been put back to a time before its last term, or the store was before its repair. */
 static bool
 is_set_back(const struct found_database *d, const struct lock_object *lock)
 {
+    if (database_has_passed_repair(d, lock))
+        return true;
     return lock->term > d->asked_term &&
            !(lock_is_repaired(lock) && term_is_repair_up_to(lock->term, d->asked_term));
 }

@@ -46,6 +46,9 @@ bool database_beats(const struct found_database *d, const struct found_database 
 /* The copy of this database that contains all others that count; NULL at a fork. */
 const struct found_database *standing_best(const struct inventory *i,
                                            const struct found_database *d);
+/* A single server has had a higher term than the repair of a store that was set back could give. */
+bool database_has_passed_repair(const struct found_database *d,
+                                const struct lock_object *lock);
 /* The best one in the primary's directories, or NULL. */
 const struct found_database *best_directory(const struct recovery_plan *p,
                                             const char *name);

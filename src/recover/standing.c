@@ -306,13 +306,21 @@ give_up_diverged(const struct inventory *i, struct found_copy *c,
     }
 }
 
+bool
+database_has_passed_repair(const struct found_database *d, const struct lock_object *lock)
+{
+    return d->copy->peer_address[0] == '\0' && lock_is_repaired(lock) &&
+           d->asked_term > lock->term + 1;
+}
+
 /* A repair raises the counters only to the clock, and those of a lost re-seed may be higher. */
 static bool
 outranks_repair(const struct found_database *d, const struct found_database *stored)
 {
     return database_counts(stored) && d->lineage == stored->lineage && !d->leads &&
            !d->follows && lock_is_repaired(&stored->lock) &&
-           d->lock_counter > stored->lock_counter &&
+           (d->lock_counter > stored->lock_counter ||
+            database_has_passed_repair(d, &stored->lock)) &&
            (!d->has_state || database_contains(stored, d));
 }
 

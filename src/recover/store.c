@@ -454,13 +454,28 @@ has_later_slots(struct objectlog *log, const struct chain_end *end,
     return has;
 }
 
+static t4_status
+check_runs(struct objectlog *log, const struct checkpoint_name *name)
+{
+    struct checkpoint_object c;
+    struct error error = {0};
+    t4_status status = objectlog_fetch_checkpoint(log, name, &c, &error);
+
+    for (uint32_t k = 0; status == T4_OK && k < c.n_runs; k++) {
+        struct run_index run = {0};
+
+        status = run_fetch(log, &c.run[k], &run, &error);
+        run_index_free(&run);
+    }
+    return status;
+}
+
 /* Only a database that a server has failed to open is worth these requests. */
 static bool
-lacks_run(const struct inventory *i, struct objectlog *log,
-          const struct found_database *d)
+lacks_checkpoint(const struct inventory *i, struct objectlog *log,
+                 const struct found_database *d)
 {
-    const struct checkpoint_object *newest = &objectlog_manifest(log)->newest;
-    t4_status status = T4_OK;
+    const struct manifest_object *m = objectlog_manifest(log);
     bool has_failed = false;
 
     EACH_COPY (c, i) {
@@ -469,13 +484,13 @@ lacks_run(const struct inventory *i, struct objectlog *log,
 
         has_failed |= held != NULL && held->failure != NULL;
     }
-    for (uint32_t k = 0; has_failed && k < newest->n_runs && status == T4_OK; k++) {
-        struct run_index run = {0};
-
-        status = run_fetch(log, &newest->run[k], &run, &(struct error){0});
-        run_index_free(&run);
+    for (uint32_t k = 0; has_failed && k < m->n_checkpoints; k++) {
+        if (check_runs(log, &m->checkpoint[k]) != T4_E_CORRUPT)
+            return false;
+        if (checkpoint_is_restored(&m->checkpoint[k])) /* no log leads across it */
+            break;
     }
-    return status == T4_E_CORRUPT;
+    return has_failed && m->n_checkpoints > 0;
 }
 
 static t4_status
@@ -500,7 +515,7 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         take_end(log, r, d);
         judge_end(&end, status != T4_OK, d);
         d->stray_slot = objectlog_stray_slot(log);
-        d->lacks_run = lacks_run(i, log, d);
+        d->lacks_checkpoint = lacks_checkpoint(i, log, d);
         d->has_later_slots = has_later_slots(log, &end, d);
         d->has_lost_history =
             d->is_dropped && objectlog_check_chain(log, error) == T4_E_CORRUPT;

@@ -183,7 +183,7 @@ check_site(const struct subject *s, struct error *error)
         status = error_hint(error, "add --to with an empty prefix");
     }
     buffer_free(&text);
-    return status;
+    return status == T4_E_CORRUPT ? T4_OK : status; /* a damaged one says nothing */
 }
 
 t4_status
