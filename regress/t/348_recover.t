@@ -1117,5 +1117,28 @@ def repair_below_the_disks_term(d):
     yield advice_keeps(d, ""), "the plan starts no disk that has had a higher term than the repaired lock"
 
 
+@case("lock")
+def new_member_saw_damaged_store(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    east.stop()
+    d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+    east.start()
+    write_some(d, 1)
+    for other in east.machines:
+        other.swap_disk()
+    d.world.shelf.clear()
+    zero(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    machine.start()
+    d.must("the damage", lambda: "is damaged" in machine.last_log())
+    machine.kill()
+    set_store_back(d)
+    d.ledger.excuse("a store that was set back")
+    machine.start()
+    d.must("the start", lambda: not machine.runs or machine.leads())
+    yield "older than this data directory remembers" in machine.last_log(), "a member that could not join still notices that", machine.last_log()
+    yield advice_keeps(d, ""), "the advice works"
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -1021,13 +1021,18 @@ def old_disk_of_other_site(d):
     yield started == {m.disk.path for m in west.machines}, "the primary gets no fourth server from the other site's shelf", old.path, plan
 
 
-def undo_promotion(d, is_in_place):
+def promote_stopped_standby(d):
     east, west = d.world.sites
     machine, = west.machines
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     for site in west, east:
         site.kill()
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    return east, west, machine
+
+
+def undo_promotion(d, is_in_place):
+    east, west, machine = promote_stopped_standby(d)
     Path(machine.disk.path, "site").unlink()  # so a re-seed takes this disk, which has not seen the promotion
     east.machines[0].swap_disk()
     d.world.shelf.clear()
@@ -1121,12 +1126,7 @@ def repair_makes_new_seal_names(d):
 
 @case("asynchronous", standby=True)
 def forced_repair_after_promotion(d):
-    east, west = d.world.sites
-    machine, = west.machines
-    d.must("the copy", lambda: d.operator.is_well(30) is None)
-    for site in west, east:
-        site.kill()
-    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    _, west, machine = promote_stopped_standby(d)
     machine.start("--upload-max-age=1h")
     d.must("a write", lambda: d.ledger.write(machine, ""))
     machine.kill()

@@ -104,7 +104,7 @@ name_forgotten_members(struct leadership *l, struct error *error)
         l->local_end < next.released_index || l->options.set.take_over_now ||
         l->options.set.accept_loss || l->options.server_dir == NULL)
         return T4_OK;
-    CHECK(next.n_members == 0);
+    CHECK(next.n_members == 0); /* lock_decode() allows none in a released lock */
     roster_read_copy(l->options.env, l->options.server_dir, &list);
     for (uint32_t i = 0; i < list.n; i++)
         if (!list.server[i].is_replica)
@@ -177,6 +177,9 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
         status = loss_skip_damaged_end(l, error);
     if (status == T4_OK)
         status = join_clustered(l, l->memory.led_term, out, error);
+    /* A new disk may be the only witness, if the damaged store is then set back (I16). */
+    if (status == T4_E_CORRUPT && l->memory.lock_counter == 0)
+        acquire_note_counters(l, &(struct error){0});
     if (status != T4_OK)
         return status;
     l->memory.rule = RULE_OBJECT;

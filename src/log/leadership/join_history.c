@@ -210,6 +210,7 @@ look_back(struct leadership *l, const struct chain_floor *known, enum finding *o
             *out = has_gap ? PLACE_MISSING : PLACE_FOUND;
             is_decided = true;
         } else if (has_gap && s.term == place->term && !s.fence &&
+                   wal_has(l->wal, s.first_index) &&
                    join_own_state(l, s.first_index, &(struct entry_state){0},
                                   &(struct error){0}) == T4_OK &&
                    !join_has_first_entry(l, &s)) {
