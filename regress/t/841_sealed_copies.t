@@ -111,7 +111,8 @@ def rotate(east, west):
     TAP.ok("covers no standby" in said and "covers no backups" in said, "it says what it has not examined", said)
     TAP.equal(census("--standby-of=seal+" + url("lost"), "--backup=" + url("none"), KEYS[0], status=1)[0]["?"],
               "this store, the standby, the backups", "what it cannot examine is unknown")
-    said = wait_for("doctor's census", lambda: "still needs" in (said := doctor(east)) and "own-old" in said and said)
+    # An earlier census may have seen the tenant's new key, but not yet the server's.
+    said = wait_for("doctor's census", lambda: "key old" in (said := doctor(east)) and "own-old" in said and said)
     TAP.ok("key old" in said and "branch fix of blue" in said and "unknown which seal keys the fleet's backups" in said, "doctor says so too", said)
 
     shutil.copytree(HOME / "backup", HOME / "archived")
