@@ -200,6 +200,8 @@ class Site:
             machine.start(*flags)
 
     def kill(self) -> None:
+        for machine in self.running():  # on a busy machine, the last ones would have time for an election
+            machine.process.send_signal(signal.SIGSTOP)
         for machine in self.machines:
             machine.kill()
 

@@ -196,7 +196,7 @@ def repaired_for_new_disks(d):
     for machine in east.machines:
         machine.swap_disk()
     east.start()
-    d.must("their wait", lambda: all("no contact with the 3 members" in machine.last_log() for machine in east.machines))
+    d.must("their wait", lambda: all("members that have the newest writes" in machine.last_log() for machine in east.machines))
     east.kill()
     os.unlink(path_of(east.store) + "/leader-lock")
     d.world.t4("store", "repair", "--object-store=" + east.store)
