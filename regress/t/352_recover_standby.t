@@ -1011,7 +1011,8 @@ def old_disk_of_other_site(d):
     old, = d.world.shelf
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
     d.world.primary = west
-    d.must("a write", lambda: serves(d, west.machines[0]))
+    d.must("a write through each server", lambda: all(serves(d, machine) for machine in west.machines))
+    d.must("their lists", lambda: all("listed 3" in Path(machine.disk.path, "servers").read_text() for machine in west.machines))
     for site in west, east:
         site.kill()
         empty(path_of(site.store))
