@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
-from operations import damage_last_write, empty  # noqa: E402
+from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -855,6 +855,44 @@ def tenant_fails_for_another_reason(d):
     plan = d.operator.look(d.operator.arguments(None))
     yield not any(loss.get("database") == "blue" for step in plan["steps"] for loss in step["gives_up"]), \
         "a tenant that an older checkpoint can open is not given up", plan
+
+
+def set_primary_back(d):
+    """Its disk goes back with its store, so it takes a term again that the standby has copied."""
+    east = d.world.primary
+    east.kill()
+    east.start()
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    set_store_back(d)
+    note_hurt_store(d, east)
+    roll_back(d, east.machines[0])
+    note_lost_disks(d, east)
+    east.start()
+    d.must("a write", lambda: serves(d, east.machines[0], "blue"))
+    return d.world.sites
+
+
+@case("single", standby=True, hosted="fleet")
+def damage_hides_fork(d):
+    east, west = set_primary_back(d)
+    east.kill()
+    folder, = glob.glob(path_of(east.store) + "/db/blue.*")
+    slots = set(glob.glob(folder + "/wal+/*"))
+    zero(max(slots))
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--from-copy=" + west.store)
+    yield set(glob.glob(folder + "/wal+/*")) == slots, "a repair takes no segment of the other history", done.stdout
+
+
+@case("single", standby=True, hosted="fleet")
+def checkpoint_hides_fork(d):
+    east, _ = set_primary_back(d)
+    for _ in range(8):
+        d.must("a write", lambda: serves(d, east.machines[0], "blue"))
+    d.world.t4("forget", "--before=now", "--yes", "--wait=60s", *at_primary(d, "blue"))
+    plan = d.operator.look(d.operator.arguments(None))
+    named = [loss.get("database") for step in plan["steps"] if step["action"] == "clear" for loss in step["gives_up"]]
+    yield "blue" in named, "a plan that clears the standby names the writes that only it may have", plan
 
 
 run_cases()

@@ -329,6 +329,19 @@ abort_old_switchover(struct recovery_plan *p)
     step_word(p, s, "--standby-of=%s", p->store_url);
 }
 
+/* Once a checkpoint has replaced the primary's entries, nothing shows whether they were the same. */
+static void
+name_forked_copies(struct recovery_plan *p, struct plan_step *s)
+{
+    EACH_DATABASE (d, p->standby)
+        if (d->is_forked_from_other_site)
+            step_loses(s, d->name,
+                       inventory_text(p->inventory,
+                                      "any writes to %s that only the standby has, "
+                                      "because its log differs from the primary's",
+                                      database_label(d)));
+}
+
 void
 start_standby(struct recovery_plan *p)
 {
@@ -351,7 +364,8 @@ start_standby(struct recovery_plan *p)
     }
     if (must_copy_anew(p)) {
         stop_standby(p);
-        step_clear(p, own, "so that the standby's servers copy everything again");
+        name_forked_copies(
+            p, step_clear(p, own, "so that the standby's servers copy everything again"));
     } else if (store->site.counter == 0 ||
                (store->other_site != NULL && store->other_site->url != p->store_url)) {
         abort_old_switchover(p);

@@ -142,22 +142,40 @@ have_forked_eras(const struct pair *p)
     return is_compared && relation == COPY_FORKED;
 }
 
+/* A damaged slot shows no fork, so the one before it is compared.  Leaves its name in `key`. */
+static t4_status
+compare_last_slots(struct pair *p, char key[SLOT_KEY_BYTES], struct error *error)
+{
+    for (uint64_t slot = p->end_slot; slot-- > 0;) {
+        struct stored own, copy;
+        t4_status status;
+
+        slot_key(key, slot);
+        status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error);
+        if (status == T4_OK)
+            status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
+        if (status != T4_OK || own.state == STORED_MISSING ||
+            copy.state == STORED_MISSING)
+            return status;
+        if (has_good_text(p, p->own, &own) && has_good_text(p, p->copy, &copy)) {
+            p->is_forked =
+                !slice_equal(buffer_slice(&p->own->text), buffer_slice(&p->copy->text));
+            break;
+        }
+    }
+    return T4_OK;
+}
+
 /* A leader that began after a loss has filled the lost slots with something else. */
 static t4_status
 check_same_history(struct pair *p, struct error *error)
 {
-    struct stored own = {0}, copy = {0};
     char key[SLOT_KEY_BYTES];
     t4_status status = each_of_copy(p, "wal/", note_common_slot, error);
 
-    slot_key(key, p->end_slot - 1);
-    if (status == T4_OK &&
-        (status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error)) == T4_OK)
-        status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
-    p->is_forked =
-        status == T4_OK && has_good_text(p, p->own, &own) &&
-        has_good_text(p, p->copy, &copy) &&
-        !slice_equal(buffer_slice(&p->own->text), buffer_slice(&p->copy->text));
+    p->is_forked = false;
+    if (status == T4_OK)
+        status = compare_last_slots(p, key, error);
     if (p->is_forked)
         return error_set(
             error, T4_E_INVALID,
