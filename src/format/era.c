@@ -68,7 +68,7 @@ era_cause_text(enum era_cause cause)
     static const char *const text[] = {[ERA_FOUNDING] = "the creation of the database",
                                        [ERA_UPGRADE] = "a raise of the data format",
                                        [ERA_ADOPTION] =
-                                           "a start with another data directory",
+                                           "a restart, or another data directory",
                                        [ERA_RESTORE] = "a restore",
                                        [ERA_LOST_TAIL] = "a loss of the newest writes",
                                        [ERA_ALONE] = "a start without silent members",

@@ -25,7 +25,7 @@
 enum era_cause {
     ERA_FOUNDING = 1, /* the database began in a format that has eras */
     ERA_UPGRADE,      /* it got that format later */
-    ERA_ADOPTION,     /* another directory went on with what the store held */
+    ERA_ADOPTION,     /* a new process went on with what was stored */
     ERA_RESTORE,      /* in place */
     ERA_LOST_TAIL,    /* a single server or --accept-loss went on without the log's end */
     ERA_ALONE,        /* members or voters went on without silent ones */

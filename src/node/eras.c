@@ -135,12 +135,17 @@ core_era_writer(const struct core *c)
 
 /*
  * A leader that has neither written nor witnessed the last term knows only what the store or its
- * disk holds now, and that may have been set back.
+ * disk holds now, and that may have been set back.  If both were, it takes a term again, and only an
+ * era keeps its peers from appending the new entries to their old ones.
  */
 static bool
 adopts_history(const struct core *c)
 {
-    return c->eras.list.writer != core_era_writer(c) && !c->eras.has_followed;
+    bool has_restarted_among_peers = c->member != NULL && c->options.guest == NULL &&
+                                     c->eras.list.term != c->eras.own_term;
+
+    return !c->eras.has_followed &&
+           (c->eras.list.writer != core_era_writer(c) || has_restarted_among_peers);
 }
 
 void
@@ -167,7 +172,7 @@ core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
         c->options.env->random(c->options.env->state, era.id, sizeof era.id);
         eras_begin_with(&era, head);
     }
-    out->term = head->term;
+    out->term = c->eras.own_term = head->term;
     out->writer = era.writer;
     if (out->epoch < epoch_of(era.slot))
         out->epoch = epoch_of(era.slot);

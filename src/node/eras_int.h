@@ -22,6 +22,7 @@ struct node_eras {
     _Atomic uint64_t tag;  /* eras_tag() of it */
     _Atomic uint64_t slot; /* where this leader's chain continues; 0: not known yet */
     bool has_followed;     /* [role] this process has applied a leader's entries */
+    uint64_t own_term;     /* [role] the last one that this process has begun */
     /* [keeper, or while it does not run] */
     bool knows_file;
     uint64_t file_tag;

@@ -943,6 +943,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
 
     mutex_lock(&m->lock);
     m->options = *o;
+    m->inherited_end = log.last;
     if (o->send_notice == NULL)
         m->options.send_notice = o->send;
     m->peer[SELF].id = n->core.identity.member_id;

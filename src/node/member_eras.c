@@ -49,16 +49,70 @@ member_begin_message(struct member *m, const struct cluster_msg *msg)
 }
 
 static bool
-has_forked(struct member *m, const struct peer_news *news, uint64_t *fork)
+names_term(const struct cluster_msg *msg, uint64_t term)
 {
+    for (uint32_t i = 0; i < msg->nruns; i++)
+        if (msg->run[i].term == term)
+            return true;
+    return msg->prev_term == term;
+}
+
+struct term_start {
+    uint64_t term;
+    struct era_list *eras;
+    bool is_found;
+};
+
+static t4_status
+note_term_start(void *start, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    struct term_start *s = start;
+    struct byte_reader r = reader_of(entry);
+    struct entry e;
+
+    /* A cut may still wait for the log's thread. */
+    s->is_found = entry_decode_head(&r, &e) && e.term == s->term;
+    return s->is_found ? eras_note_entry(s->eras, index, entry, error) : T4_OK;
+}
+
+/*
+ * An earlier process may have left entries that are not applied yet.  If the leader has their term
+ * too, it is about to commit them, so their eras count.  Returns the last entry that *eras covers.
+ */
+static uint64_t
+add_inherited_eras(struct member *m, const struct cluster_msg *msg, uint64_t applied,
+                   struct era_list *eras)
+{
+    const struct cluster_log *log = &m->machine.log;
+
+    for (uint32_t i = log->n; msg->kind == MSG_APPEND && i-- > 0;) {
+        const struct cluster_run *run = &log->run[i];
+        struct term_start start = {run->term, eras, false};
+
+        if (run->first <= applied || run->first > m->inherited_end ||
+            !names_term(msg, run->term) || !wal_has(m->core->wal, run->first))
+            continue;
+        wal_replay(m->core->wal, run->first - 1, run->first, note_term_start, &start,
+                   &(struct error){0});
+        if (start.is_found)
+            return run->first;
+    }
+    return applied;
+}
+
+static bool
+has_forked(struct member *m, const struct peer_message *p, uint64_t *fork)
+{
+    const struct peer_news *news = &p->news;
     struct era_list ours, theirs;
-    uint64_t applied = read_applied_eras(m, &ours);
+    uint64_t end = read_applied_eras(m, &ours);
     struct copy_comparison c;
 
     if (ours.n == 0 || !eras_decode(news->eras, &theirs))
         return false;
+    end = add_inherited_eras(m, &p->msg, end, &ours);
     c = copies_compare(
-        &(struct copy_summary){&ours, applied, .committed = applied},
+        &(struct copy_summary){&ours, end, .committed = end},
         &(struct copy_summary){&theirs, news->applied, .committed = news->applied});
     *fork = c.fork;
     return c.relation == COPY_FORKED;
@@ -74,7 +128,8 @@ has_foreign_engine(struct member *m, uint64_t fork)
     eras_cut(&of_engine, fork + 1);
     of_log = of_engine;
     eras_cut(&of_log, fork);
-    return wal_has(m->core->wal, fork + 1) &&
+    return fork < publication_now(m->publication).index &&
+           wal_has(m->core->wal, fork + 1) &&
            wal_replay(m->core->wal, fork, fork + 1, eras_note_entry, &of_log,
                       &(struct error){0}) == T4_OK &&
            eras_tag(&of_log) != eras_tag(&of_engine);
@@ -102,7 +157,7 @@ member_admit_history(struct member *m, const struct peer_message *p)
     if (p->news.eras.len == 0 ||
         (p->news.generation != m->own.generation &&
          !repeats_refusal(&m->machine, &p->msg)) ||
-        !has_forked(m, &p->news, &fork))
+        !has_forked(m, p, &fork))
         return true;
     /* Once we have followed another leader, a deposed one says nothing about our data. */
     if (!m->has_met_fork && p->msg.kind == MSG_APPEND &&

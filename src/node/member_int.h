@@ -200,6 +200,7 @@ struct member {
     uint64_t progress, progress_seen_at, stalled_for; /* see member_watch_progress() */
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
+    uint64_t inherited_end;        /* of the log that this process has found */
     bool has_met_fork;             /* and has reported the divergence */
     bool is_needed;                /* it has left, but its log may have unique writes */
     bool must_record, is_recorded; /* see identity_record_catching_up() */

@@ -142,9 +142,22 @@ release_if_brief(struct member *m)
         member_release(m, publication_now(m->publication));
 }
 
+static bool
+follows_leader(struct member *m)
+{
+    bool follows;
+
+    mutex_lock(&m->lock);
+    follows = m->machine.role == CLUSTER_FOLLOWER && m->machine.leader != CLUSTER_MAX;
+    mutex_unlock(&m->lock);
+    return follows;
+}
+
 static t4_status
 apply(struct member *m, uint64_t commit, struct error *error)
 {
+    /* A winner also applies its own tail, which shows nothing about a rollback. */
+    bool has_followed = m->core->eras.has_followed || follows_leader(m);
     struct evaluation *e = role_take(m->role);
     /* In a batch we send the watch events ourselves. But a batch must not wait for a flush. */
     bool is_batch = !recover_may_wait(e, commit);
@@ -160,7 +173,7 @@ apply(struct member *m, uint64_t commit, struct error *error)
     if (status == T4_OK)
         status = recover_follow(e, m->apply_reader, commit, error);
     atomic_store_explicit(&m->is_applying, false, memory_order_relaxed);
-    m->core->eras.has_followed = true;
+    m->core->eras.has_followed = has_followed;
     leases_changed(e);
     leave_role(m);
     if (is_batch) {
