@@ -113,7 +113,7 @@ class Operator:
     def site_of(self, url: str, is_standby: bool) -> Site:
         world = self.world
         idle = [site for site in world.sites if not site.running()]
-        fitting = [site for site in world.sites if site.store == url] + \
+        fitting = sorted((site for site in world.sites if site.store == url), key=lambda site: not site.running()) + \
             [site for site in idle if os.path.dirname(path_of(url)) == site.folder]
         return next(iter(fitting), world.other if is_standby else world.primary)
 
@@ -132,6 +132,7 @@ class Operator:
     def note_choice(self, plan: dict, keep: str) -> None:
         """All that the chosen copy has must stay."""
         kept = next(copy for copy in plan["copies"] if copy["name"] == keep)
+        self.world.may_lack_users |= any(copy.get("relation") == "foreign" for copy in plan["copies"])  # a new database may be kept (I16)
         revisions = {"": kept.get("revision")} | {d["name"]: d.get("revision") for d in kept["databases"]}
         for name, book in self.ledger.books.items():
             state = book.writes[book.meaning[revisions[name]]].state if revisions.get(name) in book.meaning else ()

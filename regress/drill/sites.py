@@ -169,9 +169,10 @@ class Machine:
         headers = {"t4-database" if setup.hosted == "fleet" else "t4-branch": database} if database else {}
         if self.world.login and (setup.hosted != "fleet" or database == "catalog"):
             login = self.post("/v3/auth/authenticate", {"name": "root", "password": PASSWORD}, headers, seconds)
-            if login is None:
+            if login is not None:
+                headers["Authorization"] = login["token"]
+            elif not self.world.may_lack_users:
                 return None
-            headers["Authorization"] = login["token"]
         return self.post(path, body, headers | ({"t4-durability": "object"} if durable else {}), seconds)
 
     def leads(self) -> bool:
@@ -240,6 +241,7 @@ class World:
                 keys.write("first:" + os.urandom(32).hex() + "\n")
             self.seal_flags = ["--object-store-encryption-key-file=" + path]
         self.login = []  # once there are users
+        self.may_lack_users = False
         self.shelf = []  # disks that are in no machine
         self.sites = [Site(self, name) for name in ("east", "west")[:1 + setup.standby]]
         self.primary = self.sites[0]  # as the operator believes

@@ -20,7 +20,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, copies, first_command_works, leave_later_slots, look, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
-from operations import damage_last_write, empty, restore_in_place, snapshot_of  # noqa: E402
+from operations import damage_last_write, empty, restore_in_place, roll_back, snapshot_of  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -1138,6 +1138,86 @@ def new_member_saw_damaged_store(d):
     d.must("the start", lambda: not machine.runs or machine.leads())
     yield "older than this data directory remembers" in machine.last_log(), "a member that could not join still notices that", machine.last_log()
     yield advice_keeps(d, ""), "the advice works"
+
+
+@case("lock")
+def old_member_in_reused_term(d):
+    east = d.world.primary
+    leader, stray, _ = east.machines
+    for machine in east.machines[1:] + [leader]:
+        machine.stop()
+    leader.start("--take-over-now")
+    d.must("its term", leader.leads)
+    leader.stop()
+    d.disk_snapshots[leader] = leader.disk, snapshot_of(d, leader.disk.path)
+    d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+    leader.start("--take-over-now")
+    d.must("the next term", leader.leads)
+    stray.start()
+    d.must("a write", lambda: serves(d, stray))
+    east.kill()
+    set_store_back(d)
+    roll_back(d, leader)
+    d.ledger.excuse("the rollback")
+    d.ledger.revisions_may_recur = True
+    leader.start("--take-over-now")
+    write_some(d, 9)
+    stray.start()
+    for _ in t4test.polls(60):
+        d.ledger.read(stray, "")  # the ledger raises if it mixes the two histories
+        if is_refused := "serving reads only" in stray.last_log():
+            break
+    yield is_refused, "a member does not append a rolled-back leader's entries to its own"
+    plan = d.operator.look(["recover", east.store, stray.disk.path, f"--endpoints={leader.address},{stray.address}"])
+    yield [bool(step["gives_up"]) for step in plan["steps"] if "--discard-divergent-tail" in step["words"]] == [True], \
+        "the start that discards its writes says so", plan
+
+
+@case("lock")
+def new_servers_without_lock(d):
+    east = d.world.primary
+    endpoints = "--endpoints=" + ",".join(machine.address for machine in east.machines)
+
+    def losses_of_repair():
+        for name in "leader-lock", "manifest+/latest":
+            Path(path_of(east.store), name).unlink()
+        east.start()
+        d.must("the servers", lambda: all("serving reads only" in machine.last_log() for machine in east.machines))
+        return [len(step["gives_up"]) for step in look(d, east.store, endpoints)["steps"] if step["words"][:2] == ["store", "repair"]]
+
+    east.kill()
+    yield losses_of_repair() == [0], "a new lock costs nothing while the last leader's disk is there"
+    yield advice_keeps(d, ""), "the advice works"
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    east.start()
+    d.must("the new servers", lambda: all("no contact with" in machine.last_log() for machine in east.machines))
+    east.kill()
+    yield losses_of_repair() == [1], "the plan names the loss if it lets new servers go on"
+
+
+@case("lock")
+def member_missed_all_eras(d):
+    east = d.world.primary
+    leader, idle, stopped = east.machines
+    for machine in stopped, idle, leader:
+        machine.stop()
+    leader.start("--take-over-now", "--checkpoint-interval=100ms")
+    revision = write_some(d, 1)
+    d.must("a checkpoint", lambda: re.search(f"checkpoint index=.* revision={revision} ", leader.last_log()))
+    idle.start()
+    d.must("the member", idle.leads)
+    idle.stop()
+    for _ in range(66):
+        leader.stop()
+        leader.start("--take-over-now")
+        write_some(d, 1)
+    leader.stop()
+    plan = look(d, east.store, idle.disk.path, stopped.disk.path)
+    yield [copies(plan, "relation")[machine.disk.path] for machine in (idle, stopped)] == [("behind",)] * 2, \
+        "after more restarts than the list of eras holds, the store's log shows that a disk is behind", plan
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

@@ -1137,4 +1137,4 @@ def forced_repair_after_promotion(d):
     yield serves(d, machine), "that server goes on"
 
 
-run_cases()
+run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

@@ -314,7 +314,7 @@ precedes_its_list(const struct copy_summary *s)
     return s->eras != NULL && s->eras->n == ERAS_MAX && count_eras(s) == 0;
 }
 
-/* A copy that has reached one of those later eras contains the part.  Nothing else is known. */
+/* A copy that has reached one of those later eras contains the part.  Else only a sample can tell. */
 static struct copy_comparison
 compare_with_part(const struct copy_summary *whole, const struct copy_summary *part,
                   enum copy_relation if_contained)
@@ -325,6 +325,8 @@ compare_with_part(const struct copy_summary *whole, const struct copy_summary *p
         for (uint32_t k = 0; k < part->eras->n; k++)
             if (memcmp(whole->eras->era[i].id, part->eras->era[k].id, ERA_ID_BYTES) == 0)
                 return (struct copy_comparison){if_contained, .common = part->last_index};
+    if (whole->last_index == part->last_index && samples_match(whole, part))
+        return (struct copy_comparison){COPY_SAME, .common = part->last_index};
     return (struct copy_comparison){.relation = COPY_UNKNOWN};
 }
 

@@ -12,6 +12,7 @@
 #include "base/memory.h"
 #include "catalog/catalog.h"
 #include "format/segment.h"
+#include "log/replication/replication.h"
 #include "recover/recover_int.h"
 
 #define HISTORY_LOSS "time travel to before the loss"
@@ -37,6 +38,28 @@ may_strand_writes(const struct recovery_plan *p, bool force)
     return false;
 }
 
+/* A lock that is made anew names the present servers, and the running ones go on at once. */
+static void
+name_lost_members(struct recovery_plan *p, struct plan_step *s)
+{
+    const struct found_database *best = best_directory(p, "");
+    struct era_list eras;
+    bool is_waiting = false;
+
+    if (own_database(p->primary)->lock.counter > 0 || best == NULL || best->leads ||
+        best->copy->peer_address[0] == '\0' || database_summary(best, &eras).eras == NULL)
+        return;
+    EACH_COPY (c, p->inventory) {
+        if (!is_primary_directory(p, c) || own_database(c) == NULL)
+            continue;
+        if (cluster_same_directory(own_database(c)->incarnation, eras.writer))
+            return;
+        is_waiting |= c->is_running;
+    }
+    if (is_waiting)
+        step_loses_after(p, s, best, "that only the other members have");
+}
+
 struct plan_step *
 refill_repair(struct recovery_plan *p, const struct found_copy *store,
               const struct found_copy *from, bool force, const char *text)
@@ -55,6 +78,8 @@ refill_repair(struct recovery_plan *p, const struct found_copy *store,
         step_word(p, s, "--from-copy=%s", from->url);
     if (force)
         step_word(p, s, "--force");
+    if (store == p->primary && !stops)
+        name_lost_members(p, s);
     return s;
 }
 

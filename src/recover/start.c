@@ -179,6 +179,10 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
         step_word(p, s, "--accept-loss");
     s->losses = start->losses.losses;
     start->losses.losses = (struct buffer){0};
+    if (own != NULL && own->is_diverged && !own->has_state)
+        step_loses(s, own->name,
+                   inventory_text(p->inventory, "any writes to %s that only %s has",
+                                  database_label(own), s->copy->name));
 }
 
 /* A re-seed into another store has not finished, but would still lead the server there. */
@@ -280,9 +284,8 @@ static bool
 had_standby(const struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
-        if (c->is_standby_of ? c != p->primary
-                             : c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
-                                   own_database(c)->standing == STANDING_REPLACED)
+        if (c->is_standby_of || (c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
+                                 own_database(c)->standing == STANDING_REPLACED))
             return true;
     return false;
 }

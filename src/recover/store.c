@@ -321,8 +321,11 @@ compare_with_earlier(const struct inventory *i, struct objectlog *log,
             databases_compare(d, stored).relation != COPY_UNKNOWN)
             continue;
         summary = database_summary(d, &eras);
-        if (objectlog_compare(log, &summary, &relation, &(struct error){0}) == T4_OK)
-            d->relation_to[stored->copy->number] = (uint8_t)relation;
+        if (objectlog_compare(log, &summary, &relation, &(struct error){0}) != T4_OK)
+            continue;
+        if (relation == COPY_SAME && summary.last_index < stored->summary.last_index)
+            relation = COPY_BEHIND; /* the store was read only that far */
+        d->relation_to[stored->copy->number] = (uint8_t)relation;
     }
 }
 
