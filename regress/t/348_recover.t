@@ -1221,4 +1221,5 @@ def member_missed_all_eras(d):
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
+          "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -143,10 +143,12 @@ t4_status
 leadership_check_log(const struct leadership *l, struct wal *wal, uint64_t flushed,
                      struct error *error)
 {
-    uint64_t from = l->memory.place.last_index;
+    uint64_t place = l->memory.place.last_index, last = wal_last_index(wal);
+    /* If the log has lost uploaded entries, the join compares older ones with the store. */
+    uint64_t from = place > last && wal_has(wal, last) ? wal_first_index(wal) - 1
+                                                       : place - wal_has(wal, place);
     t4_status status =
-        wal_replay(wal, from - wal_has(wal, from), smaller(flushed, wal_last_index(wal)),
-                   skip_entry, NULL, error);
+        wal_replay(wal, from, smaller(flushed, last), skip_entry, NULL, error);
 
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
