@@ -137,6 +137,7 @@ erasure_hear(struct erasure *x, const struct given_up *news)
     is_new_request = tag != 0 && tag != x->tag;
     is_news = is_new_request || news->index != x->given_up.index;
     x->given_up.index = news->index;
+    x->has_heard = true;
     x->is_named = tag != 0;
     if (tag != 0) { /* a leader that could not read the manifest may not know of it */
         x->given_up.request = news->request;
@@ -636,6 +637,19 @@ drop_if_abandoned(struct erasure *x)
     core_stir(x->core);
 }
 
+/* A store that was filled anew does not know the request, and makes no checkpoint for it. */
+static bool
+awaits_ordinary_checkpoint(struct erasure *x)
+{
+    bool is_unknown;
+
+    mutex_lock(&x->lock);
+    is_unknown = x->has_heard && !x->is_named;
+    mutex_unlock(&x->lock);
+    return is_unknown && x->is_defragmented &&
+           x->publication->covered < x->record.request.index;
+}
+
 /* Returns false if it must pause. */
 static bool
 carry_out(struct erasure *x)
@@ -650,7 +664,7 @@ carry_out(struct erasure *x)
         status = clean(x, &error);
     if (status == T4_E_BUSY)
         x->progress_ns = now;
-    if (x->core->leading)
+    if (x->core->leading || awaits_ordinary_checkpoint(x))
         let_clients_in(x);
     if (status != T4_OK && !is_problem(status) && now - x->progress_ns < PATIENCE_NS) {
         core_stir(x->core); /* the keeper has its part */

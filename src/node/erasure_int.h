@@ -64,6 +64,7 @@ struct erasure {
     uint64_t checkpointed;    /* [lock] the index of its newest checkpoint */
     uint32_t tag;             /* [lock] of the newest request; 0: none */
     bool is_open;             /* [lock] that one is not reported yet */
+    bool has_heard;           /* [lock] any news since the start */
     bool is_named;            /* [lock] the last news had it */
 
     /* [thread] */
