@@ -1220,6 +1220,29 @@ def member_missed_all_eras(d):
         "after more restarts than the list of eras holds, the store's log shows that a disk is behind", plan
 
 
+@case("lock")
+def forget_before_reseed(d):
+    east = d.world.primary
+    *others, late = east.machines
+    d.must("a compaction", lambda: late.ask("", "/v3/kv/compaction", {"revision": 3}))
+    east.stop()
+    empty(path_of(east.store))
+    yield first_command_works(d), "the plan re-seeds the store"
+    text = (b"t4-forgetting 1\nnumber 5\nindex 900\nrevision 3\ntime-ms 5\ncompacted-by 2\nunapplied 0\n"
+            b"phase 3\ndeleter 0\ndoomed \n")  # this history has its compaction, but no such checkpoint
+    for machine in others:
+        machine.start()
+    write_some(d, 3)
+    late.start()
+    d.must("the member", late.leads)
+    late.stop()
+    Path(late.disk.path, "forgotten").write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
+    late.start()
+    d.must("the member", late.leads)
+    yield not re.search("cannot remove|run t4 forget again", late.last_log()), \
+        "a member does not hold its clients for a checkpoint that nobody has asked for", late.last_log()
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -142,21 +142,6 @@ def abandoned_request():
         yield report(cluster.store.path, follower.name)["problem"] == "", "it carries out the next request"
 
 
-def request_unknown_to_store():
-    with Cluster() as cluster:
-        leader, follower = cluster.start(2)
-        for _ in range(3):
-            retry(leader.client.put, b"kept", b"value")
-        until(lambda: kept(follower.client))
-        follower.stop()
-        text = (b"t4-forgetting 1\nnumber 5\nindex 2\nrevision 0\ntime-ms 5\ncompacted-by 2\nunapplied 0\n"
-                b"phase 3\ndeleter 0\ndoomed \n")  # as after a re-seed, no checkpoint comes for it
-        Path(follower.data_dir, "forgotten").write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
-        follower.start(wait=False)
-        yield until(follower.is_ready) and "cannot remove" not in follower.log(), \
-            "a server does not hold its clients for a checkpoint that nobody has asked for"
-
-
 def unable_server():
     with Cluster(*QUICK) as cluster:
         leader, = cluster.start(1)
@@ -204,7 +189,7 @@ def sleeper():
         yield until(lambda: not holders(leader.data_dir, absent.data_dir)), "a server that was off cleans the directory of a sleeping tenant"
 
 
-CASES = [retention, absent_servers, abandoned_request, request_unknown_to_store, unable_server, single_server, sleeper]
+CASES = [retention, absent_servers, abandoned_request, unable_server, single_server, sleeper]
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for future in [pool.submit(list, case()) for case in CASES]:
         for good, name in future.result():
