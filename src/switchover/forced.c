@@ -100,11 +100,32 @@ fence_database(struct visit *v, struct error *error)
     return status;
 }
 
+/* Voters serve without their lock, so its loss must not hold up the fence. */
+static t4_status
+read_ids(struct objectlog *c, struct database_ids *out, struct error *error)
+{
+    t4_status status = need_lock(c, error);
+    struct cluster_object cluster;
+    struct buffer text = {0};
+
+    *out = IDS_OF(objectlog_lock(c));
+    if (status == T4_E_CORRUPT &&
+        objectlog_fetch(c, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, &(struct error){0}) ==
+            T4_OK &&
+        cluster_decode(buffer_slice(&text), &cluster) == T4_OK) {
+        *out = IDS_OF(&cluster);
+        status = T4_OK;
+    }
+    buffer_free(&text);
+    return status;
+}
+
 static t4_status
 check_is_old_site(const struct site_hold *own, const struct site_hold *old,
                   struct error *error)
 {
-    t4_status status = need_lock(own->root, error);
+    struct database_ids ids;
+    t4_status status = read_ids(own->root, &ids, error);
 
     if (own->site.jump < old->site.jump && old->site.must_fence)
         return error_set(error, T4_E_INVALID,
@@ -114,11 +135,10 @@ check_is_old_site(const struct site_hold *own, const struct site_hold *old,
         return status;
     status = objectlog_look_at_lock(old->root, error);
     if (status == T4_OK)
-        return store_role_check(
-            &(struct role_facts){.url = url_of_log(old->root),
-                                 .wanted = IDS_OF(objectlog_lock(own->root)),
-                                 .lock = objectlog_lock(old->root)},
-            USE_EXAMINE, error);
+        return store_role_check(&(struct role_facts){.url = url_of_log(old->root),
+                                                     .wanted = ids,
+                                                     .lock = objectlog_lock(old->root)},
+                                USE_EXAMINE, error);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
