@@ -301,6 +301,19 @@ rewrite_lock(struct leadership *l, const struct t4_object_info *old, struct erro
                      object_url(l->options.store));
 }
 
+/*
+ * A prefix that was set back looks intact to a server that has seen nothing newer, and that server
+ * would lead beside us.  Our last segment shows it the gap (loss.c).
+ */
+static void
+show_rollback(struct leadership *l)
+{
+    struct manifest_object m;
+
+    newest_manifest_copy(&l->check.manifest, &m);
+    objectlog_repeat_last_segment(l->chain, m.floor.next_slot, l->check.timeout_ns);
+}
+
 /* `f` is the only object that is wrong, or NULL.  BUSY: the loss lasts. */
 static t4_status
 repair(struct leadership *l, const struct finding *f, struct error *error)
@@ -376,6 +389,8 @@ judge(struct leadership *l, const struct finding *lock, const struct finding *ma
         return T4_OK;
     if (lock->verdict == MISSING || lock->verdict == UNUSABLE)
         leadership_mark_prefix(l);
+    else if (worse->verdict == REPLACEABLE && k->findings < FINDINGS && !is_reseeded)
+        show_rollback(l);
     if (k->findings < FINDINGS && ++k->findings < FINDINGS)
         return T4_OK;
     report_findings(l, lock, manifest);

@@ -259,6 +259,27 @@ objectlog_append_begin(struct objectlog *c, uint64_t first, uint64_t last,
     return T4_OK;
 }
 
+void
+objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor, uint64_t timeout_ns)
+{
+    struct t4_put put = {.size = sizeof put, .condition = T4_PUT_IF_ABSENT};
+    const struct flight *last = NULL;
+    char key[SLOT_KEY_BYTES];
+
+    ONE_THREAD(&c->caller); /* so no place in the ring is used again meanwhile */
+    mutex_lock(&c->lock);
+    for (const struct flight *f = c->flights; f < c->flights + WINDOW_MAX; f++)
+        if (f->is_decided && f->status == T4_OK && (last == NULL || f->slot > last->slot))
+            last = f;
+    mutex_unlock(&c->lock);
+    if (last == NULL || last->slot < floor)
+        return;
+    slot_key(key, last->slot);
+    put.key = slice_str(key);
+    put.body = buffer_slice(&last->body);
+    object_put(c->options.store, &put, OBJECT_ONCE(timeout_ns), NULL, &(struct error){0});
+}
+
 bool
 objectlog_append_is_decided(struct objectlog *c)
 {

@@ -271,6 +271,12 @@ t4_status objectlog_append_wait(struct objectlog *c, uint64_t *last, struct erro
 /* Does both, for a caller that has nothing in flight and wants one segment stored. */
 t4_status objectlog_append(struct objectlog *c, uint64_t first, uint64_t last,
                            uint64_t committed, struct t4_slice raw, struct error *error);
+/*
+ * Makes one attempt to put back the newest segment that this handle has stored, if the store
+ * lacks it.  A slot below `floor` stays free, because it may have been deleted on purpose.
+ */
+void objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor,
+                                   uint64_t timeout_ns);
 
 /*
  * objectlog_refresh_manifest() reads the manifest again.  objectlog_write_manifest()
