@@ -80,6 +80,8 @@ note_progress(struct standby *s, const struct follower_progress *p)
     if (p->revision > 0)
         r->revision = p->revision;
     if (p->fresh_ns != 0 && s->is_elected && !s->is_set_back) {
+        if (!r->is_complete) /* a promotion shows the report that is in the store */
+            lazy_wake(&s->elector);
         r->is_complete = true;
         r->lag_ms = 0;
         s->report_ns = p->fresh_ns;
