@@ -1243,6 +1243,51 @@ def forget_before_reseed(d):
         "a member does not hold its clients for a checkpoint that nobody has asked for", late.last_log()
 
 
+@case("lock")
+def old_member_beside_running_cluster(d):
+    east = d.world.primary
+    *running, old = east.machines
+    d.must("three members", lambda: "members=3" in running[0].last_log())
+    with d.frozen():
+        d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+        d.disk_snapshots[old] = old.disk, snapshot_of(d, old.disk.path)
+    east.kill()
+    accept_loss(d)
+    d.ledger.excuse("--accept-loss")
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new cluster", lambda: all(serves(d, machine) for machine in east.machines))
+    roll_back(d, old)
+    write_some(d, 2)
+    with d.frozen():
+        set_store_back(d)
+    d.must("the report", lambda: any("uploads are paused" in machine.last_log() for machine in running))
+    old.start()
+    d.must("its decision", lambda: not old.runs or "INFO leading" in old.last_log())
+    yield "INFO leading" not in old.last_log(), "an old disk does not lead a rolled-back store beside a running cluster", old.last_log()
+    yield advice_keeps(d, ""), "the advice keeps the running cluster's writes"
+
+
+@case("majority")
+def report_of_what_was_not_checked(d):
+    east = d.world.primary
+    *running, lost = east.machines
+    lost.kill()
+    said = d.world.t4("recover", east.store, "--endpoints=" + ",".join(machine.address for machine in running),
+                      "--backup=" + d.backups[1].name).stdout
+    advice = re.findall(r"the member \w+, (\w+).*run t4 (member remove \w+)", said)
+    yield [name for name, _ in advice] == [lost.name], "a cluster that serves is not called well while it lists a lost server", said
+    yield "its data may be older" in said, "a backup does not look newer than the database", said
+    yield d.admin(*advice[0][1].split()) and look(d, east.store, "--endpoints=" + ",".join(m.address for m in running))["unseen"] == [], \
+        "the printed command removes that server"
+    east.kill()
+    for name in "leader-lock", "manifest+/latest":
+        Path(path_of(east.store), name).unlink()
+    said = d.world.t4("recover", east.store, lost.disk.path).stdout
+    yield "has the newest writes that could be read" in said, "a disk does not claim the writes of a store that cannot be read", said
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

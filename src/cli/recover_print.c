@@ -279,6 +279,9 @@ print_copy(const struct invocation *v, const struct recovery_plan *p,
             printf(" of %s", when_format(own->time_ms, time));
         if (copy_is_live(c))
             printf("\n     %s", plan_relation_text(p, own, &relation));
+        else if (c->kind == KIND_RESTORED_COPY)
+            printf("\n     it got this revision and time when it was made; its data may "
+                   "be older");
     }
     putchar('\n');
     if (problem_of_copy(c) != NULL)

@@ -180,19 +180,40 @@ sees_all_servers(const struct recovery_plan *p)
     return true;
 }
 
-void
-lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
-                        uint64_t id)
+static const char *
+member_label(struct inventory *i, const struct found_copy *list, uint64_t id)
 {
     const char *name = NULL;
 
     for (uint32_t k = 0; k < list->n_servers; k++)
         if (list->server_id[k] == id)
             name = list->server_name[k];
+    return inventory_text(i, "the member %" PRIx64 "%s%s", id, name != NULL ? ", " : "",
+                          name != NULL ? name : "");
+}
+
+void
+lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
+                        uint64_t id)
+{
     if (!is_seen(p->inventory, id))
-        plan_note_unseen(p, inventory_text(p->inventory, "the member %" PRIx64 "%s%s", id,
-                                           name != NULL ? ", " : "",
-                                           name != NULL ? name : ""));
+        plan_note_unseen(p, member_label(p->inventory, list, id));
+}
+
+void
+lead_note_unseen_servers(struct recovery_plan *p)
+{
+    struct inventory *i = p->inventory;
+
+    for (uint32_t k = 0; k < p->primary->n_servers; k++) {
+        uint64_t id = p->primary->server_id[k];
+
+        if (!is_seen(i, id))
+            plan_note_unseen(p, inventory_text(i,
+                                               "%s; if it is lost for good, run t4 "
+                                               "member remove %" PRIx64,
+                                               member_label(i, p->primary, id), id));
+    }
 }
 
 static void

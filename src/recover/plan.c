@@ -434,6 +434,8 @@ plan_make(struct recovery_plan *p, const struct found_copy *keep)
         p->primary = find_primary(p);
         p->store_url = p->primary != NULL ? p->primary->url : NULL;
         plan_steps(p, keep);
+        if (p->steps.len == 0 && p->choices.len == 0 && p->primary != NULL)
+            lead_note_unseen_servers(p);
     }
     CHECK(p->steps.len == 0 || p->choices.len == 0);
     plan_set_id(p);

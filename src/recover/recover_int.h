@@ -107,6 +107,8 @@ void lead_offer_alone(struct recovery_plan *p);
 /* Adds nothing for a member that the inventory has.  `list` has the members' names. */
 void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
                              uint64_t id);
+/* A cluster that serves may still list servers that are gone. */
+void lead_note_unseen_servers(struct recovery_plan *p);
 
 /* refill.c: those that return a bool return true if they have added steps. */
 bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);

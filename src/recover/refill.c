@@ -590,7 +590,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
             step_word(p, s, "--above-revision=%" PRId64, highest);
     } else {
         s = step_command(p, ACTION_RUN, p->primary, "restore",
-                         "Copy it into an empty store.");
+                         "Restore the backup into an empty store.");
         step_word(p, s, "--from=%s", backup->url);
         step_word(p, s, "--into=%s", p->store_url);
         if (own->has_lost_end && own->revision > 1) {

@@ -524,6 +524,20 @@ fork_text(struct inventory *i, const struct found_database *d,
                           era_cause_text(era->cause), when_format(era->time_ms, time));
 }
 
+/* Without its manifest, we cannot tell how far such a store's log has come. */
+static bool
+has_unread_store(const struct inventory *i, const char *name)
+{
+    EACH_COPY (c, i) {
+        const struct found_database *d = copy_find(c, name);
+
+        if (c->kind == KIND_STORE && d != NULL && !d->has_state &&
+            (d->state == STATE_ROOTLESS || d->state == STATE_DAMAGED))
+            return true;
+    }
+    return false;
+}
+
 const char *
 plan_relation_text(const struct recovery_plan *p, const struct found_database *d,
                    const char **relation)
@@ -549,7 +563,8 @@ plan_relation_text(const struct recovery_plan *p, const struct found_database *d
         return "nothing else is left to compare";
     if (best == d) {
         *relation = "best";
-        return "has all writes that were found";
+        return has_unread_store(i, d->name) ? "has the newest writes that could be read"
+                                            : "has all writes that were found";
     }
     if (database_contains(best, d)) {
         bool is_same = database_contains(d, best);
