@@ -1137,20 +1137,32 @@ def forced_repair_after_promotion(d):
     yield serves(d, machine), "that server goes on"
 
 
-@case("majority", standby=True)
-def fence_without_own_lock(d):
+def fence_without_locks(d, *sites):
     east, west = d.world.sites
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     east.cut_off()
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     d.must("the new primary", lambda: all(machine.leads() for machine in west.machines))
     west.kill()
-    Path(path_of(west.store), "leader-lock").unlink()
     east.reconnect()
+    for site in sites:
+        Path(path_of(site.store), "leader-lock").unlink()
     west.start()
     yield any("the old primary is fenced" in machine.last_log() for _ in t4test.polls(60) for machine in west.machines), \
         "voters whose store has lost its lock still fence the old primary"
     yield copies(look(d, east.store), "role")[east.store] == ("fenced",), "its store says so"
+    east.start()
+    yield any(not east.running() for _ in t4test.polls(60)), "and its servers refuse to start"
+
+
+@case("majority", standby=True)
+def fence_without_own_lock(d):
+    yield from fence_without_locks(d, d.world.other)
+
+
+@case("majority", standby=True)
+def fence_without_either_lock(d):
+    yield from fence_without_locks(d, *d.world.sites)
 
 
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

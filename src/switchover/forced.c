@@ -64,6 +64,30 @@ promotion_run(const struct sites *s, struct error *error)
 /* --- fencing ------------------------------------------------------------------------ */
 
 /*
+ * Voters serve without their lock, so its loss must not hold up the fence.  We then get only the
+ * database's ids, and a term of 0.
+ */
+static t4_status
+read_own_lock(struct objectlog *c, struct lock_object *out, struct error *error)
+{
+    t4_status status = need_lock(c, error);
+    struct cluster_object cluster;
+    struct buffer text = {0};
+    struct error ignored = {0};
+
+    *out = *objectlog_lock(c);
+    if (status == T4_E_CORRUPT &&
+        objectlog_fetch(c, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, &ignored) == T4_OK &&
+        cluster_decode(buffer_slice(&text), &cluster) == T4_OK) {
+        *out = (struct lock_object){.cluster_id = cluster.cluster_id,
+                                    .lineage = cluster.lineage};
+        status = T4_OK;
+    }
+    buffer_free(&text);
+    return status;
+}
+
+/*
  * The mark stops whoever reads the lock, and the fence whoever only uploads.  Voters outlive their
  * store, so even a missing lock gets the mark.  A released lock says that both are done.
  */
@@ -75,8 +99,11 @@ fence_database(struct visit *v, struct error *error)
     struct lock_object next = *objectlog_lock(v->other);
     struct objectlog *c;
 
-    if (status == T4_E_NOTFOUND && (status = need_lock(v->own, error)) == T4_OK)
-        next = *objectlog_lock(v->own);
+    if (status == T4_E_NOTFOUND)
+        status = read_own_lock(v->own, &next, error);
+    if (status == T4_OK && next.term == 0 &&
+        objectlog_refresh_manifest(v->other, &(struct error){0}) == T4_OK)
+        next.term = objectlog_manifest(v->other)->term;
     if (status != T4_OK || lock_is_retired(&next) ||
         (next.move == MOVE_FENCED && next.released))
         return status;
@@ -100,32 +127,12 @@ fence_database(struct visit *v, struct error *error)
     return status;
 }
 
-/* Voters serve without their lock, so its loss must not hold up the fence. */
-static t4_status
-read_ids(struct objectlog *c, struct database_ids *out, struct error *error)
-{
-    t4_status status = need_lock(c, error);
-    struct cluster_object cluster;
-    struct buffer text = {0};
-
-    *out = IDS_OF(objectlog_lock(c));
-    if (status == T4_E_CORRUPT &&
-        objectlog_fetch(c, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, &(struct error){0}) ==
-            T4_OK &&
-        cluster_decode(buffer_slice(&text), &cluster) == T4_OK) {
-        *out = IDS_OF(&cluster);
-        status = T4_OK;
-    }
-    buffer_free(&text);
-    return status;
-}
-
 static t4_status
 check_is_old_site(const struct site_hold *own, const struct site_hold *old,
                   struct error *error)
 {
-    struct database_ids ids;
-    t4_status status = read_ids(own->root, &ids, error);
+    struct lock_object lock;
+    t4_status status = read_own_lock(own->root, &lock, error);
 
     if (own->site.jump < old->site.jump && old->site.must_fence)
         return error_set(error, T4_E_INVALID,
@@ -136,7 +143,7 @@ check_is_old_site(const struct site_hold *own, const struct site_hold *old,
     status = objectlog_look_at_lock(old->root, error);
     if (status == T4_OK)
         return store_role_check(&(struct role_facts){.url = url_of_log(old->root),
-                                                     .wanted = ids,
+                                                     .wanted = IDS_OF(&lock),
                                                      .lock = objectlog_lock(old->root)},
                                 USE_EXAMINE, error);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
