@@ -21,7 +21,7 @@ import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, copies, first_command_works, leave_later_slots, look, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, roll_back, snapshot_of  # noqa: E402
-from sites import copy_tree, path_of  # noqa: E402
+from sites import Machine, copy_tree, path_of  # noqa: E402
 
 
 def lock_counter(machine):
@@ -1286,6 +1286,40 @@ def report_of_what_was_not_checked(d):
         Path(path_of(east.store), name).unlink()
     said = d.world.t4("recover", east.store, lost.disk.path).stdout
     yield "has the newest writes that could be read" in said, "a disk does not claim the writes of a store that cannot be read", said
+
+
+@case("single")
+def rollback_after_emptying(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start()  # so the snapshot's lock is an older one
+    write_some(d, 4)
+    last = Path(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    with d.frozen():
+        empty(path_of(east.store))
+    d.must("the report", lambda: "uploads are paused" in machine.last_log())
+    with d.frozen():
+        set_store_back(d)
+    yield any(last.exists() for _ in t4test.polls(60)), "the leader also shows a rollback that follows the deletion of the prefix"
+
+
+@case("single")
+def deposed_leader_repeats_nothing(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 1)
+    last = Path(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    successor = Machine(east, 1)
+    with d.frozen():
+        east.machines.append(successor)
+        successor.start("--take-over-now")
+        d.must("the successor", lambda: serves(d, successor))
+        d.must("the erasure", lambda: d.world.t4("forget", "--before=now", "--yes", "--endpoints=" + successor.address).returncode == 0 and not last.exists())
+        successor.stop()
+        zero(path_of(east.store) + "/leader-lock")
+    d.must("its end", lambda: "ERROR deposed" in machine.last_log())
+    yield not last.exists(), "a deposed leader does not put back a segment that was erased"
 
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",

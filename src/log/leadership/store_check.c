@@ -33,6 +33,7 @@ enum verdict {
 struct finding {
     const char *key;
     enum verdict verdict;
+    bool is_older;
     uint64_t epoch;
     struct t4_object_info info;
     struct error why;
@@ -161,7 +162,8 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     } else if (status != T4_OK) {
         f->verdict = UNDECIDED;
     } else if ((status = version_check(f->key, found, known, &f->why)) != T4_OK) {
-        f->verdict = status == T4_E_CORRUPT ? REPLACEABLE : UNUSABLE;
+        f->is_older = status == T4_E_CORRUPT;
+        f->verdict = f->is_older ? REPLACEABLE : UNUSABLE;
     } else {
         f->verdict =
             found.term > l->check.term && !l->options.built_in ? SUPERSEDED : INTACT;
@@ -303,13 +305,17 @@ rewrite_lock(struct leadership *l, const struct t4_object_info *old, struct erro
 
 /*
  * A prefix that was set back looks intact to a server that has seen nothing newer, and that server
- * would lead beside us.  Our last segment shows it the gap (loss.c).
+ * would lead beside us.  Our last segment shows it the gap (loss.c).  Both objects must rule out a
+ * newer leader, which may have erased that segment.
  */
 static void
-show_rollback(struct leadership *l)
+show_rollback(struct leadership *l, const struct finding *worse,
+              const struct finding *other)
 {
     struct manifest_object m;
 
+    if (!worse->is_older || (!other->is_older && other->verdict != INTACT))
+        return;
     newest_manifest_copy(&l->check.manifest, &m);
     objectlog_repeat_last_segment(l->chain, m.floor.next_slot, l->check.timeout_ns);
 }
@@ -389,8 +395,8 @@ judge(struct leadership *l, const struct finding *lock, const struct finding *ma
         return T4_OK;
     if (lock->verdict == MISSING || lock->verdict == UNUSABLE)
         leadership_mark_prefix(l);
-    else if (worse->verdict == REPLACEABLE && k->findings < FINDINGS && !is_reseeded)
-        show_rollback(l);
+    if (!is_reseeded)
+        show_rollback(l, worse, other);
     if (k->findings < FINDINGS && ++k->findings < FINDINGS)
         return T4_OK;
     report_findings(l, lock, manifest);

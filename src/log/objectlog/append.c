@@ -264,6 +264,7 @@ objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor, uint64_t time
 {
     struct t4_put put = {.size = sizeof put, .condition = T4_PUT_IF_ABSENT};
     const struct flight *last = NULL;
+    struct error ignored = {0};
     char key[SLOT_KEY_BYTES];
 
     ONE_THREAD(&c->caller); /* so no place in the ring is used again meanwhile */
@@ -277,7 +278,10 @@ objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor, uint64_t time
     slot_key(key, last->slot);
     put.key = slice_str(key);
     put.body = buffer_slice(&last->body);
-    object_put(c->options.store, &put, OBJECT_ONCE(timeout_ns), NULL, &(struct error){0});
+    if (object_head(c->options.store, put.key, OBJECT_ONCE(timeout_ns), NULL, &ignored) ==
+        T4_E_NOTFOUND)
+        object_put(c->options.store, &put, OBJECT_ONCE(c->options.timeout_ns), NULL,
+                   &ignored);
 }
 
 bool

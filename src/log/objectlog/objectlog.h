@@ -274,6 +274,7 @@ t4_status objectlog_append(struct objectlog *c, uint64_t first, uint64_t last,
 /*
  * Makes one attempt to put back the newest segment that this handle has stored, if the store
  * lacks it.  A slot below `floor` stays free, because it may have been deleted on purpose.
+ * The timeout is for finding out whether it is there.
  */
 void objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor,
                                    uint64_t timeout_ns);
