@@ -210,8 +210,9 @@ lead_note_unseen_servers(struct recovery_plan *p)
 
         if (!is_seen(i, id))
             plan_note_unseen(p, inventory_text(i,
-                                               "%s; if it is lost for good, run t4 "
-                                               "member remove %" PRIx64,
+                                               "%s; add it to --endpoints, or if it is "
+                                               "lost for good, run t4 member remove "
+                                               "%" PRIx64,
                                                member_label(i, p->primary, id), id));
     }
 }
