@@ -1322,6 +1322,26 @@ def deposed_leader_repeats_nothing(d):
     yield not last.exists(), "a deposed leader does not put back a segment that was erased"
 
 
+@case("single")
+def given_up_segment_is_no_loss(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 8)
+    leftover, = leave_later_slots(d)
+    machine.swap_disk()
+    d.world.shelf.clear()
+    accept_loss(d)
+    machine.start()
+    plans = []
+    while True:
+        write_some(d, 1)
+        plans.append(look(d, east.store, "--endpoints=" + machine.address))
+        if max(glob.glob(path_of(east.store) + "/wal+/*")) > leftover:
+            break
+    yield not any(plan["steps"] for plan in plans), "a segment that was given up is no loss, while the log nears and passes it", \
+        [copies(plan, "problem") for plan in plans]
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

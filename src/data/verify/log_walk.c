@@ -515,9 +515,8 @@ may_have_overtaken(const struct log_walk *l, uint64_t slot, const struct segment
 
     if (v->leader.move == MOVE_STANDBY)
         return slot - l->hole < SITE_SLOTS_AHEAD;
-    /* A copier's request may arrive after a promotion. */
-    if (v->leader.promoted_index != 0 && s->term < l->walk.at.term &&
-        slot <= v->manifest.barrier)
+    /* A take-over has given it up, or a copier's request has arrived after a promotion. */
+    if (s->term < l->walk.at.term && slot <= v->manifest.barrier)
         return true;
     return !v->leader.released && slot - l->hole < WINDOW_MAX &&
            !segment_was_sent_after(s, l->walk.at.term, l->walk.at.last_index);

@@ -269,6 +269,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
             e->known_revision = objectlog_last_revision(&s);
+            e->known_term = s.term;
             newest = s;
         }
         if (status == T4_OK && state == SLOT_SEGMENT && slot >= down_to &&

@@ -49,6 +49,7 @@ struct chain_end {
     int64_t revision;
     uint64_t known_index;   /* the newest entry of any intact segment */
     int64_t known_revision; /* after that entry; the gap before it may hide jumps */
+    uint64_t known_term;    /* of that segment */
     bool has_proven_gap;    /* one was sent only after a missing slot had been filled */
     bool
         has_empty_gap; /* one continues the log, so the slots before it held only fences */
