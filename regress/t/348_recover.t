@@ -1342,6 +1342,25 @@ def given_up_segment_is_no_loss(d):
         [copies(plan, "problem") for plan in plans]
 
 
+@case("single")
+def damage_before_own_slots(d):
+    east = d.world.primary
+    machine, = east.machines
+    foreign = max(glob.glob(path_of(east.store) + "/wal+/*"))
+    machine.stop()
+    machine.swap_disk()
+    machine.start()
+    write_some(d, 1)
+    machine.stop()
+    for path in glob.glob(path_of(east.store) + "/wal+/*"):
+        if path >= foreign:
+            zero(path)
+    machine.start("--scrub-interval=168h")
+    d.must("the start", machine.leads)
+    yield any(d.world.t4("restore", "--from=" + east.store, "--into=" + d.world.url(d.world.new_name("copy"))).returncode == 0
+              for _ in t4test.polls(30)), "a start that meets damage in another disk's segment repairs the store without the scrub", machine.last_log()
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -300,9 +300,13 @@ t4_status loss_skip_damaged_end(struct leadership *l, struct error *error);
 /* own_slots.c: objectlog_options.note_slot.  Any thread. */
 void own_slots_note(void *leadership, uint64_t slot, const struct segment *head,
                     const uint8_t hash[HASH_BYTES], bool is_stored);
+struct slots_restored {
+    bool has_restored;
+    uint64_t left_end; /* the slot after the highest one that is still damaged, or 0 */
+};
 /* Restores the damaged ones among our newest slots, as far as our log has their entries. */
 t4_status own_slots_restore(const struct leadership *l, struct objectlog *chain,
-                            bool *has_restored, struct error *error);
+                            struct slots_restored *out, struct error *error);
 /* True if the notes prove that this disk went back to before it filled that slot. */
 bool own_slots_are_older(const struct leadership *l, uint64_t slot);
 /* For a directory that leaves its history: the other one may use the same terms and slots. */

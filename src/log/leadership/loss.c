@@ -796,22 +796,32 @@ static t4_status
 check_end(struct leadership *l, struct error *error)
 {
     const struct chain_floor *own = &l->memory.place;
+    struct slots_restored restored;
     struct chain_end e;
-    t4_status status = own_slots_restore(l, l->chain, &(bool){false}, error);
+    t4_status status = own_slots_restore(l, l->chain, &restored, error);
+    uint64_t damaged_end = 0;
 
     /* A built-in store shares our disk, and a full disk must not stop a start. */
     if (status == T4_OK || status == T4_E_NOSPACE)
         status = survey_end(l, &e, error);
-    if (status != T4_OK || !chain_end_is_lost(&e))
+    if (status != T4_OK)
         return status;
+    if (e.n_damaged > 0)
+        damaged_end = e.last_damaged + 1;
+    /* Damage before the restored slots needs a repair too, and no read of ours would meet it. */
+    else if (restored.left_end > objectlog_manifest(l->chain)->newest.place.next_slot &&
+             e.first >= own->next_slot)
+        damaged_end = restored.left_end;
     /* We know the hash after those slots, so the chain can go on, as after any other gap. */
-    if (!e.is_marked && remembers_place(l) && own->next_slot > e.last_damaged &&
-        has_entries_to(l, own->last_index)) {
+    if (damaged_end > 0 && !e.is_marked && remembers_place(l) &&
+        own->next_slot >= damaged_end && has_entries_to(l, own->last_index)) {
         l->gap_end = l->damage_end = own->next_slot;
         l->loss.gap_end = l->gap_end;
         objectlog_accept_loss(l->chain, &l->loss);
         return T4_OK;
     }
+    if (!chain_end_is_lost(&e))
+        return T4_OK;
     note_damage(l, e.first);
     return give_up_end(l, &e, error);
 }
@@ -1033,7 +1043,8 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
 {
     struct findings f = {.from = l->memory.place};
     const struct manifest_object *m;
-    bool has_restored, is_out = false;
+    struct slots_restored restored;
+    bool is_out = false;
     t4_status read;
 
     if (status != T4_E_CORRUPT || l->chain == NULL || l->found != OBJECTLOG_COMPLETE ||
@@ -1050,8 +1061,8 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
         return acquire_is_passing(read) ? T4_E_UNAVAILABLE : status;
     if (forget_stray_place(l) ||
         acquire_is_passing(
-            own_slots_restore(l, l->chain, &has_restored, &(struct error){0})) ||
-        has_restored || forget_lost_place(l))
+            own_slots_restore(l, l->chain, &restored, &(struct error){0})) ||
+        restored.has_restored || forget_lost_place(l))
         return T4_E_UNAVAILABLE;
     if (!pass_damage(l, f.from, &is_out))
         return follows || is_out ? T4_E_UNAVAILABLE : status;

@@ -245,11 +245,12 @@ is_replaced(struct objectlog *chain, const struct buffer *notes, uint64_t slot)
 
 /*
  * Adds the notes of damaged slots to *found, highest first.  A marked fence voids the notes below
- * it, so the search begins a little above ours.
+ * it, so the search begins a little above ours.  *others_end gets the slot after the highest damaged
+ * one that is not ours.
  */
 static t4_status
 find_damaged(struct objectlog *chain, const struct buffer *notes, uint64_t newest,
-             struct buffer *found, struct error *error)
+             struct buffer *found, uint64_t *others_end, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(chain);
     uint64_t slot = newest + 1;
@@ -276,34 +277,39 @@ find_damaged(struct objectlog *chain, const struct buffer *notes, uint64_t newes
             decode_note(notes, slot % NOTES, &n) && n.slot == slot &&
             (n.is_stored || n.head.term == m->term))
             buffer_append(found, &n, sizeof n);
+        else if (status == T4_OK && state == SLOT_DAMAGED && *others_end == 0)
+            *others_end = slot + 1;
     }
     return status;
 }
 
 /* Lowest first, so that the next start sees in the last slot that this was interrupted. */
 t4_status
-own_slots_restore(const struct leadership *l, struct objectlog *chain, bool *has_restored,
-                  struct error *error)
+own_slots_restore(const struct leadership *l, struct objectlog *chain,
+                  struct slots_restored *out, struct error *error)
 {
     uint64_t term = objectlog_manifest(chain)->term, n_restored = 0;
     struct buffer notes = {0}, found = {0}, object = {0};
     t4_status status = T4_OK;
     struct note n;
 
+    *out = (struct slots_restored){0};
     if (l->options.follow_ns == 0 && read_notes(l->options.env, l->data_dir, &notes, &n))
-        status = find_damaged(chain, &notes, n.slot, &found, error);
+        status = find_damaged(chain, &notes, n.slot, &found, &out->left_end, error);
     for (; status == T4_OK && found.len > 0; found.len -= sizeof n) {
         bool is_swapped;
 
         memcpy(&n, found.data + found.len - sizeof n, sizeof n);
-        if (!rebuild(l, objectlog_manifest(chain), &n, &object))
+        if (!rebuild(l, objectlog_manifest(chain), &n, &object)) {
+            out->left_end = n.slot < out->left_end ? out->left_end : n.slot + 1;
             continue;
+        }
         status = objectlog_mend_slot(chain, term, n.slot, buffer_slice(&object),
                                      &is_swapped, error);
         n_restored += is_swapped;
     }
-    *has_restored = n_restored > 0;
-    if (*has_restored) {
+    out->has_restored = n_restored > 0;
+    if (out->has_restored) {
         char count[24];
 
         snprintf(count, sizeof count, "%" PRIu64, n_restored);
@@ -347,7 +353,7 @@ check_once(struct leadership *l, const struct note *newest)
     if (status != T4_OK)
         return status;
     if (found == OBJECTLOG_COMPLETE)
-        status = own_slots_restore(l, chain, &(bool){false}, &error);
+        status = own_slots_restore(l, chain, &(struct slots_restored){0}, &error);
     objectlog_close(chain);
     return status;
 }
