@@ -21,7 +21,7 @@ import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, copies, first_command_works, leave_later_slots, look, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, roll_back, snapshot_of  # noqa: E402
-from sites import Machine, copy_tree, path_of  # noqa: E402
+from sites import Machine, Site, copy_tree, path_of  # noqa: E402
 
 
 def lock_counter(machine):
@@ -1340,6 +1340,29 @@ def given_up_segment_is_no_loss(d):
             break
     yield not any(plan["steps"] for plan in plans), "a segment that was given up is no loss, while the log nears and passes it", \
         [copies(plan, "problem") for plan in plans]
+
+
+@case("single")
+def standby_copies_given_up_segment(d):
+    east, west = d.world.primary, Site(d.world, "west")
+    d.world.sites.append(west)
+    machine, = east.machines
+    machine.stop()
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)  # its slots lie far ahead
+    machine.start()
+    write_some(d, 1)
+    leftover, = leave_later_slots(d)
+    machine.swap_disk()
+    accept_loss(d)
+    machine.start()
+    write_some(d, 1)
+    west.standby_of = east.store
+    west.start()
+    d.must("the copy", lambda: os.path.exists(leftover.replace(path_of(east.store), path_of(west.store))) and
+           d.ledger.read(west.machines[0], "") == d.ledger.read(machine, ""))
+    done = d.world.t4("verify", "--object-store=" + west.store)
+    yield done.returncode == 0, "a standby's copy of a segment that was given up is no gap", done
 
 
 @case("single")

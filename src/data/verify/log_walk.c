@@ -513,11 +513,11 @@ may_have_overtaken(const struct log_walk *l, uint64_t slot, const struct segment
 {
     const struct verify *v = l->walk.v;
 
-    if (v->leader.move == MOVE_STANDBY)
-        return slot - l->hole < SITE_SLOTS_AHEAD;
     /* A take-over has given it up, or a copier's request has arrived after a promotion. */
     if (s->term < l->walk.at.term && slot <= v->manifest.barrier)
         return true;
+    if (v->leader.move == MOVE_STANDBY)
+        return slot - l->hole < SITE_SLOTS_AHEAD;
     return !v->leader.released && slot - l->hole < WINDOW_MAX &&
            !segment_was_sent_after(s, l->walk.at.term, l->walk.at.last_index);
 }
