@@ -54,7 +54,7 @@ class Drill:
         self.backups, self.disk_snapshots, self.store_snapshots = [], {}, {}
         self.hurt_stores, self.damaged_disks = set(), set()
         self.restored_stores, self.promoted_stores = set(), set()
-        self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = False
+        self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = self.snapshot_lacks_member = False
 
     # --- what the operations share ---
 
@@ -201,6 +201,7 @@ class Drill:
         with self.frozen():
             self.disk_snapshots = {m: (m.disk, snapshot_of(self, m.disk.path)) for m in world.machines()}
             self.store_snapshots = {site: (site.store, snapshot_of(self, path_of(site.store))) for site in world.sites}
+            self.snapshot_lacks_member = not any("members=3" in m.last_log().rpartition("INFO writes commit ")[2] for m in east.machines)
         for database in setup.databases:
             self.ledger.write(east.machines[0], database, durable=True)
         self.ledger.check()
