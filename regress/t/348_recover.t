@@ -1384,6 +1384,28 @@ def damage_before_own_slots(d):
               for _ in t4test.polls(30)), "a start that meets damage in another disk's segment repairs the store without the scrub", machine.last_log()
 
 
+@case("asynchronous")
+def damage_after_accepted_loss(d):
+    east = d.world.primary
+    machine, = east.machines
+
+    def cut_power(n):
+        machine.kill()
+        for path in sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-n:]:
+            zero(path)
+
+    cut_power(1)
+    accept_loss(d)
+    d.ledger.excuse("--accept-loss")
+    machine.swap_disk()
+    machine.start()
+    d.must("its term", machine.leads)
+    cut_power(2)  # the jump of t4 recover, and the server's fence
+    machine.start()
+    d.must("the start", lambda: not machine.runs or machine.leads())
+    yield machine.runs and serves(d, machine), "a server uploads again what it has read from the store after another one's fence", machine.last_log()
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -360,7 +360,10 @@ leave_fork(struct join *j, bool only_checks, struct error *error)
     return join_diverge(j, keep, error);
 }
 
-/* Another directory's fence does not condemn the entries that we wrote after a later fence of ours. */
+/*
+ * Another directory's fence does not condemn the entries that we wrote after a later fence of ours.
+ * Nor does it condemn those of its own term, which we read from the store before we put that fence.
+ */
 static bool
 is_fenced_off(const struct leadership *l, const struct objectlog_tail *tail)
 {
@@ -368,7 +371,9 @@ is_fenced_off(const struct leadership *l, const struct objectlog_tail *tail)
 
     if (tail->foreign_fence && tail->own_term != 0)
         join_own_state(l, tail->last_index + 1, &first, &(struct error){0});
-    return tail->foreign_fence && (tail->own_term == 0 || first.term < tail->own_term);
+    return tail->foreign_fence &&
+           (tail->own_term == 0 ||
+            (first.term < tail->own_term && first.term != tail->foreign_term));
 }
 
 /* A start that will be refused must not depose the leader. */

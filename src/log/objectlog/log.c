@@ -91,6 +91,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
         /* A repair that knows of no leader writes 0. */
         if (s->writer != 0 && s->writer != c->options.incarnation) {
             t->foreign_fence = true;
+            t->foreign_term = s->term;
             t->own_term = 0;
         } else if (s->writer != 0 && t->own_term == 0) {
             t->own_term = s->term;
