@@ -193,7 +193,8 @@ def single_server_states(cluster):
     next(told)
     with cluster.store_outage():
         put = root.begin("KV/Put", api.PutRequest(key=b"waits"), timeout=120)
-        page = wait_for("the outage", lambda: (got := first.page("/readyz"))[1] != "ok\n" and got)
+        early = "ok\n", "degraded: t4 doctor reports store_failing\n"  # the self-test may notice it before the upload does
+        page = wait_for("the outage", lambda: (got := first.page("/readyz"))[1] not in early and got)
         tap.ok(page[0] == 200 and page[1].startswith("degraded: object store"),
                "no bucket: the only server keeps its clients, and says why it is degraded", page)
     put.result()
