@@ -1165,4 +1165,28 @@ def fence_without_either_lock(d):
     yield from fence_without_locks(d, *d.world.sites)
 
 
+@case("majority", standby=True)
+def fence_after_unread_manifest(d):
+    east, west = d.world.sites
+    east.kill()
+    d.world.t4("recover", "--object-store=" + east.store, "--alone", "--take-over-now")  # its term is now above a fence's
+    east.start()
+    write_some(d, 1)
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.cut_off()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.must("the new primary", lambda: all(machine.leads() for machine in west.machines))
+    west.kill()
+    east.reconnect()
+    manifest = Path(path_of(east.store), "manifest+/latest")
+    content = manifest.read_bytes()
+    for path in manifest, *(Path(path_of(site.store), "leader-lock") for site in d.world.sites):
+        path.unlink()
+    west.start()
+    d.must("the first attempt", Path(path_of(east.store), "leader-lock").exists)
+    manifest.write_bytes(content)
+    yield any("the old primary is fenced" in machine.last_log() for _ in t4test.polls(90) for machine in west.machines), \
+        "a fence that began without the manifest ends once that is back"
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

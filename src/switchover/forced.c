@@ -101,15 +101,17 @@ fence_database(struct visit *v, struct error *error)
 
     if (status == T4_E_NOTFOUND)
         status = read_own_lock(v->own, &next, error);
-    if (status == T4_OK && next.term == 0 &&
-        objectlog_refresh_manifest(v->other, &(struct error){0}) == T4_OK)
-        next.term = objectlog_manifest(v->other)->term;
     if (status != T4_OK || lock_is_retired(&next) ||
         (next.move == MOVE_FENCED && next.released))
         return status;
     if (objectlog_check_role(v->other, USE_FENCE, error) != T4_OK)
         return T4_E_INVALID;
-    next.term += next.move == MOVE_FENCED ? 0 : FENCE_TERMS;
+    /* A lock was lost or set back.  If the manifest does not show that now, it will at a retry. */
+    if (objectlog_refresh_manifest(v->other, &(struct error){0}) == T4_OK &&
+        objectlog_manifest(v->other)->term > next.term)
+        next.term = objectlog_manifest(v->other)->term + FENCE_TERMS;
+    else if (next.move != MOVE_FENCED)
+        next.term += FENCE_TERMS;
     next.move = MOVE_FENCED;
     memcpy(next.moved, old->other, sizeof next.moved);
     status = seize(v, v->other, &next, &c, error);
