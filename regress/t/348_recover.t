@@ -1406,6 +1406,23 @@ def damage_after_accepted_loss(d):
     yield machine.runs and serves(d, machine), "a server uploads again what it has read from the store after another one's fence", machine.last_log()
 
 
+@case("single")
+def gap_below_given_up_segment(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 24)
+    leftover, = leave_later_slots(d)
+    machine.swap_disk()
+    accept_loss(d)
+    machine.start()
+    write_some(d, 6)
+    east.kill()
+    os.unlink([path for path in sorted(glob.glob(path_of(east.store) + "/wal+/*")) if path < leftover][-3])
+    plan = look(d, east.store)
+    yield any("--accept-loss" in step["words"] and step["gives_up"] for step in plan["steps"]), \
+        "a segment that was given up hides no gap below it", plan["steps"]
+
+
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

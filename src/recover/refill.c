@@ -653,9 +653,9 @@ promote(struct recovery_plan *p)
     EACH_COPY (c, p->inventory)
         if (is_primary_directory(p, c))
             step_stop(p, c);
-    s = step_command(
-        p, ACTION_TYPE, p->standby, "standby promote",
-        "Make the standby the primary. Keep clients away from the old site.");
+    s = step_command(p, ACTION_TYPE, p->standby, "standby promote",
+                     "Make the standby the primary. Start its servers if they are "
+                     "stopped, and keep clients away from the old site.");
     p->replacing = s;
     step_word(p, s, "--object-store=%s", p->standby->url);
     step_word(p, s, "--force");

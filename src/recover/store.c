@@ -516,10 +516,12 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
     if (log != NULL &&
         (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_INVALID)) {
         take_end(log, r, d);
-        /* A take-over has given that segment up, and the log has gone on without it. */
-        if (status == T4_OK && end.known_term < d->summary.last_term &&
-            end.last <= objectlog_manifest(log)->barrier)
-            end.known_index = d->summary.last_index;
+        if (status == T4_OK)
+            end.known_index =
+                segment_was_given_up(objectlog_manifest(log), end.valid_slot,
+                                     end.valid_term, d->summary.last_term)
+                    ? d->summary.last_index
+                    : end.valid_index;
         judge_end(&end, status != T4_OK, d);
         d->stray_slot = objectlog_stray_slot(log);
         d->lacks_checkpoint = lacks_checkpoint(i, log, d);

@@ -17,6 +17,7 @@
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 #include "format/site.h"
+#include "log/objectlog/damage.h"
 
 void
 log_claim(struct log_walk *l, const struct chain_floor *place, const char *key,
@@ -514,7 +515,7 @@ may_have_overtaken(const struct log_walk *l, uint64_t slot, const struct segment
     const struct verify *v = l->walk.v;
 
     /* A take-over has given it up, or a copier's request has arrived after a promotion. */
-    if (s->term < l->walk.at.term && slot <= v->manifest.barrier)
+    if (segment_was_given_up(&v->manifest, slot, s->term, l->walk.at.term))
         return true;
     if (v->leader.move == MOVE_STANDBY)
         return slot - l->hole < SITE_SLOTS_AHEAD;

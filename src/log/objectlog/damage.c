@@ -232,6 +232,32 @@ objectlog_last_revision(const struct segment *s)
     return e.revision;
 }
 
+struct surveyed_segment {
+    uint64_t slot;
+    struct segment segment; /* only its numbers stay valid */
+};
+
+/* `surveyed` goes downwards.  A fence replaces nothing, because its leader may not have finished. */
+static struct surveyed_segment
+newest_valid(const struct manifest_object *m, const struct buffer *surveyed)
+{
+    const struct surveyed_segment *all = (const void *)surveyed->data;
+    struct surveyed_segment newest = {0};
+    uint64_t term = 0;
+
+    for (size_t n = surveyed->len / sizeof *all; n-- > 0;) {
+        const struct segment *s = &all[n].segment;
+
+        if (segment_was_given_up(m, all[n].slot, s->term, term))
+            continue;
+        if (!s->fence && s->term > term)
+            term = s->term;
+        if (s->last_index > 0 && s->last_index >= newest.segment.last_index)
+            newest = all[n];
+    }
+    return newest;
+}
+
 t4_status
 objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                      struct error *error)
@@ -239,7 +265,8 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     const struct manifest_object *m = &c->manifest;
     char after[SLOT_KEY_BYTES] = "wal/";
     struct listed_slots listed = {.end = e};
-    struct segment newest = {0}; /* only its numbers stay valid */
+    struct surveyed_segment newest;
+    struct buffer surveyed = {0};
     uint64_t marked_term = 0, fenced_term = 0, resumes_at = UINT64_MAX;
     t4_status status;
 
@@ -269,9 +296,9 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index) {
             e->known_index = s.last_index;
             e->known_revision = objectlog_last_revision(&s);
-            e->known_term = s.term;
-            newest = s;
         }
+        if (status == T4_OK && state == SLOT_SEGMENT)
+            buffer_append(&surveyed, &(struct surveyed_segment){slot, s}, sizeof newest);
         if (status == T4_OK && state == SLOT_SEGMENT && slot >= down_to &&
             e->n_damaged == 0 && s.term > e->last_term)
             e->last_term = s.term;
@@ -292,12 +319,17 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     }
     /* The leader that put the marks may have gone on in a free slot below them. */
     e->is_marked = marked_term > e->intact.term;
+    newest = newest_valid(m, &surveyed);
+    e->valid_slot = newest.slot;
+    e->valid_term = newest.segment.term;
+    e->valid_index = newest.segment.last_index;
     e->has_proven_gap =
-        !newest.fence && newest.term >= e->intact.term &&
+        !newest.segment.fence && e->valid_term >= e->intact.term &&
         segment_was_sent_after(
-            &newest, fenced_term > e->intact.term ? fenced_term : e->intact.term,
+            &newest.segment, fenced_term > e->intact.term ? fenced_term : e->intact.term,
             e->intact.last_index);
     e->has_empty_gap = resumes_at == e->intact.last_index + 1;
+    buffer_free(&surveyed);
     buffer_free(&listed.numbers);
     buffer_free(&c->object);
     return status;

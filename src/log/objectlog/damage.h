@@ -49,8 +49,11 @@ struct chain_end {
     int64_t revision;
     uint64_t known_index;   /* the newest entry of any intact segment */
     int64_t known_revision; /* after that entry; the gap before it may hide jumps */
-    uint64_t known_term;    /* of that segment */
-    bool has_proven_gap;    /* one was sent only after a missing slot had been filled */
+    /* The newest segment, without those that entries of a later term have replaced. */
+    uint64_t valid_slot;
+    uint64_t valid_term;
+    uint64_t valid_index;
+    bool has_proven_gap; /* it was sent only after a missing slot had been filled */
     bool
         has_empty_gap; /* one continues the log, so the slots before it held only fences */
     uint64_t highest_term; /* of the intact slots */
@@ -61,6 +64,14 @@ static inline bool
 chain_end_is_lost(const struct chain_end *e)
 {
     return e->n_damaged > 0 || e->is_marked;
+}
+
+/* A take-over has given that segment up if the log before it has reached a later term. */
+static inline bool
+segment_was_given_up(const struct manifest_object *m, uint64_t slot, uint64_t term,
+                     uint64_t term_before)
+{
+    return term < term_before && slot <= m->barrier;
 }
 
 int64_t objectlog_last_revision(const struct segment *s);
