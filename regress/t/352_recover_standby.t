@@ -1189,4 +1189,32 @@ def fence_after_unread_manifest(d):
         "a fence that began without the manifest ends once that is back"
 
 
+def remember_far_slot(d, last_index):
+    """A member has met a re-seeded store, whose slots lie far ahead. Then the old store came back."""
+    east = d.world.primary
+    member = east.machines[-1]  # the last to stop
+    write_some(d, 3)
+    east.stop()
+    memory = Path(member.disk.path, "store-memory")
+    text = re.sub(rb"next-slot .*", b"next-slot 1808950030761984", memory.read_bytes().partition(b"crc ")[0])
+    text = re.sub(rb"last-index .*", last_index, text)
+    memory.write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
+    member.start()
+    yield serves(d, member), "the member leads"
+
+
+@case("lock")
+def place_in_reseeded_store(d):
+    yield from remember_far_slot(d, b"last-index 1")
+    last_slot = max(int(path.name) for path in Path(path_of(d.world.primary.store), "wal+").iterdir() if path.name.isdigit())
+    yield last_slot < 1000, "it continues the store's log, which has more entries than its remembered place", last_slot
+
+
+@case("lock")
+def gap_of_countless_slots(d):
+    yield from remember_far_slot(d, rb"\g<0>")
+    d.operator.recover()
+    yield serves(d, d.world.primary.running()[0]), "and the advice ends well"
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

@@ -313,8 +313,11 @@ contradicts_place(const struct leadership *l, const struct findings *f)
     uint64_t index = f->tail.last_index;
     struct entry_state own;
 
-    return f->time_ms != 0 && remembers_place(l) && l->memory.place.next_slot > f->free &&
-           index <= l->memory.place.last_index && wal_has(l->wal, index) &&
+    if (!remembers_place(l) || l->memory.place.next_slot <= f->free)
+        return false;
+    if (index > l->memory.place.last_index) /* a later slot has no earlier entries */
+        return true;
+    return f->time_ms != 0 && wal_has(l->wal, index) &&
            join_own_state(l, index, &own, &(struct error){0}) == T4_OK &&
            (own.time_ms != f->time_ms || own.revision != f->revision);
 }
@@ -367,22 +370,26 @@ look(struct leadership *l, struct findings *f, struct error *error)
 static void
 name_missing(const struct findings *f, char *text, size_t size)
 {
-    uint64_t slot = f->free, missing = 0;
+    uint64_t slot = f->free, named = 0, more;
+    uint32_t i = 0;
     size_t len = 0;
     char key[SLOT_KEY_BYTES];
 
-    for (uint32_t i = 0; slot < f->lost_to; slot++) {
+    for (; slot < f->lost_to && named < 3; slot++) {
         if (i < f->n_behind && f->behind[i] == slot) {
             i++;
             continue;
         }
         slot_key(key, slot);
-        if (missing++ < 3)
-            len += (size_t)snprintf(text + len, size - len, "%s%s", len > 0 ? ", " : "",
-                                    key);
+        len += (size_t)snprintf(text + len, size - len, "%s%s", named++ > 0 ? ", " : "",
+                                key);
     }
-    if (missing > 3)
-        snprintf(text + len, size - len, " and %" PRIu64 " more", missing - 3);
+    /* The slots of a re-seed lie too far ahead to count them one by one. */
+    more = slot < f->lost_to ? f->lost_to - slot : 0;
+    for (; i < f->n_behind; i++)
+        more -= f->behind[i] < f->lost_to;
+    if (more > 0)
+        snprintf(text + len, size - len, " and %" PRIu64 " more", more);
 }
 
 static t4_status
