@@ -222,7 +222,8 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
     if d.world.setup.shape == "lock" and site is d.world.primary:
         d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over)
         # The older lock may not name the witness.  Nobody then misses it, so nobody jumps (I16).
-        d.ledger.revisions_may_recur |= d.snapshot_lacks_member and any(map(may_be_passed_over, d.ledger.books[""].writes.values()))
+        if d.snapshot_lacks_member and "" in d.ledger.books:  # a fleet has only its tenants' books
+            d.ledger.revisions_may_recur |= any(map(may_be_passed_over, d.ledger.books[""].writes.values()))
 
 
 @operation
