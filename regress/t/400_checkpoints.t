@@ -253,7 +253,7 @@ def by_hand():
         after, _ = store_state(store)
         TAP.ok(before == after and len(before) == len(load.acked), "nothing that is needed")
         run(os.path.join(TOOLS, "object_tool"), "file://" + store.path,
-            text="put any branches/b 3 1\n")
+            text="remove branches/latest\nput any branches/b 3 1\n")  # a round that deletes has made that registry
         code, out, err = run(t4test.T4.binary, "gc", plain)
         TAP.ok(code == 0 and "branches" in out, "with unknown branches it deletes nothing", out,
                err)
