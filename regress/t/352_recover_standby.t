@@ -1217,4 +1217,37 @@ def gap_of_countless_slots(d):
     yield serves(d, d.world.primary.running()[0]), "and the advice ends well"
 
 
+@case("single", standby=True)
+def promoted_site_copies_its_fenced_primary(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    write_some(d, 1)  # the sites fork
+    east.kill()
+    d.ledger.excuse("the promotion")
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.world.primary = west
+    west.start()
+    write_some(d, 2)
+    east.store, east.standby_of = east.new_store(), west.store
+    east.machines[0].swap_disk()
+    east.start()  # a second standby, which the plan prefers
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    west.kill()
+    disk = machine.disk.path
+    machine.swap_disk()
+    empty(path_of(west.store))
+    machine.start()  # still with --standby-of
+    d.must("the copy", lambda: "is no longer the primary's store" in machine.last_log())
+    yield "restart with" not in machine.last_log(), "the server is not told to become its own standby", machine.last_log()
+    machine.stop()
+    words = west.store, east.store, disk, "--keep=" + disk, "--to=" + west.new_store()
+    plan = look(d, *words)
+    yield ("run", "store", "reseed") in commands(plan) and any("writes" in loss["text"] for step in plan["steps"] if step["action"] == "clear"
+                                                               for loss in step["gives_up"]), "the plan gives up that copy", plan["steps"]
+    yield first_command_works(d, *words), "and its re-seed accepts the old disk"
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

@@ -99,11 +99,13 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
 void
 set_aside_rivals(struct recovery_plan *p, bool is_in_place)
 {
-    const struct found_database *copied = own_database(p->standby);
+    const struct found_copy *store =
+        inventory_store_at(p->inventory, best_directory(p, "")->copy->address);
 
-    /* A re-seed refuses a directory whose store is a standby. */
-    if (standby_has_best_directory(p) && copied->standing == STANDING_GIVEN_UP)
-        clear(p, copied);
+    /* A re-seed refuses a directory whose store is a standby, even if it is not the plan's. */
+    if (store != NULL && (store == p->standby || site_follows(&store->site)) &&
+        own_database(store)->standing == STANDING_GIVEN_UP)
+        clear(p, own_database(store));
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&

@@ -199,6 +199,10 @@ run_round(struct standby *s, const struct site_object *site, struct error *error
         store_role_check(&(struct role_facts){.url = s->primary, .lock = &p.lock},
                          USE_COPY, error) != T4_OK) {
         error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
+        /* This site was the primary, and has lost its store since. */
+        if (strcmp(object_url_inner(p.lock.moved),
+                   object_url_inner(object_url(s->options.store))) == 0)
+            return error_hint(error, RECOVER_HINT);
         return error_hint(error, "restart with --standby-of=%.*s%s",
                           (int)(object_url_inner(s->primary) - s->primary), s->primary,
                           object_url_inner(p.lock.moved));
