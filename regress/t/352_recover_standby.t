@@ -1137,7 +1137,7 @@ def forced_repair_after_promotion(d):
     yield serves(d, machine), "that server goes on"
 
 
-def fence_without_locks(d, *sites):
+def promote_unfenced(d):
     east, west = d.world.sites
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     east.cut_off()
@@ -1145,6 +1145,11 @@ def fence_without_locks(d, *sites):
     d.must("the new primary", lambda: all(machine.leads() for machine in west.machines))
     west.kill()
     east.reconnect()
+
+
+def fence_without_locks(d, *sites):
+    east, west = d.world.sites
+    promote_unfenced(d)
     for site in sites:
         Path(path_of(site.store), "leader-lock").unlink()
     west.start()
@@ -1172,12 +1177,7 @@ def fence_after_unread_manifest(d):
     d.world.t4("recover", "--object-store=" + east.store, "--alone", "--take-over-now")  # its term is now above a fence's
     east.start()
     write_some(d, 1)
-    d.must("the copy", lambda: d.operator.is_well(30) is None)
-    east.cut_off()
-    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
-    d.must("the new primary", lambda: all(machine.leads() for machine in west.machines))
-    west.kill()
-    east.reconnect()
+    promote_unfenced(d)
     manifest = Path(path_of(east.store), "manifest+/latest")
     content = manifest.read_bytes()
     for path in manifest, *(Path(path_of(site.store), "leader-lock") for site in d.world.sites):

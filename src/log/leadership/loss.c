@@ -315,7 +315,8 @@ contradicts_place(const struct leadership *l, const struct findings *f)
 
     if (!remembers_place(l) || l->memory.place.next_slot <= f->free)
         return false;
-    if (index > l->memory.place.last_index) /* a later slot has no earlier entries */
+    /* In one chain, a later slot would hold later entries. */
+    if (index > l->memory.place.last_index)
         return true;
     return f->time_ms != 0 && wal_has(l->wal, index) &&
            join_own_state(l, index, &own, &(struct error){0}) == T4_OK &&
