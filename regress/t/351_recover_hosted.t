@@ -32,6 +32,9 @@ def keep_older_tenant(d, loses_store):
     d.ledger.excuse("the take-over")
     machine.start("--take-over-now")
     d.must("the other history", lambda: serves(d, machine, "blue"))
+    # A copy that is still loading has no state that a plan could give up.
+    d.must("whole copies", lambda: machine.last_log().count("beginning from a checkpoint") ==
+           machine.last_log().count("now holds the whole checkpoint"))
     machine.stop()
     highest, book.promised = max(book.meaning), set(kept)
     if loses_store:
