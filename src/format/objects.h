@@ -254,6 +254,14 @@ struct manifest_object {
     struct forgetting forgetting;
 };
 
+/* A take-over has given that segment up if the log before it has reached a later term. */
+static inline bool
+segment_was_given_up(const struct manifest_object *m, uint64_t slot, uint64_t term,
+                     uint64_t term_before)
+{
+    return term < term_before && slot <= m->barrier;
+}
+
 bool manifest_lists(const struct manifest_object *m, uint64_t term, uint64_t index);
 /* Returns the first listed restore above entry `index`, or NULL. */
 const struct checkpoint_name *manifest_restore_after(const struct manifest_object *m,

@@ -17,7 +17,6 @@
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 #include "format/site.h"
-#include "log/objectlog/damage.h"
 
 void
 log_claim(struct log_walk *l, const struct chain_floor *place, const char *key,

@@ -66,14 +66,6 @@ chain_end_is_lost(const struct chain_end *e)
     return e->n_damaged > 0 || e->is_marked;
 }
 
-/* A take-over has given that segment up if the log before it has reached a later term. */
-static inline bool
-segment_was_given_up(const struct manifest_object *m, uint64_t slot, uint64_t term,
-                     uint64_t term_before)
-{
-    return term < term_before && slot <= m->barrier;
-}
-
 int64_t objectlog_last_revision(const struct segment *s);
 /* Intact segments above the slot `down_to` count as a part of the end.  UINT64_MAX: none do. */
 t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
