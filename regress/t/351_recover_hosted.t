@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
-from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back  # noqa: E402
+from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back, store_of_own_database  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -896,6 +896,36 @@ def checkpoint_hides_fork(d):
     plan = d.operator.look(d.operator.arguments(None))
     named = [loss.get("database") for step in plan["steps"] if step["action"] == "clear" for loss in step["gives_up"]]
     yield "blue" in named, "a plan that clears the standby names the writes that only it may have", plan
+
+
+def survivor_stops_given_up_voters(d, database):
+    east = d.world.primary
+    survivor, *others = east.machines
+    for machine in others:
+        machine.kill()
+    d.await_no_leader(east)
+    d.world.t4("recover", "--object-store=" + store_of_own_database(d, east), "--alone", "--take-over-now")
+    d.ledger.excuse("--alone", lambda write: not write.is_stored)
+    d.must("its write", lambda: survivor.leads() and serves(d, survivor, database))
+    east.kill()
+    empty(path_of(east.store))
+    survivor.start()
+    d.must("its answer", lambda: "an election needs the object store" in survivor.last_log())
+    east.start()
+    d.must("their verdict", lambda: any("has gone on without" in m.last_log() or m.leads() for m in others))
+    # Twice the drill's --member-wait.
+    yield not any(machine.leads() for _ in t4test.polls(6) for machine in others), "they elect nobody while it runs"
+    yield advice_keeps(d, database), "and the advice keeps its write"
+
+
+@case("majority", users=True)
+def given_up_voters_return(d):
+    yield from survivor_stops_given_up_voters(d, "")
+
+
+@case("majority", hosted="fleet")
+def given_up_voters_of_fleet_return(d):
+    yield from survivor_stops_given_up_voters(d, "blue")
 
 
 run_cases()

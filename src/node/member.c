@@ -29,7 +29,11 @@ explain_no_leader(const struct member *m, char *out, size_t size)
 {
     const struct lock_object *l = &m->known.body;
 
-    if (cluster_awaits_voters(&m->machine))
+    if (cluster_awaits_voters(&m->machine) && cluster_is_superseded(&m->machine))
+        snprintf(out, size,
+                 "another server has gone on without this one after a recovery or a "
+                 "restore, so only that server may lead; if it does not, " RECOVER_HINT);
+    else if (cluster_awaits_voters(&m->machine))
         snprintf(out, size,
                  "too few voters have kept running, so they wait for the silent ones; %s",
                  m->machine.o.member_wait == CLUSTER_FOREVER
@@ -668,7 +672,7 @@ hear_leader(struct member *m, struct peer_message *p)
  * follows their leader, and they stop once they hear of the new generation.
  */
 static bool
-admit_generation(struct member *m, const struct peer_message *p)
+admit_generation(struct member *m, struct peer_message *p)
 {
     uint64_t theirs = p->news.generation;
 
@@ -683,10 +687,11 @@ admit_generation(struct member *m, const struct peer_message *p)
     if (p->msg.by_votes && (theirs < m->own.generation || theirs < m->newest_generation))
         return false;
     /* A voter's disk may have been set back to before a restore.  Its vote may still be needed. */
-    if (p->msg.kind == MSG_CAMPAIGN)
-        return theirs >= m->own.generation;
-    if (p->msg.kind == MSG_VOTE)
-        return theirs <= m->own.generation;
+    if (p->msg.kind == MSG_CAMPAIGN || p->msg.kind == MSG_VOTE) {
+        p->msg.is_superseded = p->msg.kind == MSG_CAMPAIGN ? theirs < m->own.generation
+                                                           : theirs > m->own.generation;
+        return true;
+    }
     return p->msg.kind < MSG_READ_OK || theirs == m->own.generation;
 }
 

@@ -164,7 +164,9 @@ has_leader(const struct cluster *c)
 void
 votes_on_request(struct cluster *c, const struct cluster_msg *m)
 {
-    if (has_better_log(c, m)) {
+    if (m->is_superseded) { /* silence would let it go on without us */
+        send_vote(c, m->from, m->id, false);
+    } else if (has_better_log(c, m)) {
         send_vote(c, m->from, m->id, false)->able = true;
         c->needed_until = c->now + c->o.able;
     } else if (m->term == 0) {
@@ -307,6 +309,12 @@ cluster_awaits_voters(const struct cluster *c)
     return c->role == CLUSTER_FOLLOWER && is_waiting(c);
 }
 
+bool
+cluster_is_superseded(const struct cluster *c)
+{
+    return c->now < c->waiting.superseded_until;
+}
+
 static void
 keep_waiting(struct cluster *c)
 {
@@ -341,7 +349,7 @@ has_waited(const struct cluster *c)
     uint64_t waited = c->now - c->waiting.since;
 
     /* A server with a better log goes first, if it can. */
-    return waited >= c->o.member_wait &&
+    return waited >= c->o.member_wait && !cluster_is_superseded(c) &&
            (c->now >= c->waiting.outdone_until || waited - c->o.member_wait >= c->o.able);
 }
 
@@ -371,6 +379,10 @@ votes_on_vote(struct cluster *c, const struct cluster_msg *m)
 {
     struct cluster_poll *poll = m->id == c->trial.id ? &c->trial : &c->ballot;
 
+    if (m->is_superseded) {
+        c->waiting.superseded_until = c->now + c->o.stuck;
+        return;
+    }
     if (m->id == 0 || m->id != poll->id)
         return;
     c->outbid = higher(c->outbid, m->term);
