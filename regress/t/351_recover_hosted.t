@@ -898,7 +898,8 @@ def checkpoint_hides_fork(d):
     yield "blue" in named, "a plan that clears the standby names the writes that only it may have", plan
 
 
-def survivor_stops_given_up_voters(d, database):
+def return_given_up_voters(d, database):
+    """They meet the survivor while the store is empty."""
     east = d.world.primary
     survivor, *others = east.machines
     for machine in others:
@@ -912,20 +913,28 @@ def survivor_stops_given_up_voters(d, database):
     survivor.start()
     d.must("its answer", lambda: "an election needs the object store" in survivor.last_log())
     east.start()
-    d.must("their verdict", lambda: any("has gone on without" in m.last_log() or m.leads() for m in others))
-    # Twice the drill's --member-wait.
-    yield not any(machine.leads() for _ in t4test.polls(6) for machine in others), "they elect nobody while it runs"
-    yield advice_keeps(d, database), "and the advice keeps its write"
+    d.must("their verdicts", lambda: all("has gone on without" in m.last_log() or m.leads() for m in others))
+    survivor.kill()
+    twice_member_wait = 6
+    yield not any(m.leads() for _ in t4test.polls(twice_member_wait) for m in others), "they elect nobody, even after it has stopped"
 
 
-@case("majority", users=True)
+@case("majority", hosted="fleet", users=True)
 def given_up_voters_return(d):
-    yield from survivor_stops_given_up_voters(d, "")
+    yield from return_given_up_voters(d, "blue")
+    yield advice_keeps(d, "blue"), "and the advice keeps its write"
 
 
-@case("majority", hosted="fleet")
-def given_up_voters_of_fleet_return(d):
-    yield from survivor_stops_given_up_voters(d, "blue")
+@case("majority")
+def survivor_is_lost_too(d):
+    east = d.world.primary
+    yield from return_given_up_voters(d, "")
+    set_store_back(d)
+    d.ledger.excuse("the loss of its disk and its store")
+    d.ledger.revisions_may_recur = True  # no copy remembers its jump (I10)
+    plan = look(d, east.store, "--endpoints=" + ",".join(m.address for m in east.running()), "--take-over-now")
+    d.world.t4(*next(step["words"] for step in plan["steps"] if "--alone" in step["words"]))
+    yield serves(d, east.machines[1]), "the plan's command lets them go on"
 
 
 run_cases()

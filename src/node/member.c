@@ -29,10 +29,10 @@ explain_no_leader(const struct member *m, char *out, size_t size)
 {
     const struct lock_object *l = &m->known.body;
 
-    if (cluster_awaits_voters(&m->machine) && cluster_is_superseded(&m->machine))
+    if (cluster_awaits_voters(&m->machine) && m->machine.o.is_superseded)
         snprintf(out, size,
                  "another server has gone on without this one after a recovery or a "
-                 "restore, so only that server may lead; if it does not, " RECOVER_HINT);
+                 "restore, so an election could lose its writes; " RECOVER_HINT);
     else if (cluster_awaits_voters(&m->machine))
         snprintf(out, size,
                  "too few voters have kept running, so they wait for the silent ones; %s",
@@ -420,6 +420,8 @@ update_wishes(struct member *m)
     m->machine.o.wants_votes =
         m->options.wants_majority && m->core->identity.format >= DATA_FORMAT_VOTES;
     m->machine.o.needs_fence = needs_fence(m);
+    m->machine.o.is_superseded = m->refusing_generation > m->own.generation ||
+                                 m->newest_generation > m->own.generation;
     m->machine.o.needs_lock = m->lock_holds > 0 || m->machine.now < m->suspended_until;
 }
 
@@ -687,10 +689,15 @@ admit_generation(struct member *m, struct peer_message *p)
     if (p->msg.by_votes && (theirs < m->own.generation || theirs < m->newest_generation))
         return false;
     /* A voter's disk may have been set back to before a restore.  Its vote may still be needed. */
-    if (p->msg.kind == MSG_CAMPAIGN || p->msg.kind == MSG_VOTE) {
-        p->msg.is_superseded = p->msg.kind == MSG_CAMPAIGN ? theirs < m->own.generation
-                                                           : theirs > m->own.generation;
+    if (p->msg.kind == MSG_CAMPAIGN) {
+        /* An older candidate must hear of us, or it would go on as if we were silent. */
+        p->msg.is_outdated = theirs < m->own.generation;
         return true;
+    }
+    if (p->msg.kind == MSG_VOTE) {
+        if (theirs > m->refusing_generation && !p->msg.matched)
+            m->refusing_generation = theirs;
+        return theirs <= m->own.generation;
     }
     return p->msg.kind < MSG_READ_OK || theirs == m->own.generation;
 }

@@ -174,7 +174,9 @@ struct member {
     bool must_raise;            /* our directory to own.data_format */
     bool must_attach;           /* this term has not started the store thread yet */
     uint64_t newest_generation; /* that a leader has shown us */
-    bool leader_has_votes;      /* as last heard */
+    uint64_t
+        refusing_generation; /* of a voter that has refused us since the last commit */
+    bool leader_has_votes;   /* as last heard */
     uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
     uint64_t suspended_until; /* on the machine's clock; see member_suspend_votes() */
     uint32_t lock_holds;      /* see node_cluster_hold_lock() */

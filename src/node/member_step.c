@@ -562,6 +562,7 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
     case ACT_LOCK_SWAP: queue_swap(m, a); break;
     case ACT_SEND: send_message(m, &a->msg); break;
     case ACT_COMMIT:
+        m->refusing_generation = 0;
         if (member_leads(m)) {
             m->led_commit = a->index;
             defer(&m->nudge); /* before the notices leave, so that responses join them */

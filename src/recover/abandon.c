@@ -101,11 +101,12 @@ set_aside_rivals(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_copy *store =
         inventory_store_at(p->inventory, best_directory(p, "")->copy->address);
+    const struct found_database *copied = own_database(store);
 
     /* A re-seed refuses a directory whose store is a standby, even if it is not the plan's. */
-    if (store != NULL && (store == p->standby || site_follows(&store->site)) &&
-        own_database(store)->standing == STANDING_GIVEN_UP)
-        clear(p, own_database(store));
+    if (copied != NULL && (store == p->standby || site_follows(&store->site)) &&
+        copied->standing == STANDING_GIVEN_UP)
+        clear(p, copied);
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&

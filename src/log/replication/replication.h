@@ -200,8 +200,7 @@ struct cluster_msg {
         blames_leader; /* ACK: it answers pings slowly; APPEND: it may be slow, so ping */
     uint64_t allowance; /* APPEND: what is left of that of a long write */
 
-    /* CAMPAIGN, VOTE: the voter's generation is the later one.  The receiving caller sets it. */
-    bool is_superseded;
+    bool is_outdated; /* CAMPAIGN: the receiver's caller has a later generation */
 };
 
 enum cluster_role {
@@ -311,6 +310,7 @@ struct cluster_options {
     /* And these: the operator's choice; something needs the other rule for now; the servers. */
     bool wants_votes, needs_lock, may_vote[CLUSTER_MAX];
     bool needs_fence; /* this too: a handover must read the store before writes resume */
+    bool is_superseded; /* this too: it has heard from a server of a later generation */
     /* This too: our promise, if it comes from another history than the lock; or 0. */
     uint64_t foreign_promise;
     bool take_over;     /* campaign as soon as that is safe */
@@ -478,7 +478,7 @@ struct cluster {
         uint64_t term, index;
     } pledge; /* we elect no log that ends before this entry (7) */
     struct {
-        uint64_t since, seen, outdone_until, superseded_until;
+        uint64_t since, seen, outdone_until;
         uint64_t stalled_at; /* when a leader first asked for pledges, or 0 */
     } waiting; /* for silent or lagging voters; only a commit or a jump ends it */
     struct {
@@ -553,8 +553,6 @@ bool cluster_has_votes(const struct cluster *c);
 bool cluster_awaits_naming(const struct cluster *c);
 /* Whether this follower waits out `member_wait`. */
 bool cluster_awaits_voters(const struct cluster *c);
-/* Whether it waits beyond that, because a voter of a later generation answers. */
-bool cluster_is_superseded(const struct cluster *c);
 /* Whether this leader cannot commit, because too few voters sync its entries. */
 bool cluster_lacks_voters(const struct cluster *c);
 /* After ACT_BEGIN_UNFENCED: whether this leader may now fence the chain, and upload. */

@@ -164,11 +164,11 @@ has_leader(const struct cluster *c)
 void
 votes_on_request(struct cluster *c, const struct cluster_msg *m)
 {
-    if (m->is_superseded) { /* silence would let it go on without us */
-        send_vote(c, m->from, m->id, false);
-    } else if (has_better_log(c, m)) {
+    if (has_better_log(c, m)) {
         send_vote(c, m->from, m->id, false)->able = true;
         c->needed_until = c->now + c->o.able;
+    } else if (m->is_outdated) {
+        return; /* its voters have gone on too, so a refusal would prevent no fork */
     } else if (m->term == 0) {
         send_vote(c, m->from, m->id, !has_leader(c) && c->promise_seq == 0);
     } else if (m->term <= c->promise) {
@@ -309,12 +309,6 @@ cluster_awaits_voters(const struct cluster *c)
     return c->role == CLUSTER_FOLLOWER && is_waiting(c);
 }
 
-bool
-cluster_is_superseded(const struct cluster *c)
-{
-    return c->now < c->waiting.superseded_until;
-}
-
 static void
 keep_waiting(struct cluster *c)
 {
@@ -349,7 +343,7 @@ has_waited(const struct cluster *c)
     uint64_t waited = c->now - c->waiting.since;
 
     /* A server with a better log goes first, if it can. */
-    return waited >= c->o.member_wait && !cluster_is_superseded(c) &&
+    return waited >= c->o.member_wait && !c->o.is_superseded &&
            (c->now >= c->waiting.outdone_until || waited - c->o.member_wait >= c->o.able);
 }
 
@@ -379,10 +373,6 @@ votes_on_vote(struct cluster *c, const struct cluster_msg *m)
 {
     struct cluster_poll *poll = m->id == c->trial.id ? &c->trial : &c->ballot;
 
-    if (m->is_superseded) {
-        c->waiting.superseded_until = c->now + c->o.stuck;
-        return;
-    }
     if (m->id == 0 || m->id != poll->id)
         return;
     c->outbid = higher(c->outbid, m->term);
