@@ -17,7 +17,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, zero  # noqa: E402
+from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back, store_of_own_database  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -935,6 +935,30 @@ def survivor_is_lost_too(d):
     plan = look(d, east.store, "--endpoints=" + ",".join(m.address for m in east.running()), "--take-over-now")
     d.world.t4(*next(step["words"] for step in plan["steps"] if "--alone" in step["words"]))
     yield serves(d, east.machines[1]), "the plan's command lets them go on"
+
+
+@case("lock")
+def damaged_write_of_forgotten_members(d):
+    east = d.world.primary
+    leader, *others = east.machines
+    east.stop()
+    leader.start("--upload-max-age=1h", "--scrub-interval=1h")
+    write_some(d, 1)
+    with d.frozen():  # its lock has no members
+        old = d.world.new_name("old")
+        copy_tree(path_of(east.store), old)
+        memory = Path(leader.disk.path, "store-memory").read_bytes()
+    east.start()
+    d.must("the members", lambda: "writes commit on the members" in leader.last_log())
+    d.must("a write", lambda: d.ledger.write(leader, ""))
+    east.kill()
+    d.store_snapshots[east] = east.store, old
+    set_store_back(d)
+    Path(leader.disk.path, "store-memory").write_bytes(memory)  # it is written late
+    damage_last_write(leader.disk)
+    d.ledger.excuse("damage beside a store that was set back", lambda write: not write.is_stored)
+    leader.start()
+    yield write_some(d, 1) > 1 << 36, "the leader jumps over the revision of its damaged write"
 
 
 run_cases()

@@ -223,7 +223,7 @@ struct recovered {
     struct wal_recovered log;
     bool needs_base;        /* nothing can be served without a checkpoint */
     bool log_was_short;     /* the log is damaged, or ended before the engine */
-    uint64_t lost_index;    /* the last committed entry of a log that was replaced */
+    uint64_t lost_index;    /* a damaged log may have had commits up to here */
     bool log_was_healed;    /* it may lack entries that only the join brings back */
     bool accounts_in_doubt; /* an entry that may be committed changes users or roles */
     bool

@@ -544,6 +544,8 @@ judge_tail(struct core *c, struct recovered *out, struct error *error)
 
     if (out->log.damaged) {
         out->log_was_short = true;
+        /* A lock that was set back may hide the members that have committed it. */
+        out->lost_index = out->log.last_index + 1;
         return save_tail(c, error);
     }
     out->log_was_short |= is_in_doubt;
