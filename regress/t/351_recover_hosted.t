@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
-from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back, store_of_own_database  # noqa: E402
+from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back, snapshot_of, store_of_own_database  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -959,6 +959,43 @@ def damaged_write_of_forgotten_members(d):
     d.ledger.excuse("damage beside a store that was set back", lambda write: not write.is_stored)
     leader.start()
     yield write_some(d, 1) > 1 << 36, "the leader jumps over the revision of its damaged write"
+
+
+def damage_log_and_store(d, key):
+    east = d.world.primary
+    machine, = east.machines
+    damage_last_write(machine.disk, key=key)
+    zero(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    shutil.rmtree(Path(machine.disk.path, "engine"))  # so a start needs the whole log
+    return machine
+
+
+@case("single")
+def log_and_store_repair_each_other(d):
+    write_some(d, 1)
+    key = max(d.ledger.books[""].writes)
+    write_some(d, 2)
+    d.world.primary.kill()
+    machine = damage_log_and_store(d, b"/w/%d" % key)
+    machine.start()
+    yield serves(d, machine), "each has the write that is damaged in the other", machine.last_log()
+
+
+@case("single")
+def old_damaged_log_and_damaged_store(d):
+    machine, = d.world.primary.machines
+    machine.kill()
+    machine.start()  # its last write is no longer the end of the log
+    d.must("its start", machine.leads)
+    machine.kill()
+    d.disk_snapshots[machine] = machine.disk, snapshot_of(d, machine.disk.path)
+    machine.start()
+    write_some(d, 2)
+    roll_back(d, machine)
+    damage_log_and_store(d, b"/w/")
+    d.ledger.excuse("damage to the only copy", lambda write: write.key == max(d.ledger.books[""].writes))
+    machine.start("--accept-loss")
+    yield serves(d, machine), "--accept-loss gives up only the store's damaged end", machine.last_log()
 
 
 run_cases()

@@ -17,6 +17,7 @@ struct reading {
     uint64_t term;    /* no entry of this log had a higher one; 0: unknown */
     uint64_t foreign; /* the first entry of the chain with a higher term; 0: none */
     uint64_t last;    /* take() gets the entries up to here */
+    uint64_t taken;   /* the last one that it has accepted */
     wal_replay_fn *take;
     void *arg;
 };
@@ -49,12 +50,18 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     struct reading *r = arg;
     struct byte_reader head = reader_of(entry);
     struct entry e;
+    t4_status status;
 
     CHECK(entry_decode_head(&head, &e)); /* the reader has checked it */
     if (r->foreign == 0 && r->term != 0 && e.term > r->term)
         r->foreign = index;
     reach(r, index, segment->term);
-    return index <= r->last ? r->take(r->arg, index, entry, error) : T4_OK;
+    if (index > r->last)
+        return T4_OK;
+    status = r->take(r->arg, index, entry, error);
+    if (status == T4_OK)
+        r->taken = index;
+    return status;
 }
 
 static const struct checkpoint_object *
@@ -79,11 +86,20 @@ read_chain(struct reading *r, struct error *error)
     return objectlog_read(r->l->chain, on_entry, r, &tail, error);
 }
 
+/* The entries before a damaged segment are good, and this log may have that segment's. */
+static bool
+met_damage(const struct leadership *l, t4_status status)
+{
+    return status == T4_E_CORRUPT && objectlog_failed_slot(l->chain) != 0;
+}
+
 static t4_status
 fetch(void *l, uint64_t last, wal_replay_fn *take, void *arg, struct error *error)
 {
-    return read_chain(&(struct reading){.l = l, .last = last, .take = take, .arg = arg},
-                      error);
+    struct reading r = {.l = l, .last = last, .take = take, .arg = arg};
+    t4_status status = read_chain(&r, error);
+
+    return met_damage(l, status) && r.taken == last ? T4_OK : status;
 }
 
 /* True if the store's history has gone on without this log's entries up to `index`. */
@@ -175,6 +191,13 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
             larger(plan.remains.term, larger(l->memory.led_term, l->memory.place.term));
     if (status == T4_OK)
         status = read_chain(&chain, error);
+    /* Part of a chain cannot show that it has every write, but it may fill the gap. */
+    if (met_damage(l, status) && l->options.set.accept_loss &&
+        plan.remains.last <= chain.end)
+        return wal_set_aside(options, l->data_dir, folder, error);
+    if (met_damage(l, status) && fills_gap(&chain, &plan.remains, flushed) &&
+        chain.foreign == 0 && newest(l)->index <= plan.remains.last)
+        status = T4_OK;
     if (status == T4_OK) {
         /* After a re-seed, the store may have other entries than those that we uploaded. */
         bool is_forked = has_replaced(
