@@ -937,8 +937,8 @@ def survivor_is_lost_too(d):
     yield serves(d, east.machines[1]), "the plan's command lets them go on"
 
 
-@case("lock")
-def damaged_write_of_forgotten_members(d):
+def forget_members(d, writes):
+    """The store is set back to a lock without members. Returns the key of the first write that it lacks."""
     east = d.world.primary
     leader, *others = east.machines
     east.stop()
@@ -950,15 +950,33 @@ def damaged_write_of_forgotten_members(d):
         memory = Path(leader.disk.path, "store-memory").read_bytes()
     east.start()
     d.must("the members", lambda: "writes commit on the members" in leader.last_log())
-    d.must("a write", lambda: d.ledger.write(leader, ""))
+    for _ in range(writes):
+        d.must("a write", lambda: d.ledger.write(leader, ""))
     east.kill()
     d.store_snapshots[east] = east.store, old
     set_store_back(d)
     Path(leader.disk.path, "store-memory").write_bytes(memory)  # it is written late
-    damage_last_write(leader.disk)
     d.ledger.excuse("damage beside a store that was set back", lambda write: not write.is_stored)
-    leader.start()
-    yield write_some(d, 1) > 1 << 36, "the leader jumps over the revision of its damaged write"
+    return b"/w/%d" % sorted(d.ledger.books[""].writes)[-writes]
+
+
+def jumps(d):
+    d.world.primary.machines[0].start()
+    return write_some(d, 1) > 1 << 36
+
+
+@case("lock")
+def damaged_write_of_forgotten_members(d):
+    key = forget_members(d, 1)
+    damage_last_write(d.world.primary.machines[0].disk, key=key)
+    yield jumps(d), "the leader jumps over the revision of its damaged write"
+
+
+@case("lock")
+def intact_write_after_damaged_one(d):
+    key = forget_members(d, 2)
+    damage_last_write(d.world.primary.machines[0].disk, key=key)
+    yield jumps(d), "the leader jumps over both revisions"
 
 
 def damage_log_and_store(d, key):
@@ -996,6 +1014,43 @@ def old_damaged_log_and_damaged_store(d):
     d.ledger.excuse("damage to the only copy", lambda write: write.key == max(d.ledger.books[""].writes))
     machine.start("--accept-loss")
     yield serves(d, machine), "--accept-loss gives up only the store's damaged end", machine.last_log()
+
+
+@case("asynchronous")
+def damage_hides_no_divergent_tail(d):
+    machine, = d.world.primary.machines
+    machine.stop()
+    machine.start("--upload-max-age=1h", "--scrub-interval=1h")
+    write_some(d, 2)
+    key = max(d.ledger.books[""].writes)
+    d.must("a write", lambda: d.ledger.write(machine, ""))
+    old = machine.disk
+    machine.swap_disk()
+    d.ledger.excuse("the loss of its disk", lambda write: not write.is_stored)
+    machine.start("--take-over-now")
+    write_some(d, 8)
+    machine.swap_disk(old)
+    damage_log_and_store(d, b"/w/%d" % key)
+    machine.start("--accept-loss", "--take-over-now")
+    d.must("its decision", lambda: not machine.runs or machine.leads())
+    yield not machine.runs and not list(Path(old.path).glob("damaged-*")), "--accept-loss leaves a log with other writes alone", machine.last_log()
+
+
+@case("single")
+def damaged_log_and_empty_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 1)
+    key = max(d.ledger.books[""].writes)
+    write_some(d, 2)
+    empty(path_of(east.store))
+    d.must("its alarm", lambda: "no server could start" in machine.last_log())
+    east.kill()
+    damage_last_write(machine.disk, key=b"/w/%d" % key)
+    shutil.rmtree(Path(machine.disk.path, "engine"))
+    machine.start()
+    d.must("its end", lambda: not machine.runs)
+    yield "t4 recover" in machine.last_log().splitlines()[-1], "it refuses with a hint", machine.last_log()
 
 
 run_cases()

@@ -469,6 +469,14 @@ save_tail(struct core *c, struct error *error)
     return status;
 }
 
+/* A lock that was set back may hide the members that have committed a damaged entry. */
+static void
+may_have_had(struct recovered *out, uint64_t index)
+{
+    if (index > out->lost_index)
+        out->lost_index = index;
+}
+
 /*
  * Starts a member over with an empty log and engine. The damage is described in *error.
  * After a crash in between, the next start finds an engine without its log, and drops it.
@@ -484,8 +492,10 @@ replace_log(struct evaluation *e, struct wal_options *options, struct recovered 
 
     /* On a follower, nothing else would show that the store has been set back (I16). */
     wal_find_remains(options, &remains, &(struct error){0});
-    out->lost_index =
-        remains.object_frontier > e->now.index ? remains.object_frontier : e->now.index;
+    out->lost_index = e->now.index;
+    may_have_had(out, remains.object_frontier);
+    may_have_had(out, remains.last + remains.is_torn);
+    may_have_had(out, remains.proven_last);
     status = wal_set_aside(options, e->core->data_dir, &folder, error);
     if (status == T4_OK)
         report_damage("the log is damaged; fetching it again from the object store and "
@@ -544,8 +554,7 @@ judge_tail(struct core *c, struct recovered *out, struct error *error)
 
     if (out->log.damaged) {
         out->log_was_short = true;
-        /* A lock that was set back may hide the members that have committed it. */
-        out->lost_index = out->log.last_index + 1;
+        may_have_had(out, out->log.last_index + 1);
         return save_tail(c, error);
     }
     out->log_was_short |= is_in_doubt;

@@ -3,7 +3,8 @@
  *
  * The new log has the chain's entries up to the damage, and the old log's after it.  So writes
  * that were never uploaded survive, and the join that follows sees an ordinary log.  Nothing
- * on the disk changes before the store has shown that it has those entries.
+ * on the disk changes before the store has shown that it has those entries.  With
+ * --accept-loss, it need only have those that the disk still shows.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,6 +19,7 @@ struct reading {
     uint64_t foreign; /* the first entry of the chain with a higher term; 0: none */
     uint64_t last;    /* take() gets the entries up to here */
     uint64_t taken;   /* the last one that it has accepted */
+    bool met_damage;  /* the entries before a damaged segment are good all the same */
     wal_replay_fn *take;
     void *arg;
 };
@@ -78,19 +80,15 @@ read_chain(struct reading *r, struct error *error)
 {
     const struct checkpoint_object *c = newest(r->l);
     struct objectlog_tail tail;
+    t4_status status;
 
     if (r->l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
     reach(r, c->index, c->term);
     objectlog_begin_at(r->l->chain, &c->place);
-    return objectlog_read(r->l->chain, on_entry, r, &tail, error);
-}
-
-/* The entries before a damaged segment are good, and this log may have that segment's. */
-static bool
-met_damage(const struct leadership *l, t4_status status)
-{
-    return status == T4_E_CORRUPT && objectlog_failed_slot(l->chain) != 0;
+    status = objectlog_read(r->l->chain, on_entry, r, &tail, error);
+    r->met_damage = status == T4_E_CORRUPT && objectlog_failed_slot(r->l->chain) != 0;
+    return status;
 }
 
 static t4_status
@@ -99,7 +97,7 @@ fetch(void *l, uint64_t last, wal_replay_fn *take, void *arg, struct error *erro
     struct reading r = {.l = l, .last = last, .take = take, .arg = arg};
     t4_status status = read_chain(&r, error);
 
-    return met_damage(l, status) && r.taken == last ? T4_OK : status;
+    return r.met_damage && r.taken == last ? T4_OK : status;
 }
 
 /* True if the store's history has gone on without this log's entries up to `index`. */
@@ -107,6 +105,14 @@ static bool
 has_replaced(const struct reading *chain, uint64_t index)
 {
     return chain->foreign != 0 && chain->foreign <= index;
+}
+
+/* True if the chain has every entry that the log or the engine still shows. */
+static bool
+has_all_remains(const struct reading *chain, const struct wal_remains *r,
+                uint64_t flushed)
+{
+    return r->has_end && larger(r->last, flushed) <= chain->own_end;
 }
 
 static bool
@@ -192,12 +198,12 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
     if (status == T4_OK)
         status = read_chain(&chain, error);
     /* Part of a chain cannot show that it has every write, but it may fill the gap. */
-    if (met_damage(l, status) && l->options.set.accept_loss &&
-        plan.remains.last <= chain.end)
-        return wal_set_aside(options, l->data_dir, folder, error);
-    if (met_damage(l, status) && fills_gap(&chain, &plan.remains, flushed) &&
+    if (chain.met_damage && fills_gap(&chain, &plan.remains, flushed) &&
         chain.foreign == 0 && newest(l)->index <= plan.remains.last)
         status = T4_OK;
+    else if (chain.met_damage && l->options.set.accept_loss &&
+             has_all_remains(&chain, &plan.remains, flushed))
+        return wal_set_aside(options, l->data_dir, folder, error);
     if (status == T4_OK) {
         /* After a re-seed, the store may have other entries than those that we uploaded. */
         bool is_forked = has_replaced(

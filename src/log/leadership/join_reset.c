@@ -53,9 +53,8 @@ why_reset(const struct join *j)
         return "any writes that only the store's lost objects had are gone; revisions "
                "continue above all that may have been issued";
     if (j->is_ahead_of_store)
-        return "the store lacks writes that it once had, and another server may have "
-               "later "
-               "ones; revisions continue above all that may have been issued";
+        return "the store may lack writes that it once had, and another server may have "
+               "later ones; revisions continue above all that may have been issued";
     if (j->is_alone)
         return "going on alone, because no member could vouch for its log: writes that "
                "only silent or damaged members have are lost; revisions continue above "

@@ -365,8 +365,8 @@ t4_status leadership_fetch(struct leadership *l, uint64_t term, bool leads,
 bool leadership_is_latecomer(const struct leadership *l);
 /*
  * Follows a leader's fetch, once its log is complete. With `alone`, it uploads the log and
- * a reset entry (I10). `once_had` is the last committed entry of a log that this directory
- * has lost, or 0. Errors are as for the fetch.
+ * a reset entry (I10). `once_had` is the last entry of a log that this directory has lost,
+ * or 0. Errors are as for the fetch.
  */
 t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
                                 uint64_t once_had, struct leadership_acquired *out,
