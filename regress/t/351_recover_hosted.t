@@ -1053,4 +1053,17 @@ def damaged_log_and_empty_store(d):
     yield "t4 recover" in machine.last_log().splitlines()[-1], "it refuses with a hint", machine.last_log()
 
 
+@case("single")
+def old_disk_moves_away_from_restored_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    old = machine.disk
+    machine.swap_disk()
+    empty(path_of(east.store))
+    snapshot = next(backup.name for backup in d.backups if "://" not in backup.name)
+    d.world.t4("snapshot", "restore", snapshot, "--data-dir=" + machine.disk.path, "--object-store=" + east.store)
+    said = d.world.t4("store", "reseed", "--data-dir=" + old.path, "--to=" + east.new_store()).stdout
+    yield "holds another database" in said and "is fenced" not in said, "the re-seed says that it has left that store alone", said
+
+
 run_cases()

@@ -495,13 +495,17 @@ fence(const struct subject *own, struct buffer *out)
     char from[LOCATION_BYTES];
     struct object_store *old;
     struct error error = {0};
+    struct lock_object lock;
 
     if (!moved_from(d, d->to, from))
         return;
     r.previous = from;
     r.previous_is_usable =
         open_previous(own, from, &old, &error) != T4_OK ||
-        moved_fence(d, old, own->store, d->to, true, NULL, &error) != T4_OK;
+        moved_fence(d, old, own->store, d->to, true, NULL, &error) != T4_OK ||
+        moved_get_lock(old, &lock, NULL, &error) != T4_OK;
+    if (!r.previous_is_usable && lock.move == MOVE_NONE)
+        r.obstacle = "now holds another database, or a newer copy of this one";
     object_close(old);
     append_response(out, &r);
 }

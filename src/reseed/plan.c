@@ -805,10 +805,16 @@ conclude(const struct plan *p, const report *fenced)
             p->own_branch, p->own_branch, p->own_branch);
     if (fenced->previous[0] == '\0')
         return;
-    say(p, "%s %s", fenced->previous,
-        fenced->previous_is_usable
-            ? "cannot be fenced against writes now; the servers do that if it returns"
-            : "is fenced, so no server can write to it");
+    if (fenced->obstacle[0] != '\0')
+        say(p,
+            "%s %s; it is not fenced, and its later writes are not in the new store; "
+            "t4 recover compares the two",
+            fenced->previous, fenced->obstacle);
+    else
+        say(p, "%s %s", fenced->previous,
+            fenced->previous_is_usable
+                ? "cannot be fenced against writes now; the servers do that if it returns"
+                : "is fenced, so no server can write to it");
     say(p, "change --object-store to the new URL; until then only these data directories "
            "find it");
 }
