@@ -75,7 +75,8 @@ must_commit_without_store(void)
     set_flags(true);
     for (int i = 0; i < S.nodes; i++) {
         S.n[i].is_unlisted = false;
-        if (S.n[i].state != DISK_GOOD)
+        /* The lock may have left out a server whose log has not caught up since its damage. */
+        if (S.n[i].state != DISK_GOOD || S.n[i].sees_damage)
             return;
     }
     S.store_down = true;
