@@ -544,6 +544,11 @@ at_server(struct event *e)
             (p->m.commit > 0 || p->m.last > 0)) {
             p->m.install = true;
             p->m.prev = p->m.last = UINT64_MAX;
+        } else if (p->m.kind == MSG_CAMPAIGN) {
+            p->m.is_outdated = p->generation < n->file.generation;
+        } else if (p->m.kind == MSG_VOTE) {
+            if (p->generation > n->file.generation)
+                break;
         } else if (p->generation != n->file.generation && p->m.kind >= MSG_READ_OK) {
             break;
         }
