@@ -250,6 +250,7 @@ class Operator:
             self.ledger.met_new_database = False
         world.names += 1
         steps, url = plan["steps"], plan.get("next_store")
+        restores = any(word.startswith(("restore", "--from-snapshot=")) for step in steps for word in step["words"])
         if url and not any("promote" in step["words"] for step in steps):
             roles = {copy["name"]: copy["role"] for copy in plan["copies"]}
             owners = [site for site in world.sites if os.path.dirname(path_of(url)) == site.folder and
@@ -269,6 +270,7 @@ class Operator:
             # A promoted site that the plan could not see wins when it returns (I17).
             if any(copy["state"] == "no answer" and copy["name"] in self.drill.promoted_stores - {url} for copy in plan["copies"]):
                 self.ledger.doomed |= {url} if self.ledger.doomed else set()
+                self.ledger.may_split |= restores  # nobody fences another database (I16)
             else:
                 self.ledger.doomed.discard(url)
         self.replace_missing(plan)

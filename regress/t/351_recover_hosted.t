@@ -1066,4 +1066,15 @@ def old_disk_moves_away_from_restored_store(d):
     yield "holds another database" in said and "is fenced" not in said, "the re-seed says that it has left that store alone", said
 
 
+@case("single", standby=True)
+def restore_while_promoted_site_is_away(d):
+    east, west = d.world.primary, d.world.other
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    west.kill()
+    west.cut_off()
+    plan = look(d, west.store, "--standby-of=" + east.store, "--to=" + east.new_store())
+    yield commands(plan)[0][1] == "restore" and west.store in plan["unseen"][0], \
+        "a restore fences nobody, so the plan first asks for the site that may still serve", plan
+
+
 run_cases()
