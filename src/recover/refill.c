@@ -40,19 +40,25 @@ may_strand_writes(const struct recovery_plan *p, bool force)
 
 /* A lock that is made anew names the present servers, and the running ones go on at once. */
 static void
-name_lost_members(struct recovery_plan *p, struct plan_step *s)
+name_lost_members(struct recovery_plan *p, struct plan_step *s,
+                  const struct found_database *best)
 {
-    const struct found_database *best = best_directory(p, "");
+    const struct found_database *stored = copy_find(p->primary, best->name);
     struct era_list eras;
     bool is_waiting = false;
 
-    if (own_database(p->primary)->lock.counter > 0 || best == NULL || best->leads ||
-        best->copy->peer_address[0] == '\0' || database_summary(best, &eras).eras == NULL)
+    /* A store without its own lock and manifest does not list its other databases. */
+    if (stored == NULL)
+        stored = own_database(p->primary);
+    if (stored->lock.counter > 0 || best->leads || best->copy->peer_address[0] == '\0' ||
+        database_summary(best, &eras).eras == NULL)
         return;
     EACH_COPY (c, p->inventory) {
-        if (!is_primary_directory(p, c) || own_database(c) == NULL)
+        const struct found_database *d = copy_find(c, best->name);
+
+        if (!is_primary_directory(p, c) || d == NULL)
             continue;
-        if (cluster_same_directory(own_database(c)->incarnation, eras.writer))
+        if (cluster_same_directory(d->incarnation, eras.writer))
             return;
         is_waiting |= c->is_running;
     }
@@ -78,8 +84,12 @@ refill_repair(struct recovery_plan *p, const struct found_copy *store,
         step_word(p, s, "--from-copy=%s", from->url);
     if (force)
         step_word(p, s, "--force");
-    if (store == p->primary && !stops)
-        name_lost_members(p, s);
+    if (store != p->primary || stops)
+        return s;
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (d == best_directory(p, d->name))
+                name_lost_members(p, s, d);
     return s;
 }
 
