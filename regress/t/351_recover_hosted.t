@@ -1083,16 +1083,19 @@ def branch_without_lock_and_last_leader(d):
     _, leader = max(((line, m) for m in east.machines for line in m.last_log().splitlines() if "INFO leading database=preview" in line),
                     key=lambda pair: pair[0])
     east.kill()
-    leader.swap_disk()
-    d.world.shelf.clear()
     for path in *Path(path_of(east.store)).glob("**/leader-lock"), *Path(path_of(east.store)).glob("**/manifest+/latest"):
         path.unlink()
-    others = [machine for machine in east.machines if machine is not leader]
-    for machine in others:
-        machine.start()
-    d.must("the servers", lambda: all("serving reads only" in machine.last_log() for machine in others))
-    plan = look(d, east.store, *(machine.disk.path for machine in others), "--endpoints=" + ",".join(machine.address for machine in others))
-    yield "preview" in [loss.get("database") for loss in plan["steps"][0]["gives_up"]], "the repair names what it may cost the branch", plan["steps"]
+    east.start()
+
+    def losses():
+        running = east.running()
+        d.must("the servers", lambda: all("serving reads only" in machine.last_log() for machine in running))
+        plan = look(d, east.store, *(machine.disk.path for machine in running), "--endpoints=" + ",".join(machine.address for machine in running))
+        return [loss.get("database") for loss in plan["steps"][0]["gives_up"]]
+
+    yield losses() == [], "new locks cost nothing while all disks are there"
+    leader.kill()
+    yield "preview" in losses(), "without one, the repair names what it may cost the branch"
 
 
 run_cases()

@@ -180,6 +180,14 @@ sees_all_servers(const struct recovery_plan *p)
     return true;
 }
 
+bool
+lead_sees_hosts(const struct recovery_plan *p, uint64_t hosts_id)
+{
+    for (uint32_t k = 0; k < p->primary->n_servers; k++)
+        hosts_id ^= p->primary->server_id[k];
+    return hosts_id == 0 && sees_all_servers(p);
+}
+
 static const char *
 member_label(struct inventory *i, const struct found_copy *list, uint64_t id)
 {

@@ -104,6 +104,8 @@ struct start {
 bool plan_locks(struct recovery_plan *p, struct start *start);
 /* Adds nothing unless voters are running. */
 void lead_offer_alone(struct recovery_plan *p);
+/* True if the inventory has each server that went into this result of cluster_hosts_id(). */
+bool lead_sees_hosts(const struct recovery_plan *p, uint64_t hosts_id);
 /* Adds nothing for a member that the inventory has.  `list` has the members' names. */
 void lead_note_unseen_member(struct recovery_plan *p, const struct found_copy *list,
                              uint64_t id);

@@ -50,8 +50,10 @@ name_lost_members(struct recovery_plan *p, struct plan_step *s,
     /* A store without its own lock and manifest does not list its other databases. */
     if (stored == NULL)
         stored = own_database(p->primary);
-    if (stored->lock.counter > 0 || best->leads || best->copy->peer_address[0] == '\0' ||
-        database_summary(best, &eras).eras == NULL)
+    if (stored->lock.counter > 0 || stored->state == STATE_SILENT || best->leads ||
+        best->copy->peer_address[0] == '\0' || database_summary(best, &eras).eras == NULL)
+        return;
+    if (best->name[0] != '\0' && lead_sees_hosts(p, eras.writer))
         return;
     EACH_COPY (c, p->inventory) {
         const struct found_database *d = copy_find(c, best->name);
