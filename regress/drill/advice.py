@@ -270,7 +270,8 @@ class Operator:
             # A promoted site that the plan could not see wins when it returns (I17).
             if any(copy["state"] == "no answer" and copy["name"] in self.drill.promoted_stores - {url} for copy in plan["copies"]):
                 self.ledger.doomed |= {url} if self.ledger.doomed else set()
-                self.ledger.may_split |= restores  # nobody fences another database (I16)
+                self.ledger.strangers += [{url, store} for store in self.drill.promoted_stores - {url}
+                                          if restores and any(store in text for text in plan["unseen"])]
             else:
                 self.ledger.doomed.discard(url)
         self.replace_missing(plan)

@@ -53,6 +53,7 @@ class Ledger:
         self.doomed = set()  # stores whose servers may acknowledge writes that are then lost (I17)
         self.revisions_may_recur = False
         self.may_split = False  # the two copies have no way to learn of each other
+        self.strangers = []  # pairs of a restored store and one that the plan could not see; neither fences the other (I17)
         self.from_before_switchover = set()  # stores that an old disk has re-seeded
         self.met_new_database = False
         self.unaware = set()  # processes that may not have noticed a loss in their store, and so trust it (I16)
@@ -156,7 +157,8 @@ class Ledger:
                 for key in state if state and is_standby and max(state) >= self.first_proof_of_copy else ():
                     book.writes[key].is_copied = True
             began = time.monotonic()
-            while (found := self.write_everywhere(database))[1] and not self.is_split_excused():
+            while (found := self.write_everywhere(database))[1] and not self.is_split_excused() and \
+                    {machine.store for machine in found[0]} not in self.strangers:
                 if time.monotonic() - began > FENCE_SECONDS:
                     raise Violation(f"4: two copies of '{database}' accept writes: {[m.name for m in found[0]]}")
                 time.sleep(3)

@@ -58,8 +58,10 @@ has_majority(void)
         const struct cluster_voters *v = &S.list[k].voters;
         uint32_t up = 0;
 
+        /* The lock may have left out a server whose log has not caught up since its damage. */
         for (int i = 0; i < S.nodes; i++)
-            up += S.n[i].up && cluster_same_directory(v->set.inc[i], S.n[i].directory);
+            up += S.n[i].up && !S.n[i].sees_damage &&
+                  cluster_same_directory(v->set.inc[i], S.n[i].directory);
         if (!v->is_open || 2 * up <= cluster_set_count(&v->set))
             return false;
     }
@@ -75,8 +77,7 @@ must_commit_without_store(void)
     set_flags(true);
     for (int i = 0; i < S.nodes; i++) {
         S.n[i].is_unlisted = false;
-        /* The lock may have left out a server whose log has not caught up since its damage. */
-        if (S.n[i].state != DISK_GOOD || S.n[i].sees_damage)
+        if (S.n[i].state != DISK_GOOD)
             return;
     }
     S.store_down = true;
