@@ -504,10 +504,8 @@ fence(const struct subject *own, struct buffer *out)
         open_previous(own, from, &old, &error) != T4_OK ||
         moved_fence(d, old, own->store, d->to, true, NULL, &error) != T4_OK ||
         moved_get_lock(old, &lock, NULL, &error) != T4_OK;
-    if (!r.previous_is_usable && lock.move == MOVE_NONE) {
-        r.previous_is_usable = true; /* an older command reads only this */
+    if (!r.previous_is_usable && lock.move == MOVE_NONE)
         r.obstacle = "now holds another database, or a newer copy of this one";
-    }
     object_close(old);
     append_response(out, &r);
 }
