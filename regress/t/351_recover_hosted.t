@@ -1098,4 +1098,36 @@ def branch_without_lock_and_last_leader(d):
     yield "preview" in losses(), "without one, the repair names what it may cost the branch"
 
 
+@case("majority")
+def voters_pass_damage_before_gap(d):
+    east = d.world.primary
+    writer, *others = east.machines
+    write_some(d, 2)
+    slots = sorted(glob.glob(path_of(east.store) + "/wal+/*"))
+    write_some(d, 3)
+    for machine in others:
+        machine.stop()
+    writer.kill()
+    for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - set(slots):
+        os.unlink(path)
+    zero(slots[-1])
+    for machine in others:
+        machine.start()
+    yield serves(d, others[0]), "they upload again without the server that had filled those slots"
+
+
+@case("majority")
+def leader_that_cannot_upload_stays_degraded(d):
+    east = d.world.primary
+    others = east.machines[1:]
+    write_some(d, 1)
+    east.kill()
+    zero(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    for machine in others:
+        machine.start()
+    d.must("the end of the wait", lambda: serves(d, others[0]))
+    said = "".join(machine.last_log() for machine in others)
+    yield said.count("is not responding correctly") == 1 == said.count("answers again"), "it reports one fault, and one end of it", said
+
+
 run_cases()

@@ -180,7 +180,8 @@ acquire_open(struct leadership *l, struct error *error)
     l->chain = chain;
     if (l->stopping)
         objectlog_stop(chain);
-    degraded = l->degraded && !l->is_detached; /* the rest of its return may still fail */
+    /* The rest of its way to the uploads may still fail. */
+    degraded = l->degraded && !l->is_detached && !l->is_attaching;
     mutex_unlock(&l->lock);
     if (degraded) /* left over from the previous chain handle */
         on_degraded(l, NULL);

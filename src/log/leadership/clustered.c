@@ -400,6 +400,8 @@ attach(struct leadership *l, struct error *error)
         if (acquire_is_passing(status) || !leadership_store_is_lost(l) ||
             l->damaged.is_refused)
             leadership_note_degraded(l, error);
+        else
+            leadership_note_degraded(l, NULL);
         /* The reason may have changed.  A damaged end that our log lacks is a loss too. */
         if (!acquire_is_passing(status) &&
             (leadership_store_is_lost(l) || l->damaged.is_refused))
@@ -408,6 +410,7 @@ attach(struct leadership *l, struct error *error)
             if (leadership_pause(l, SECOND, error) != T4_OK)
                 return T4_E_CANCELLED;
     }
+    leadership_note_degraded(l, NULL);
     acquire_note_counters(l, NULL);
     mutex_lock(&l->lock);
     l->object_index = l->uploaded;
@@ -423,9 +426,12 @@ upload_main(void *arg)
 {
     struct leadership *l = arg;
     struct error error = {0};
-    t4_status status = l->unfenced_term != 0 ? attach(l, &error) : T4_OK;
+    t4_status status;
     bool abandoned;
 
+    l->is_attaching = l->unfenced_term != 0;
+    status = l->is_attaching ? attach(l, &error) : T4_OK;
+    l->is_attaching = false;
     if (status == T4_OK)
         status = lead(l, &error);
     upload_from(l, l->uploaded); /* its reader would keep old segments */

@@ -137,6 +137,7 @@ struct leadership {
 
     struct wal *wal;
     bool is_elected;   /* the chain is being opened for a term that this member has won */
+    bool is_attaching; /* it leads by votes or a handover, and has not joined the chain */
     bool is_clustered; /* the cluster protocol owns the lock */
     bool is_latecomer; /* see leadership_is_latecomer() */
     uint64_t unfenced_term; /* that the store thread must fence the chain for, or 0 */

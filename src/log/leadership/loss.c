@@ -40,6 +40,8 @@
 #define LOOKS 3u       /* reads of a slot before we call it lost */
 #define LOOK_NS (SECOND / 2)
 #define RESTORE_WAIT_NS (10 * SECOND) /* for another member to restore its slots */
+#define PASSED_GAP \
+    "the store has lost a part of the log; continuing, because no write is missing here"
 
 /* The raw slots from some place on, and what they hold. */
 struct findings {
@@ -637,9 +639,7 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
             status = look(l, &f, error);
     }
     if (status == T4_OK)
-        warn_of_loss("the store has lost a part of the log; continuing, because no write "
-                     "is missing here",
-                     first);
+        warn_of_loss(PASSED_GAP, first);
     return status;
 }
 
@@ -857,6 +857,7 @@ static t4_status
 look_past_damage(struct leadership *l, struct findings *f, struct error *error)
 {
     t4_status status = look(l, f, error);
+    bool is_unread = status == T4_E_CORRUPT;
 
     if (status == T4_OK)
         status = glance_at_end(l, f, error);
@@ -866,7 +867,13 @@ look_past_damage(struct leadership *l, struct findings *f, struct error *error)
     if (status != T4_OK || l->loss_accepted)
         return status;
     l->damaged.is_suspected = false;
-    return look(l, f, error);
+    /* We go on after the damage, and after a gap that no read can reach because of it. */
+    if (is_unread && l->damage_end > f->free &&
+        l->damage_end == l->memory.place.next_slot) {
+        warn_of_loss(PASSED_GAP, f);
+        status = pass_gap(l, f, error);
+    }
+    return status == T4_OK ? look(l, f, error) : status;
 }
 
 t4_status
