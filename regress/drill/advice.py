@@ -52,6 +52,7 @@ class Operator:
         self.waits = []
         self.repairs_in_vain = 0
         self.left_out = set()  # backups; the operations still need the first one
+        self.standbys = set()  # the copies that the last plan has shown as such
         self.freed = None  # the disk whose file site he has just deleted
         self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
 
@@ -83,6 +84,7 @@ class Operator:
         if before is not None and before != (after := listing(world.folder)):
             raise Violation(f"5: looking has changed {sorted(set(before.items()) ^ set(after.items()))[:4]}")
         plan = json.loads(done.stdout)
+        self.standbys = {copy["name"] for copy in plan["copies"] if copy["role"] == "standby"}
         for copy in plan["copies"]:
             world.say("    " + " ".join(str(copy[name]) for name in ("name", "role", "state", "revision", "relation", "problem") if name in copy)
                       + "".join(f" [{d['name']} {d['state']} {d.get('revision')} {d['relation']} {d.get('problem', '')}]" for d in copy["databases"]))
@@ -201,7 +203,7 @@ class Operator:
             move_away(file_of(place), world.new_name("aside"))
             if place == f"{step['copy']}/site":
                 self.freed = step["copy"]
-            if place == world.other.store != world.primary.store:
+            if place in self.standbys or place == world.other.store != world.primary.store:
                 self.drill.forget_copies()
         elif action == "wait":
             self.wait(step)
@@ -264,6 +266,9 @@ class Operator:
                 return True
         is_done = all(self.do(step) for step in steps)
         if is_done and url and os.path.exists(path_of(url)):
+            if any("promote" in step["words"] for step in steps) and world.primary.is_cut_off and world.primary.store != url:
+                self.ledger.doomed.add(world.primary.store)  # the command has said that it is not fenced
+                self.drill.promoted_stores.add(url)
             if any("promote" in step["words"] for step in steps) or world.other.store == url != world.primary.store:
                 world.primary = self.site_of(url, False)
             world.primary.store = url

@@ -40,6 +40,12 @@ def chance_of(seed: int, names: list[str]) -> random.Random:
     return random.Random(f"{seed} {names}")
 
 
+def commits_on_all(machine: Machine, database: str) -> bool:
+    lines = [line for line in machine.last_log().splitlines() if "INFO writes commit " in line and
+             (f"database={database}" in line if database else "database=" not in line)]
+    return bool(lines) and "members=3" in lines[-1]
+
+
 class Drill:
     """One sequence of operations, in one set-up."""
 
@@ -54,7 +60,8 @@ class Drill:
         self.backups, self.disk_snapshots, self.store_snapshots = [], {}, {}
         self.hurt_stores, self.damaged_disks = set(), set()
         self.restored_stores, self.promoted_stores = set(), set()
-        self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = self.snapshot_lacks_member = False
+        self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = False
+        self.snapshot_lacks_member = set()  # databases
 
     # --- what the operations share ---
 
@@ -201,7 +208,7 @@ class Drill:
         with self.frozen():
             self.disk_snapshots = {m: (m.disk, snapshot_of(self, m.disk.path)) for m in world.machines()}
             self.store_snapshots = {site: (site.store, snapshot_of(self, path_of(site.store))) for site in world.sites}
-            self.snapshot_lacks_member = not any("members=3" in m.last_log().rpartition("INFO writes commit ")[2] for m in east.machines)
+            self.snapshot_lacks_member = {name for name in setup.databases if not any(commits_on_all(m, name) for m in east.machines)}
         for database in setup.databases:
             self.ledger.write(east.machines[0], database, durable=True)
         self.ledger.check()

@@ -215,15 +215,23 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
             d.ledger.excuse("a store that is old without a sign of it", is_unseen, name)
             d.ledger.revisions_may_recur = True
 
-    def may_be_passed_over(write) -> bool:
-        """Its stopped witnesses refuse the store. A member that was down then goes on without them, after --member-wait (I4)."""
-        return not write.disks & {m.disk for m in site.running()} and any(disk.is_used for disk in present - write.disks)
+    for name in d.ledger.books if site is d.world.primary else ():
+        if d.world.setup.shape == "lock" or d.world.setup.shape == "majority" and name and name in d.snapshot_lacks_member:  # no votes yet
+            note_passed_over(d, site, name)
 
-    if d.world.setup.shape == "lock" and site is d.world.primary:
-        d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over)
-        # The older lock may not name the witness.  Nobody then misses it, so nobody jumps (I16).
-        if d.snapshot_lacks_member and "" in d.ledger.books:  # a fleet has only its tenants' books
-            d.ledger.revisions_may_recur |= any(map(may_be_passed_over, d.ledger.books[""].writes.values()))
+
+def note_passed_over(d: "Drill", site: Site, name: str) -> None:
+    """The stopped witnesses of a write refuse the store. A member that lacks it then goes on without them (I4, I16)."""
+    present = {machine.disk for machine in site.machines}
+
+    def may_be_passed_over(write) -> bool:
+        witnesses = {disk for disk in write.disks if not name or name in disk.served}  # a server may run without opening it
+        return not write.disks & {m.disk for m in site.running()} and any(disk.is_used for disk in present - witnesses)
+
+    d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over, name)
+    # The older lock may not name the witness.  Nobody then misses it, so nobody jumps (I16).
+    if name in d.snapshot_lacks_member:
+        d.ledger.revisions_may_recur |= any(map(may_be_passed_over, d.ledger.books[name].writes.values()))
 
 
 @operation
