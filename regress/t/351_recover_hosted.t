@@ -1130,4 +1130,37 @@ def leader_that_cannot_upload_stays_degraded(d):
     yield said.count("is not responding correctly") == 1 == said.count("answers again"), "it reports one fault, and one end of it", said
 
 
+def old_disk_after_lost_end(d, is_damaged, *flags):
+    """Another disk has led since, and the store has lost its writes and the old disk's last ones."""
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 1)
+    slots = sorted(glob.glob(path_of(east.store) + "/wal+/*"))
+    write_some(d, 2)
+    machine.stop()
+    old = machine.disk
+    Path(old.path, "store-slots").unlink()  # so it cannot restore a damaged slot
+    machine.swap_disk()
+    machine.start()
+    used = write_some(d, 2)
+    machine.swap_disk(old)
+    for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - set(slots):
+        os.unlink(path)
+    if is_damaged:
+        zero(slots[-1])
+    d.ledger.excuse("the loss of their disk and their segments", lambda write: write.revision > used - 2)
+    machine.start(*flags)
+    yield write_some(d, 1) > used + 2**35, "it continues above the revisions that the other disk may have used"
+
+
+@case("single")
+def old_disk_after_gap(d):
+    yield from old_disk_after_lost_end(d, False)
+
+
+@case("single")
+def old_disk_after_damage_and_gap(d):
+    yield from old_disk_after_lost_end(d, True, "--accept-loss")
+
+
 run_cases()

@@ -513,6 +513,10 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
                                    .was_half_taken = lock_is_half_taken(lock),
                                    .released_index = lock->released_index,
                                    .rule = lock->rule};
+    /* The last leader's writes may have gone with the end of the chain (I10). */
+    l->gap_was_end &= !l->memory.taken.released;
+    if (l->gap_was_end)
+        l->memory.taken = (struct previous_lock){.rule = RULE_LOCAL};
     l->memory.joining = true;
     j = l->memory.taken;
     /* A new store continues the terms that this directory took in its built-in one. */

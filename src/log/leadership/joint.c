@@ -711,7 +711,8 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
                      .joint = joint,
                      .had = l->local_end,
                      .term = term,
-                     .generation = l->ids.generation};
+                     .generation = l->ids.generation,
+                     .is_ahead_of_store = l->gap_was_end};
     struct objectlog_tail tail;
     bool whole;
     t4_status status;
@@ -738,7 +739,7 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
     if (status != T4_OK)
         return status;
     l->memory.led_term = term;
-    l->memory.joining = false;
+    l->memory.joining = l->gap_was_end = false;
     status = settle(l, joint, error);
     if (status == T4_OK && j.appended > 0) {
         char count[24];

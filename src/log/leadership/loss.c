@@ -40,8 +40,6 @@
 #define LOOKS 3u       /* reads of a slot before we call it lost */
 #define LOOK_NS (SECOND / 2)
 #define RESTORE_WAIT_NS (10 * SECOND) /* for another member to restore its slots */
-#define PASSED_GAP \
-    "the store has lost a part of the log; continuing, because no write is missing here"
 
 /* The raw slots from some place on, and what they hold. */
 struct findings {
@@ -639,7 +637,9 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
             status = look(l, &f, error);
     }
     if (status == T4_OK)
-        warn_of_loss(PASSED_GAP, first);
+        warn_of_loss("the store has lost a part of the log; continuing, because no write "
+                     "is missing here",
+                     first);
     return status;
 }
 
@@ -869,10 +869,8 @@ look_past_damage(struct leadership *l, struct findings *f, struct error *error)
     l->damaged.is_suspected = false;
     /* We go on after the damage, and after a gap that no read can reach because of it. */
     if (is_unread && l->damage_end > f->free &&
-        l->damage_end == l->memory.place.next_slot) {
-        warn_of_loss(PASSED_GAP, f);
+        l->damage_end == l->memory.place.next_slot)
         status = pass_gap(l, f, error);
-    }
     return status == T4_OK ? look(l, f, error) : status;
 }
 
