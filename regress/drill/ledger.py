@@ -41,6 +41,7 @@ class Book:
         self.promised = set()  # every server that accepts writes must have these
         self.undone = set()  # by a restore in place
         self.meaning = {}
+        self.revisions_may_recur = False  # in this one alone
         self.cluster_id = None  # of its last acknowledgement
 
 
@@ -116,7 +117,7 @@ class Ledger:
         for earlier in map(book.writes.get, state):
             earlier.is_stored |= is_stored
             earlier.disks |= {m.disk for m in machine.site.running()}
-        if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur:
+        if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur and not book.revisions_may_recur:
             raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")
         if machine.store not in self.doomed:
             if book.promised - state:

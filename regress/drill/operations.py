@@ -222,7 +222,7 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
 
 def note_passed_over(d: "Drill", site: Site, name: str) -> None:
     """The stopped witnesses of a write refuse the store. A member that lacks it then goes on without them (I4, I16)."""
-    present = {machine.disk for machine in site.machines}
+    present, book = {machine.disk for machine in site.machines}, d.ledger.books[name]
 
     def may_be_passed_over(write) -> bool:
         witnesses = {disk for disk in write.disks if not name or name in disk.served}  # a server may run without opening it
@@ -231,7 +231,7 @@ def note_passed_over(d: "Drill", site: Site, name: str) -> None:
     d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over, name)
     # The older lock may not name the witness.  Nobody then misses it, so nobody jumps (I16).
     if name in d.snapshot_lacks_member:
-        d.ledger.revisions_may_recur |= any(map(may_be_passed_over, d.ledger.books[name].writes.values()))
+        book.revisions_may_recur |= any(map(may_be_passed_over, book.writes.values()))
 
 
 @operation

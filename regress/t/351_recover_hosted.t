@@ -1130,13 +1130,18 @@ def leader_that_cannot_upload_stays_degraded(d):
     yield said.count("is not responding correctly") == 1 == said.count("answers again"), "it reports one fault, and one end of it", said
 
 
-def old_disk_after_lost_end(d, is_damaged, *flags):
+def old_disk_after_lost_end(d, *flags, is_damaged=False, has_checkpoint=False):
     """Another disk has led since, and the store has lost its writes and the old disk's last ones."""
     east = d.world.primary
     machine, = east.machines
     write_some(d, 1)
     slots = sorted(glob.glob(path_of(east.store) + "/wal+/*"))
     write_some(d, 2)
+    if has_checkpoint:
+        machine.stop()
+        machine.start("--checkpoint-interval=1s")
+        last = write_some(d, 1)
+        d.must("its checkpoint", lambda: re.search(rf"INFO checkpoint .*revision={last}\b", machine.last_log()))
     machine.stop()
     old = machine.disk
     Path(old.path, "store-slots").unlink()  # so it cannot restore a damaged slot
@@ -1155,12 +1160,19 @@ def old_disk_after_lost_end(d, is_damaged, *flags):
 
 @case("single")
 def old_disk_after_gap(d):
-    yield from old_disk_after_lost_end(d, False)
+    yield from old_disk_after_lost_end(d, "--wal-sync-upload=false")
+    east = d.world.primary
+    yield "rule local" in Path(path_of(east.store), "leader-lock").read_text(errors="replace"), "the lock warns the next server of its asynchronous upload"
+
+
+@case("single")
+def old_disk_after_gap_below_checkpoint(d):
+    yield from old_disk_after_lost_end(d, has_checkpoint=True)
 
 
 @case("single")
 def old_disk_after_damage_and_gap(d):
-    yield from old_disk_after_lost_end(d, True, "--accept-loss")
+    yield from old_disk_after_lost_end(d, "--accept-loss", is_damaged=True)
 
 
 run_cases()

@@ -136,7 +136,8 @@ settle_rule(struct leadership *l, const struct previous_lock *j, struct error *e
     }
     l->memory.rule = RULE_LOCAL;
     status = store_memory_write(l, error);
-    if (status == T4_OK && j->rule != RULE_LOCAL)
+    /* Not j->rule, which also says LOCAL if only a jump was due. */
+    if (status == T4_OK && objectlog_lock(l->chain)->rule != RULE_LOCAL)
         status = objectlog_change_rule(l->chain, RULE_LOCAL, error);
     return status;
 }
@@ -739,7 +740,7 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
     if (status != T4_OK)
         return status;
     l->memory.led_term = term;
-    l->memory.joining = l->gap_was_end = false;
+    l->memory.joining = false;
     status = settle(l, joint, error);
     if (status == T4_OK && j.appended > 0) {
         char count[24];

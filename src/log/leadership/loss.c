@@ -584,14 +584,13 @@ pass_gap(struct leadership *l, struct findings *f, struct error *error)
         (covered->next_slot <= f->free ||
          l->memory.place.next_slot < covered->next_slot)) {
         f->from = l->memory.place;
-        l->gap_was_end =
-            (f->last == 0 || f->last + 1 < f->from.next_slot) && !led_last(l);
     } else if (covered->next_slot > f->free) {
         f->from = *covered;
         remember_checkpoint(l);
     } else {
         return find_successor(l, f, error);
     }
+    l->gap_was_end = (f->last == 0 || f->last + 1 < f->from.next_slot) && !led_last(l);
     if (l->gap_end < f->from.next_slot)
         l->gap_end = f->from.next_slot;
     return T4_OK;
@@ -901,6 +900,7 @@ check_loss(struct leadership *l, struct error *error)
     l->loss = (struct objectlog_loss){0}; /* forget any earlier attempt */
     l->loss_accepted = l->log_is_short = l->damaged.is_refused = false;
     l->gap_end = l->damage_end;
+    l->gap_was_end &= l->is_clustered; /* a single server keeps that in memory.taken */
     if (l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
     /* An earlier attempt of ours may have raised the manifest's term. */
