@@ -1175,4 +1175,29 @@ def old_disk_after_damage_and_gap(d):
     yield from old_disk_after_lost_end(d, "--accept-loss", is_damaged=True)
 
 
+@case("single", standby=True)
+def discarded_engine_without_checkpoint(d):
+    east, west = d.world.primary, d.world.other
+    machine, = east.machines
+    machine.stop()
+    empty(path_of(east.store))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    machine.start()
+    write_some(d, 1)
+    d.must("a shorter log", lambda: '"index":1,' not in d.world.t4("wal", "export", "--data-dir=" + machine.disk.path).stdout.replace(" ", ""))
+    east.kill()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    d.must("the new primary", lambda: serves(d, west.machines[0]))
+    target = east.new_store()
+    d.world.t4("standby", "rejoin", "--object-store=" + east.store, "--data-dir=" + machine.disk.path, "--to=" + target, "--standby-of=" + west.store)
+    east.store, east.standby_of = target, west.store
+    machine.start("--discard-divergent-tail")
+    d.must("its complaint", lambda: "no checkpoint that reaches" in machine.last_log())
+    east.kill()
+    yield advice_keeps(d, ""), "the advice brings the standby back without that directory"
+
+
 run_cases()

@@ -78,6 +78,7 @@ take_database(struct inventory *i, struct found_copy *c, const T4__V1__HeldDatab
     d->is_uncertain = r->is_uncertain;
     d->has_seen_more = r->seen_index > r->last_index || r->seen_term > r->last_term;
     d->is_damaged = h->is_damaged;
+    d->lacks_engine = h->lacks_engine;
     d->is_diverged = h->is_diverged;
     d->has_lost_store = h->has_lost_store;
     d->reaches_store = h->reaches_store;

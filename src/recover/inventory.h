@@ -71,6 +71,7 @@ struct found_database {
     bool leads, follows, is_copied, is_uncertain, is_damaged, is_diverged;
     const char *failure; /* why its running server could not open it; or NULL */
     bool has_seen_more;  /* than its log has */
+    bool lacks_engine;   /* a start needs a checkpoint that its log continues */
     bool is_in_lock;     /* a lock without a leader names it */
     bool has_lost_store; /* its server has noticed that */
     bool reaches_store;  /* its server leads, and has no trouble with the store */
@@ -81,7 +82,7 @@ struct found_database {
     /* In a store */
     enum store_state state;
     struct lock_object lock; /* zeros if it is lost */
-    uint64_t manifest_term;
+    uint64_t manifest_term, checkpoint_index;
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
     bool has_lost_end, has_damaged_end,
         is_mixed;          /* mixed: its lock or manifest is older than the rest */

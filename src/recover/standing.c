@@ -340,6 +340,17 @@ give_up_unrepairable(struct found_copy *c, const struct found_copy *store)
         set_standing(c, STANDING_GIVEN_UP);
 }
 
+/* A member would get a copy from its peers.  A host sets such a folder aside by itself. */
+static bool
+cannot_rebuild_engine(const struct found_copy *c, const struct found_copy *store)
+{
+    const struct found_database *own = own_database(c);
+
+    return database_counts(own) && own->lacks_engine && c->peer_address[0] == '\0' &&
+           !has_more_than(c, store) &&
+           own->oldest_index > own_database(store)->checkpoint_index + 1;
+}
+
 static void
 give_up_refused_directories(const struct inventory *i)
 {
@@ -348,6 +359,8 @@ give_up_refused_directories(const struct inventory *i)
             if (!is_writable_store(i, store))
                 continue;
             give_up_diverged(i, c, store);
+            if (cannot_rebuild_engine(c, store))
+                set_standing(c, STANDING_GIVEN_UP);
             if (copy_role(i, c) == STORE_IS_STANDBY)
                 continue;
             if ((c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&

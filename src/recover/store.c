@@ -410,6 +410,7 @@ take_end(struct objectlog *log, const struct recovery *r, struct found_database 
     d->summary.eras = NULL;
     if (r->eras.n > 0)
         eras_encode(&d->eras, &r->eras);
+    d->checkpoint_index = m->n_checkpoints > 0 ? m->newest.index : 0;
     d->revision = r->revision;
     d->time_ms = r->time_ms;
     d->has_state = true;

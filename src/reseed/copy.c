@@ -173,6 +173,7 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
                                    .engine_name =
                                        s->donor->options.set->place.storage_engine,
                                    .last_index = 1};
+    bool lacks_engine = false;
     t4_status status = T4_E_NOTFOUND;
 
     if (b->engine_plugin != NULL) {
@@ -192,6 +193,7 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
     }
     if ((status != T4_OK || c->base.index == 0) && b->engine_plugin != NULL &&
         has_file(s, NODE_ASIDE_IS_SOUND)) {
+        lacks_engine = c->base.index == 0;
         o.ignores_engine = false;
         o.engine_folder = NODE_ENGINE_ASIDE;
         status = inspect(s, &o, c, error);
@@ -200,8 +202,10 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
     o.last_index = applies_log         ? c->last_index
                    : c->base.index > 1 ? c->last_compaction
                                        : 0;
-    return status == T4_OK && o.last_index > c->base.index ? inspect(s, &o, c, error)
-                                                           : status;
+    if (status == T4_OK && o.last_index > c->base.index)
+        status = inspect(s, &o, c, error);
+    c->lacks_engine = lacks_engine;
+    return status;
 }
 
 static t4_status

@@ -97,6 +97,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.last_damaged = c.last_damaged;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
     held.is_damaged = c.is_damaged || has_damaged_identity(s);
+    held.lacks_engine = c.lacks_engine;
     held.is_diverged = c.is_diverged;
     held.has_lost_store = s->node != NULL && node_has_lost_store(s->node);
     held.reaches_store = s->node != NULL && node_reaches_store(s->node);

@@ -136,7 +136,8 @@ struct copy {
     uint64_t stored_index;               /* its store once had the entries up to here */
     uint64_t oldest_index, last_damaged; /* entries of its log */
     bool leads, is_damaged, is_diverged;
-    bool has_time; /* last_time_ms is that of an entry */
+    bool lacks_engine; /* only one that was set aside has its data */
+    bool has_time;     /* last_time_ms is that of an entry */
 };
 /* Sets the directory and the identity of a branch or a tenant, after `place` and `node`. */
 void subject_find_hosted(struct subject *s, uint64_t branch_id);
