@@ -201,7 +201,7 @@ def empty_bucket(d: "Drill") -> None:
 def note_unwitnessed(d: "Drill", site: Site) -> None:
     """Only a disk that has seen a newer state can tell that the store was set back (I16).
 
-    A start shows a server its own database, if that has a lock and a manifest. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
+    A start shows a server its own database, if that has a lock, a manifest and an intact end. A branch or a tenant may not have been opened, and voters do not ask the store (I4).
     """
     present = {machine.disk for machine in site.machines}
     is_blind = d.world.setup.shape == "majority" or all(disk.saw_no_database for disk in present) or \

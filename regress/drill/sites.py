@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 import base64
 import collections
 import dataclasses
+import glob
 import http.client
 import json
 import os
@@ -67,12 +68,20 @@ def free_address() -> str:
         return f"127.0.0.1:{t4test.free_port()}"
 
 
+def has_damaged_end(folder: str) -> bool:
+    try:
+        with open(max(glob.glob(folder + "/wal+/*")), "rb") as segment:
+            return not any(segment.read(8))
+    except (ValueError, FileNotFoundError):
+        return False
+
+
 class Disk:
     def __init__(self, machine: "Machine") -> None:
         self.machine = machine
         self.path = machine.world.new_name(machine.name + "-disk")
         self.served = {}  # for each database, the most keys that a server has shown from it
-        self.saw_no_database = False  # at its last start, the store lacked its lock or its manifest
+        self.saw_no_database = False  # at its last start, the store lacked its lock, its manifest or its log's end
 
     @property
     def is_used(self) -> bool:
@@ -100,7 +109,8 @@ class Machine:
             return
         self.store = self.site.store
         own = os.path.join(path_of(self.store), "catalog" * (setup.hosted == "fleet"))
-        self.disk.saw_no_database = not all(os.path.exists(os.path.join(own, name)) for name in ("leader-lock", "manifest+/latest"))
+        self.disk.saw_no_database = not all(os.path.exists(os.path.join(own, name)) for name in ("leader-lock", "manifest+/latest")) or \
+            has_damaged_end(own)
         words = [world.program, "run", "--data-dir=" + self.disk.path, "--listen=" + self.address,
                  "--object-store=" + self.store, *FAST, *world.seal_flags, *flags]
         if setup.size > 1:
