@@ -1200,4 +1200,24 @@ def discarded_engine_without_checkpoint(d):
     yield advice_keeps(d, ""), "the advice brings the standby back without that directory"
 
 
+@case("single", standby=True)
+def primary_claimed_as_standby_of_its_standby(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.cut_off()
+    old = machine.disk
+    machine.swap_disk()
+    empty(path_of(east.store))
+    east.standby_of = west.store
+    machine.start()
+    d.must("its wait", lambda: "still starting" in machine.last_log())
+    yield not Path(path_of(east.store), "site").exists(), "a new disk does not claim the prefix while the other site is out of reach"
+    west.reconnect()
+    d.must("its end", lambda: not machine.runs)
+    yield "is still its standby" in machine.last_log(), "it refuses once that is back", machine.last_log()
+    machine.swap_disk(old)
+    yield advice_keeps(d, ""), "the advice refills the prefix"
+
+
 run_cases()

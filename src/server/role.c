@@ -580,13 +580,19 @@ check_is_no_circle(const struct site_watch *w, struct error *error)
     const char *source = w->options->set.standby.source;
     struct site_object ours = {0}, theirs = {0};
     struct object_store *other;
+    t4_status status = role_open_other(w->options, source, &other, error);
 
-    if (role_open_other(w->options, source, &other, &(struct error){0}) == T4_OK) {
+    if (status == T4_OK) {
         struct objectlog *root = sites_handle(&w->sites, other);
 
-        site_read(root, &theirs, &(struct error){0});
+        status = site_read(root, &theirs, error);
         objectlog_close(root);
         object_close(other);
+    }
+    if (object_is_passing(status)) { /* nothing could be copied yet anyway */
+        error_wrap(error, "waiting for the copy of %.*s", (int)strcspn(source, "?"),
+                   source);
+        return error->status = T4_E_UNAVAILABLE;
     }
     site_set_other(&ours, w->url);
     if (theirs.role != SITE_STANDBY ||
