@@ -143,13 +143,15 @@ def set_back_behind_standby(d):
 def emptied_before_first_copy(d):
     east, west = d.world.sites
     machine, = west.machines
-    east.cut_off()
+    east.kill()
+    lock = Path(path_of(east.store), "leader-lock")
+    hidden = lock.rename(d.world.new_name("lock"))  # so the first copy must wait
     machine.swap_disk()
     west.store = west.new_store()
     machine.start()
     d.must("its role", lambda: "this server copies" in machine.last_log())
     empty(path_of(west.store))
-    east.reconnect()
+    hidden.rename(lock)
     yield any("has lost its object site" in machine.last_log() for _ in t4test.polls(60)), "a standby that is emptied before its first copy says why it waits"
     d.operator.recover()
     yield d.ledger.read(machine, ""), "and the plan starts it anew"
