@@ -1130,7 +1130,7 @@ def leader_that_cannot_upload_stays_degraded(d):
     yield said.count("is not responding correctly") == 1 == said.count("answers again"), "it reports one fault, and one end of it", said
 
 
-def old_disk_after_lost_end(d, *flags, is_damaged=False, has_checkpoint=False):
+def old_disk_after_lost_end(d, *flags, is_damaged=False, has_checkpoint=False, is_replaced=False):
     """Another disk has led since, and the store has lost its writes and the old disk's last ones."""
     east = d.world.primary
     machine, = east.machines
@@ -1148,7 +1148,7 @@ def old_disk_after_lost_end(d, *flags, is_damaged=False, has_checkpoint=False):
     machine.swap_disk()
     machine.start()
     used = write_some(d, 2)
-    machine.swap_disk(old)
+    machine.swap_disk(None if is_replaced else old)
     for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - set(slots):
         os.unlink(path)
     if is_damaged:
@@ -1168,6 +1168,21 @@ def old_disk_after_gap(d):
 @case("single")
 def old_disk_after_gap_below_checkpoint(d):
     yield from old_disk_after_lost_end(d, has_checkpoint=True)
+
+
+@case("single")
+def accepted_gap_below_checkpoint(d):
+    yield from old_disk_after_lost_end(d, "--accept-loss", has_checkpoint=True)
+
+
+@case("single")
+def damage_and_gap_below_checkpoint(d):
+    yield from old_disk_after_lost_end(d, is_damaged=True, has_checkpoint=True)
+
+
+@case("single")
+def new_disk_after_damage_and_gap_below_checkpoint(d):
+    yield from old_disk_after_lost_end(d, is_damaged=True, has_checkpoint=True, is_replaced=True)
 
 
 @case("single")
@@ -1218,6 +1233,21 @@ def primary_claimed_as_standby_of_its_standby(d):
     yield "is still its standby" in machine.last_log(), "it refuses once that is back", machine.last_log()
     machine.swap_disk(old)
     yield advice_keeps(d, ""), "the advice refills the prefix"
+
+
+@case("single", standby=True)
+def secret_in_url_of_other_site(d):
+    east, west = d.world.sites
+    machine, = west.machines
+    for url, text in (east.store.replace("://", "://key:hunter2@"), "contains a user"), (east.store + "?token=hunter2", "? and #"):
+        machine.swap_disk()
+        empty(path_of(west.store))
+        west.standby_of = url
+        machine.start()
+        d.must("its complaint", lambda: not machine.runs or "still starting" in machine.last_log())
+        yield text in machine.last_log() and "hunter2" not in machine.last_log(), "it says why, without the secret", machine.last_log()
+        saved = [path for folder in (path_of(west.store), machine.disk.path) for path in Path(folder).rglob("*") if path.is_file()]
+        yield not any(b"hunter2" in path.read_bytes() for path in saved), "and saves it nowhere"
 
 
 run_cases()

@@ -138,7 +138,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
         puts("the lock has no members; if its holder is lost, start one server with "
              "--take-over-now");
     else if (!doubts_parent(store))
-        puts("nothing to recover: the store has every acknowledged write");
+        puts("nothing to recover: the store shows no sign of a lost write");
     return EXIT_OK;
 }
 

@@ -172,7 +172,7 @@ url_lacks_folder(struct env *env, const char *url)
     const char *path = strstr(url, ":///");
     struct env_stat st;
 
-    return url_is_directory(url) && path != NULL && strchr(path, '%') == NULL &&
+    return url_is_directory(url) && path != NULL && strpbrk(path, "%?#") == NULL &&
            env->stat(env->state, path + 3, &st, NULL) == T4_E_NOTFOUND;
 }
 

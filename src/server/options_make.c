@@ -547,6 +547,10 @@ make_standby(struct options_reader *r)
         return make_other_site(r);
     if (!backends_is_url(source) || object_url_is_branch(source))
         return options_refuse(r, "standby-of", "is not the URL of a whole store");
+    if (object_url_has_user(source)) /* it is saved before it is opened (I14) */
+        return options_refuse(r, "standby-of",
+                              "contains a user or a password; pass credentials with "
+                              "--standby-plugin-option or in the environment");
     if (own == NULL)
         return options_refuse(r, "standby-of", "needs --object-store as well");
     if (strcmp(source, own) == 0)

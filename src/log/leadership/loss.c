@@ -573,6 +573,13 @@ remember_checkpoint(struct leadership *l)
         l->memory.place = newest->place;
 }
 
+/* If nothing follows the gap up to this slot, another directory's last writes may be in it. */
+static void
+note_passed_gap(struct leadership *l, const struct findings *f, uint64_t next_slot)
+{
+    l->gap_was_end = (f->last == 0 || f->last + 1 < next_slot) && !led_last(l);
+}
+
 /* Moves f->from past the slot f->free, or fills that slot.  NOTFOUND: we lack its entries. */
 static t4_status
 pass_gap(struct leadership *l, struct findings *f, struct error *error)
@@ -590,7 +597,7 @@ pass_gap(struct leadership *l, struct findings *f, struct error *error)
     } else {
         return find_successor(l, f, error);
     }
-    l->gap_was_end = (f->last == 0 || f->last + 1 < f->from.next_slot) && !led_last(l);
+    note_passed_gap(l, f, f->from.next_slot);
     if (l->gap_end < f->from.next_slot)
         l->gap_end = f->from.next_slot;
     return T4_OK;
@@ -867,9 +874,13 @@ look_past_damage(struct leadership *l, struct findings *f, struct error *error)
         return status;
     l->damaged.is_suspected = false;
     /* We go on after the damage, and after a gap that no read can reach because of it. */
-    if (is_unread && l->damage_end > f->free &&
-        l->damage_end == l->memory.place.next_slot)
+    if (is_unread && f->lost_to > 0 &&
+        (objectlog_manifest(l->chain)->newest.place.next_slot > f->free ||
+         (l->damage_end > f->free && l->damage_end == l->memory.place.next_slot))) {
         status = pass_gap(l, f, error);
+        l->loss.gap_end = l->gap_end;
+        objectlog_accept_loss(l->chain, &l->loss);
+    }
     return status == T4_OK ? look(l, f, error) : status;
 }
 
@@ -923,6 +934,8 @@ check_loss(struct leadership *l, struct error *error)
         second.from = m->newest.place; /* nothing below it is needed */
         status = look(l, &second, error);
         begins = second.from;
+        if (second.lost_to == 0) /* otherwise the loss brings its own jump */
+            note_passed_gap(l, &first, begins.next_slot);
     }
     if (status != T4_OK)
         return status;

@@ -73,6 +73,7 @@ t4_status object_open(const char *url, const struct object_options *options,
 bool object_url_names(const char *url, const char *plugin, size_t n);
 /* Does the URL end in a branch's folder? */
 bool object_url_is_branch(const char *url);
+bool object_url_has_user(const char *url); /* object_open() refuses such a URL */
 /* No call may be running.  Returns how many allocations the plugins did not free (0). */
 size_t object_close(struct object_store *s);
 const char *object_url(const struct object_store *s); /* without secrets */

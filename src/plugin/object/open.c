@@ -50,6 +50,14 @@ refuse_url(struct error *error, const char *why)
     return T4_E_INVALID;
 }
 
+bool
+object_url_has_user(const char *url)
+{
+    const char *rest = strstr(url, "://");
+
+    return rest != NULL && memchr(rest + 3, '@', strcspn(rest + 3, "/")) != NULL;
+}
+
 /*
  * Reads the schemes.  A URL with secrets is refused, not just hidden in messages: it
  * would already be visible in lists of processes.
@@ -66,7 +74,7 @@ open_read_url(struct object_store *s, const char *url, struct error *error)
     for (const char *c = rest; *c != '\0'; c++)
         if ((unsigned char)*c < 0x20 || *c == 0x7f)
             return refuse_url(error, "has a control character");
-    if (memchr(rest + 3, '@', strcspn(rest + 3, "/")) != NULL)
+    if (object_url_has_user(url))
         return refuse_url(error, "contains a user or a password; pass credentials in the "
                                  "plugin's settings or the environment");
     while (p < rest) {
