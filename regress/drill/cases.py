@@ -11,6 +11,7 @@ import json
 import os
 import subprocess
 import sys
+import traceback
 from pathlib import Path
 
 import t4test
@@ -121,6 +122,8 @@ def run_case(function, setup):
     try:
         d.set_up()
         results += [(is_ok, f"{function.__name__}: {what}", *map(str, more)) for is_ok, what, *more in function(d)]
+    except Exception:  # the other cases still count, and the story stays beside its cause
+        results.append((False, function.__name__ + ": it runs to its end", traceback.format_exc()))
     finally:
         d.world.close(keep=False)
         if not results or not all(result[0] for result in results):

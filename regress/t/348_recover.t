@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, copies, first_command_works, leave_later_slots, look, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
+from drill import commits_on_all  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, roll_back, snapshot_of  # noqa: E402
 from sites import Machine, Site, copy_tree, path_of  # noqa: E402
 
@@ -1188,6 +1189,7 @@ def new_servers_without_lock(d):
     east.kill()
     yield losses_of_repair() == [0], "a new lock costs nothing while the last leader's disk is there"
     yield advice_keeps(d, ""), "the advice works"
+    d.must("the members", lambda: any(commits_on_all(machine, "") for machine in east.machines))
     east.kill()
     for machine in east.machines:
         machine.swap_disk()
@@ -1264,7 +1266,7 @@ def old_member_beside_running_cluster(d):
         set_store_back(d)
     d.must("the report", lambda: any("uploads are paused" in machine.last_log() for machine in running))
     old.start()
-    d.must("its decision", lambda: not old.runs or "INFO leading" in old.last_log())
+    d.must("its decision", lambda: not old.runs or re.search("INFO leading|serving reads only", old.last_log()))  # it exits if the leader has added a segment
     yield "INFO leading" not in old.last_log(), "an old disk does not lead a rolled-back store beside a running cluster", old.last_log()
     yield advice_keeps(d, ""), "the advice keeps the running cluster's writes"
 
