@@ -1239,7 +1239,8 @@ def primary_claimed_as_standby_of_its_standby(d):
 def secret_in_url_of_other_site(d):
     east, west = d.world.sites
     machine, = west.machines
-    for url, text in (east.store.replace("://", "://key:hunter2@"), "contains a user"), (east.store + "?token=hunter2", "? and #"):
+    users = [(east.store.replace("://", f"://key:{password}@"), "contains a user") for password in ("hunter2", "ab/hunter2")]
+    for url, text in *users, (east.store + "?token=hunter2", "? and #"):
         machine.swap_disk()
         empty(path_of(west.store))
         west.standby_of = url
@@ -1248,6 +1249,51 @@ def secret_in_url_of_other_site(d):
         yield text in machine.last_log() and "hunter2" not in machine.last_log(), "it says why, without the secret", machine.last_log()
         saved = [path for folder in (path_of(west.store), machine.disk.path) for path in Path(folder).rglob("*") if path.is_file()]
         yield not any(b"hunter2" in path.read_bytes() for path in saved), "and saves it nowhere"
+        yield not machine.runs and not Path(path_of(west.store), "site").exists(), "it stops without claiming the prefix"
+
+
+def last_leader_lacks_end(d, *flags, is_damaged=False, is_rolled_back=True):
+    """The store has lost its end, from below its checkpoint.  The leader's disk is rolled back, or its last write is damaged."""
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--checkpoint-interval=2s")
+    write_some(d, 1)
+    slots = sorted(glob.glob(path_of(east.store) + "/wal+/*"))
+    with d.frozen():
+        d.disk_snapshots[machine] = machine.disk, snapshot_of(d, machine.disk.path)
+    last = write_some(d, 3)
+    d.must("its checkpoint", lambda: re.search(rf"INFO checkpoint .*revision={last}\b", machine.last_log()))
+    used = write_some(d, 2)
+    machine.kill()
+    if is_rolled_back:
+        roll_back(d, machine)
+    else:
+        damage_last_write(machine.disk)
+    for path in set(glob.glob(path_of(east.store) + "/wal+/*")) - set(slots):
+        os.unlink(path)
+    if is_damaged:
+        zero(slots[-1])
+        Path(machine.disk.path, "store-slots").unlink()
+    d.ledger.excuse("the loss of their entries and their segments", lambda write: write.revision > last)
+    machine.start(*flags)
+    yield write_some(d, 1) > used + 2**35, "it continues above the revisions that it may have used"
+    yield "has lost a part of the log" in machine.last_log() and "no write is missing" not in machine.last_log(), "and reports the loss", machine.last_log()
+
+
+@case("single")
+def rolled_back_leader_after_gap(d):
+    yield from last_leader_lacks_end(d)
+
+
+@case("single")
+def rolled_back_leader_after_accepted_gap(d):
+    yield from last_leader_lacks_end(d, "--accept-loss")
+
+
+@case("single")
+def damaged_log_after_damage_and_gap(d):
+    yield from last_leader_lacks_end(d, is_damaged=True, is_rolled_back=False)
 
 
 run_cases()

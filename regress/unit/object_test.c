@@ -117,6 +117,7 @@ test_urls(void **state)
         {"fault++file:///x", "must begin with schemes"},
         {"a:b://x", "something other than a scheme"},
         {"s3://key:secret@bucket/x", "contains a user or a password"},
+        {"s3://key:sec/ret@bucket/x", "contains a user or a password"},
         {"file:///tmp/\n", "has a control character"},
         {"a+a+a+a+a+a+a+a+file:///x", "has more than 8 schemes"},
         {"abcdefghijklmnopqrstuvwxyz0123456://x", "must begin with schemes"},
@@ -127,6 +128,9 @@ test_urls(void **state)
         refused(wrong[i].url, NULL, NULL, T4_E_INVALID, wrong[i].message,
                 "write it as file:///path, s3://bucket/prefix");
     refused("swift://x", NULL, NULL, T4_E_NOTFOUND, "no plugin for swift://", "");
+    assert_false(object_url_has_user("swift://host:8080/a@b"));
+    assert_false(object_url_has_user("swift://[::1]/a@b"));
+    assert_false(object_url_has_user("s3://bucket?endpoint=http://host/a@b"));
     refused("fault://x", NULL, NULL, T4_E_INVALID,
             "object store \"fault\" only works on top of another one", "use fault+URL");
     refused("file+file:///tmp/x", NULL, NULL, T4_E_INVALID,

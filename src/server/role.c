@@ -589,7 +589,11 @@ check_is_no_circle(const struct site_watch *w, struct error *error)
         objectlog_close(root);
         object_close(other);
     }
-    if (object_is_passing(status)) { /* nothing could be copied yet anyway */
+    if (status == T4_E_INVALID) {
+        error_wrap(error, "cannot use --standby-of");
+        return status;
+    }
+    if (status != T4_OK) { /* nothing could be copied yet anyway */
         error_wrap(error, "waiting for the copy of %.*s", (int)strcspn(source, "?"),
                    source);
         return error->status = T4_E_UNAVAILABLE;

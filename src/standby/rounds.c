@@ -141,7 +141,7 @@ note_lost_role(struct standby *s)
     mutex_lock(&s->lock);
     snprintf(s->report.problem, sizeof s->report.problem,
              "the standby's store has lost its object " SITE_KEY
-             "; if this lasts, restart the standby's servers");
+             "; if this lasts, run t4 recover with both sites' stores");
     mutex_unlock(&s->lock);
 }
 

@@ -163,7 +163,7 @@ struct leadership {
     struct damaged_end damaged;
     struct own_check own_check;
     uint64_t boot_id;
-    bool gap_was_end; /* nothing followed it, and another directory had led last */
+    bool gap_was_end; /* nothing followed it, and our log may lack its writes */
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */

@@ -573,11 +573,16 @@ remember_checkpoint(struct leadership *l)
         l->memory.place = newest->place;
 }
 
-/* If nothing follows the gap up to this slot, another directory's last writes may be in it. */
+/* If nothing follows the gap up to this slot, it may have writes that our log lacks. */
 static void
 note_passed_gap(struct leadership *l, const struct findings *f, uint64_t next_slot)
 {
-    l->gap_was_end = (f->last == 0 || f->last + 1 < next_slot) && !led_last(l);
+    bool log_is_short =
+        !l->log_is_whole || l->local_end < objectlog_manifest(l->chain)->newest.index;
+    /* A cluster's members compare their logs instead. */
+    bool has_all = led_last(l) && (l->is_clustered || !log_is_short);
+
+    l->gap_was_end = (f->last == 0 || f->last + 1 < next_slot) && !has_all;
 }
 
 /* Moves f->from past the slot f->free, or fills that slot.  NOTFOUND: we lack its entries. */
@@ -612,6 +617,17 @@ warn_of_loss(const char *message, const struct findings *f)
     LOG_WARN(message, "missing", missing, "known_by", f->says, NULL);
 }
 
+static void
+warn_of_passed_gap(const struct leadership *l, const struct findings *f)
+{
+    warn_of_loss(l->gap_was_end
+                     ? "the store has lost a part of the log; continuing, although this "
+                       "disk cannot prove that it has the last writes"
+                     : "the store has lost a part of the log; continuing, because no "
+                       "write is missing here",
+                 f);
+}
+
 static t4_status
 pass_gaps(struct leadership *l, const struct findings *first, struct error *error)
 {
@@ -643,9 +659,7 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
             status = look(l, &f, error);
     }
     if (status == T4_OK)
-        warn_of_loss("the store has lost a part of the log; continuing, because no write "
-                     "is missing here",
-                     first);
+        warn_of_passed_gap(l, first);
     return status;
 }
 
@@ -878,6 +892,8 @@ look_past_damage(struct leadership *l, struct findings *f, struct error *error)
         (objectlog_manifest(l->chain)->newest.place.next_slot > f->free ||
          (l->damage_end > f->free && l->damage_end == l->memory.place.next_slot))) {
         status = pass_gap(l, f, error);
+        if (status == T4_OK)
+            warn_of_passed_gap(l, f);
         l->loss.gap_end = l->gap_end;
         objectlog_accept_loss(l->chain, &l->loss);
     }

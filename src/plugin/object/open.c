@@ -53,9 +53,17 @@ refuse_url(struct error *error, const char *why)
 bool
 object_url_has_user(const char *url)
 {
-    const char *rest = strstr(url, "://");
+    const char *host = strstr(url, "://"), *after;
 
-    return rest != NULL && memchr(rest + 3, '@', strcspn(rest + 3, "/")) != NULL;
+    if (host == NULL)
+        return false;
+    host += strlen("://");
+    if (memchr(host, '@', strcspn(host, "/")) != NULL)
+        return true;
+    /* A password may contain a slash.  After a port or an IPv6 address, '@' is in the prefix. */
+    after = host + strcspn(host, ":/?[");
+    return *after == ':' && strchr(after, '@') != NULL &&
+           strchr("/?", after[1 + strspn(after + 1, "0123456789")]) == NULL;
 }
 
 /*
