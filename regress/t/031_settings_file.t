@@ -92,7 +92,7 @@ def refusals():
                          ("fleet: no\nname:a\n\ncors: b", "begins on line 2"),
                          ("name: a\n---\nfleet: no", "second document"), ("T4_S3_SESSION_TOKEN=hush", "name: value"),
                          ("{s3-session-token=hush}", "not a setting"), ("plugin-option: hush", "line 1: plugin-option takes"),
-                         ("standby-of: s3://a:hush@b/c", "needs --object-store"), ("client-tls-cert: hush", "cannot read")):
+                         ("standby-of: s3://a:hush@b/c", "contains a user"), ("standby-of: s3://b/c?hush", "needs --object-store"), ("client-tls-cert: hush", "cannot read")):
         done = check(text)
         TAP.ok(done.returncode == 2 and reason in done.stdout and "hush" not in done.stdout, ascii(text) + " is refused", done.stdout)
     TAP.ok("only for t4 run" in pki.t4("etcd", "--dry-run", T4_CONFIG="t4.yaml").stdout, "t4 etcd does not ignore the file")

@@ -4,10 +4,13 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
+import ctypes
 import fcntl
 import glob
 import os
 import re
+import select
 import shutil
 import sys
 from pathlib import Path
@@ -1252,8 +1255,11 @@ def secret_in_url_of_other_site(d):
         yield not machine.runs and not Path(path_of(west.store), "site").exists(), "it stops without claiming the prefix"
 
 
-def last_leader_lacks_end(d, *flags, is_damaged=False, is_rolled_back=True):
-    """The store has lost its end, from below its checkpoint.  The leader's disk is rolled back, or its last write is damaged."""
+def lose_end_twice(d, is_damaged=False, is_rolled_back=True):
+    """The store loses its end, from below its checkpoint.  The leader's disk is rolled back, or its last write is damaged.
+
+    Returns the highest revision that was used, and the slot that follows the checkpoint.
+    """
     east = d.world.primary
     machine, = east.machines
     machine.stop()
@@ -1264,6 +1270,7 @@ def last_leader_lacks_end(d, *flags, is_damaged=False, is_rolled_back=True):
         d.disk_snapshots[machine] = machine.disk, snapshot_of(d, machine.disk.path)
     last = write_some(d, 3)
     d.must("its checkpoint", lambda: re.search(rf"INFO checkpoint .*revision={last}\b", machine.last_log()))
+    next_slot = int(os.path.basename(max(glob.glob(path_of(east.store) + "/wal+/*")))) + 1
     used = write_some(d, 2)
     machine.kill()
     if is_rolled_back:
@@ -1276,6 +1283,12 @@ def last_leader_lacks_end(d, *flags, is_damaged=False, is_rolled_back=True):
         zero(slots[-1])
         Path(machine.disk.path, "store-slots").unlink()
     d.ledger.excuse("the loss of their entries and their segments", lambda write: write.revision > last)
+    return used, next_slot
+
+
+def last_leader_lacks_end(d, *flags, **how):
+    machine, = d.world.primary.machines
+    used, _ = lose_end_twice(d, **how)
     machine.start(*flags)
     yield write_some(d, 1) > used + 2**35, "it continues above the revisions that it may have used"
     yield "has lost a part of the log" in machine.last_log() and "no write is missing" not in machine.last_log(), "and reports the loss", machine.last_log()
@@ -1294,6 +1307,71 @@ def rolled_back_leader_after_accepted_gap(d):
 @case("single")
 def damaged_log_after_damage_and_gap(d):
     yield from last_leader_lacks_end(d, is_damaged=True, is_rolled_back=False)
+
+
+@case("single")
+def crash_between_fence_and_jump(d):
+    east = d.world.primary
+    machine, = east.machines
+    used, slot = lose_end_twice(d)
+    machine.start("--object-store=fault+" + east.store, "--plugin-option=fault.latency=100")  # so the jump comes much later
+    d.must("its fence", Path(path_of(east.store), f"wal+/{slot:020}").exists)
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    yield write_some(d, 1) > used + 2**35, "a server on another disk makes the jump"
+
+
+@case("single")
+def damage_after_last_upload(d):
+    """The disk still has every write that the store has lost, but no server starts on it."""
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 2)
+    with d.frozen():
+        empty(path_of(east.store))
+    d.must("its report", lambda: "uploads are paused" in machine.last_log())
+    machine.ask("", "/v3/kv/put", {"key": "dW5zZW50"}, 1)
+    d.must("its entry", lambda: any(b"unsent" in path.read_bytes() for path in Path(machine.disk.path).glob("wal/*.wal")))
+    machine.kill()
+    set_store_back(d)
+    damage_last_write(machine.disk, key=b"unsent")
+    yield advice_keeps(d, ""), "the advice keeps those writes"
+
+
+@contextlib.contextmanager
+def reads_of(path):
+    """Yields a descriptor that becomes readable whenever someone has read the file."""
+    libc, in_close_nowrite = ctypes.CDLL(None), 0x10
+    with open(libc.inotify_init(), "rb", buffering=0) as events:
+        assert libc.inotify_add_watch(events.fileno(), bytes(path), in_close_nowrite) >= 0
+        yield events
+
+
+@case("lock")
+def slot_restored_during_start(d):
+    """Its writer restores it after each number of reads by a member that is starting."""
+    east = d.world.primary
+    writer, member, third = east.machines
+    member.stop()
+    third.stop()
+    write_some(d, 2)
+    writer.stop()
+    d.disk_snapshots[member] = member.disk, snapshot_of(d, member.disk.path)
+    d.store_snapshots[east] = east.store, snapshot_of(d, path_of(east.store))
+    slot = Path(max(glob.glob(path_of(east.store) + "/wal+/*")))
+    intact = Path(d.world.new_name("intact"))
+    for reads in range(1, 7):
+        roll_back(d, member)
+        set_store_back(d)
+        shutil.copy(slot, intact)
+        zero(slot)
+        with reads_of(slot) as events:
+            member.start("--object-store=fault+" + east.store, "--plugin-option=fault.latency=5")
+            for _ in range(reads):
+                d.must("its read", lambda: not member.runs or select.select([events], [], [], 0.1)[0] and events.read(4096))
+            intact.rename(slot)
+        d.must("its start", lambda: not member.runs or "INFO leading" in member.last_log())
+        yield member.runs, f"it starts after {reads} reads of the damage", member.last_log()
 
 
 run_cases()

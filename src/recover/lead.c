@@ -317,9 +317,9 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
           (best->summary.last_term < stored->manifest_term ||
            best->summary.last_index <= stored->summary.last_index))))
         return false;
-    /* No disk has the fence of a repair. */
+    /* No disk has the fence of a repair, and no server starts on a damaged log. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
-           best->oldest_index <= stored->summary.last_index + 1 &&
+           !best->is_damaged && best->oldest_index <= stored->summary.last_index + 1 &&
            best->summary.last_index >= needed &&
            best->summary.last_index >= stored->stored_index;
 }

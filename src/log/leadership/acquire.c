@@ -528,8 +528,11 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     l->memory.term = term != 0 ? term : lock->term + 1;
     objectlog_want_format(l->chain, l->ids.data_format);
     status = acquire_note_counters(l, error);
+    /* Our fence hides the gap, so the lock must tell the next server that a jump is due. */
     if (status == T4_OK)
-        status = objectlog_take_over(l->chain, &term, error);
+        status = l->gap_was_end && lock->n_members == 0
+                     ? objectlog_take_from_members(l->chain, &term, error)
+                     : objectlog_take_over(l->chain, &term, error);
     if (status == T4_OK)
         status = acquire_note_counters(l, error);
     if (status == T4_OK) {

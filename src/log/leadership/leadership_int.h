@@ -107,6 +107,7 @@ struct damaged_end {
     uint64_t met_end;  /* that slot plus 1, or 0 */
     uint64_t since_ns; /* when we first saw it */
     uint64_t term;     /* of the manifest then */
+    uint64_t retried;  /* the highest slot that has had a second attempt */
 };
 
 struct store_check {

@@ -1080,6 +1080,16 @@ forget_stray_place(struct leadership *l)
     return true;
 }
 
+/* Another member may have restored the slot since our attempt, so each slot gets one more. */
+static bool
+retries_slot(struct leadership *l, uint64_t slot)
+{
+    if (!l->is_clustered || slot <= l->damaged.retried)
+        return false;
+    l->damaged.retried = slot;
+    return true;
+}
+
 t4_status
 loss_pass_damage(struct leadership *l, t4_status status, bool follows)
 {
@@ -1087,12 +1097,14 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
     const struct manifest_object *m;
     struct slots_restored restored;
     bool is_out = false;
+    uint64_t failed;
     t4_status read;
 
     if (status != T4_E_CORRUPT || l->chain == NULL || l->found != OBJECTLOG_COMPLETE ||
         l->damaged.is_refused || objectlog_term_was_used(l->chain))
         return status;
     m = objectlog_manifest(l->chain);
+    failed = objectlog_failed_slot(l->chain);
     if (f.from.last_index > l->local_end || f.from.next_slot < m->archive.next_slot)
         f.from = m->archive;
     if (l->local_end == 0 || f.from.next_slot < l->damage_end)
@@ -1100,14 +1112,15 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
     objectlog_begin_at(l->chain, &f.from);
     read = objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0});
     if (read != T4_E_CORRUPT) /* without an outage, the damage is elsewhere */
-        return acquire_is_passing(read) ? T4_E_UNAVAILABLE : status;
+        return acquire_is_passing(read) || retries_slot(l, failed) ? T4_E_UNAVAILABLE
+                                                                   : status;
     if (forget_stray_place(l) ||
         acquire_is_passing(
             own_slots_restore(l, l->chain, &restored, &(struct error){0})) ||
         restored.has_restored || forget_lost_place(l))
         return T4_E_UNAVAILABLE;
     if (!pass_damage(l, f.from, &is_out))
-        return follows || is_out ? T4_E_UNAVAILABLE : status;
+        return follows || is_out || retries_slot(l, failed) ? T4_E_UNAVAILABLE : status;
     l->damage_end = l->gap_end;
     return T4_E_UNAVAILABLE;
 }
