@@ -1427,4 +1427,5 @@ def gap_below_given_up_segment(d):
 
 run_cases("3:lose-all-disks,return-old-disks", "2:empty-bucket,lose-small-objects", "4:rejoin,reseed", "5:set-back-bucket,crash",
           "70310:repair,recover-without-disks,crash,reseed,damage-log",  # a log that is damaged in two segments
+          "107802:set-back-bucket,cut-power-of-bucket,recover-without-disks,cut-power-of-bucket",  # the lock names a disk whose start was refused
           "45416:restore-in-place,cut-power-of-bucket,cut-power-of-bucket,repair,roll-back-disk,damage-log")  # a repaired log without entries

@@ -307,15 +307,17 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
         if (d != NULL && (best == NULL || database_beats(d, best)))
             best = d;
     }
+    /* The lock also names a server whose start has failed, after another one's term. */
+    if (best == NULL ||
+        (stored->has_damaged_end && best->summary.last_term < stored->manifest_term))
+        return false;
     /*
      * Failed elections make lost slots look like fences, and hide a repair.  So a member needs a
-     * whole log that is longer than the store's, and ends in the last term that has written there.
+     * whole log that is longer than the store's.
      */
-    if (best != NULL && best->copy->peer_address[0] != '\0' &&
-        (best->is_uncertain ||
-         (stored->has_damaged_end &&
-          (best->summary.last_term < stored->manifest_term ||
-           best->summary.last_index <= stored->summary.last_index))))
+    if (best->copy->peer_address[0] != '\0' &&
+        (best->is_uncertain || (stored->has_damaged_end &&
+                                best->summary.last_index <= stored->summary.last_index)))
         return false;
     /* No disk has the fence of a repair, and no server starts on a damaged log. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
