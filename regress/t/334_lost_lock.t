@@ -287,7 +287,7 @@ def unfinished_repair(cluster):
 
 def member_awaits_repair(cluster):
     """a member that started without the lock leads after a repair, although another server led last"""
-    member = cluster.start(1)[0]
+    member = cluster.add("--elections=lock").start()  # a voter waits for t4 recover instead
     durable_put(member, b"first").result()
     member.stop()
     last = single(cluster)

@@ -905,6 +905,7 @@ def return_given_up_voters(d, database):
     """They meet the survivor while the store is empty."""
     east = d.world.primary
     survivor, *others = east.machines
+    d.must("the voters", lambda: all("INFO a majority of the voters elects the leader\n" in m.last_log() for m in east.machines))
     for machine in others:
         machine.kill()
     d.await_no_leader(east)

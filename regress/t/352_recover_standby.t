@@ -152,7 +152,7 @@ def emptied_before_first_copy(d):
     d.must("its role", lambda: "this server copies" in machine.last_log())
     empty(path_of(west.store))
     hidden.rename(lock)
-    yield any("has lost its object site" in machine.last_log() for _ in t4test.polls(60)), "a standby that is emptied before its first copy says why it waits"
+    yield any("has lost its object site; if this lasts, run t4 recover" in machine.last_log() for _ in t4test.polls(60)), "a standby that is emptied before its first copy says why it waits"
     d.operator.recover()
     yield d.ledger.read(machine, ""), "and the plan starts it anew"
 

@@ -25,7 +25,7 @@ OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
 
 
 def ask(site, *words):
-    return site.t4(*words, "--endpoints=" + site.servers[0].address, "--command-timeout=60s")
+    return site.t4(*words, "--endpoints=" + site.servers[0].address, "--command-timeout=60s", "--dial-timeout=60s")
 
 
 def serving(site):
