@@ -1375,4 +1375,26 @@ def slot_restored_during_start(d):
         yield member.runs, f"it starts after {reads} reads of the damage", member.last_log()
 
 
+@case("lock", hosted="branch")
+def branch_of_cluster_after_two_repairs(d):
+    """The second repair finds no members for the branch's lock, and no disk has the branch."""
+    east = d.world.primary
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    east.start()
+    d.must("the new servers", lambda: all("joining the cluster" in machine.last_log() for machine in east.machines))
+    east.kill()
+    d.ledger.excuse("--accept-loss")
+    for flags in ["--accept-loss"], []:
+        for path in *Path(path_of(east.store)).rglob("leader-lock"), *Path(path_of(east.store)).rglob("manifest+/latest"):
+            path.unlink()
+        d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--force", *flags)
+    plan = look(d, east.store, *(machine.disk.path for machine in east.machines))
+    yield any("--accept-loss" in step["words"] and "/branches/" in step["words"][1] for step in plan["steps"]), \
+        "the plan frees the branch's lock with a command", plan["steps"]
+    yield advice_keeps(d, "preview"), "and the branch serves again"
+
+
 run_cases()

@@ -388,6 +388,9 @@ free_lock(struct recovery_plan *p, const struct found_database *d, enum lead_nee
 
     step_word(p, s, "--object-store=%s", d->place);
     step_word(p, s, need == NEEDS_ALONE ? "--alone" : "--accept-loss");
+    /* Without this flag, the command leaves a whole log without members alone. */
+    if (above == 0 && d->lock.n_members == 0 && !d->has_lost_end)
+        above = d->revision;
     /* The command cannot see these revisions in the store. */
     if (need == NEEDS_NEW_MEMBERS && above > 0)
         step_word(p, s, "--above-revision=%" PRId64, above);
@@ -522,6 +525,14 @@ leads_beyond_lost_end(const struct found_database *best,
            best->oldest_index > stored->summary.last_index + 1;
 }
 
+static bool
+has_peers(const struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, "");
+
+    return best != NULL && best->copy->peer_address[0] != '\0';
+}
+
 /* Returns false if the plan must re-seed instead. */
 static bool
 plan_lock(struct recovery_plan *p, const struct found_database *d, struct start *start)
@@ -556,8 +567,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     if (has_own_servers && !loses_end &&
         (best == NULL || !best->copy->is_branch_server || v.need == NEEDS_TAKE_OVER))
         return true;
-    /* A server's --accept-loss covers only its own database. */
-    if (would_not_jump || must_pass || (loses_end && !is_own))
+    /* A server's --accept-loss covers only its own database, as does a cluster's --take-over-now. */
+    if (would_not_jump || must_pass ||
+        (!is_own && (loses_end || (v.need == NEEDS_TAKE_OVER && has_peers(p)))))
         v.need = NEEDS_NEW_MEMBERS;
     else if (loses_end && v.need == NEEDS_NOTHING && lock_has_votes(&d->lock))
         v.need = NEEDS_ALONE;
