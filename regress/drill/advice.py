@@ -278,6 +278,8 @@ class Operator:
                 self.ledger.doomed |= {url} if self.ledger.doomed else set()
                 self.ledger.strangers += [{url, store} for store in self.drill.promoted_stores - {url}
                                           if restores and any(store in text for text in plan["unseen"])]
+                if url in self.drill.restored_stores and any(store in text for store in self.drill.promoted_stores - {url} for text in plan["unseen"]):
+                    self.ledger.excuse("going on with a backup, without a store that the plan has asked for")
             else:
                 self.ledger.doomed.discard(url)
         self.replace_missing(plan)

@@ -1252,4 +1252,19 @@ def promoted_site_copies_its_fenced_primary(d):
     yield first_command_works(d, *words), "and its re-seed accepts the old disk"
 
 
+@case("single", standby=True)
+def promoted_site_is_away_while_old_one_leads(d):
+    east, west = d.world.sites
+    east.cut_off()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    west.kill()
+    west.cut_off()
+    east.reconnect()
+    east.kill()
+    east.start()
+    d.must("the old site", east.machines[0].leads)
+    plan = look(d, west.store, "--standby-of=" + east.store, "--endpoints=" + east.machines[0].address)
+    yield any(west.store in text for text in plan["unseen"]), "a leader does not hide that a named store gives no answer", plan
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

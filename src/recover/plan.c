@@ -335,7 +335,7 @@ note_silent_stores(struct recovery_plan *p, struct start *start)
     EACH_COPY (c, p->inventory)
         if (c->kind == KIND_STORE &&
             (own_database(c)->state == STATE_SILENT ||
-             (store_awaits_repair(c) && copy_is_kept(c))) &&
+             (!start->has_leader && store_awaits_repair(c) && copy_is_kept(c))) &&
             !c->is_linked && c != p->standby && c != p->primary->other_site) {
             const char *which =
                 inventory_text(p->inventory, "that %s has, if it was promoted", c->name);
@@ -346,7 +346,7 @@ note_silent_stores(struct recovery_plan *p, struct start *start)
                                   store_awaits_repair(c) ? "run t4 store repair on it"
                                                          : "wait for it"));
             EACH_DATABASE (d, p->primary)
-                if (d->has_state)
+                if (d->has_state && !start->has_leader)
                     step_loses_after(p, &start->losses, d, which);
         }
 }
@@ -409,7 +409,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     is_sound = is_sound && !refill_given_up(p);
     if (!is_sound && best_directory(p, "") != NULL)
         start.has_leader = best_directory(p, "")->leads;
-    if (is_sound && !start.has_leader)
+    if (is_sound)
         note_silent_stores(p, &start);
     if (is_sound || p->can_start)
         start_primary(p, &start);
