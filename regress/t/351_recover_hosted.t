@@ -1397,4 +1397,79 @@ def branch_of_cluster_after_two_repairs(d):
     yield advice_keeps(d, "preview"), "and the branch serves again"
 
 
+def lead_alone(d):
+    """The lock then has no members, so only the store commits."""
+    east = d.world.primary
+    for machine in east.machines[1:]:
+        machine.stop()
+    del east.machines[1:]
+    return east.machines[0]
+
+
+def faults(d, rule):
+    control = Path(d.world.folder, "faults")
+    control.write_text(rule + "\n")
+    return f"--plugin-option=fault.control={control}"
+
+
+@case("lock")
+def rolled_back_member_leads_alone(d):
+    lead_alone(d)
+    yield from last_leader_lacks_end(d)
+
+
+def member_crashes_before_jump(d, keeps_disk):
+    east, machine = d.world.primary, lead_alone(d)
+    used, slot = lose_end_twice(d)
+    machine.swap_disk()
+    machine.start("--object-store=fault+" + east.store, faults(d, f"fail put wal/{slot + 1:020} 100000 full"))
+    d.must("its fence", Path(path_of(east.store), f"wal+/{slot:020}").exists)
+    machine.kill()
+    if not keeps_disk:
+        machine.swap_disk()
+    machine.start()
+    yield write_some(d, 1) > used + 2**35, "the next start makes the jump"
+
+
+@case("lock")
+def member_restarts_between_fence_and_jump(d):
+    yield from member_crashes_before_jump(d, keeps_disk=True)
+
+
+@case("lock")
+def member_is_lost_between_fence_and_jump(d):
+    yield from member_crashes_before_jump(d, keeps_disk=False)
+
+
+@case("lock", hosted="branch")
+def interrupted_recovery_of_branch(d):
+    east = d.world.primary
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    d.ledger.excuse("--accept-loss")
+    branch, = glob.glob(path_of(east.store) + "/branches+/*+")
+    folder = "branches/" + os.path.basename(branch)[:-1]
+    url = f"{east.store}/{folder}"
+    done = d.world.t4("recover", "--object-store=fault+" + url, "--accept-loss", "--above-revision=9", "--take-over-now",
+                      faults(d, f"fail put {folder}/wal/ 1000 full"))
+    yield done.returncode != 0 and b"t4 recover" in Path(branch, "leader-lock").read_bytes(), "a full store stops the command, which keeps the lock", done.stderr
+    plan = look(d, east.store)
+    yield any("--object-store=" + url in step["words"] for step in plan["steps"]) and "leader, t4 recover" not in str(plan["unseen"]), \
+        "the next plan repeats it", plan
+    yield advice_keeps(d, "preview"), "and the branch serves again"
+
+
+@case("single", hosted="branch")
+def unreadable_list_of_branches(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    machine.start("--object-store=fault+" + east.store)
+    write_some(d, 1)
+    plan = look(d, "--endpoints=" + machine.address, faults(d, "fail get branches/latest 100000 before"))
+    yield "set back" not in str(plan["steps"]) and "branches/latest" in str(plan["copies"]), "a read error does not prove that a branch is missing", plan
+
+
 run_cases()

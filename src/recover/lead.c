@@ -8,6 +8,7 @@
  */
 #include <inttypes.h>
 
+#include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
 #include "recover/recover_int.h"
 
@@ -277,6 +278,9 @@ lead_judge(struct recovery_plan *p, const struct found_database *stored)
         v.lacks_members |= lock_is_repaired(lock) && holder == NULL;
         return v;
     }
+    /* No server takes the lock of a branch or a tenant from the command. */
+    if (stored->name[0] != '\0' && recovery_is_unfinished(lock))
+        return (struct lead_verdict){.need = NEEDS_NEW_MEMBERS};
     if (holder == NULL && lock->holder != 0 && !lock_is_repaired(lock))
         plan_note_unseen(
             p, inventory_text(p->inventory, "the last leader, %s", lock->address));
@@ -540,7 +544,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     struct lead_verdict v = lead_judge(p, d);
     bool is_own = d->name[0] == '\0';
     const struct found_database *best = best_directory(p, d->name);
-    bool has_own_servers = !is_own && !d->lock.released && !lock_is_hosted(&d->lock);
+    bool has_own_servers = !is_own && !d->lock.released && !lock_is_hosted(&d->lock) &&
+                           !recovery_is_unfinished(&d->lock);
     bool loses_end = d->has_lost_end && !v.has_leader && !lead_can_restore_end(p, d);
     /* A repair releases the lock without knowing what the last leader had. */
     bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&

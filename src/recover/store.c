@@ -572,30 +572,36 @@ struct queued_branch {
     const char *name;
 };
 
-/* A registry that cannot be read is left to inventory_check_store(). */
+/* A damaged registry is left to inventory_check_store(). */
 static void
-read_branches(struct inventory *i, struct found_copy *c, struct object_store *main,
-              const char *name, const char *key_file)
+read_branches(struct inventory *i, struct found_database *root, struct object_store *main,
+              const char *name)
 {
     struct queued_branch b = {.name = name};
     struct buffer queue = {0};
 
     buffer_append(&queue, &b, sizeof b);
     for (size_t at = 0; at < queue.len; at += sizeof b) {
+        struct found_database *d = root;
         const struct registry *children;
         struct objectlog_options options;
+        struct error error = {0};
         struct objectlog *log;
+        t4_status status;
 
         memcpy(&b, queue.data + at, sizeof b);
         options = reader_options(i, object_view(main, b.folder));
         log = objectlog_new(&options);
         if (at > 0) {
-            struct found_database *d = copy_add(i, c, b.name);
-
-            d->key_file = key_file;
+            d = copy_add(i, root->copy, b.name);
+            d->key_file = root->key_file;
             read_database(i, options.store, d, true);
         }
-        if (objectlog_read_registry(log, &children, &(struct error){0}) != T4_OK)
+        status = objectlog_read_registry(log, &children, &error);
+        /* Otherwise its branches would look as if the store had lost them. */
+        if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
+            note_failure(i, d, &error);
+        if (status != T4_OK)
             children = &(struct registry){0};
         for (size_t k = 0; k < children->n; k++) {
             const struct branch_line *line = &children->line[k];
@@ -671,7 +677,7 @@ read_tenant(struct job *job)
     if (!is_ready)
         note_dropped(i, d);
     else if (store != NULL)
-        read_branches(i, t->copy, store, d->name, d->key_file);
+        read_branches(i, d, store, d->name);
     object_close(store);
     mem_free(url);
 }
@@ -829,7 +835,7 @@ store_read_databases(struct inventory *i, struct found_copy *c)
     if (own->has_state) {
         if (!c->is_fleet)
             read_parent(i, c, store);
-        read_branches(i, c, store, c->is_fleet ? FLEET_CATALOG : "", NULL);
+        read_branches(i, own, store, c->is_fleet ? FLEET_CATALOG : "");
     }
     if (c->is_fleet && own->state != STATE_SILENT && own->state != STATE_UNFINISHED)
         read_tenants(i, c, own->has_state ? store : NULL);

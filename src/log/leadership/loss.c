@@ -48,6 +48,7 @@ struct findings {
     uint64_t behind[BEHIND_MAX]; /* filled slots above it */
     uint32_t n_behind, n_fences; /* how many, and how many of those are fences */
     uint64_t last;               /* the highest of them; 0: none */
+    uint64_t last_written;       /* the same without the fences */
     uint64_t highest_term;       /* of their segments */
     /* The log up to the free slot, if it had to be read. */
     struct objectlog_tail tail;
@@ -289,6 +290,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
         if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK)
             continue;
         f->n_fences += s.fence;
+        if (!s.fence) /* we do not read the slots beyond BEHIND_MAX */
+            f->last_written = f->n_behind == BEHIND_MAX ? f->last : f->behind[i];
         if (!s.fence && s.term > f->highest_term)
             f->highest_term = s.term;
         if (s.fence || s.term < f->tail.term)
@@ -579,10 +582,13 @@ note_passed_gap(struct leadership *l, const struct findings *f, uint64_t next_sl
 {
     bool log_is_short =
         !l->log_is_whole || l->local_end < objectlog_manifest(l->chain)->newest.index;
-    /* A cluster's members compare their logs instead. */
-    bool has_all = led_last(l) && (l->is_clustered || !log_is_short);
+    bool has_members = l->is_clustered && objectlog_lock(l->chain)->n_members > 0;
+    /* A member that led alone may have crashed between its fence and its jump. */
+    uint64_t last = l->is_clustered && !has_members ? f->last_written : f->last;
+    /* Members compare their logs instead. */
+    bool has_all = led_last(l) && (has_members || (!log_is_short && last == f->last));
 
-    l->gap_was_end = (f->last == 0 || f->last + 1 < next_slot) && !has_all;
+    l->gap_was_end = (last == 0 || last + 1 < next_slot) && !has_all;
 }
 
 /* Moves f->from past the slot f->free, or fills that slot.  NOTFOUND: we lack its entries. */

@@ -234,6 +234,12 @@ end_votes(const struct recovery_options *o, struct objectlog *chain, struct erro
     return status == T4_OK ? objectlog_end_votes(chain, error) : status;
 }
 
+bool
+recovery_is_unfinished(const struct lock_object *lock)
+{
+    return !lock->released && strcmp(lock->address, OWN_ADDRESS) == 0;
+}
+
 t4_status
 recovery_run(const struct recovery_options *o, struct recovery *out, struct error *error)
 {
@@ -252,8 +258,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     if (status != T4_OK)
         return status;
     *out = (struct recovery){.lock = *objectlog_lock(chain)};
-    out->is_needed = out->lock.n_members > 0 ||
-                     (!out->lock.released && strcmp(out->lock.address, OWN_ADDRESS) == 0);
+    out->is_needed = out->lock.n_members > 0 || recovery_is_unfinished(&out->lock);
     if (found != OBJECTLOG_COMPLETE) {
         error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
                   object_url(o->store));

@@ -38,6 +38,8 @@ struct recovery {
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
 t4_status recovery_run(const struct recovery_options *o, struct recovery *out,
                        struct error *error);
+/* True if recovery_run() has taken this lock, and has not released it. */
+bool recovery_is_unfinished(const struct lock_object *lock);
 
 #define PROMOTION_TASK "standby promote" /* the origin of a promotion's reset entry */
 
