@@ -273,13 +273,13 @@ class Operator:
             if any("promote" in step["words"] for step in steps) or world.other.store == url != world.primary.store:
                 world.primary = self.site_of(url, False)
             world.primary.store = url
+            if url in self.drill.restored_stores and any(store in text for store in self.drill.promoted_stores - {url} for text in plan["unseen"]):
+                self.ledger.excuse("going on with a backup, without a store that the plan has asked for")
             # A promoted site that the plan could not see wins when it returns (I17).
             if any(copy["state"] == "no answer" and copy["name"] in self.drill.promoted_stores - {url} for copy in plan["copies"]):
                 self.ledger.doomed |= {url} if self.ledger.doomed else set()
                 self.ledger.strangers += [{url, store} for store in self.drill.promoted_stores - {url}
                                           if restores and any(store in text for text in plan["unseen"])]
-                if url in self.drill.restored_stores and any(store in text for store in self.drill.promoted_stores - {url} for text in plan["unseen"]):
-                    self.ledger.excuse("going on with a backup, without a store that the plan has asked for")
             else:
                 self.ledger.doomed.discard(url)
         self.replace_missing(plan)

@@ -1267,4 +1267,46 @@ def promoted_site_is_away_while_old_one_leads(d):
     yield any(west.store in text for text in plan["unseen"]), "a leader does not hide that a named store gives no answer", plan
 
 
+@case("single", standby=True)
+def promoted_store_needs_repair_while_old_site_leads(d):
+    east, west = d.world.sites
+    east.cut_off()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    west.kill()
+    for name in "leader-lock", "manifest+/latest":
+        Path(path_of(west.store), name).unlink()
+    east.reconnect()
+    empty(path_of(east.store))
+    east.machines[0].swap_disk()
+    d.world.t4("restore", "--from=" + d.backups[1].name, "--into=" + east.store)
+    east.start()
+    d.must("the old site", east.machines[0].leads)
+    plan = look(d, west.store, "--standby-of=" + east.store, "--endpoints=" + east.machines[0].address)
+    yield any(west.store in text and "t4 store repair" in text for text in plan["unseen"]), "nor that one cannot be read before a repair", plan
+
+
+@case("majority")
+def refused_voters_return_without_store(d):
+    east = d.world.primary
+    new, *old = east.machines
+    d.must("the voters", lambda: all("INFO a majority of the voters elects the leader\n" in m.last_log() for m in east.machines))
+    write_some(d, 2)
+    east.kill()
+    set_store_back(d)
+    d.world.t4("recover", "--object-store=" + east.store, "--accept-loss", "--take-over-now")
+    d.ledger.excuse("--accept-loss")
+    new.swap_disk()
+    new.start()
+    write_some(d, 1)
+    east.start()
+    d.must("their refusal", lambda: not any(m.runs for m in old))
+    new.kill()
+    Path(path_of(east.store), "leader-lock").unlink()
+    for machine in old:
+        machine.start()
+    d.must("their verdicts", lambda: any(m.leads() for m in old) or not any(m.runs for m in old))
+    yield not any(m.leads() for m in old), "voters whose writes the store has given up do not go on with them"
+    yield advice_keeps(d, ""), "and the advice ends in a database that serves"
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

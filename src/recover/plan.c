@@ -335,7 +335,7 @@ note_silent_stores(struct recovery_plan *p, struct start *start)
     EACH_COPY (c, p->inventory)
         if (c->kind == KIND_STORE &&
             (own_database(c)->state == STATE_SILENT ||
-             (!start->has_leader && store_awaits_repair(c) && copy_is_kept(c))) &&
+             (store_awaits_repair(c) && copy_is_kept(c))) &&
             !c->is_linked && c != p->standby && c != p->primary->other_site) {
             const char *which =
                 inventory_text(p->inventory, "that %s has, if it was promoted", c->name);

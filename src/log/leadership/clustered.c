@@ -257,8 +257,8 @@ may_start_without_store(const struct leadership *l, uint32_t data_format)
     const struct lead_settings *set = &l->options.set;
 
     return l->options.wants_majority && data_format >= DATA_FORMAT_VOTES &&
-           !l->memory.joining && !set->take_over_now && !set->discard_divergent_tail &&
-           !set->accept_loss &&
+           !l->memory.joining && !l->was_refused && !set->take_over_now &&
+           !set->discard_divergent_tail && !set->accept_loss &&
            (can_follow_without_store(l) || l->local_end == 0 ||
             (l->memory.rule == RULE_OBJECT && l->log_begins != 0));
 }
@@ -275,8 +275,9 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
     if (l->is_clustered)
         return T4_OK;
     /* A member can restart while the store is down.  A standby has not been one yet. */
-    l->is_clustered = !l->memory.joining && l->memory.rule == RULE_OBJECT &&
-                      l->log_is_whole && l->log_begins == 0 && l->base_index == 0 &&
+    l->is_clustered = !l->memory.joining && !l->was_refused &&
+                      l->memory.rule == RULE_OBJECT && l->log_is_whole &&
+                      l->log_begins == 0 && l->base_index == 0 &&
                       !l->options.set.take_over_now && l->memory.place.next_slot > 0 &&
                       data_format >= DATA_FORMAT_MEMBERS && l->memory.probed &&
                       strcmp(l->memory.url, object_url(l->options.store)) == 0;
@@ -298,7 +299,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
                                                "the object store does not answer");
         }
         status = loss_pass_damage(l, prepare_once(l, out, error), false);
-
+        store_memory_note_verdict(l, status, error);
         if (l->is_latecomer) { /* the first fetch finds that again, and can reopen the node */
             out->generation = l->ids.generation;
             return T4_OK;
@@ -656,6 +657,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
         status = fence(l, term, error);
     if (status == T4_OK)
         status = join_clustered(l, term, out, error);
+    store_memory_note_verdict(l, status, error);
     leadership_check(l);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);

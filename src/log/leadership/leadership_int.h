@@ -164,6 +164,7 @@ struct leadership {
     struct damaged_end damaged;
     struct own_check own_check;
     uint64_t boot_id;
+    bool was_refused; /* <data>/store-refused exists */
     bool gap_was_end; /* nothing followed it, and our log may lack its writes */
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
@@ -262,6 +263,9 @@ void leadership_check_locked(const struct leadership *l);
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);
 t4_status store_memory_write(struct leadership *l, struct error *error);
+/* Records whether a join with the chain has refused a voter's writes. */
+void store_memory_note_verdict(struct leadership *l, t4_status status,
+                               const struct error *why);
 
 /* acquire.c: retries until we lead or hit a permanent error. CANCELLED means stopped. */
 t4_status acquire(struct leadership *l, struct leadership_acquired *out,

@@ -17,6 +17,7 @@
 
 #define FORMAT 2 /* 1 had no incarnation */
 #define FILE_MAX 4096
+#define REFUSED_NAME "store-refused"
 #define NAME "store-memory"
 
 #define LINE(form, name, member) TEXT_LINE(name, TEXT_##form, struct store_memory, member)
@@ -85,8 +86,13 @@ read_file(struct env *env, const char *data_dir, struct store_memory *m,
 t4_status
 store_memory_read(struct leadership *l, struct error *error)
 {
-    t4_status status = read_file(l->options.env, l->data_dir, &l->memory, error);
+    struct env *env = l->options.env;
+    t4_status status = read_file(env, l->data_dir, &l->memory, error);
+    char *path = env_path(l->data_dir, REFUSED_NAME);
 
+    l->was_refused = l->options.wants_majority &&
+                     env->stat(env->state, path, &(struct env_stat){0}, NULL) == T4_OK;
+    mem_free(path);
     l->stored = l->memory;
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
@@ -147,6 +153,33 @@ store_memory_write(struct leadership *l, struct error *error)
     }
     l->stored_ns = env->boot_ns(env->state);
     return status;
+}
+
+static void
+refusal_text(void *arg, const struct env_stat *st, struct buffer *out)
+{
+    (void)arg, (void)st;
+    buffer_printf(out, "The store has gone on without some writes of this directory.\n");
+}
+
+/* Voters need no store to elect a leader, so refused ones could revive their old history. */
+void
+store_memory_note_verdict(struct leadership *l, t4_status status, const struct error *why)
+{
+    struct env *env = l->options.env;
+
+    if (status == T4_E_INVALID && why->cause == CAUSE_DIVERGENT_TAIL &&
+        l->options.wants_majority && !l->was_refused) {
+        l->was_refused = env_replace_file(env, l->data_dir, REFUSED_NAME, refusal_text,
+                                          NULL, &(struct error){0}) == T4_OK;
+    } else if (status == T4_OK && l->was_refused) {
+        char *path = env_path(l->data_dir, REFUSED_NAME);
+
+        /* If a power failure brings the file back, the next start only asks the store. */
+        env->unlink(env->state, path, NULL);
+        l->was_refused = false;
+        mem_free(path);
+    }
 }
 
 t4_status
