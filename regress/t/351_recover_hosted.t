@@ -1084,6 +1084,9 @@ def restore_while_promoted_site_is_away(d):
 @case("lock", hosted="branch")
 def branch_without_lock_and_last_leader(d):
     east = d.world.primary
+    east.stop()  # the branch's first era may have begun before all servers were listed
+    east.start()
+    d.must("the branch", lambda: all(d.ledger.write(machine, "preview") for machine in east.machines))
     _, leader = max(((line, m) for m in east.machines for line in m.last_log().splitlines() if "INFO leading database=preview" in line),
                     key=lambda pair: pair[0])
     east.kill()

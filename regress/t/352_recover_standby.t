@@ -1309,4 +1309,20 @@ def refused_voters_return_without_store(d):
     yield advice_keeps(d, ""), "and the advice ends in a database that serves"
 
 
+@case("lock", standby=True)
+def switchover_to_new_lock(d):
+    east, west = d.world.sites
+    for _ in range(3):  # each term raises the lock's counter
+        east.stop()
+        east.start()
+        write_some(d, 1)
+    d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
+    d.must("the standby", lambda: all("role=standby" in m.last_log().rpartition("INFO ready")[2] for m in east.machines))
+    lock = Path(path_of(east.store), "leader-lock")
+    lock.unlink()
+    d.must("the way back", lambda: d.world.t4("standby", "switchover", "--object-store=" + east.store).returncode == 0)
+    d.must("their verdicts", lambda: not east.running() or any(m.leads() for m in east.machines))
+    yield east.running() and serves(d, east.machines[0]), "servers accept the lock that their copier has made anew", east.machines[0].last_log()
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back
