@@ -1472,7 +1472,8 @@ def unreadable_list_of_branches(d):
     machine.start("--object-store=fault+" + east.store)
     write_some(d, 1)
     plan = look(d, "--endpoints=" + machine.address, faults(d, "fail get branches/latest 100000 before"))
-    yield "set back" not in str(plan["steps"]) and "branches/latest" in str(plan["copies"]), "a read error does not prove that a branch is missing", plan
+    yield len(plan["steps"]) == 1 and re.match("Make .* readable.*branches/latest", plan["steps"][0]["text"]), \
+        "a read error proves neither that a branch is missing, nor that the store is lost", plan
 
 
 run_cases()

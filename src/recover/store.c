@@ -572,6 +572,23 @@ struct queued_branch {
     const char *name;
 };
 
+/* The log was readable, so the plan must not take the whole store for lost either. */
+static void
+note_unread_registry(struct inventory *i, struct found_database *d,
+                     const struct error *error)
+{
+    const char *problem = inventory_text(i, "%s", error->message);
+
+    if (d->name[0] != '\0') {
+        note_failure(i, d, error);
+        return;
+    }
+    mutex_lock(&i->lock);
+    d->copy->problem = problem;
+    d->copy->blocks = true;
+    mutex_unlock(&i->lock);
+}
+
 /* A damaged registry is left to inventory_check_store(). */
 static void
 read_branches(struct inventory *i, struct found_database *root, struct object_store *main,
@@ -600,7 +617,7 @@ read_branches(struct inventory *i, struct found_database *root, struct object_st
         status = objectlog_read_registry(log, &children, &error);
         /* Otherwise its branches would look as if the store had lost them. */
         if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
-            note_failure(i, d, &error);
+            note_unread_registry(i, d, &error);
         if (status != T4_OK)
             children = &(struct registry){0};
         for (size_t k = 0; k < children->n; k++) {

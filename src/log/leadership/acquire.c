@@ -292,6 +292,10 @@ acquire_check_store(struct leadership *l, struct error *error)
     if (acquire_check_role(l, lock, USE_EXAMINE, error) != T4_OK)
         return T4_E_INVALID;
     join_meet_store(l);
+    /* A copier makes a lost lock anew, and a switchover may follow before we have seen it. */
+    if (known && lock->counter < m->lock_counter && store_memory_was_standby(m) &&
+        lock->term > m->place.term && lock->term > m->term)
+        l->memory.lock_counter = lock->counter;
     if (known && lock->counter < m->lock_counter)
         return set_back(l, "the lock's counter", m->lock_counter, lock->counter, error);
     if (known && l->found == OBJECTLOG_COMPLETE &&

@@ -27,7 +27,6 @@ join_anew(struct leadership *l, struct leadership_acquired *a, struct error *err
     if (l->local_end == 0)
         l->memory.rule = RULE_OBJECT;
     status = acquire_note_counters(l, error);
-    l->memory.lock_counter = 1; /* so a primary's start accepts such a new lock too */
     if (status == T4_OK)
         status = join_clustered(l, a->term, a, error);
     if (status != T4_OK)

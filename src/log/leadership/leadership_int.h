@@ -263,6 +263,7 @@ void leadership_check_locked(const struct leadership *l);
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);
 t4_status store_memory_write(struct leadership *l, struct error *error);
+bool store_memory_was_standby(const struct store_memory *m);
 /* Records whether a join with the chain has refused a voter's writes. */
 void store_memory_note_verdict(struct leadership *l, t4_status status,
                                const struct error *why);

@@ -97,6 +97,14 @@ store_memory_read(struct leadership *l, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
+/* See follow.c.  A take-over that was not completed can look the same. */
+bool
+store_memory_was_standby(const struct store_memory *m)
+{
+    return m->joining && m->taken.rule == RULE_OBJECT && !m->taken.was_ours &&
+           !m->taken.released;
+}
+
 t4_status
 leadership_recall(struct env *env, const char *data_dir,
                   struct leadership_recollection *out, struct error *error)
@@ -110,9 +118,7 @@ leadership_recall(struct env *env, const char *data_dir,
     out->built_in = strcmp(m.url, BUILT_IN_URL) == 0;
     /* See finish() in upload.c and look_at_past() in built_in.c. */
     out->all_in_store = out->built_in && m.lock_counter > 0 && m.led_term == 0;
-    /* See follow.c.  A take-over that was not completed can look the same. */
-    out->was_standby = m.joining && m.taken.rule == RULE_OBJECT && !m.taken.was_ours &&
-                       !m.taken.released;
+    out->was_standby = store_memory_was_standby(&m);
     out->rule = m.rule;
     out->term = m.term;
     out->place = m.place;
