@@ -1336,13 +1336,14 @@ def former_primary_is_set_back(d):
         old = d.world.new_name("old")
         copy_tree(path_of(east.store), old)
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
-    d.must("the standby", lambda: "role=standby" in machine.last_log().rpartition("INFO ready")[2])
+    d.world.primary = west
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
     east.kill()
     empty(path_of(east.store))
     subprocess.run(["cp", "-aT", old, path_of(east.store)], check=True)
     machine.start(names_other_site=False)
     d.must("its verdict", lambda: not machine.runs or machine.leads())
-    yield not machine.runs and "older than this data directory" in machine.last_log(), "but not the lock from their time as the primary", machine.last_log()
+    yield not machine.runs and "the lock's counter" in machine.last_log(), "a former primary refuses the lock from before the switchover", machine.last_log()
 
 
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back
