@@ -59,7 +59,7 @@ class Drill:
         self.operator = Operator(self)
         self.backups, self.disk_snapshots, self.store_snapshots = [], {}, {}
         self.hurt_stores, self.damaged_disks = set(), set()
-        self.restored_stores, self.promoted_stores = set(), set()
+        self.restored_stores, self.reseeded_restores, self.promoted_stores = set(), set(), set()
         self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = False
         self.snapshot_lacks_member = set()  # databases
 
@@ -99,7 +99,7 @@ class Drill:
             book.promised = {key for key, write in book.writes.items() if write.is_copied} - book.undone
         self.ledger.doomed.add(old.store)
         self.promoted_stores |= {site.store for site in self.world.sites if site is not old}
-        self.ledger.may_split |= old.store in self.restored_stores  # nobody fences another database (I16)
+        self.ledger.may_split |= old.store in self.restored_stores | self.reseeded_restores  # nobody fences another database (I16)
 
     def settle(self, seconds: float = 5) -> None:
         """Waits until each server that is going to answer has begun to."""

@@ -351,6 +351,7 @@ def reseed(d: "Drill") -> None:
         d.ledger.may_split |= site.store in d.promoted_stores  # only that store said that the old site needs a fence (I17)
         d.ledger.doomed |= {target} if site.store in d.ledger.doomed else set()  # until it finds the fence (I17)
         d.ledger.doomed.add(site.store)
+        d.reseeded_restores |= {target} if site.store in d.restored_stores | d.reseeded_restores else set()
     if succeeded(runs):
         site.store = target
         if not uses_endpoints:

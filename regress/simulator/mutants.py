@@ -236,7 +236,7 @@ SERVER_MUTANTS = {
     "thread-limit-ends-fleet": [("src/base/env/thread.c", "shortage_note(RESOURCE_THREADS);", "abort();")],
     "failed-allocation-ends-server": [("src/base/memory.c", "shortage_wait(RESOURCE_MEMORY, &waited_ns);", "abort();")],
     "failed-open-ends-server": [("src/base/env/posix.c", "EINTR || shortage_wait_to_open(errno, &waited_ns)", "EINTR")],
-    "recover-does-not-resume": [("src/log/leadership/recovery.c", "strcmp(out->lock.address, OWN_ADDRESS) == 0", "false")],
+    "recover-does-not-resume": [("src/log/leadership/recovery.c", "recovery_is_unfinished(&out->lock)", "false")],
     "promotion-reuses-revisions": [("src/travel/branches.c", ".min_revision = min_revision,", "")],
     "moved-store-stays-open": [("src/tools/move/move.c", "return status == T4_OK ? remove_moving(m, error) : status;",
                                 "return status == T4_OK ? unmark(m, NULL), remove_moving(m, error) : status;")],
