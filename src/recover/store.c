@@ -618,9 +618,7 @@ read_branches(struct inventory *i, struct found_database *root, struct object_st
         /* Otherwise its branches would look as if the store had lost them. */
         if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
             note_unread_registry(i, d, &error);
-        if (status != T4_OK)
-            children = &(struct registry){0};
-        for (size_t k = 0; k < children->n; k++) {
+        for (size_t k = 0; status == T4_OK && k < children->n; k++) {
             const struct branch_line *line = &children->line[k];
             struct queued_branch child = {{b.folder.id, line->id},
                                           inventory_text(i, "%s%s%s", b.name,
