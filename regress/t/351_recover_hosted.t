@@ -1378,14 +1378,19 @@ def slot_restored_during_start(d):
         yield member.runs, f"it starts after {reads} reads of the damage", member.last_log()
 
 
-@case("lock", hosted="branch")
-def branch_of_cluster_after_two_repairs(d):
-    """The second repair finds no members for the branch's lock, and no disk has the branch."""
+def replace_all_disks(d):
     east = d.world.primary
     east.kill()
     for machine in east.machines:
         machine.swap_disk()
     d.world.shelf.clear()
+    return east
+
+
+@case("lock", hosted="branch")
+def branch_of_cluster_after_two_repairs(d):
+    """The second repair finds no members for the branch's lock, and no disk has the branch."""
+    east = replace_all_disks(d)
     east.start()
     d.must("the new servers", lambda: all("joining the cluster" in machine.last_log() for machine in east.machines))
     east.kill()
@@ -1446,11 +1451,7 @@ def member_is_lost_between_fence_and_jump(d):
 
 @case("lock", hosted="branch")
 def interrupted_recovery_of_branch(d):
-    east = d.world.primary
-    east.kill()
-    for machine in east.machines:
-        machine.swap_disk()
-    d.world.shelf.clear()
+    east = replace_all_disks(d)
     d.ledger.excuse("--accept-loss")
     branch, = glob.glob(path_of(east.store) + "/branches+/*+")
     folder = "branches/" + os.path.basename(branch)[:-1]

@@ -1252,12 +1252,17 @@ def promoted_site_copies_its_fenced_primary(d):
     yield first_command_works(d, *words), "and its re-seed accepts the old disk"
 
 
-@case("single", standby=True)
-def promoted_site_is_away_while_old_one_leads(d):
+def promote_without_fence(d):
     east, west = d.world.sites
     east.cut_off()
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     west.kill()
+    return east, west
+
+
+@case("single", standby=True)
+def promoted_site_is_away_while_old_one_leads(d):
+    east, west = promote_without_fence(d)
     west.cut_off()
     east.reconnect()
     east.kill()
@@ -1269,10 +1274,7 @@ def promoted_site_is_away_while_old_one_leads(d):
 
 @case("single", standby=True)
 def promoted_store_needs_repair_while_old_site_leads(d):
-    east, west = d.world.sites
-    east.cut_off()
-    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
-    west.kill()
+    east, west = promote_without_fence(d)
     for name in "leader-lock", "manifest+/latest":
         Path(path_of(west.store), name).unlink()
     east.reconnect()
