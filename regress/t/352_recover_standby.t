@@ -1348,4 +1348,23 @@ def former_primary_is_set_back(d):
     yield not machine.runs and "the lock's counter" in machine.last_log(), "a former primary refuses the lock from before the switchover", machine.last_log()
 
 
+@case("single")
+def leader_uses_damaged_store_beside_old_one(d):
+    east = d.world.primary
+    machine, = east.machines
+    old, new = east.store, d.world.url(d.world.new_name("store"))
+    east.cut_off(with_machines=False)
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + new, "--accept-loss")
+    machine.swap_disk()  # only that disk knows of the old store, which is not fenced
+    east.reconnect()
+    east.store = new
+    east.start()
+    write_some(d, 1)
+    with d.frozen():
+        for name in "leader-lock", "manifest+/latest":
+            Path(path_of(new), name).unlink()
+    plan = look(d, old, new, "--endpoints=" + machine.address)
+    yield plan["next_store"] != old and commands(plan), "the plan mends the leader's store, and does not go back to the old one", plan
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

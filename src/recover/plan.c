@@ -80,8 +80,14 @@ find_primary(const struct recovery_plan *p)
 {
     const struct inventory *i = p->inventory;
     const struct found_database *directory = best_directory(p, "");
-    struct found_copy *found = NULL;
+    struct found_copy *found = NULL, *in_use = NULL;
 
+    if (directory != NULL && directory->leads)
+        in_use = inventory_store_at(i, directory->copy->address);
+    /* Before its repair, it cannot show that it has replaced a store that is still readable. */
+    if (in_use != NULL && store_awaits_repair(in_use) && copy_is_kept(in_use) &&
+        !is_standby_store(i, in_use))
+        return in_use;
     EACH_COPY (c, i)
         if (c->kind == KIND_STORE && copy_is_kept(c) && !is_standby_store(i, c) &&
             !was_left_by(p, c, directory) &&
