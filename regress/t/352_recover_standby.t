@@ -8,6 +8,7 @@ import glob
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -20,7 +21,7 @@ import t4test  # noqa: E402
 from advice import listing  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, copies, damage_before_intact_slots, first_command_works, leave_later_slots, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import damage_last_write, empty, restore_in_place, roll_back  # noqa: E402
-from sites import copy_tree, path_of  # noqa: E402
+from sites import Machine, copy_tree, path_of  # noqa: E402
 
 
 @case("single", standby=True, seal=True, users=True)
@@ -1365,6 +1366,40 @@ def leader_uses_damaged_store_beside_old_one(d):
             Path(path_of(new), name).unlink()
     plan = look(d, old, new, "--endpoints=" + machine.address)
     yield plan["next_store"] != old and commands(plan), "the plan mends the leader's store, and does not go back to the old one", plan
+
+
+@case("asynchronous", standby=True)
+def copier_replaces_checkpoint_during_start(d):
+    """An old disk begins from the checkpoint of one re-seed. Then the copier brings a second one, whose checkpoint is older."""
+    east, west = d.world.sites
+    west.machines.append(Machine(west, 1))
+    (primary,), (standby, copier) = east.machines, west.machines
+    write_some(d, 2)
+    empty(path_of(east.store))
+    d.must("the first re-seed", lambda: d.admin("store", "reseed", "--to=" + east.store))
+    state = d.ledger.write(primary, "", durable=True)
+    east.kill()  # before it flushes its engine, from which the second checkpoint is made
+    d.must("the copy", lambda: d.ledger.read(standby, "") == state)
+    west.stop()
+    roll_back(d, standby)
+    empty(path_of(east.store))
+    east.store = east.new_store()
+    d.world.t4("store", "reseed", "--data-dir=" + primary.disk.path, "--to=" + east.store, "--accept-loss")
+    east.start()
+    control = Path(d.world.folder, "faults")
+    control.write_text("fail get wal/000000000 1000000 before\n")  # the slots before the second re-seed
+    standby.start("--object-store=fault+" + west.store, f"--plugin-option=fault.control={control}", names_other_site=False)
+    d.must("its checkpoint", lambda: "injected" in standby.last_log())
+    standby.process.send_signal(signal.SIGSTOP)  # so the other server copies
+    try:
+        west.standby_of = east.store
+        copier.start()
+        write_some(d, 1)
+        state = d.ledger.read(primary, "")
+        d.must("the second copy", lambda: d.ledger.read(copier, "") == state)
+    finally:
+        standby.process.send_signal(signal.SIGCONT)
+    yield any(d.ledger.read(standby, "") == state for _ in t4test.polls(60)), "the server follows the new log", standby.last_log()
 
 
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

@@ -388,6 +388,12 @@ join_compare_entry(struct join *j, uint64_t index, struct t4_slice entry, bool *
     t4_status status = T4_OK;
 
     *same = true;
+    /* An earlier attempt has skipped to a checkpoint, and the store now begins before that. */
+    if (index <= j->l->begun.last_index && !wal_has(j->l->wal, index)) {
+        wal_reader_close(j->local);
+        j->local = NULL;
+        return check_below_log(j, index, entry, error);
+    }
     if (j->local == NULL) {
         status = wal_reader_open_at(j->l->wal, index, &j->local, error);
         if (status == T4_E_NOTFOUND)
