@@ -167,6 +167,8 @@ def switchover_to_forked_branch():
         with again.killed("switchover", "--timeout=10m") as switchover:
             wait_for("its answer", lambda: "cannot take over" in old.log() or switchover.poll() is not None)
             TAP.equal(again.line("site", "role"), "asked", "a standby with a forked copy of a branch does not answer a switchover")
+            attempts = old.log().count("cannot open the database")  # the folder must not move in the middle of one
+            wait_for("another attempt", lambda: old.log().count("cannot open the database") > attempts)
             for folder in files(old, "db/" + "?" * 16):
                 folder.rename(folder.parent.with_name("aside"))
             TAP.ok(switchover.wait(120) == 0, "... until that folder is moved away", old.log_tail())

@@ -917,7 +917,8 @@ def return_given_up_voters(d, database):
     survivor.start()
     d.must("its answer", lambda: "an election needs the object store" in survivor.last_log())
     east.start()
-    d.must("their verdicts", lambda: all("has gone on without" in m.last_log() or m.leads() for m in others))
+    yield any(all("has gone on without" in m.last_log() or m.leads() for m in others) for _ in t4test.polls(180)), \
+        "the others reach a verdict", *(m.last_log() for m in east.machines)
     survivor.kill()
     twice_member_wait = 6
     yield not any(m.leads() for _ in t4test.polls(twice_member_wait) for m in others), "they elect nobody, even after it has stopped"
