@@ -418,6 +418,7 @@ def voters(d):
     yield "--user=root" in text and "secret" not in text, "a step has the flags that it needs, but no password", text
     d.operator.follow_plan()
     yield serves(d, third), "running servers fill their store again"
+    d.must("the write on all disks", lambda: len({d.ledger.read(machine, "") for machine in east.machines}) == 1)
     east.kill()
     yield not commands(look(d, first.disk.path, second.disk.path)), "two stopped voters only have to start"
     plan = look(d, first.disk.path)
