@@ -25,6 +25,7 @@ CASES = []
 def case(shape, standby=False, hosted="", seal=False, users=False):
     def add(function):
         CASES.append((function, Setup(shape, standby, hosted, seal, users)))
+        return function
     return add
 
 

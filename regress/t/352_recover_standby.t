@@ -1313,6 +1313,7 @@ def refused_voters_return_without_store(d):
 
 
 @case("lock", standby=True)
+@case("single", standby=True)  # no other server takes a term while it stops
 def switchover_to_new_lock(d):
     east, west = d.world.sites
     for _ in range(3):  # each term raises the lock's counter
@@ -1321,11 +1322,18 @@ def switchover_to_new_lock(d):
         write_some(d, 1)
     d.must("the switchover", lambda: d.world.t4("standby", "switchover", "--object-store=" + west.store).returncode == 0)
     d.must("the standby", lambda: all("role=standby" in m.last_log().rpartition("INFO ready")[2] for m in east.machines))
-    lock = Path(path_of(east.store), "leader-lock")
-    lock.unlink()
+    d.world.primary = west
+    write_some(d, 1)
+    state = d.ledger.read(west.machines[0], "")
+    d.must("the new term on all disks", lambda: all(d.ledger.read(machine, "") == state for machine in east.machines))
+    east.stop()
+    east.start()  # a start notes the log's term
+    d.must("the starts", lambda: all(d.ledger.read(machine, "") == state for machine in east.machines))
+    Path(path_of(east.store), "leader-lock").unlink()
     d.must("the way back", lambda: d.world.t4("standby", "switchover", "--object-store=" + east.store).returncode == 0)
-    d.must("their verdicts", lambda: not east.running() or any(m.leads() for m in east.machines))
-    yield east.running() and serves(d, east.machines[0]), "servers accept the lock that their copier has made anew", east.machines[0].last_log()
+    d.world.primary = east
+    d.must("their verdicts", lambda: all(not m.runs or d.ledger.write(m, "") for m in east.machines))
+    yield all(m.runs for m in east.machines), "servers accept the lock that their copier has made anew", [m.last_log()[-600:] for m in east.machines]
 
 
 @case("single", standby=True)

@@ -10,6 +10,7 @@
 
 #include "base/hints.h"
 #include "base/log.h"
+#include "format/site.h"
 #include "format/sst/sst.h"
 #include "log/leadership/leadership_int.h"
 
@@ -274,6 +275,20 @@ acquire_check_role(const struct leadership *l, const struct lock_object *lock,
                             use, error);
 }
 
+/*
+ * A copier makes a lost lock anew, and a switchover may follow before we have seen it.  Its lock
+ * has the other site's last term, which we may have read.  The next leader's has a newer one.
+ */
+static bool
+is_made_anew(const struct store_memory *m, const struct lock_object *lock)
+{
+    uint64_t seen = m->place.term > m->term ? m->place.term : m->term;
+
+    return store_memory_was_standby(m) &&
+           (lock->term > seen ||
+            (lock->term == seen && strcmp(lock->address, SWITCH_ADDRESS) == 0));
+}
+
 t4_status
 acquire_check_store(struct leadership *l, struct error *error)
 {
@@ -292,9 +307,7 @@ acquire_check_store(struct leadership *l, struct error *error)
     if (acquire_check_role(l, lock, USE_EXAMINE, error) != T4_OK)
         return T4_E_INVALID;
     join_meet_store(l);
-    /* A copier makes a lost lock anew, and a switchover may follow before we have seen it. */
-    if (known && lock->counter < m->lock_counter && store_memory_was_standby(m) &&
-        lock->term > m->place.term && lock->term > m->term)
+    if (known && lock->counter < m->lock_counter && is_made_anew(m, lock))
         l->memory.lock_counter = lock->counter;
     if (known && lock->counter < m->lock_counter)
         return set_back(l, "the lock's counter", m->lock_counter, lock->counter, error);
