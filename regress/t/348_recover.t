@@ -418,9 +418,10 @@ def voters(d):
     yield "--user=root" in text and "secret" not in text, "a step has the flags that it needs, but no password", text
     d.operator.follow_plan()
     yield serves(d, third), "running servers fill their store again"
-    d.must("the write on all disks", lambda: len({d.ledger.read(machine, "") for machine in east.machines}) == 1)
+    second.kill()
+    write_some(d, 1)
     east.kill()
-    yield not commands(look(d, first.disk.path, second.disk.path)), "two stopped voters only have to start"
+    yield not commands(look(d, first.disk.path, second.disk.path)), "two stopped voters only have to start, even if one lags"
     plan = look(d, first.disk.path)
     yield "--alone" in plan["steps"][0]["words"] and len(plan["unseen"]) == 2 and third.address in str(plan["unseen"]), \
         "one alone is told of the other two", plan

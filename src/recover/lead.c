@@ -231,7 +231,7 @@ judge_members(struct recovery_plan *p, const struct found_database *stored,
               struct lead_verdict *v)
 {
     const struct lock_object *lock = &stored->lock;
-    uint32_t present = 0, intact = 0;
+    uint32_t present = 0, intact = 0, lagging = 0;
 
     for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
          m++) {
@@ -240,9 +240,15 @@ judge_members(struct recovery_plan *p, const struct found_database *stored,
         if (d != NULL && yields_address(p, stored, d))
             continue;
         present += d != NULL;
-        /* One that has started without some of its entries also knows that from the store. */
-        intact += d != NULL && d->has_state && !d->is_uncertain && !d->is_damaged &&
-                  database_contains(d, stored);
+        /*
+         * One that has started without some of its entries also knows that from the store.
+         * A stopped one may only lag, so it gets its start first.
+         */
+        if (d != NULL && !d->is_uncertain && !d->is_damaged) {
+            intact += database_contains(d, stored);
+            lagging += !d->copy->is_running && !database_contains(d, stored) &&
+                       database_contains(stored, d);
+        }
         if (d != NULL)
             d->is_in_lock = true;
         else
@@ -251,10 +257,10 @@ judge_members(struct recovery_plan *p, const struct found_database *stored,
     v->lacks_members = intact < lock->n_members;
     if (present == 0)
         v->need = NEEDS_NEW_MEMBERS;
-    else if (lock_has_votes(lock)
-                 ? 2 * intact <= lock->n_members && present < lock->n_members
-                 : intact == 0 && present < lock->n_members &&
-                       !lock_has_former_voters(lock))
+    else if (present < lock->n_members &&
+             (lock_has_votes(lock)
+                  ? intact == 0 || 2 * (intact + lagging) <= lock->n_members
+                  : intact == 0 && !lock_has_former_voters(lock)))
         v->need = NEEDS_ALONE;
 }
 
