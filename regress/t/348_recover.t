@@ -427,6 +427,27 @@ def voters(d):
         "one alone is told of the other two", plan
 
 
+@case("majority", hosted="fleet")
+def tenant_of_old_store(d):
+    east = d.world.primary
+    first, second, _ = east.machines
+    east.stop()  # only the third keeps its copy of the tenant
+    shutil.rmtree(Path(path_of(east.store), "db"))  # so the others cannot open it yet
+    for machine in first, second:
+        shutil.rmtree(Path(machine.disk.path, "db"))
+        machine.start()
+    d.must("the starts", lambda: all("INFO ready" in m.last_log() for m in east.running()))
+    with d.frozen():
+        set_store_back(d)
+        tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
+    d.must("their warnings", lambda: all(re.search("recovery needs reason|uploads are paused", m.last_log()) for m in east.running()))
+    tenants.rename(Path(path_of(east.store), "db"))
+    refusal = "cannot open the database.*data of the catalog"
+    d.must("a verdict", lambda: d.ledger.read(first, "blue") is not None or re.search(refusal, first.last_log()))
+    yield re.search(refusal, first.last_log()), "servers that know of an old catalog take no tenant from that store", first.last_log()
+    yield advice_keeps(d, "blue"), "so the advice keeps its writes"
+
+
 @case("lock")
 def new_disks(d):
     east = d.world.primary

@@ -150,6 +150,44 @@ tenant_confirm(void *database, struct error *error)
     return status;
 }
 
+/* The catalog's leader notices that too, but only at its next check. */
+static bool
+is_catalog_rolled_back(const struct fleet *f)
+{
+    const struct node_options *own = &f->options.node;
+    struct leadership_recollection memory;
+    struct buffer text = {0};
+    struct lock_object lock;
+    bool is_older =
+        leadership_recall(f->env, own->data_dir, &memory, &(struct error){0}) == T4_OK &&
+        object_get(own->store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   OBJECT_ONCE(CLAIM_WAIT_NS), &text, NULL,
+                   &(struct error){0}) == T4_OK &&
+        lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+        lock.counter < memory.lock_counter;
+
+    buffer_free(&text);
+    return is_older;
+}
+
+/*
+ * A server without a copy of a database cannot tell that it was rolled back, and might lead it
+ * before a server that can (I16).  But the catalog has usually gone back with it.
+ */
+static t4_status
+check_catalog(const struct fleet *f, struct error *error)
+{
+    struct store_loss loss;
+
+    if (node_store_loss(service_node(f->options.own), &loss) != LOSS_OF_RECOVERY &&
+        !is_catalog_rolled_back(f))
+        return T4_OK;
+    error_set(error, T4_E_UNAVAILABLE,
+              "the store has lost data of the catalog, so its copy of this database may "
+              "be older than another server's");
+    return error_hint(error, "the fleet's administrator must " RECOVER_HINT);
+}
+
 /* A node would set an empty prefix up.  One with a directory notices the loss itself. */
 t4_status
 tenant_check_store(struct fleet_database *d, struct error *error)
@@ -164,10 +202,13 @@ tenant_check_store(struct fleet_database *d, struct error *error)
     if (status != T4_OK && i->options.wants_majority &&
         !leadership_store_answers(i->store))
         return T4_OK; /* it copies a peer's data */
-    if (status != T4_OK)
-        status = object_head(
-            i->store, slice_str(i->options.standby != NULL ? MANIFEST_KEY : CLUSTER_KEY),
-            OBJECT_RETRY(i->options.lead.timeout_ns), NULL, error);
+    if (status == T4_OK)
+        return T4_OK;
+    status = object_head(
+        i->store, slice_str(i->options.standby != NULL ? MANIFEST_KEY : CLUSTER_KEY),
+        OBJECT_RETRY(i->options.lead.timeout_ns), NULL, error);
+    if (status == T4_OK && i->options.clustered)
+        return check_catalog(d->fleet, error);
     return status == T4_E_NOTFOUND ? refuse_missing_data(d, d->name, error) : status;
 }
 
