@@ -187,6 +187,44 @@ must_reopen(const struct member *m, const struct lock_object *l)
            lease_of(m, l) == CLUSTER_FOREVER;
 }
 
+static bool
+read_manifest(struct member *m, const struct lock_object *l, uint64_t timeout_ns,
+              struct manifest_object *out)
+{
+    struct buffer text = {0};
+    bool is_read = object_get(m->core->options.store, slice_str(MANIFEST_KEY), 0,
+                              T4_TO_THE_END, OBJECT_TEXT_MAX, OBJECT_ONCE(timeout_ns),
+                              &text, NULL, NULL) == T4_OK &&
+                   manifest_decode(buffer_slice(&text), out) == T4_OK &&
+                   out->lineage == l->lineage;
+
+    buffer_free(&text);
+    return is_read;
+}
+
+/*
+ * Votes leave promises that never reach the lock, so a former voter cannot tell by its promise
+ * that the lock was set back.  An election since our read looks the same, so this is no loss yet.
+ */
+static t4_status
+check_against_manifest(struct member *m, const struct lock_object *l, uint64_t timeout_ns,
+                       struct error *error)
+{
+    struct manifest_object manifest;
+    bool is_doubtful;
+
+    mutex_lock(&m->lock);
+    is_doubtful = m->machine.voters.index != 0 && m->machine.promise > l->term &&
+                  !lock_has_votes(l) && l->move == MOVE_NONE;
+    mutex_unlock(&m->lock);
+    if (!is_doubtful || !read_manifest(m, l, timeout_ns, &manifest) ||
+        manifest.term <= l->term)
+        return T4_OK;
+    return error_set(error, T4_E_UNAVAILABLE,
+                     "%s is older than the manifest; if this lasts, " RECOVER_HINT,
+                     LOCK_KEY);
+}
+
 /*
  * An old disk keeps its promise when it discards another history.  Returns that promise, or 0.  If
  * the store had been set back instead, the manifest or our own log would show a later term.
@@ -196,7 +234,6 @@ find_foreign_promise(struct member *m, const struct lock_object *l, uint64_t tim
 {
     const struct cluster *c = &m->machine;
     struct manifest_object manifest;
-    struct buffer text = {0};
     uint64_t promise, last, last_term;
     bool is_foreign;
 
@@ -208,14 +245,9 @@ find_foreign_promise(struct member *m, const struct lock_object *l, uint64_t tim
     is_foreign = promise > l->term && last_term <= l->term && !lock_has_votes(l) &&
                  c->disk_seq == 0 && m->heard_term == 0;
     mutex_unlock(&m->lock);
-    is_foreign = is_foreign &&
-                 object_get(m->core->options.store, slice_str(MANIFEST_KEY), 0,
-                            T4_TO_THE_END, OBJECT_TEXT_MAX, OBJECT_ONCE(timeout_ns),
-                            &text, NULL, NULL) == T4_OK &&
-                 manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
-                 manifest.lineage == l->lineage && manifest.term <= l->term &&
+    is_foreign = is_foreign && read_manifest(m, l, timeout_ns, &manifest) &&
+                 manifest.term <= l->term &&
                  (last_term != 0 || last <= manifest.newest.index);
-    buffer_free(&text);
     return is_foreign ? promise : 0;
 }
 
@@ -252,6 +284,8 @@ member_lock_turn(void *worker)
         return UNTIL_WOKEN;
     status = swaps ? put_lock(m->core, timeout_ns, &v, &error)
                    : member_get_lock(m->core, timeout_ns, known, &v, &error);
+    if (!swaps && status == T4_OK)
+        status = check_against_manifest(m, &v.body, timeout_ns, &error);
     is_lost = member_lock_is_lost(status);
     /* A promotion also fences a store that was set back, whose lock then looks old (I17). */
     is_fenced = !swaps && status == T4_E_CORRUPT && v.body.move == MOVE_FENCED;
