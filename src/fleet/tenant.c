@@ -150,37 +150,31 @@ tenant_confirm(void *database, struct error *error)
     return status;
 }
 
-/* The catalog's leader notices that too, but only at its next check. */
-static bool
-is_catalog_rolled_back(const struct fleet *f)
+/*
+ * A server without a copy of a database cannot tell that it was rolled back, and might lead it
+ * before a server that can (I16).  But the catalog has usually gone back with it.  Its leader
+ * notices that only at the next check, and a voter may remember an old counter, so we ask both.
+ * A rollback leaves a lock, so a catalog without one holds nobody up.
+ */
+static t4_status
+check_catalog(const struct fleet *f, struct error *error)
 {
     const struct node_options *own = &f->options.node;
     struct leadership_recollection memory;
     struct buffer text = {0};
     struct lock_object lock;
+    struct store_loss loss;
     bool is_older =
         leadership_recall(f->env, own->data_dir, &memory, &(struct error){0}) == T4_OK &&
         object_get(own->store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
                    OBJECT_ONCE(CLAIM_WAIT_NS), &text, NULL,
                    &(struct error){0}) == T4_OK &&
         lock_decode(buffer_slice(&text), &lock) == T4_OK &&
-        lock.counter < memory.lock_counter;
+        (lock.counter < memory.lock_counter ||
+         node_store_loss(service_node(f->options.own), &loss) == LOSS_OF_RECOVERY);
 
     buffer_free(&text);
-    return is_older;
-}
-
-/*
- * A server without a copy of a database cannot tell that it was rolled back, and might lead it
- * before a server that can (I16).  But the catalog has usually gone back with it.
- */
-static t4_status
-check_catalog(const struct fleet *f, struct error *error)
-{
-    struct store_loss loss;
-
-    if (node_store_loss(service_node(f->options.own), &loss) != LOSS_OF_RECOVERY &&
-        !is_catalog_rolled_back(f))
+    if (!is_older)
         return T4_OK;
     error_set(error, T4_E_UNAVAILABLE,
               "the store has lost data of the catalog, so its copy of this database may "
