@@ -507,9 +507,13 @@ def emptied_tenant_with_late_upload(d):
     east = d.world.primary
     d.world.other.stop()
     d.must("a write", lambda: d.ledger.write(east.machines[0], "blue"))
-    with d.frozen():
-        empty(*glob.glob(path_of(east.store) + "/db/blue.*"))
-    d.must("a late upload", lambda: d.ledger.write(east.machines[0], "blue"))
+    d.must("another", lambda: d.ledger.write(east.machines[0], "blue"))
+    with d.frozen():  # as if the second had come after the loss; a server that has noticed the loss uploads nothing
+        folder, = Path(path_of(east.store)).glob("db/blue.*")
+        late = max(folder.glob("wal+/*"))
+        segment = late.read_bytes()
+        empty(folder)
+        late.write_bytes(segment)
     plan = look(d, "--endpoints=" + east.machines[0].address, "--standby-of=" + d.world.other.store)
     yield commands(plan) == [("run", "store", "reseed")], "its leader fills it again, and not a standby that lacks writes", plan
 
