@@ -1433,4 +1433,23 @@ def former_voter_meets_old_lock(d):
     yield advice_keeps(d, ""), "and the advice ends in a database that serves"
 
 
+@case("asynchronous", standby=True)
+def format_is_lost_with_lock(d):
+    east = d.world.primary
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.machines[0].swap_disk()
+    store = Path(path_of(east.store))
+    (store / "leader-lock").unlink()
+    for slot in sorted(store.glob("wal+/*"))[1:]:
+        zero(slot)
+    d.ledger.excuse("the lost disk")
+    d.world.t4("store", "repair", "--object-store=" + east.store)  # nothing that is left shows the format
+    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store)
+    yield "--data-format=3" not in done.stdout, "no repair asks for a format that is too low", done
+    east.start("--take-over-now", "--accept-loss")
+    d.must("a write", lambda: serves(d, east.machines[0]))
+    yield (store / "leader-lock").read_bytes().startswith(b"t4-lock 6"), "the server takes the format from the entries that came back"
+    yield d.operator.is_well(30) is None, "so the standby copies again"
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

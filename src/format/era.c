@@ -174,6 +174,15 @@ eras_of_entry(struct byte_reader *mutations, struct era_list *out)
     return true;
 }
 
+uint32_t
+eras_entry_format(const struct entry *e, struct byte_reader mutations)
+{
+    uint32_t format = entry_data_format(e);
+
+    return format < DATA_FORMAT_ERAS && eras_of_entry(&mutations, NULL) ? DATA_FORMAT_ERAS
+                                                                        : format;
+}
+
 t4_status
 eras_note_entry(void *eras, uint64_t index, struct t4_slice entry, struct error *error)
 {

@@ -113,6 +113,8 @@ void eras_add_to_entry(struct buffer *entry, const struct era_list *l);
  * that is NULL, and moves *mutations past it.
  */
 bool eras_of_entry(struct byte_reader *mutations, struct era_list *out);
+/* As entry_data_format(), but it also counts that record. */
+uint32_t eras_entry_format(const struct entry *e, struct byte_reader mutations);
 /* For a pass over a log, such as wal_replay(): keeps the newest record in the list `eras`. */
 t4_status eras_note_entry(void *eras, uint64_t index, struct t4_slice entry,
                           struct error *error);

@@ -299,10 +299,10 @@ read_entries(struct database_image *d, const struct segment *s, uint32_t *data_f
         raise_facts(d, e.revision, e.time_ms, e.reset.generation);
         d->sample = (struct copy_sample){index, e.revision, e.time_ms};
         d->sample_term = e.term;
-        if (good && eras_of_entry(&head, &d->eras) && *data_format < DATA_FORMAT_ERAS)
-            *data_format = DATA_FORMAT_ERAS;
-        if (good && entry_data_format(&e) > *data_format)
-            *data_format = entry_data_format(&e);
+        if (good && eras_entry_format(&e, head) > *data_format)
+            *data_format = eras_entry_format(&e, head);
+        if (good)
+            eras_of_entry(&head, &d->eras);
     }
     buffer_free(&raw);
     return good && !all.bad && index == s->last_index + 1;

@@ -75,9 +75,9 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     if (!entry_decode_head(&r, &e)) /* objectlog has already checked this */
         return error_set(error, T4_E_CORRUPT,
                          "entry %" PRIu64 " in the store cannot be decoded", index);
-    /* A lock that was restored from a backup may name a format that is too low. */
-    if (entry_data_format(&e) > l->ids.data_format) {
-        status = join_follow_format(l, entry_data_format(&e), error);
+    /* A lock that was restored or repaired may name a format that is too low. */
+    if (eras_entry_format(&e, r) > l->ids.data_format) {
+        status = join_follow_format(l, eras_entry_format(&e, r), error);
         if (status != T4_OK)
             return status;
     }

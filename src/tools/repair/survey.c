@@ -169,10 +169,8 @@ note_entries(struct reading *g, const struct segment *o)
         if (!entry_decode_head(&reader, &e))
             return;
         s->revision = e.revision;
-        if (s->data_format < entry_data_format(&e))
-            s->data_format = entry_data_format(&e);
-        if (s->data_format < DATA_FORMAT_ERAS && eras_of_entry(&reader, NULL))
-            s->data_format = DATA_FORMAT_ERAS;
+        if (s->data_format < eras_entry_format(&e, reader))
+            s->data_format = eras_entry_format(&e, reader);
         while (s->data_format < DATA_FORMAT_COUNTS && e.mutations-- > 0 &&
                entry_next(&reader, &m))
             if ((m.flags & (MUTATION_CREATES | MUTATION_RECREATES)) != 0)
