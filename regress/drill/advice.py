@@ -188,6 +188,8 @@ class Operator:
         world, action, place = self.world, step["action"], step.get("place", "")
         machine = next((m for m in world.machines() if step.get("copy") in (m.disk.path, m.address)), None)
         self.note_losses(step)
+        if action == "type" and any(word.startswith("--endpoints=") for word in step["words"]):
+            self.drill.await_leader()  # an earlier step may just have started the servers
         if action in ("run", "type"):
             return self.run(step["words"])
         if action == "start":

@@ -83,6 +83,11 @@ class Drill:
         """Without a leader, the 75 seconds would only pass."""
         return [] if any(m.leads() for m in (site or self.world.primary).machines) else ["--take-over-now"]
 
+    def await_leader(self) -> None:
+        for _ in t4test.polls(10):
+            if not self.world.primary.running() or any(machine.leads() for machine in self.world.primary.machines):
+                return
+
     def await_no_leader(self, site: Site) -> None:
         for _ in t4test.polls(4):
             if self.skip_wait(site):

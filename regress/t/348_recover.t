@@ -10,7 +10,6 @@ import glob
 import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
@@ -426,44 +425,6 @@ def voters(d):
     plan = look(d, first.disk.path)
     yield "--alone" in plan["steps"][0]["words"] and len(plan["unseen"]) == 2 and third.address in str(plan["unseen"]), \
         "one alone is told of the other two", plan
-
-
-@case("majority", hosted="fleet")
-def tenant_of_old_store(d):
-    east = d.world.primary
-    first, second, _ = east.machines
-    east.stop()  # only the third keeps its copy of the tenant
-    shutil.rmtree(Path(path_of(east.store), "db"))  # so the others cannot open it yet
-    for machine in first, second:
-        shutil.rmtree(Path(machine.disk.path, "db"))
-        machine.start()
-    d.must("the starts", lambda: all("INFO ready" in m.last_log() for m in east.running()))
-    with d.frozen():
-        set_store_back(d)
-        tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
-    d.must("their warnings", lambda: all(re.search("recovery needs reason|uploads are paused", m.last_log()) for m in east.running()))
-    tenants.rename(Path(path_of(east.store), "db"))
-    refusal = "cannot open the database.*data of the catalog"
-    d.must("a verdict", lambda: d.ledger.read(first, "blue") is not None or re.search(refusal, first.last_log()))
-    yield re.search(refusal, first.last_log()), "servers that know of an old catalog take no tenant from that store", first.last_log()
-    yield advice_keeps(d, "blue"), "so the advice keeps its writes"
-
-
-@case("majority", hosted="fleet")
-def tenant_beside_lost_lock(d):
-    east = d.world.primary
-    machine = east.machines[0]
-    machine.stop()
-    shutil.rmtree(Path(machine.disk.path, "db"))
-    Path(path_of(east.store), "catalog", "leader-lock").unlink()
-    d.must("the warning", lambda: any("lost data that a recovery needs" in m.last_log() for m in east.running()))
-    tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
-    machine.start()
-    d.must("its warning", lambda: "lost data that a recovery needs reason" in machine.last_log())
-    with d.frozen():
-        subprocess.run(["cp", "-aT", tenants, Path(path_of(east.store), "db")], check=True)
-    d.must("its verdict", lambda: d.ledger.read(machine, "blue") is not None or "data of the catalog" in machine.last_log())
-    yield "data of the catalog" not in machine.last_log(), "a catalog that has only lost its lock keeps no server from a tenant", machine.last_log()
 
 
 @case("lock")

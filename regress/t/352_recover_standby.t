@@ -1414,25 +1414,6 @@ def copier_replaces_checkpoint_during_start(d):
     yield any(d.ledger.read(standby, "") == state for _ in t4test.polls(60)), "the server follows the new log", standby.last_log()
 
 
-@case("majority")
-def former_voter_meets_old_lock(d):
-    east = d.world.primary
-    lock = Path(path_of(east.store), "leader-lock")
-    d.world.setup.shape = "lock"
-    for _ in range(3):
-        east.stop()
-        old = lock.read_bytes()
-        east.start()
-        d.must("the other rule", lambda: b"rule votes" not in lock.read_bytes() and all(d.ledger.write(m, "", durable=True) for m in east.machines))
-    follower = min(east.machines, key=lambda machine: "INFO leading" in machine.last_log())
-    east.kill()
-    lock.write_bytes(old)
-    follower.start()
-    d.must("its verdict", lambda: lock.read_bytes() != old or re.search("older (version|than the manifest)", follower.last_log()))
-    yield lock.read_bytes() == old, "it takes no lock that is older than the manifest", follower.last_log()
-    yield advice_keeps(d, ""), "and the advice ends in a database that serves"
-
-
 @case("asynchronous", standby=True)
 def format_is_lost_with_lock(d):
     east = d.world.primary

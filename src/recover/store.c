@@ -489,6 +489,8 @@ lacks_checkpoint(const struct inventory *i, struct objectlog *log,
         has_failed |= held != NULL && held->failure != NULL;
     }
     for (uint32_t k = 0; has_failed && k < m->n_checkpoints; k++) {
+        if (k > 0 && m->checkpoint[k].index < m->archive.last_index)
+            break; /* the log begins after it */
         if (check_runs(log, &m->checkpoint[k]) != T4_E_CORRUPT)
             return false;
         if (checkpoint_is_restored(&m->checkpoint[k])) /* no log leads across it */

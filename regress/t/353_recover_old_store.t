@@ -1,0 +1,108 @@
+#!/usr/bin/python3
+"""353_recover_old_store.t - servers and t4 recover meet a store that was set back, as a whole or in part.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+from cases import advice_keeps, case, commands, run_cases, set_store_back  # noqa: E402
+from operations import restore_backup, restore_in_place  # noqa: E402
+from sites import path_of  # noqa: E402
+
+
+@case("majority", hosted="fleet")
+def tenant_of_old_store(d):
+    east = d.world.primary
+    first, second, _ = east.machines
+    east.stop()  # only the third keeps its copy of the tenant
+    shutil.rmtree(Path(path_of(east.store), "db"))  # so the others cannot open it yet
+    for machine in first, second:
+        shutil.rmtree(Path(machine.disk.path, "db"))
+        machine.start()
+    d.must("the starts", lambda: all("INFO ready" in m.last_log() for m in east.running()))
+    with d.frozen():
+        set_store_back(d)
+        tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
+    d.must("their warnings", lambda: all(re.search("recovery needs reason|uploads are paused", m.last_log()) for m in east.running()))
+    tenants.rename(Path(path_of(east.store), "db"))
+    refusal = "cannot open the database.*data of the catalog"
+    d.must("a verdict", lambda: d.ledger.read(first, "blue") is not None or re.search(refusal, first.last_log()))
+    yield re.search(refusal, first.last_log()), "servers that know of an old catalog take no tenant from that store", first.last_log()
+    yield advice_keeps(d, "blue"), "so the advice keeps its writes"
+
+
+@case("majority", hosted="fleet")
+def tenant_beside_lost_lock(d):
+    east = d.world.primary
+    machine = east.machines[0]
+    machine.stop()
+    shutil.rmtree(Path(machine.disk.path, "db"))
+    Path(path_of(east.store), "catalog", "leader-lock").unlink()
+    d.must("the warning", lambda: any("lost data that a recovery needs" in m.last_log() for m in east.running()))
+    tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
+    machine.start()
+    d.must("its warning", lambda: "lost data that a recovery needs reason" in machine.last_log())
+    with d.frozen():
+        subprocess.run(["cp", "-aT", tenants, Path(path_of(east.store), "db")], check=True)
+    d.must("its verdict", lambda: d.ledger.read(machine, "blue") is not None or "data of the catalog" in machine.last_log())
+    yield "data of the catalog" not in machine.last_log(), "a catalog that has only lost its lock keeps no server from a tenant", machine.last_log()
+
+
+@case("majority")
+def former_voter_meets_old_lock(d):
+    east = d.world.primary
+    lock = Path(path_of(east.store), "leader-lock")
+    d.world.setup.shape = "lock"
+    for _ in range(3):
+        east.stop()
+        old = lock.read_bytes()
+        east.start()
+        d.must("the other rule", lambda: b"rule votes" not in lock.read_bytes() and all(d.ledger.write(m, "", durable=True) for m in east.machines))
+    follower = min(east.machines, key=lambda machine: "INFO leading" in machine.last_log())
+    east.kill()
+    lock.write_bytes(old)
+    follower.start()
+    d.must("its verdict", lambda: lock.read_bytes() != old or re.search("older (version|than the manifest)", follower.last_log()))
+    yield lock.read_bytes() == old, "it takes no lock that is older than the manifest", follower.last_log()
+    yield advice_keeps(d, ""), "and the advice ends in a database that serves"
+
+
+@case("single", hosted="fleet", seal=True)
+def checkpoint_of_another_history(d):
+    """It was on its way while the store was set back, and its files have names from another seal."""
+    east = d.world.primary
+    machine, = east.machines
+    restore_backup(d)
+    for _ in range(8):  # more slots than the old store has
+        d.must("a write", lambda: d.ledger.write(machine, "blue"))
+    folder, = Path(path_of(east.store)).glob("db/blue.*")
+    earlier = set(folder.rglob("*"))
+    restore_in_place(d)
+    machine.swap_disk()
+    d.world.shelf.clear()
+    late = {path: path.read_bytes() for path in set(folder.rglob("*")) - earlier if path.is_file()}
+    set_store_back(d)
+    for path, content in late.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)
+    d.ledger.excuse("the old store")
+    d.ledger.revisions_may_recur = True
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s", *d.world.seal_flags)
+    machine.start()
+    d.must("its failure", lambda: machine.ask("blue", "/v3/kv/range", {"key": "AA=="}) or "cannot open the database" in machine.last_log())
+    plan = d.operator.look(d.operator.arguments(None))
+    yield ("type", "backup", "restore") in commands(plan), "the plan does not count on an older checkpoint that no log continues", plan["steps"]
+    yield advice_keeps(d, "blue"), "and ends in a tenant that serves"
+
+
+run_cases()
