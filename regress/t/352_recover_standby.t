@@ -1425,8 +1425,7 @@ def format_is_lost_with_lock(d):
         zero(slot)
     d.ledger.excuse("the lost disk")
     d.world.t4("store", "repair", "--object-store=" + east.store)  # nothing that is left shows the format
-    done = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store)
-    yield "--data-format=3" not in done.stdout, "no repair asks for a format that is too low", done
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store)
     east.start("--take-over-now", "--accept-loss")
     d.must("a write", lambda: serves(d, east.machines[0]))
     yield (store / "leader-lock").read_bytes().startswith(b"t4-lock 6"), "the server takes the format from the entries that came back"

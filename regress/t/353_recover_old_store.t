@@ -21,17 +21,21 @@ from sites import path_of  # noqa: E402
 
 
 @case("majority", hosted="fleet")
-def tenant_of_old_store(d):
+def tenant_of_old_store(d, loses_lock=False):
     east = d.world.primary
     first, second, _ = east.machines
     east.stop()  # only the third keeps its copy of the tenant
     shutil.rmtree(Path(path_of(east.store), "db"))  # so the others cannot open it yet
+    manifest = Path(path_of(east.store), "catalog", "manifest+", "latest")
+    stopped = manifest.read_bytes()
     for machine in first, second:
         shutil.rmtree(Path(machine.disk.path, "db"))
         machine.start()
-    d.must("the starts", lambda: all("INFO ready" in m.last_log() for m in east.running()))
+    d.must("the starts", lambda: all("INFO ready" in m.last_log() for m in east.running()) and manifest.read_bytes() != stopped)
     with d.frozen():
         set_store_back(d)
+        if loses_lock:
+            Path(path_of(east.store), "catalog", "leader-lock").unlink()
         tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
     d.must("their warnings", lambda: all(re.search("recovery needs reason|uploads are paused", m.last_log()) for m in east.running()))
     tenants.rename(Path(path_of(east.store), "db"))
@@ -42,11 +46,17 @@ def tenant_of_old_store(d):
 
 
 @case("majority", hosted="fleet")
+def tenant_of_old_store_without_lock(d):
+    yield from tenant_of_old_store(d, loses_lock=True)
+
+
+@case("majority", hosted="fleet")
 def tenant_beside_lost_lock(d):
     east = d.world.primary
     machine = east.machines[0]
     machine.stop()
     shutil.rmtree(Path(machine.disk.path, "db"))
+    d.must("the next leader's upload", lambda: d.admin("database", "create", d.world.new_name("red").rpartition("/")[2], "--no-auth"))
     Path(path_of(east.store), "catalog", "leader-lock").unlink()
     d.must("the warning", lambda: any("lost data that a recovery needs" in m.last_log() for m in east.running()))
     tenants = Path(path_of(east.store), "db").rename(d.world.new_name("tenants"))
@@ -103,6 +113,44 @@ def checkpoint_of_another_history(d):
     plan = d.operator.look(d.operator.arguments(None))
     yield ("type", "backup", "restore") in commands(plan), "the plan does not count on an older checkpoint that no log continues", plan["steps"]
     yield advice_keeps(d, "blue"), "and ends in a tenant that serves"
+
+
+@case("single", hosted="fleet")
+def checkpoint_before_the_log(d):
+    east = d.world.primary
+    machine, = east.machines
+    folder, = Path(path_of(east.store)).glob("db/blue.*")
+
+    def make_checkpoint():
+        machine.stop()
+        machine.start("--checkpoint-interval=1h")
+        for _ in range(3):
+            d.must("a write", lambda: d.ledger.write(machine, "blue"))
+        revision = max(d.ledger.books["blue"].meaning)
+        machine.stop()
+        machine.start("--checkpoint-interval=300ms")
+        d.must("a checkpoint", lambda: d.ledger.read(machine, "blue") and
+               f"checkpoint-revision {revision}\n".encode() in (folder / "manifest+/latest").read_bytes())
+        machine.stop()
+        return revision
+
+    d.must("an entry without a revision", lambda: [machine.ask("blue", "/v3/lease/grant", {"TTL": 600}) for _ in range(2)][-1])
+    revision = make_checkpoint()
+    earlier = set(folder.rglob("*"))
+    make_checkpoint()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    sorted(set(folder.glob("wal+/*")) - earlier)[1].unlink()
+    d.world.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
+    for run in set(folder.glob("run+/*")) - earlier:
+        run.unlink()
+    machine.start()
+    d.must("its failure", lambda: machine.ask("blue", "/v3/kv/range", {"key": "AA=="}) or "cannot open the database" in machine.last_log())
+    first, second = (d.operator.look(d.operator.arguments(None))["steps"] for _ in range(2))
+    yield f"checkpoint of revision {revision} " in first[-1]["text"], "the plan names a checkpoint that is newer than the backup", first
+    words = re.search(r"t4 (restore .*--into=)URL", first[-1]["text"])[1] + d.world.url(d.world.new_name("copy"))
+    yield (done := d.world.t4(*words.split())).returncode == 0 and f"revision {revision}" in done.stdout, "and the command that keeps it", done
+    yield first[-1] == second[-1], "and looking does not make it forget the failure", second
 
 
 run_cases()

@@ -25,5 +25,7 @@ struct node *fleet_borrow_node(struct fleet *f, const char *name, struct fleet_u
 /* As fleet_hold() and fleet_release(), but only on this server. */
 t4_status table_hold(struct fleet *f, const char *name, struct error *error);
 void table_release(struct fleet *f, const char *name);
+/* The same, but unless `may_be_cured`, its last failure stays on show. */
+void table_end_hold(struct fleet *f, const char *name, bool may_be_cured);
 
 #endif

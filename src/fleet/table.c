@@ -1083,6 +1083,12 @@ table_hold(struct fleet *f, const char *name, struct error *error)
 void
 table_release(struct fleet *f, const char *name)
 {
+    table_end_hold(f, name, true);
+}
+
+void
+table_end_hold(struct fleet *f, const char *name, bool may_be_cured)
+{
     bool is_marked = mark_is_set(f, name);
     struct fleet_database *d;
 
@@ -1094,7 +1100,8 @@ table_release(struct fleet *f, const char *name)
         clear_failure(d);
         fleet_set_state(d, FLEET_ASLEEP);
     }
-    set_last_failure(d, NULL);
+    if (may_be_cured)
+        set_last_failure(d, NULL);
     d->n_holds--;
     d->must_wake |=
         (is_marked || d->is_unfinished || d->has_leases) && d->state == FLEET_ASLEEP;

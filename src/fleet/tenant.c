@@ -150,31 +150,54 @@ tenant_confirm(void *database, struct error *error)
     return status;
 }
 
+static t4_status
+fetch_of_catalog(const struct fleet *f, const char *key, struct buffer *text)
+{
+    buffer_clear(text);
+    return object_get(f->options.node.store, slice_str(key), 0, T4_TO_THE_END,
+                      OBJECT_TEXT_MAX, OBJECT_ONCE(CLAIM_WAIT_NS), text, NULL,
+                      &(struct error){0});
+}
+
+/*
+ * The catalog's leader notices a rollback only at its next check, and a voter may remember an old
+ * counter, so we ask both.  If only the lock is gone, the manifest still has the present term.
+ */
+static bool
+catalog_seems_rolled_back(const struct fleet *f)
+{
+    struct node *own = service_node(f->options.own);
+    struct leadership_recollection memory = {0};
+    struct manifest_object manifest;
+    struct response_header now;
+    struct buffer text = {0};
+    struct lock_object lock;
+    struct store_loss loss;
+    bool seems = node_store_loss(own, &loss) == LOSS_OF_RECOVERY;
+    t4_status status;
+
+    node_header(own, &now);
+    leadership_recall(f->env, f->options.node.data_dir, &memory, &(struct error){0});
+    status = fetch_of_catalog(f, LOCK_KEY, &text);
+    if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK)
+        seems |= lock.counter < memory.lock_counter;
+    else if (seems && status == T4_E_NOTFOUND &&
+             fetch_of_catalog(f, MANIFEST_KEY, &text) == T4_OK &&
+             manifest_decode(buffer_slice(&text), &manifest) == T4_OK)
+        seems =
+            manifest.term < now.raft_term || manifest.counter < memory.manifest_counter;
+    buffer_free(&text);
+    return seems;
+}
+
 /*
  * A server without a copy of a database cannot tell that it was rolled back, and might lead it
- * before a server that can (I16).  But the catalog has usually gone back with it.  Its leader
- * notices that only at the next check, and a voter may remember an old counter, so we ask both.
- * A rollback leaves a lock, so a catalog without one holds nobody up.
+ * before a server that can (I16).  But the catalog has usually gone back with it.
  */
 static t4_status
 check_catalog(const struct fleet *f, struct error *error)
 {
-    const struct node_options *own = &f->options.node;
-    struct leadership_recollection memory;
-    struct buffer text = {0};
-    struct lock_object lock;
-    struct store_loss loss;
-    bool is_older =
-        leadership_recall(f->env, own->data_dir, &memory, &(struct error){0}) == T4_OK &&
-        object_get(own->store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   OBJECT_ONCE(CLAIM_WAIT_NS), &text, NULL,
-                   &(struct error){0}) == T4_OK &&
-        lock_decode(buffer_slice(&text), &lock) == T4_OK &&
-        (lock.counter < memory.lock_counter ||
-         node_store_loss(service_node(f->options.own), &loss) == LOSS_OF_RECOVERY);
-
-    buffer_free(&text);
-    if (!is_older)
+    if (!catalog_seems_rolled_back(f))
         return T4_OK;
     error_set(error, T4_E_UNAVAILABLE,
               "the store has lost data of the catalog, so its copy of this database may "

@@ -20,6 +20,21 @@ primary_endpoints(struct recovery_plan *p)
     return "";
 }
 
+/* No server can begin from such a checkpoint, but a copy of it can be made. */
+static const char *
+older_checkpoint(struct recovery_plan *p, const struct found_database *d, int64_t above)
+{
+    return d->older_revision <= above
+               ? ""
+               : inventory_text(p->inventory,
+                                " Its checkpoint of revision %" PRId64
+                                " is intact. To keep that, first run t4 restore "
+                                "--from=%.*s --checkpoint=%" PRId64
+                                " --with-users --into=URL.",
+                                d->older_revision, (int)strcspn(d->place, "?"), d->place,
+                                d->older_index);
+}
+
 static void
 give_up_hosted(struct recovery_plan *p, const struct found_database *d)
 {
@@ -30,9 +45,10 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
 
         if (c->kind != KIND_FLEET_BACKUP || saved == NULL || !saved->has_state)
             continue;
-        s = step_command(
-            p, ACTION_TYPE, p->primary, "backup restore",
-            inventory_text(p->inventory, "Restore %s into the running fleet.", d->name));
+        s = step_command(p, ACTION_TYPE, p->primary, "backup restore",
+                         inventory_text(p->inventory,
+                                        "Restore %s into the running fleet.%s", d->name,
+                                        older_checkpoint(p, d, saved->revision)));
         step_word(p, s, "%s", c->url);
         step_word(p, s, "--only=%s", d->name);
         s->endpoints = primary_endpoints(p);
@@ -42,9 +58,10 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
     s = step_add(
         p, ACTION_OTHER, NULL,
         "No usable copy of %s was found. Name a backup or more data directories, or "
-        "remove it with %s.",
+        "remove it with %s.%s",
         d->name,
-        database_is_tenant(d) ? "t4 database drop --force" : "t4 branch unfork --force");
+        database_is_tenant(d) ? "t4 database drop --force" : "t4 branch unfork --force",
+        older_checkpoint(p, d, 1));
     s->place = d->name;
     step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
 }

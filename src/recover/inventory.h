@@ -90,8 +90,10 @@ struct found_database {
     const char *key_file;  /* of a tenant that has a seal key of its own */
     bool has_lost_fence;   /* that only hides the end of the log */
     bool lacks_checkpoint; /* a server cannot open it, and has none to begin from */
-    bool has_free_slot;    /* before a segment; that need not be a loss */
-    bool ends_with_fence;  /* of some server; only known if a directory may have more */
+    /* An intact checkpoint before the log's start; or zeros. */
+    int64_t older_revision, older_index;
+    bool has_free_slot;   /* before a segment; that need not be a loss */
+    bool ends_with_fence; /* of some server; only known if a directory may have more */
     bool has_cluster, has_reseed_mark;
     bool has_lost_names; /* of its seal, so only a new prefix can take checkpoints */
     bool has_two_owners; /* `cluster` and the last segment are of different databases */

@@ -477,7 +477,7 @@ check_runs(struct objectlog *log, const struct checkpoint_name *name)
 /* Only a database that a server has failed to open is worth these requests. */
 static bool
 lacks_checkpoint(const struct inventory *i, struct objectlog *log,
-                 const struct found_database *d)
+                 struct found_database *d)
 {
     const struct manifest_object *m = objectlog_manifest(log);
     bool has_failed = false;
@@ -489,9 +489,14 @@ lacks_checkpoint(const struct inventory *i, struct objectlog *log,
         has_failed |= held != NULL && held->failure != NULL;
     }
     for (uint32_t k = 0; has_failed && k < m->n_checkpoints; k++) {
-        if (k > 0 && m->checkpoint[k].index < m->archive.last_index)
-            break; /* the log begins after it */
-        if (check_runs(log, &m->checkpoint[k]) != T4_E_CORRUPT)
+        t4_status status = check_runs(log, &m->checkpoint[k]);
+
+        if (status == T4_OK && k > 0 && m->checkpoint[k].index < m->archive.last_index) {
+            d->older_revision = m->checkpoint[k].revision;
+            d->older_index = (int64_t)m->checkpoint[k].index;
+            break;
+        }
+        if (status != T4_E_CORRUPT)
             return false;
         if (checkpoint_is_restored(&m->checkpoint[k])) /* no log leads across it */
             break;

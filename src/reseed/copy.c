@@ -37,8 +37,8 @@ subject_leave(struct subject *s)
 {
     if (s->node != NULL)
         fleet_leave(&s->use);
-    if (s->is_held)
-        table_release(s->donor->options.fleet, s->request->name);
+    if (s->is_held) /* without a target, we have only looked */
+        table_end_hold(s->donor->options.fleet, s->request->name, s->store != NULL);
     mem_free(s->dir);
 }
 

@@ -77,13 +77,12 @@ static t4_status
 take_entry(struct walk *w, const char *key, const struct segment *s,
            struct t4_slice bytes, uint64_t index, bool *good, struct error *error)
 {
-    struct byte_reader r = reader_of(bytes), mutations;
+    struct byte_reader r = reader_of(bytes);
     const char *what = NULL;
     struct mutation m;
     struct entry e;
 
     *good = entry_decode_head(&r, &e);
-    mutations = r;
     if (*good)
         what = entry_misfit(w, s, &e, index);
     for (uint32_t i = 0; *good && i < e.mutations; i++)
@@ -100,8 +99,8 @@ take_entry(struct walk *w, const char *key, const struct segment *s,
     w->revision = e.revision;
     w->time_ms = e.time_ms;
     w->entry_term = e.term;
-    if (eras_entry_format(&e, mutations) > w->data_format)
-        w->data_format = eras_entry_format(&e, mutations);
+    if (entry_data_format(&e) > w->data_format)
+        w->data_format = entry_data_format(&e);
     if (e.kind != ENTRY_NORMAL) {
         w->compacted = e.compact_revision;
         w->knows_compacted = true;
