@@ -42,6 +42,8 @@ def tenant_of_old_store(d, loses_lock=False):
     refusal = "cannot open the database.*data of the catalog"
     d.must("a verdict", lambda: d.ledger.read(first, "blue") is not None or re.search(refusal, first.last_log()))
     yield re.search(refusal, first.last_log()), "servers that know of an old catalog take no tenant from that store", first.last_log()
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield steps[0]["action"] == "stop", "the plan stops them before it mends the catalog", steps
     yield advice_keeps(d, "blue"), "so the advice keeps its writes"
 
 

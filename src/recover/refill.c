@@ -17,6 +17,16 @@
 
 #define HISTORY_LOSS "time travel to before the loss"
 
+/* A repair of the catalog also lets the servers open the tenants that were set back with it. */
+static bool
+stays_as_it_is(const struct found_database *stored, const struct found_database *held)
+{
+    return stored != NULL && stored->state == STATE_SOUND &&
+           (!database_is_tenant(stored) ||
+            (held->lock_counter <= stored->lock_counter &&
+             held->stored_index <= stored->summary.last_index));
+}
+
 /* True if a new lock would let the running servers go on without the writes of a stopped disk. */
 static bool
 may_strand_writes(const struct recovery_plan *p, bool force)
@@ -27,7 +37,7 @@ may_strand_writes(const struct recovery_plan *p, bool force)
             bool is_elsewhere = database_contains(stored, d);
 
             if (c->is_running || d != best_directory(p, d->name) ||
-                (!force && stored != NULL && stored->state == STATE_SOUND))
+                (!force && stays_as_it_is(stored, d)))
                 continue;
             EACH_COPY (other, p->inventory)
                 is_elsewhere |= other->is_running && is_primary_directory(p, other) &&
