@@ -207,10 +207,11 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
     if (status == T4_OK)
         warn_of_outside_data(&p, e.name);
     pair_close(&p);
-    /* It was dropped because of damage, and a seal reports some damage as an outage. */
-    if (status != T4_OK && status != T4_E_CANCELLED && member_bool(r->json, "forced")) {
-        if (status == T4_E_CORRUPT || object_lacks_folder(error))
-            return T4_OK;
+    if (status != T4_OK && (status == T4_E_CORRUPT || object_lacks_folder(error)) &&
+        member_bool(r->json, "forced"))
+        return T4_OK; /* it was dropped because of that damage */
+    /* A seal reports some damage as an outage. */
+    if (status == T4_E_UNAVAILABLE && member_bool(r->json, "forced")) {
         error_wrap(error, "leaving out this database, which was dropped as damaged");
         error->status = T4_OK;
         backup_tell(b, e.name, error);
