@@ -203,8 +203,9 @@ read_manifest(struct member *m, const struct lock_object *l, uint64_t timeout_ns
 }
 
 /*
- * Votes leave promises that never reach the lock, so a former voter cannot tell by its promise
- * that the lock was set back.  An election since our read looks the same, so this is no loss yet.
+ * A former voter may have promised terms that never reached the lock, so only the manifest shows
+ * whether the lock was rolled back.  An election between the two reads would cause the same
+ * mismatch, so we retry instead of reporting a loss.
  */
 static t4_status
 check_against_manifest(struct member *m, const struct lock_object *l, uint64_t timeout_ns,
