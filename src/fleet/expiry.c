@@ -47,6 +47,7 @@ struct expirer {
     struct appointment **at; /* [lock] by name; at most one for each database */
     size_t n;                /* [lock] */
     uint64_t due_ns;         /* [lock] none of them is due before */
+    bool has_begun_rounds;   /* [lock] */
 };
 
 static uint64_t
@@ -120,18 +121,23 @@ void
 expirer_note(struct expirer *x, const char *name, uint64_t retention_ns,
              bool with_branches)
 {
-    uint64_t before;
+    uint64_t before, step_ns = expiry_step_ns(retention_ns);
     bool is_sooner;
     size_t i;
 
     if (!is_on_duty(x))
         return;
     mutex_lock(&x->lock);
+    /* A start reads the settings of every tenant, and the first round visits them all anyway. */
+    if (with_branches && !x->has_begun_rounds && step_ns >= delay_ns(x)) {
+        mutex_unlock(&x->lock);
+        return;
+    }
     before = x->due_ns;
     i = find(x, name);
     x->at[i]->with_branches |= with_branches;
-    book(x, x->at[i], expiry_step_ns(retention_ns));
-    is_sooner = x->due_ns < before && expiry_step_ns(retention_ns) < SCRUB_DELAY_NS;
+    book(x, x->at[i], step_ns);
+    is_sooner = x->due_ns < before && step_ns < SCRUB_DELAY_NS;
     mutex_unlock(&x->lock);
     if (is_sooner) /* otherwise the thread looks in time */
         lazy_wake(&x->thread);
@@ -289,6 +295,9 @@ begin_round(struct expirer *x, uint64_t now)
     struct fleet *f = x->fleet;
     uint64_t interval_ns = f->options.node.scrub.interval_ns;
 
+    mutex_lock(&x->lock);
+    x->has_begun_rounds = true;
+    mutex_unlock(&x->lock);
     x->round_ns = now + (interval_ns > 0 ? least(interval_ns, ROUND_NS) : ROUND_NS);
     if (f->catalog != NULL)
         endpoints_list(f, add_tenant, x);
