@@ -43,6 +43,8 @@ char *catalog_url_of(const char *fleet, const struct record *r);
 struct t4_slice catalog_claim(const char *fleet, const struct object_store *store);
 /* True if the object is that claim, with or without the random bytes of an attach. */
 bool catalog_is_claim(struct t4_slice object, struct t4_slice claim);
+/* The object has no checksum.  True if it is neither empty nor any fleet's claim. */
+bool catalog_claim_is_damaged(struct t4_slice object);
 
 struct catalog_place {
     char name[FLEET_NAME_BYTES], url[2 * LOCATION_BYTES], seal_key[256];

@@ -15,6 +15,7 @@
 
 #include "catalog/catalog_int.h"
 #include "catalog/stored.h"
+#include "data/history/history.h"
 #include "log/objectlog/damage.h"
 #include "plugin/object/guest.h"
 
@@ -212,7 +213,7 @@ has_lost_history(const struct family *f)
     bool has = false;
 
     for (size_t i = 0; i < f->n && !has; i++)
-        has = objectlog_check_chain(f->at[i].log, &(struct error){0}) == T4_E_CORRUPT;
+        has = history_is_damaged(f->at[i].log);
     return has;
 }
 

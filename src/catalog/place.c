@@ -366,6 +366,20 @@ catalog_is_claim(struct t4_slice object, struct t4_slice claim)
            (object.len == claim.len || object.data[claim.len] == '\0');
 }
 
+bool
+catalog_claim_is_damaged(struct t4_slice object)
+{
+    char *text = mem_zalloc(object.len + 1);
+    bool is_claim;
+
+    if (object.len > 0)
+        memcpy(text, object.data, object.len);
+    is_claim = (text[0] != '\0' && strspn(text, "./") == strlen(text)) ||
+               strstr(text, "://") != NULL;
+    mem_free(text);
+    return object.len > 0 && !is_claim;
+}
+
 /*
  * Some stores derive a version's tag from its bytes.  So a claim must differ from the one before
  * the detach, or a late repetition of that detach's put would match it (I7).
@@ -456,8 +470,11 @@ place_check_claim(struct place *p, struct error *error)
     if (status == T4_OK && text.len == 0)
         status = error_set(error, T4_E_NOTFOUND, "the database has been detached");
     else if (status == T4_OK && !catalog_is_claim(buffer_slice(&text), own))
-        status = error_set(error, T4_E_PRECONDITION,
-                           "the database is attached to another fleet");
+        status = catalog_claim_is_damaged(buffer_slice(&text))
+                     ? error_set(error, T4_E_CORRUPT,
+                                 "the database's object " FLEET_KEY " is damaged")
+                     : error_set(error, T4_E_PRECONDITION,
+                                 "the database is attached to another fleet");
     buffer_free(&text);
     objectlog_close(log);
     return status;

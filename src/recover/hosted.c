@@ -35,24 +35,89 @@ older_checkpoint(struct recovery_plan *p, const struct found_database *d, int64_
                                 d->older_index);
 }
 
-static void
-give_up_hosted(struct recovery_plan *p, const struct found_database *d)
+/* A restore gives a tenant a new id, so a backup with another id may still be the right one. */
+static bool
+is_better_backup(const struct found_database *saved, const struct found_database *other,
+                 uint64_t tenant_id)
 {
-    struct plan_step *s;
+    if ((saved->tenant_id == tenant_id) != (other->tenant_id == tenant_id))
+        return saved->tenant_id == tenant_id;
+    if (saved->revision != other->revision)
+        return saved->revision > other->revision;
+    return own_database(saved->copy)->time_ms > own_database(other->copy)->time_ms;
+}
+
+static const struct found_database *
+best_backup(const struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_database *best = NULL;
 
     EACH_COPY (c, p->inventory) {
         const struct found_database *saved = copy_find(c, d->name);
 
-        if (c->kind != KIND_FLEET_BACKUP || saved == NULL || !saved->has_state)
+        if (c->kind == KIND_FLEET_BACKUP && saved != NULL && saved->has_state &&
+            (best == NULL || is_better_backup(saved, best, d->tenant_id)))
+            best = saved;
+    }
+    return best;
+}
+
+/* Its branches go with it, even if they are intact. */
+static void
+give_up_branches(struct recovery_plan *p, struct plan_step *s,
+                 const struct found_database *d, bool has_backup)
+{
+    bool has_log = false;
+
+    EACH_DATABASE (branch, d->copy) {
+        if (!database_descends_from(branch, d))
             continue;
-        s = step_command(p, ACTION_TYPE, p->primary, "backup restore",
-                         inventory_text(p->inventory,
-                                        "Restore %s into the running fleet.%s", d->name,
-                                        older_checkpoint(p, d, saved->revision)));
-        step_word(p, s, "%s", c->url);
-        step_word(p, s, "--only=%s", d->name);
-        s->endpoints = primary_endpoints(p);
-        step_loses_after(p, s, saved, "");
+        has_log |= branch->has_state;
+        step_loses(s, branch->name,
+                   inventory_text(p->inventory,
+                                  has_backup ? "the branch %s, or all writes to it that "
+                                               "the backup lacks"
+                                             : "all of %s",
+                                  branch->name));
+    }
+    if (has_log && database_is_tenant(d))
+        s->text = inventory_text(p->inventory,
+                                 "%s To keep a branch, first try t4 restore --from=%.*s "
+                                 "--branch=NAME --with-users --into=URL.",
+                                 s->text, (int)strcspn(d->place, "?"), d->place);
+}
+
+static void
+restore_tenant(struct recovery_plan *p, const struct found_database *d,
+               const struct found_database *saved)
+{
+    const char *doubt =
+        saved->tenant_id == d->tenant_id
+            ? ""
+            : " The backup's database has another id. Unless this one was restored from "
+              "it, that is a different database with the same name: then leave the "
+              "backup out.";
+    struct plan_step *s = step_command(
+        p, ACTION_TYPE, p->primary, "backup restore",
+        inventory_text(p->inventory, "Restore %s into the running fleet.%s%s", d->name,
+                       doubt, older_checkpoint(p, d, saved->revision)));
+
+    step_word(p, s, "%s", saved->copy->url);
+    step_word(p, s, "--only=%s", d->name);
+    s->endpoints = primary_endpoints(p);
+    step_loses_after(p, s, saved, "");
+    step_loses(s, NULL, USERS_LOSS);
+    give_up_branches(p, s, d, true);
+}
+
+static void
+give_up_hosted(struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_database *saved = best_backup(p, d);
+    struct plan_step *s;
+
+    if (saved != NULL) {
+        restore_tenant(p, d, saved);
         return;
     }
     s = step_add(
@@ -64,6 +129,7 @@ give_up_hosted(struct recovery_plan *p, const struct found_database *d)
         older_checkpoint(p, d, 1));
     s->place = d->name;
     step_loses(s, d->name, inventory_text(p->inventory, "all of %s", d->name));
+    give_up_branches(p, s, d, false);
 }
 
 /* Unless a repair helps, only another copy can bring such a branch or tenant back. */
@@ -238,6 +304,23 @@ is_unreadable(const struct recovery_plan *p, const struct found_database *d)
            check->repairs == 0 && best_directory(p, d->name) == NULL;
 }
 
+static bool
+is_lost(const struct recovery_plan *p, const struct found_database *d)
+{
+    return (is_gone(d) || is_unreadable(p, d)) && !p->primary->check.has_failed &&
+           !awaits_catalog(p);
+}
+
+/* The step for a tenant covers its branches. */
+static bool
+has_lost_tenant(const struct recovery_plan *p, const struct found_database *branch)
+{
+    EACH_DATABASE (d, p->primary)
+        if (database_is_tenant(d) && database_descends_from(branch, d) && is_lost(p, d))
+            return true;
+    return false;
+}
+
 void
 refill_lost_hosted(struct recovery_plan *p)
 {
@@ -260,8 +343,7 @@ refill_lost_hosted(struct recovery_plan *p)
         s->needs_no_settings = true;
     }
     EACH_DATABASE (d, p->primary)
-        if ((is_gone(d) || is_unreadable(p, d)) && !p->primary->check.has_failed &&
-            !awaits_catalog(p))
+        if (is_lost(p, d) && !has_lost_tenant(p, d))
             give_up_hosted(p, d);
         else if (d->state == STATE_SILENT)
             step_add(p, ACTION_OTHER, p->primary, "Find out why %s cannot be read: %s.",

@@ -7,6 +7,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "base/assert.h"
 #include "format/transit.h"
 #include "recover/recover_int.h"
@@ -265,6 +267,27 @@ find_higher_revision(const struct recovery_plan *p, const struct found_copy *bac
 
 /* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
 static void
+note_higher_backup(struct recovery_plan *p, const struct found_copy *c,
+                   const struct found_database *higher)
+{
+    struct plan_step *s = step_add(
+        p, ACTION_OTHER, c,
+        "Check %s, which has a higher revision than %s. If it is this database's, choose "
+        "it with --keep. Otherwise leave it out.",
+        c->name, higher->name[0] != '\0' ? higher->name : "the database");
+    struct plan_step **steps = (void *)p->steps.data;
+
+    if (higher->name[0] != '\0')
+        s->text = inventory_text(p->inventory,
+                                 "%s To restore only %s, run t4 backup restore %s "
+                                 "--only=%s.",
+                                 s->text, higher->name, c->name, higher->name);
+    /* It comes first, because another step may jump the revisions, which would hide it. */
+    memmove(steps + 1, steps, p->steps.len - sizeof(struct plan_step *));
+    steps[0] = s;
+}
+
+static void
 note_doubts(struct recovery_plan *p)
 {
     const struct found_database *branch = unlisted_branch(p);
@@ -276,10 +299,7 @@ note_doubts(struct recovery_plan *p)
             step_add(p, ACTION_OTHER, c,
                      "Not all objects of %s could be read. Try again.", c->name);
         if (!copy_is_live(c) && (higher = find_higher_revision(p, c)) != NULL)
-            step_add(p, ACTION_OTHER, c,
-                     "Check %s, which has a higher revision than %s. If it is "
-                     "this database's, choose it with --keep. Otherwise leave it out.",
-                     c->name, higher->name[0] != '\0' ? higher->name : "the database");
+            note_higher_backup(p, c, higher);
     }
     if (branch != NULL && own_database(branch->copy)->leads)
         step_add(p, ACTION_OTHER, branch->copy,
@@ -309,6 +329,22 @@ note_first_failure(struct recovery_plan *p)
                 s->endpoints = c->endpoint;
                 s->needs_no_settings = true;
             }
+}
+
+/* A store that is full, or that refuses the leader's writes, still looks sound to a reader. */
+static void
+note_failing_uploads(struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, ""),
+                                *stored = own_database(p->primary);
+
+    if (p->steps.len == 0 && best != NULL && best->leads && !best->reaches_store &&
+        stored != NULL && best->revision > stored->revision)
+        step_add(p, ACTION_WAIT, p->primary,
+                 "Keep the servers running. The leader cannot upload to %s, so only "
+                 "their disks have the writes after revision %" PRId64
+                 ". t4 doctor says why.",
+                 p->primary->name, stored->revision);
 }
 
 static void
@@ -426,6 +462,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
         note_waits(p, &start);
         note_doubts(p);
         note_first_failure(p);
+        note_failing_uploads(p);
     }
     buffer_free(&start.losses.losses);
 }

@@ -10,6 +10,9 @@
 
 #include "recover/plan.h"
 
+/* Such changes have no revision, so "any writes after revision N" does not warn of them. */
+#define USERS_LOSS "later changes to users and roles, so check t4 auth status afterwards"
+
 static inline struct found_database *
 own_database(const struct found_copy *c)
 {
@@ -20,6 +23,15 @@ static inline bool
 database_is_tenant(const struct found_database *d)
 {
     return d->copy->is_fleet && d->name[0] != '\0' && strchr(d->name, '/') == NULL;
+}
+
+static inline bool
+database_descends_from(const struct found_database *d,
+                       const struct found_database *ancestor)
+{
+    size_t length = strlen(ancestor->name);
+
+    return strncmp(d->name, ancestor->name, length) == 0 && d->name[length] == '/';
 }
 
 /* inventory.c */

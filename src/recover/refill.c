@@ -485,20 +485,12 @@ reseed_own_database(struct recovery_plan *p)
     p->can_start = false; /* the tenants may need steps of their own */
 }
 
-static bool
-descends_from(const struct found_database *d, const struct found_database *ancestor)
-{
-    size_t length = strlen(ancestor->name);
-
-    return strncmp(d->name, ancestor->name, length) == 0 && d->name[length] == '/';
-}
-
 /* Its prefix lists them, and holds the checkpoints that they were forked from. */
 static bool
 has_branches(const struct found_database *stored)
 {
     EACH_DATABASE (d, stored->copy)
-        if (descends_from(d, stored))
+        if (database_descends_from(d, stored))
             return true;
     return false;
 }
@@ -513,7 +505,7 @@ refill_clear_hosted(struct recovery_plan *p, const struct found_database *stored
     EACH_DATABASE (d, stored->copy) {
         const struct found_database *best = best_directory(p, d->name);
 
-        if (!descends_from(d, stored) || database_contains(best, d))
+        if (!database_descends_from(d, stored) || database_contains(best, d))
             continue;
         if (best != NULL)
             step_loses_after(p, s, best, "that only the store has");
@@ -633,6 +625,7 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
     step_loses(s, NULL,
                backup->is_fleet ? "the databases and branches that the backup lacks"
                                 : "the branches and the history");
+    step_loses(s, NULL, USERS_LOSS);
     p->can_start = true;
 }
 

@@ -534,8 +534,7 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         d->stray_slot = objectlog_stray_slot(log);
         d->lacks_checkpoint = lacks_checkpoint(i, log, d);
         d->has_later_slots = has_later_slots(log, &end, d);
-        d->has_lost_history =
-            d->is_dropped && objectlog_check_chain(log, error) == T4_E_CORRUPT;
+        d->has_lost_history = d->is_dropped && history_is_damaged(log);
         compare_with_earlier(i, log, d);
         if (d->copy->kind == KIND_STORE)
             compare_entries(i, log, d);

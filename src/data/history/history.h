@@ -129,6 +129,11 @@ t4_status run_check_checkpoint(struct objectlog *log,
 t4_status run_check_file(struct objectlog *log, const struct run_index *run, size_t which,
                          const struct record_copy *source, struct buffer *object,
                          struct error *error);
+/*
+ * Reads the log that is kept, every checkpoint's indexes, and the newest one's files.  True if one
+ * of them is lost or damaged.
+ */
+bool history_is_damaged(struct objectlog *log);
 void run_prefetch_file(struct objectlog *log, const struct run_sst *file);
 /* Fetches and checks a run's index. */
 t4_status run_fetch(struct objectlog *log, const struct checkpoint_run *name,

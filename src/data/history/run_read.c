@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/record.h"
+#include "log/objectlog/damage.h"
 #include "plugin/object/fate.h"
 
 #define FILES_AHEAD 8u
@@ -188,6 +189,26 @@ run_check_checkpoint(struct objectlog *log, const struct checkpoint_object *chec
     }
     buffer_free(&object);
     return status;
+}
+
+bool
+history_is_damaged(struct objectlog *log)
+{
+    const struct manifest_object *m = objectlog_manifest(log);
+    struct checkpoint_object *checkpoint = mem_zalloc(sizeof *checkpoint);
+    struct error error = {0};
+    t4_status status = objectlog_check_chain(log, &error);
+
+    for (uint32_t k = 0; status == T4_OK && k < m->n_checkpoints; k++) {
+        bool is_newest = m->checkpoint[k].index == m->newest.index;
+
+        status = objectlog_fetch_checkpoint(log, &m->checkpoint[k], checkpoint, &error);
+        if (status == T4_OK)
+            status = run_check_checkpoint(log, checkpoint, is_newest ? 0 : UINT64_MAX,
+                                          NULL, &error);
+    }
+    mem_free(checkpoint);
+    return status == T4_E_CORRUPT;
 }
 
 static t4_status

@@ -356,6 +356,11 @@ objectlog_check_chain(struct objectlog *c, struct error *error)
         return error_set(error, T4_E_CORRUPT,
                          "the log in %s ends before its newest checkpoint",
                          object_url(c->options.store));
+    if (status == T4_OK && objectlog_lock(c)->released &&
+        tail.last_index < objectlog_lock(c)->released_index)
+        return error_set(error, T4_E_CORRUPT,
+                         "the log in %s ends before its last leader's last entry",
+                         object_url(c->options.store));
     return status;
 }
 

@@ -59,21 +59,16 @@ remove_unreadable(struct repair *r, struct error *error)
     return status;
 }
 
-/* The claim has no checksum.  An empty one, or another fleet's, may be newer than the catalog. */
+/* An empty claim, or another fleet's, may be newer than the catalog. */
 static t4_status
 check_claim(struct repair *r, const char *claim, struct error *error)
 {
     struct stored at;
     t4_status status = repair_read(r, FLEET_KEY, OBJECT_TEXT_MAX, &at, error);
-    const char *text;
 
     if (status != T4_OK || catalog_is_claim(buffer_slice(&r->text), slice_str(claim)))
         return status;
-    buffer_append_u8(&r->text, 0);
-    text = (const char *)r->text.data;
-    if (at.state == STORED_INTACT &&
-        (r->text.len == 1 || (text[0] != '\0' && strspn(text, "./") == strlen(text)) ||
-         strstr(text, "://") != NULL)) {
+    if (at.state == STORED_INTACT && !catalog_claim_is_damaged(buffer_slice(&r->text))) {
         error_set(error, T4_E_INVALID,
                   "the object " FLEET_KEY " says that the database has left this fleet");
         return error_hint(error,

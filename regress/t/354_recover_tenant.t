@@ -1,0 +1,175 @@
+#!/usr/bin/python3
+"""354_recover_tenant.t - t4 recover meets one lost database of a fleet, with its backups and branches.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import re
+import sys
+from pathlib import Path
+from unittest import mock
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+import t4test  # noqa: E402
+from cases import case, look, ruin, run_cases, zero  # noqa: E402
+from sites import path_of  # noqa: E402
+
+
+def endpoints(d):
+    return "--endpoints=" + d.world.primary.machines[0].address
+
+
+def on_blue(d, *words):
+    done = d.world.t4(*words, "--database=blue", endpoints(d))
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def save(d):
+    url = d.world.url(d.world.new_name("backup"))
+    assert d.admin("backup", "save", url)
+    return url
+
+
+def lose_blue(d, damage=ruin, other_than=()):
+    """Returns its folder in the store. No disk has a copy."""
+    machine, = d.world.primary.machines
+    machine.stop()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    folder, = set(Path(path_of(d.world.primary.store)).glob("db/blue.*")) - set(other_than)
+    damage(folder)
+    machine.start()
+    d.must("the start", machine.leads)
+    return folder
+
+
+def steps(d, *backups):
+    return look(d, d.world.primary.store, *backups, endpoints(d))["steps"]
+
+
+def losses(step):
+    return {loss.get("database"): loss["text"] for loss in step["gives_up"]}
+
+
+def lose_runs(folder):
+    for path in folder.glob("run+/*"):
+        path.unlink()
+
+
+def zero_all(folder):
+    for path in folder.rglob("*"):
+        if path.is_file() and path.stat().st_size > 32:
+            zero(path)
+
+
+@case("single", hosted="fleet")
+def newest_backup(d):
+    on_blue(d, "put", "k", "old")
+    old = save(d)
+    on_blue(d, "put", "k", "new")
+    new = save(d)
+    lose_blue(d)
+    yield new in steps(d, old, new)[0]["words"] and new in steps(d, new, old)[0]["words"], "the order of the backups does not matter"
+    step = steps(d, old, new)[0]
+    yield "t4 auth status" in losses(step).get(None, ""), "the plan says that the users go back too", step
+    yield d.operator.do(step) and on_blue(d, "get", "k").split() == ["k", "new"], "and the newest write is back"
+
+
+@case("single", hosted="fleet")
+def backup_of_namesake(d):
+    for i in range(5):
+        on_blue(d, "put", "k", str(i))
+    first, folders = save(d), list(Path(path_of(d.world.primary.store)).glob("db/blue.*"))
+    assert d.admin("database", "drop", "blue") and d.admin("database", "create", "blue", "--no-auth")
+    second = save(d)
+    lose_blue(d, other_than=folders)
+    yield "a different database with the same name" in (step := steps(d, first)[0])["text"], "the plan warns of it", step
+    step = steps(d, first, second)[0]
+    yield second in step["words"] and "different" not in step["text"], "and prefers a backup of this database", step
+
+
+@case("single", hosted="fleet")
+def intact_branch(d):
+    on_blue(d, "branch", "fork", "dev")
+    backup = save(d)
+    on_blue(d, "put", "k", "v", "--branch=dev")
+    lose_blue(d)
+    yield "blue/dev" in losses(step := steps(d)[0]), "a drop names the branch that goes with the database", step
+    yield "blue/dev" in losses(step := steps(d, backup)[0]), "and so does a restore", step
+    words = re.search(r"t4 (restore .*--into=)URL", step["text"])[1].replace("NAME", "dev") + d.world.url(d.world.new_name("copy"))
+    yield (done := d.world.t4(*words.split())).returncode == 0, "the command that keeps the branch works", done
+
+
+@case("single", hosted="fleet")
+def unreadable_branch(d):
+    on_blue(d, "branch", "fork", "dev")
+    backup = save(d)
+    lose_blue(d, lose_runs)
+    for flags in [], ["--branch=dev"]:
+        d.world.t4("get", "k", "--database=blue", endpoints(d), *flags)
+    texts = [step["text"] for step in steps(d, backup)]
+    yield any("Restore blue" in text for text in texts) and not any("unfork" in text for text in texts), \
+        "the plan does not remove a branch that it has just restored", texts
+
+
+@case("single", hosted="fleet")
+def backup_beyond_the_log(d):
+    def damage(folder):
+        (folder / "manifest+/latest").unlink()
+        for path in folder.glob("wal+/*"):
+            zero(path)
+
+    backup = save(d)
+    lose_blue(d, damage)
+    d.world.t4("store", "repair", "--object-store=" + d.world.primary.store)
+    plan = look(d, d.world.primary.store, backup, endpoints(d))
+    first, *rest = plan["steps"]
+    yield any("--accept-loss" in step["words"] for step in rest) and "--only=blue" in first["text"], "the plan names it before it accepts a loss", plan
+    yield not plan.get("plan"), "so --apply cannot pass over it", plan
+
+
+@case("single", hosted="fleet")
+def damaged_claim(d):
+    backup = save(d)
+    lose_blue(d, zero_all)
+    step = next(step for step in steps(d, backup) if "--only=blue" in step["words"])
+    yield d.operator.do(step) and "/founded" in on_blue(d, "get", "/founded"), "it is not taken for another fleet's, so the restore works"
+
+
+@case("single", hosted="fleet")
+def dropped_without_runs(d, damage=lose_runs):
+    assert d.admin("database", "drop", "blue")
+    lose_blue(d, damage)
+    yield not d.admin("backup", "save", d.world.url(d.world.new_name("backup"))), "it stops backups"
+    plan = steps(d)
+    yield [step["words"][:2] for step in plan[:1]] == [["database", "drop"]], "the plan says what to do", plan
+    yield d.operator.do(plan[0]) and save(d) and not steps(d), "and then they work again"
+
+
+@case("single", hosted="fleet")
+def dropped_without_log(d):
+    yield from dropped_without_runs(d, lambda folder: [path.unlink() for path in folder.glob("wal+/*")])
+
+
+@case("asynchronous")
+def failing_uploads(d):
+    machine, = d.world.primary.machines
+    control = Path(d.world.new_name("control"))
+    control.write_text("")
+    machine.stop()
+    with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
+                         T4_FAULT_DIR=d.world.primary.folder + "/", T4_FAULT_CONTROL=str(control)):
+        machine.start()
+    d.must("an upload", lambda: d.ledger.write(machine, "", durable=True))
+    control.write_text("free 0")
+    d.must("a write", lambda: d.world.t4("put", "k", "v", endpoints(d)).returncode == 0)
+    plans = (steps(d) for _ in t4test.polls(60))
+    yield any("cannot upload" in step["text"] for plan in plans for step in plan), "the plan does not say that all is well"
+
+
+run_cases()
