@@ -27,11 +27,13 @@ struct era {
     int64_t first_base; /* that the watches have seen */
     bool may_lose;      /* that jump */
     bool was_logged;    /* the jump to this era */
+    bool passes_damage; /* its leader had lost an entry that the store lacks too */
 };
 
 static struct era eras[ERAS];
 static int64_t era_now;
 static uint64_t advanced_at;
+static const struct server *last_with_damaged_log;
 static struct restore *newest_restore;
 
 static uint64_t
@@ -106,13 +108,18 @@ judge_jump(const struct call *c, int64_t revision)
                   world.member_wait_ns
             : trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0 ||
                   world.torn_at > from;
+    /* If the lock has no members, such a leader waits for nobody, and must lose no write. */
+    bool passes_damage = eras[revision / JUMP].passes_damage &&
+                         trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0;
 
-    if (!was_asked && (!can_jump() || !has_reason))
+    if (!was_asked && !passes_damage && (!can_jump() || !has_reason))
         sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,
                  c->name, eras[era_now].highest, revision);
     if (!was_asked && !eras[revision / JUMP].was_logged)
         sim_fail("silent-jump", "no server has logged the jump to %" PRId64, revision);
-    eras[era_now].may_lose = may_have_lost(from);
+    eras[era_now].may_lose = was_asked || (can_jump() && has_reason)
+                                 ? may_have_lost(from)
+                                 : trouble_since(TROUBLE_LOSS, from);
     era_now = revision / JUMP;
     sim_count("jumps");
 }
@@ -163,9 +170,16 @@ rewinds_see_log(const struct server *s, const char *line)
     const char *jump = strstr(line, " newest_kept=");
     int64_t revision;
 
+    if (strstr(line, "the log is damaged; ") != NULL)
+        last_with_damaged_log = s;
     if (jump != NULL &&
-        sscanf(jump, " newest_kept=%*s revision=%" SCNd64, &revision) == 1)
-        eras[revision / JUMP % ERAS].was_logged = true;
+        sscanf(jump, " newest_kept=%*s revision=%" SCNd64, &revision) == 1) {
+        struct era *e = &eras[revision / JUMP % ERAS];
+
+        e->was_logged = true;
+        e->passes_damage = world.is_cluster && s == last_with_damaged_log &&
+                           strstr(line, "the store may lack writes") != NULL;
+    }
     if (jump != NULL && world.is_fleet && may_have_lost(0))
         tenants_doubt();
     /* A server that returns after a loss may have applied what was lost. */
