@@ -255,7 +255,8 @@ class Operator:
             self.ledger.met_new_database = False
         world.names += 1
         steps, url = plan["steps"], plan.get("next_store")
-        restores = any(word.startswith(("restore", "--from-snapshot=")) for step in steps for word in step["words"])
+        restores = any(word.startswith(("restore", "--from-snapshot=")) for step in steps if step["action"] != "other"
+                       for word in step["words"])
         if url and not any("promote" in step["words"] for step in steps):
             roles = {copy["name"]: copy["role"] for copy in plan["copies"]}
             owners = [site for site in world.sites if os.path.dirname(path_of(url)) == site.folder and

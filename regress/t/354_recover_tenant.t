@@ -61,6 +61,12 @@ def lose_runs(folder):
         path.unlink()
 
 
+def lose_log(folder):
+    (folder / "manifest+/latest").unlink()
+    for path in folder.glob("wal+/*"):
+        zero(path)
+
+
 def zero_all(folder):
     for path in folder.rglob("*"):
         if path.is_file() and path.stat().st_size > 32:
@@ -101,7 +107,7 @@ def intact_branch(d):
     lose_blue(d)
     yield "blue/dev" in losses(step := steps(d)[0]), "a drop names the branch that goes with the database", step
     yield "blue/dev" in losses(step := steps(d, backup)[0]), "and so does a restore", step
-    words = re.search(r"t4 (restore .*--into=)URL", step["text"])[1].replace("NAME", "dev") + d.world.url(d.world.new_name("copy"))
+    words = re.search(r"t4 (restore .*--into=)URL", step["text"])[1] + d.world.url(d.world.new_name("copy"))
     yield (done := d.world.t4(*words.split())).returncode == 0, "the command that keeps the branch works", done
 
 
@@ -118,19 +124,38 @@ def unreadable_branch(d):
 
 
 @case("single", hosted="fleet")
-def backup_beyond_the_log(d):
-    def damage(folder):
-        (folder / "manifest+/latest").unlink()
-        for path in folder.glob("wal+/*"):
-            zero(path)
-
-    backup = save(d)
-    lose_blue(d, damage)
-    d.world.t4("store", "repair", "--object-store=" + d.world.primary.store)
-    plan = look(d, d.world.primary.store, backup, endpoints(d))
-    first, *rest = plan["steps"]
-    yield any("--accept-loss" in step["words"] for step in rest) and "--only=blue" in first["text"], "the plan names it before it accepts a loss", plan
+def backups_beyond_the_logs(d):
+    store = d.world.primary.store
+    assert d.admin("database", "create", "green", "--no-auth") and d.world.t4("put", "k", "v", "--database=green", endpoints(d)).returncode == 0
+    old = save(d)
+    on_blue(d, "put", "k", "new")
+    new = save(d)
+    lose_blue(d, lambda folder: [lose_log(tenant) for tenant in folder.parent.glob("[bg]*.*")])
+    d.world.t4("store", "repair", "--object-store=" + store)
+    plan = look(d, store, new, old, endpoints(d))
+    blue, green, *rest = plan["steps"]
+    yield any("--accept-loss" in step["words"] for step in rest) and "--only=blue" in blue["words"] and "--only=green" in green["words"], \
+        "the plan names the backup of each before it accepts a loss", plan
     yield not plan.get("plan"), "so --apply cannot pass over it", plan
+    yield d.operator.run(blue["words"]) and on_blue(d, "get", "k").split() == ["k", "new"], "its command restores the newest one", blue
+
+
+@case("single", hosted="fleet")
+def backup_of_lost_branch(d, damage=ruin):
+    on_blue(d, "branch", "fork", "dev")
+    on_blue(d, "put", "k", "saved", "--branch=dev")
+    backup = save(d)
+    lose_blue(d, lambda folder: damage(*folder.glob("branches+/*+")))
+    d.world.t4("store", "repair", "--object-store=" + d.world.primary.store)
+    step = steps(d, backup)[0]
+    yield "--only=blue/dev" in step["words"], "the plan begins with it", step
+    d.operator.run([word.replace("NAME", "copy") for word in step["words"]])
+    yield "saved" in d.world.t4("get", "k", "--database=copy", endpoints(d)).stdout, "and its command saves the write"
+
+
+@case("single", hosted="fleet")
+def backup_of_short_branch(d):
+    yield from backup_of_lost_branch(d, lose_log)
 
 
 @case("single", hosted="fleet")
@@ -144,6 +169,7 @@ def damaged_claim(d):
 @case("single", hosted="fleet")
 def dropped_without_runs(d, damage=lose_runs):
     assert d.admin("database", "drop", "blue")
+    yield not (plan := steps(d)), "an intact one needs no step", plan
     lose_blue(d, damage)
     yield not d.admin("backup", "save", d.world.url(d.world.new_name("backup"))), "it stops backups"
     plan = steps(d)
@@ -156,8 +182,15 @@ def dropped_without_log(d):
     yield from dropped_without_runs(d, lambda folder: [path.unlink() for path in folder.glob("wal+/*")])
 
 
+@case("single", hosted="fleet")
+def dropped_without_log_of_branch(d):
+    on_blue(d, "branch", "fork", "dev")
+    on_blue(d, "put", "k", "v", "--branch=dev")
+    yield from dropped_without_runs(d, lambda folder: [path.unlink() for path in folder.glob("branches+/*/wal+/*")])
+
+
 @case("asynchronous")
-def failing_uploads(d):
+def failing_uploads(d, database=""):
     machine, = d.world.primary.machines
     control = Path(d.world.new_name("control"))
     control.write_text("")
@@ -165,11 +198,16 @@ def failing_uploads(d):
     with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
                          T4_FAULT_DIR=d.world.primary.folder + "/", T4_FAULT_CONTROL=str(control)):
         machine.start()
-    d.must("an upload", lambda: d.ledger.write(machine, "", durable=True))
+    d.must("an upload", lambda: d.ledger.write(machine, database, durable=True))
     control.write_text("free 0")
-    d.must("a write", lambda: d.world.t4("put", "k", "v", endpoints(d)).returncode == 0)
+    d.must("a write", lambda: d.ledger.write(machine, database))
     plans = (steps(d) for _ in t4test.polls(60))
     yield any("cannot upload" in step["text"] for plan in plans for step in plan), "the plan does not say that all is well"
+
+
+@case("asynchronous", hosted="fleet")
+def failing_uploads_of_tenant(d):
+    yield from failing_uploads(d, "blue")
 
 
 run_cases()

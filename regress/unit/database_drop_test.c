@@ -297,6 +297,7 @@ create(void)
     T4__V1__DatabaseCreateRequest q = T4__V1__DATABASE_CREATE_REQUEST__INIT;
     T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
     struct branch_line line = {"b", 7, .state = BRANCH_READY};
+    char key[sizeof BRANCH + CHECKPOINT_KEY_BYTES] = BRANCH;
     struct buffer text = {0};
     struct lock_object lock;
 
@@ -313,6 +314,11 @@ create(void)
     store = store_open(answered("url"), false);
     registry_encode(&text, &(struct registry){1, .line = &line, .n = 1});
     store_put(store, REGISTRY_KEY, buffer_slice(&text));
+    buffer_clear(&text);
+    ancestry_encode(&text, &(struct ancestry){0}, &(struct ancestry_step){"b", 7, 1});
+    store_put(store, BRANCH INHERITS_KEY, buffer_slice(&text));
+    checkpoint_key(key + strlen(BRANCH), 1, 1, 1);
+    store_put(store, key, store_get(store, key + strlen(BRANCH)));
     store_put(store, BRANCH MANIFEST_KEY, store_get(store, MANIFEST_KEY));
     lock = lock_at(LOCK_KEY);
     lock.released_revision = 0x77;

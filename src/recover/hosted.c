@@ -67,12 +67,13 @@ static void
 give_up_branches(struct recovery_plan *p, struct plan_step *s,
                  const struct found_database *d, bool has_backup)
 {
-    bool has_log = false;
+    const char *example = NULL;
 
     EACH_DATABASE (branch, d->copy) {
         if (!database_descends_from(branch, d))
             continue;
-        has_log |= branch->has_state;
+        if (example == NULL && branch->has_state)
+            example = branch->name + strlen(d->name) + 1;
         step_loses(s, branch->name,
                    inventory_text(p->inventory,
                                   has_backup ? "the branch %s, or all writes to it that "
@@ -80,11 +81,11 @@ give_up_branches(struct recovery_plan *p, struct plan_step *s,
                                              : "all of %s",
                                   branch->name));
     }
-    if (has_log && database_is_tenant(d))
+    if (example != NULL && database_is_tenant(d))
         s->text = inventory_text(p->inventory,
                                  "%s To keep a branch, first try t4 restore --from=%.*s "
-                                 "--branch=NAME --with-users --into=URL.",
-                                 s->text, (int)strcspn(d->place, "?"), d->place);
+                                 "--branch=%s --with-users --into=URL.",
+                                 s->text, (int)strcspn(d->place, "?"), d->place, example);
 }
 
 static void
@@ -319,6 +320,68 @@ has_lost_tenant(const struct recovery_plan *p, const struct found_database *bran
         if (database_is_tenant(d) && database_descends_from(branch, d) && is_lost(p, d))
             return true;
     return false;
+}
+
+static struct plan_step *
+offer_backup(struct recovery_plan *p, const struct found_database *saved,
+             const char *name, const char *text)
+{
+    struct plan_step *s =
+        step_command(p, ACTION_OTHER, saved->copy, "backup restore", text);
+
+    step_word(p, s, "%s", saved->copy->url);
+    step_word(p, s, "--only=%s", name);
+    s->endpoints = primary_endpoints(p) != NULL ? primary_endpoints(p) : "";
+    return s;
+}
+
+/* A backup's index has no names of branches, only the highest revision among them. */
+static void
+offer_branch(struct recovery_plan *p, const struct found_database *branch,
+             const struct found_database *saved)
+{
+    const struct found_database *best = standing_best(p->inventory, branch);
+
+    if ((is_lost(p, branch) || branch->has_lost_end) &&
+        saved->branch_revision > (best != NULL ? best->revision : 0))
+        step_word(
+            p,
+            offer_backup(
+                p, saved, branch->name,
+                inventory_text(p->inventory,
+                               "Check %s, which may have writes that %s has lost. If you "
+                               "do not need them, leave the backup out. While the "
+                               "servers run, this saves them as a new database:",
+                               saved->copy->name, branch->name)),
+            "--as=NAME");
+}
+
+/* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
+void
+refill_offer_backups(struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary) {
+        const struct found_database *saved = best_backup(p, d), *best;
+
+        if (!database_is_tenant(d) || saved == NULL || saved->tenant_id != d->tenant_id ||
+            is_lost(p, d))
+            continue;
+        best = standing_best(p->inventory, d);
+        if (best != NULL && saved->revision > best->revision)
+            offer_backup(p, saved, d->name,
+                         inventory_text(
+                             p->inventory,
+                             "Check %s, which has a higher revision than %s: %" PRId64
+                             " instead of %" PRId64
+                             ". If you do not need it, leave it out. If the whole fleet "
+                             "was set back, choose it with --keep. Otherwise start any "
+                             "stopped servers, run this, and then t4 recover again:",
+                             saved->copy->name, d->name, saved->revision,
+                             best->revision));
+        EACH_DATABASE (branch, p->primary)
+            if (database_descends_from(branch, d))
+                offer_branch(p, branch, saved);
+    }
 }
 
 void

@@ -103,6 +103,8 @@ struct found_database {
     bool
         is_forked_from_other_site; /* inventory_check_store() has found two slots that differ */
     uint64_t tenant_id;            /* also in a fleet's backup */
+    int64_t
+        branch_revision; /* only there: no branch has a higher one; 0: it has no branch */
     bool is_dropped;
     bool has_left_branches; /* it is empty, but the folders of its branches are not */
     bool is_presumed;       /* a tenant that only a directory's catalog names */

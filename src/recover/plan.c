@@ -244,47 +244,33 @@ check_objects(struct recovery_plan *p)
                                   copied->state == STATE_SOUND && refill_standby(p)));
 }
 
-/* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
-static const struct found_database *
-find_higher_revision(const struct recovery_plan *p, const struct found_copy *backup)
+/* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
+static bool
+has_higher_revision(const struct recovery_plan *p, const struct found_copy *backup)
 {
-    EACH_DATABASE (d, backup) {
-        const struct found_database *stored = copy_find(p->primary, d->name),
-                                    *best = NULL;
+    const struct found_database *d = own_database(backup);
 
-        if (d->name[0] == '\0')
-            best = p->best;
-        else if (backup->kind == KIND_FLEET_BACKUP && stored != NULL &&
-                 stored->tenant_id == d->tenant_id)
-            best = standing_best(p->inventory, stored);
-        /* The revisions of a restored copy have jumped, so they only show that it is not empty. */
-        if (best != NULL && d->revision > best->revision &&
-            (backup->kind != KIND_RESTORED_COPY || best->revision <= 1))
-            return d;
-    }
-    return NULL;
+    /* The revisions of a restored copy have jumped, so they only show that it is not empty. */
+    return d != NULL && p->best != NULL && d->revision > p->best->revision &&
+           (backup->kind != KIND_RESTORED_COPY || p->best->revision <= 1);
 }
 
-/* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
+/* These steps come first, because another may jump the revisions, which would hide the backup. */
 static void
-note_higher_backup(struct recovery_plan *p, const struct found_copy *c,
-                   const struct found_database *higher)
+note_newer_backups(struct recovery_plan *p)
 {
-    struct plan_step *s = step_add(
-        p, ACTION_OTHER, c,
-        "Check %s, which has a higher revision than %s. If it is this database's, choose "
-        "it with --keep. Otherwise leave it out.",
-        c->name, higher->name[0] != '\0' ? higher->name : "the database");
-    struct plan_step **steps = (void *)p->steps.data;
+    struct buffer others = p->steps;
 
-    if (higher->name[0] != '\0')
-        s->text = inventory_text(p->inventory,
-                                 "%s To restore only %s, run t4 backup restore %s "
-                                 "--only=%s.",
-                                 s->text, higher->name, c->name, higher->name);
-    /* It comes first, because another step may jump the revisions, which would hide it. */
-    memmove(steps + 1, steps, p->steps.len - sizeof(struct plan_step *));
-    steps[0] = s;
+    p->steps = (struct buffer){0};
+    EACH_COPY (c, p->inventory)
+        if (!copy_is_live(c) && has_higher_revision(p, c))
+            step_add(p, ACTION_OTHER, c,
+                     "Check %s, which has a higher revision than the database. If it is "
+                     "this database's, choose it with --keep. Otherwise leave it out.",
+                     c->name);
+    refill_offer_backups(p);
+    buffer_append_slice(&p->steps, buffer_slice(&others));
+    buffer_free(&others);
 }
 
 static void
@@ -292,15 +278,11 @@ note_doubts(struct recovery_plan *p)
 {
     const struct found_database *branch = unlisted_branch(p);
 
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *higher;
-
+    note_newer_backups(p);
+    EACH_COPY (c, p->inventory)
         if (c->check.has_failed)
             step_add(p, ACTION_OTHER, c,
                      "Not all objects of %s could be read. Try again.", c->name);
-        if (!copy_is_live(c) && (higher = find_higher_revision(p, c)) != NULL)
-            note_higher_backup(p, c, higher);
-    }
     if (branch != NULL && own_database(branch->copy)->leads)
         step_add(p, ACTION_OTHER, branch->copy,
                  "Check the branch %s, which the store does not list. Unless you have "
@@ -335,16 +317,17 @@ note_first_failure(struct recovery_plan *p)
 static void
 note_failing_uploads(struct recovery_plan *p)
 {
-    const struct found_database *best = best_directory(p, ""),
-                                *stored = own_database(p->primary);
+    EACH_DATABASE (stored, p->primary) {
+        const struct found_database *best = best_directory(p, stored->name);
 
-    if (p->steps.len == 0 && best != NULL && best->leads && !best->reaches_store &&
-        stored != NULL && best->revision > stored->revision)
-        step_add(p, ACTION_WAIT, p->primary,
-                 "Keep the servers running. The leader cannot upload to %s, so only "
-                 "their disks have the writes after revision %" PRId64
-                 ". t4 doctor says why.",
-                 p->primary->name, stored->revision);
+        if (p->steps.len == 0 && best != NULL && best->leads && !best->reaches_store &&
+            best->revision > stored->revision)
+            step_add(p, ACTION_WAIT, p->primary,
+                     "Keep the servers running. The leader cannot upload to %s, so only "
+                     "their disks have the writes to %s after revision %" PRId64
+                     ". t4 doctor says why.",
+                     p->primary->name, database_label(stored), stored->revision);
+    }
 }
 
 static void

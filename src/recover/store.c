@@ -595,6 +595,34 @@ note_unread_registry(struct inventory *i, struct found_database *d,
     mutex_unlock(&i->lock);
 }
 
+static bool
+stops_copies(const struct found_database *dropped)
+{
+    return dropped->state == STATE_SOUND
+               ? dropped->has_damaged_end || dropped->has_lost_history
+               : dropped->state != STATE_SILENT;
+}
+
+/* The branch of a dropped tenant is not listed, and its damage counts as the tenant's. */
+static struct found_database *
+read_branch(struct inventory *i, struct found_database *root, struct object_store *store,
+            const char *name)
+{
+    struct found_database *d =
+        root->is_dropped ? inventory_alloc(i, sizeof *d) : copy_add(i, root->copy, name);
+
+    d->copy = root->copy;
+    d->name = name;
+    d->key_file = root->key_file;
+    d->is_dropped = root->is_dropped;
+    read_database(i, store, d, true);
+    if (d->is_dropped) {
+        root->has_lost_history |= stops_copies(d);
+        buffer_free(&d->eras);
+    }
+    return d;
+}
+
 /* A damaged registry is left to inventory_check_store(). */
 static void
 read_branches(struct inventory *i, struct found_database *root, struct object_store *main,
@@ -615,11 +643,8 @@ read_branches(struct inventory *i, struct found_database *root, struct object_st
         memcpy(&b, queue.data + at, sizeof b);
         options = reader_options(i, object_view(main, b.folder));
         log = objectlog_new(&options);
-        if (at > 0) {
-            d = copy_add(i, root->copy, b.name);
-            d->key_file = root->key_file;
-            read_database(i, options.store, d, true);
-        }
+        if (at > 0)
+            d = read_branch(i, root, options.store, b.name);
         status = objectlog_read_registry(log, &children, &error);
         /* Otherwise its branches would look as if the store had lost them. */
         if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
@@ -656,8 +681,7 @@ note_dropped(struct inventory *i, struct found_database *d)
     buffer_free(&d->eras);
     mutex_lock(&i->lock);
     d->copy->has_dropped_gap |= d->has_lost_end || d->has_free_slot;
-    if (d->state == STATE_SOUND ? d->has_damaged_end || d->has_lost_history
-                                : d->state != STATE_SILENT)
+    if (stops_copies(d))
         buffer_append(&d->copy->dropped, &d, sizeof(struct found_database *));
     mutex_unlock(&i->lock);
 }
@@ -693,12 +717,12 @@ read_tenant(struct job *job)
                                : stored_open_beside(i->set, t->catalog, t->record, &store,
                                                     &error)) != T4_OK)
         note_failure(i, d, &error);
-    if (store != NULL)
+    if (store != NULL) {
         read_database(i, store, d, true);
+        read_branches(i, d, store, d->name);
+    }
     if (!is_ready)
         note_dropped(i, d);
-    else if (store != NULL)
-        read_branches(i, d, store, d->name);
     object_close(store);
     mem_free(url);
 }
@@ -999,6 +1023,7 @@ take_index(void *reading, const struct backup_index *x)
         d->has_state = true;
         d->tenant_id = e->id;
         d->revision = e->revision;
+        d->branch_revision = e->branches > 0 ? e->highest_revision : 0;
         d->time_ms = e->saved_in == x->number ? x->time_ms : 0;
     }
 }
