@@ -155,4 +155,45 @@ def checkpoint_before_the_log(d):
     yield first[-1] == second[-1], "and looking does not make it forget the failure", second
 
 
+def restore_and_lose_engine(d, lose):
+    """The restore leaves a gap in every log, and the store is set back to before it."""
+    east = d.world.primary
+    restore_in_place(d)
+    d.must("a write", lambda: all(d.ledger.write(machine, "", durable=True) for machine in east.machines))
+    east.stop()
+    set_store_back(d)
+    d.world.shelf.clear()
+    for machine in east.machines:
+        lose(machine)
+    return d.operator.look(d.operator.arguments(None))
+
+
+@case("majority")
+def flag_sets_restored_engine_aside(d):
+    def start_in_vain(machine):
+        machine.start("--discard-divergent-tail")
+        d.must("its refusal", lambda: not machine.runs)
+
+    plan = restore_and_lose_engine(d, start_in_vain)
+    revisions = {copy["revision"] for copy in plan["copies"] if copy["kind"] == "directory"}
+    yield max(revisions) == max(d.ledger.books[""].meaning), "the directories still show the writes after the restore", plan
+    yield advice_keeps(d, ""), "and the advice keeps them"
+
+
+@case("single")
+def flag_sets_restored_engine_of_single_server_aside(d):
+    yield from flag_sets_restored_engine_aside(d)
+
+
+@case("majority")
+def restored_engine_is_lost(d):
+    restore_and_lose_engine(d, lambda machine: shutil.rmtree(Path(machine.disk.path, "engine")))
+    yield advice_keeps(d, ""), "the advice ends in a database that serves"
+
+
+@case("lock")
+def restored_engine_of_member_is_lost(d):
+    yield from restored_engine_is_lost(d)
+
+
 run_cases()

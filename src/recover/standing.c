@@ -351,6 +351,21 @@ cannot_rebuild_engine(const struct found_copy *c, const struct found_copy *store
            own->oldest_index > own_database(store)->checkpoint_index + 1;
 }
 
+/*
+ * Without its engine, a copy ends at the gap that a restore in place leaves in the log.  A member
+ * still sees the later entries, and refuses a store that was re-seeded without them.
+ */
+static bool
+has_entries_beyond_gap(const struct found_copy *c, const struct found_copy *store)
+{
+    const struct found_database *own = own_database(c), *stored = own_database(store);
+
+    return database_counts(own) && own->is_damaged && own->last_damaged == 0 &&
+           !c->is_running && c->peer_address[0] != '\0' && !has_more_than(c, store) &&
+           database_contains(stored, own) &&
+           (databases_compare(stored, own).causes & ERA_BIT(ERA_RESEED)) != 0;
+}
+
 static void
 give_up_refused_directories(const struct inventory *i)
 {
@@ -359,7 +374,7 @@ give_up_refused_directories(const struct inventory *i)
             if (!is_writable_store(i, store))
                 continue;
             give_up_diverged(i, c, store);
-            if (cannot_rebuild_engine(c, store))
+            if (cannot_rebuild_engine(c, store) || has_entries_beyond_gap(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
             if (copy_role(i, c) == STORE_IS_STANDBY)
                 continue;

@@ -162,6 +162,23 @@ has_file(const struct subject *s, const char *name)
     return has;
 }
 
+/* A restore in place leaves a gap in the log, which only the engine that was set aside bridges. */
+static bool
+aside_reaches_further(const struct subject *s, struct inspection_options o,
+                      const struct copy *c)
+{
+    struct copy aside = {0};
+    bool does;
+
+    o.ignores_engine = false;
+    o.engine_folder = NODE_ENGINE_ASIDE;
+    does = c->base.index == 1 && c->is_damaged &&
+           inspect(s, &o, &aside, &(struct error){0}) == T4_OK &&
+           aside.last_index > c->last_index;
+    copy_close(&aside);
+    return does;
+}
+
 static t4_status
 open_directory(const struct subject *s, bool applies_log, struct copy *c,
                struct error *error)
@@ -191,9 +208,9 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
         else if (b->engine_plugin == NULL)
             error_set(error, status, "its log does not begin with the first entry");
     }
-    if ((status != T4_OK || c->base.index == 0) && b->engine_plugin != NULL &&
-        has_file(s, NODE_ASIDE_IS_SOUND)) {
-        lacks_engine = c->base.index == 0;
+    if (b->engine_plugin != NULL && has_file(s, NODE_ASIDE_IS_SOUND) &&
+        (status != T4_OK || c->base.index == 0 || aside_reaches_further(s, o, c))) {
+        lacks_engine = c->base.index == 0 || status == T4_OK;
         o.ignores_engine = false;
         o.engine_folder = NODE_ENGINE_ASIDE;
         status = inspect(s, &o, c, error);
