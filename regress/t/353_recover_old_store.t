@@ -15,7 +15,8 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
-from cases import advice_keeps, case, commands, run_cases, set_store_back  # noqa: E402
+from cases import accept_loss, advice_keeps, case, commands, run_cases, serves, set_store_back  # noqa: E402
+from drill import commits_on_all  # noqa: E402
 from operations import restore_backup, restore_in_place  # noqa: E402
 from sites import path_of  # noqa: E402
 
@@ -194,6 +195,29 @@ def restored_engine_is_lost(d):
 @case("lock")
 def restored_engine_of_member_is_lost(d):
     yield from restored_engine_is_lost(d)
+
+
+@case("lock", hosted="branch")
+def branch_names_replaced_server(d):
+    """New servers go on with main, and then one of the old disks returns."""
+    east = d.world.primary
+    returning = east.machines[-1]
+    d.must("the branch's members", lambda: d.ledger.write(returning, "preview", durable=True) and
+           any(commits_on_all(machine, "preview") for machine in east.machines))
+    east.kill()
+    old = returning.disk
+    accept_loss(d)
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new servers", lambda: all(d.ledger.write(machine, "", durable=True) for machine in east.machines))
+    returning.stop()
+    returning.swap_disk(old)
+    d.world.shelf.clear()
+    step = d.operator.look(d.operator.arguments(None))["steps"][0]
+    yield "--accept-loss" in step["words"], "the plan does not wait for a server that it will never start", step
+    d.operator.note_losses(step)
+    yield d.operator.run(step["words"] + ["--take-over-now"]) and serves(d, east.machines[0], "preview"), "and the branch serves again"
 
 
 run_cases()

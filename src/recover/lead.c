@@ -97,10 +97,18 @@ share_address(const struct found_copy *a, const struct found_copy *b)
     return a->peer_address[0] != '\0' && strcmp(a->peer_address, b->peer_address) == 0;
 }
 
-/* Another directory serves at its address now, so it is not going to be started. */
+/*
+ * It is not going to be started: another directory serves at its address now, or only the lock of a
+ * branch or a tenant still names its server.
+ */
 static bool
-is_displaced(const struct recovery_plan *p, const struct found_copy *c)
+is_displaced(const struct recovery_plan *p, const struct found_database *d)
 {
+    const struct found_copy *c = d->copy;
+
+    if (d->name[0] != '\0' && !c->is_running && !c->is_branch_server && !is_in_use(c) &&
+        !start_is_listed(p->primary, c->member_id))
+        return true;
     EACH_COPY (other, p->inventory)
         if (!c->is_running && is_primary_directory(p, other) &&
             (own_database(other)->leads || own_database(other)->follows) &&
@@ -117,7 +125,7 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
     EACH_COPY (c, p->inventory) {
         struct found_database *d = servable(p, c, stored);
 
-        if (d != NULL && !d->is_copied && !is_replaced(p, d) && !is_displaced(p, c) &&
+        if (d != NULL && !d->is_copied && !is_replaced(p, d) && !is_displaced(p, d) &&
             !is_set_back(d, &stored->lock) && is_holder(d, &stored->lock) &&
             (holder == NULL || database_beats(d, holder)))
             holder = d;
@@ -138,7 +146,7 @@ find_member(const struct recovery_plan *p, const struct found_database *stored,
         struct found_database *d = servable(p, c, stored);
 
         if (d != NULL && c->member_id == m->id && !d->is_diverged &&
-            !is_displaced(p, c) &&
+            !is_displaced(p, d) &&
             (takes_any_directory ||
              (!d->is_copied && cluster_same_directory(d->incarnation, m->incarnation))) &&
             (member == NULL || database_beats(d, member)))

@@ -177,6 +177,8 @@ void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 
 /* start.c */
+/* False if the store has a list of servers, and neither that nor its lock names this one. */
+bool start_is_listed(const struct found_copy *store, uint64_t member_id);
 void start_primary(struct recovery_plan *p, struct start *start);
 void start_standby(struct recovery_plan *p);
 

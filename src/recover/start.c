@@ -14,8 +14,8 @@ lists_server(const struct found_copy *c, uint64_t member_id)
     return false;
 }
 
-static bool
-is_listed(const struct found_copy *store, uint64_t member_id)
+bool
+start_is_listed(const struct found_copy *store, uint64_t member_id)
 {
     const struct lock_object *lock = &own_database(store)->lock;
 
@@ -116,7 +116,7 @@ claim_of(const struct recovery_plan *p, const struct found_copy *c, bool is_stan
         return 0;
     return store == NULL || store->n_servers == 0
                ? c->n_servers > 0 || (own->has_state && !own->is_damaged)
-               : is_listed(store, c->member_id);
+               : start_is_listed(store, c->member_id);
 }
 
 static bool
