@@ -204,6 +204,7 @@ def branch_names_replaced_server(d):
     returning = east.machines[-1]
     d.must("the branch's members", lambda: d.ledger.write(returning, "preview", durable=True) and
            any(commits_on_all(machine, "preview") for machine in east.machines))
+    d.must("an upload of main", lambda: d.ledger.write(returning, "", durable=True))
     east.kill()
     old = returning.disk
     accept_loss(d)
