@@ -107,7 +107,7 @@ is_displaced(const struct recovery_plan *p, const struct found_database *d)
     const struct found_copy *c = d->copy;
 
     if (d->name[0] != '\0' && !c->is_running && !c->is_branch_server && !is_in_use(c) &&
-        !start_is_listed(p->primary, c->member_id))
+        !store_has_member(p->primary, c->member_id))
         return true;
     EACH_COPY (other, p->inventory)
         if (!c->is_running && is_primary_directory(p, other) &&

@@ -49,6 +49,9 @@ void standing_judge(struct recovery_plan *p, const struct found_copy *keep);
 /* A store's or a directory's, with a state, that nothing has replaced.  Accepts NULL. */
 bool database_counts(const struct found_database *d);
 bool copy_is_kept(const struct found_copy *c);
+bool copy_lists_server(const struct found_copy *c, uint64_t member_id);
+/* False if the store has a list of servers, and neither that nor its lock names this one. */
+bool store_has_member(const struct found_copy *store, uint64_t member_id);
 /* It has objects, but has lost one without which its log cannot be read. */
 bool store_awaits_repair(const struct found_copy *c);
 /* A kept directory of the primary's site. */
@@ -177,8 +180,6 @@ void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 
 /* start.c */
-/* False if the store has a list of servers, and neither that nor its lock names this one. */
-bool start_is_listed(const struct found_copy *store, uint64_t member_id);
 void start_primary(struct recovery_plan *p, struct start *start);
 void start_standby(struct recovery_plan *p);
 

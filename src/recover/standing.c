@@ -154,6 +154,26 @@ apply_promotions(const struct inventory *i, const struct found_copy *keep)
 
 /* --- the operator's choice ---------------------------------------------------------- */
 
+bool
+copy_lists_server(const struct found_copy *c, uint64_t member_id)
+{
+    for (uint32_t k = 0; k < c->n_servers; k++)
+        if (c->server_id[k] == member_id)
+            return true;
+    return false;
+}
+
+bool
+store_has_member(const struct found_copy *store, uint64_t member_id)
+{
+    const struct lock_object *lock = &own_database(store)->lock;
+
+    for (uint32_t k = 0; k < lock->n_members; k++)
+        if (lock->member[k].id == member_id)
+            return true;
+    return store->n_servers == 0 || copy_lists_server(store, member_id);
+}
+
 static bool
 is_writable_store(const struct inventory *i, const struct found_copy *c)
 {

@@ -6,30 +6,10 @@
 #include "recover/recover_int.h"
 
 static bool
-lists_server(const struct found_copy *c, uint64_t member_id)
-{
-    for (uint32_t k = 0; k < c->n_servers; k++)
-        if (c->server_id[k] == member_id)
-            return true;
-    return false;
-}
-
-bool
-start_is_listed(const struct found_copy *store, uint64_t member_id)
-{
-    const struct lock_object *lock = &own_database(store)->lock;
-
-    for (uint32_t k = 0; k < lock->n_members; k++)
-        if (lock->member[k].id == member_id)
-            return true;
-    return store->n_servers == 0 || lists_server(store, member_id);
-}
-
-static bool
 is_replica(const struct found_copy *c)
 {
     return c->n_servers > 0 && c->kind == KIND_DIRECTORY && c->peer_address[0] != '\0' &&
-           !lists_server(c, c->member_id);
+           !copy_lists_server(c, c->member_id);
 }
 
 /* Such as a disk of the other site, from the time when that was the primary. */
@@ -39,7 +19,7 @@ is_of_other_servers(const struct found_copy *c, const struct found_database *bes
     if (best == NULL || best->copy->n_servers == 0 || c->n_servers == 0)
         return false;
     for (uint32_t k = 0; k < c->n_servers; k++)
-        if (lists_server(best->copy, c->server_id[k]))
+        if (copy_lists_server(best->copy, c->server_id[k]))
             return false;
     return true;
 }
@@ -112,11 +92,11 @@ claim_of(const struct recovery_plan *p, const struct found_copy *c, bool is_stan
     if (keeps_running(p, c))
         return 2;
     if (!is_standby && is_of_other_servers(c, best_directory(p, "")) &&
-        (store == NULL || !lists_server(store, c->member_id)))
+        (store == NULL || !copy_lists_server(store, c->member_id)))
         return 0;
     return store == NULL || store->n_servers == 0
                ? c->n_servers > 0 || (own->has_state && !own->is_damaged)
-               : start_is_listed(store, c->member_id);
+               : store_has_member(store, c->member_id);
 }
 
 static bool
