@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import re
+import shutil
 import sys
 from pathlib import Path
 from unittest import mock
@@ -16,7 +17,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from cases import case, look, ruin, run_cases, zero  # noqa: E402
-from sites import path_of  # noqa: E402
+from sites import copy_tree, path_of  # noqa: E402
 
 
 def endpoints(d):
@@ -159,6 +160,44 @@ def backup_of_short_branch(d):
 
 
 @case("single", hosted="fleet")
+def backup_of_restored_tenants_branch(d):
+    on_blue(d, "branch", "fork", "dev")
+    backup, folders = save(d), list(Path(path_of(d.world.primary.store)).glob("db/blue.*"))
+    assert d.admin("backup", "restore", backup, "--only=blue")
+    lose_blue(d, lambda folder: ruin(*folder.glob("branches+/*+")), other_than=folders)
+    d.world.t4("store", "repair", "--object-store=" + d.world.primary.store)
+    yield "--only=blue/dev" in (plan := steps(d, backup))[0]["words"], "the plan names it, although the tenant has a new id", plan
+
+
+def set_blue_back(d, *flags):
+    """Returns a backup with writes that the store has lost since."""
+    on_blue(d, "branch", "fork", "dev")
+    old = d.world.new_name("old")
+    lose_blue(d, lambda folder: copy_tree(str(folder), old))
+    for _ in range(5):
+        on_blue(d, "put", "k", "saved", *flags)
+    backup = save(d)
+    assert not steps(d, backup)
+    lose_blue(d, lambda folder: (shutil.rmtree(folder), copy_tree(old, str(folder))))
+    return backup
+
+
+@case("single", hosted="fleet")
+def tenant_was_set_back(d):
+    step, = steps(d, set_blue_back(d))
+    yield "--only=blue" in step["words"] and losses(step).keys() == {"blue", "blue/dev", None}, \
+        "the restore names the later writes, the branch and the users", step
+
+
+@case("single", hosted="fleet")
+def branch_was_set_back(d):
+    plan = steps(d, set_blue_back(d, "--branch=dev"))
+    yield plan and "--only=blue/BRANCH" in plan[0]["words"], "the plan does not say that all is well", plan
+    d.operator.run([word.replace("BRANCH", "dev").replace("NAME", "copy") for word in plan[0]["words"]])
+    yield "saved" in d.world.t4("get", "k", "--database=copy", endpoints(d)).stdout, "and its command saves the write"
+
+
+@case("single", hosted="fleet")
 def damaged_claim(d):
     backup = save(d)
     lose_blue(d, zero_all)
@@ -190,7 +229,7 @@ def dropped_without_log_of_branch(d):
 
 
 @case("asynchronous")
-def failing_uploads(d, database=""):
+def failing_uploads(d, database="", command=("put", "k", "v")):
     machine, = d.world.primary.machines
     control = Path(d.world.new_name("control"))
     control.write_text("")
@@ -200,7 +239,7 @@ def failing_uploads(d, database=""):
         machine.start()
     d.must("an upload", lambda: d.ledger.write(machine, database, durable=True))
     control.write_text("free 0")
-    d.must("a write", lambda: d.ledger.write(machine, database))
+    assert d.admin(*command, *([f"--database={database}"] if database else []))
     plans = (steps(d) for _ in t4test.polls(60))
     yield any("cannot upload" in step["text"] for plan in plans for step in plan), "the plan does not say that all is well"
 
@@ -208,6 +247,11 @@ def failing_uploads(d, database=""):
 @case("asynchronous", hosted="fleet")
 def failing_uploads_of_tenant(d):
     yield from failing_uploads(d, "blue")
+
+
+@case("asynchronous")
+def failing_uploads_without_revision(d):
+    yield from failing_uploads(d, command=("lease", "grant", "600"))
 
 
 run_cases()

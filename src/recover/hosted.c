@@ -335,25 +335,84 @@ offer_backup(struct recovery_plan *p, const struct found_database *saved,
     return s;
 }
 
+static int64_t
+best_revision(const struct recovery_plan *p, const struct found_database *d)
+{
+    const struct found_database *best = standing_best(p->inventory, d);
+
+    return best != NULL ? best->revision : 0;
+}
+
+static void
+offer_branch(struct recovery_plan *p, const struct found_database *saved,
+             const char *name, const char *reason)
+{
+    const char *text = inventory_text(
+        p->inventory,
+        "Check %s, which %s. If you do not need them, leave the backup out. While the "
+        "servers run, this saves them as a new database:",
+        saved->copy->name, reason);
+
+    step_word(p, offer_backup(p, saved, name, text), "--as=NAME");
+}
+
 /* A backup's index has no names of branches, only the highest revision among them. */
 static void
-offer_branch(struct recovery_plan *p, const struct found_database *branch,
+offer_branches(struct recovery_plan *p, const struct found_database *d,
+               const struct found_database *saved)
+{
+    struct inventory *i = p->inventory;
+    bool has_more = saved->tenant_id == d->tenant_id &&
+                    saved->revision <= best_revision(p, d) &&
+                    saved->branch_revision > best_revision(p, d);
+
+    EACH_DATABASE (branch, p->primary) {
+        if (!database_descends_from(branch, d))
+            continue;
+        if (saved->branch_revision <= best_revision(p, branch)) {
+            has_more = false;
+        } else if (is_lost(p, branch) || branch->has_lost_end) {
+            offer_branch(
+                p, saved, branch->name,
+                inventory_text(i, "may have writes that %s has lost", branch->name));
+            has_more = false;
+        }
+    }
+    /* A branch that was set back looks sound. */
+    if (has_more)
+        offer_branch(
+            p, saved, inventory_text(i, "%s/BRANCH", d->name),
+            inventory_text(i,
+                           "has writes up to revision %" PRId64
+                           " to a branch of %s that was removed or set back since",
+                           saved->branch_revision, d->name));
+}
+
+/* Writes after a set-back may have lower revisions than the backup's. */
+static void
+offer_tenant(struct recovery_plan *p, const struct found_database *d,
              const struct found_database *saved)
 {
-    const struct found_database *best = standing_best(p->inventory, branch);
+    const struct found_database *best = standing_best(p->inventory, d);
+    struct plan_step *s;
 
-    if ((is_lost(p, branch) || branch->has_lost_end) &&
-        saved->branch_revision > (best != NULL ? best->revision : 0))
-        step_word(
-            p,
-            offer_backup(
-                p, saved, branch->name,
-                inventory_text(p->inventory,
-                               "Check %s, which may have writes that %s has lost. If you "
-                               "do not need them, leave the backup out. While the "
-                               "servers run, this saves them as a new database:",
-                               saved->copy->name, branch->name)),
-            "--as=NAME");
+    if (best == NULL || saved->tenant_id != d->tenant_id ||
+        saved->revision <= best->revision)
+        return;
+    s = offer_backup(
+        p, saved, d->name,
+        inventory_text(p->inventory,
+                       "Check %s, which has a higher revision than %s: %" PRId64
+                       " instead of %" PRId64
+                       ". If you do not need it, leave it out. If the whole fleet "
+                       "was set back, choose it with --keep. Otherwise start any "
+                       "stopped servers, restore the backup, and run t4 recover again.",
+                       saved->copy->name, d->name, saved->revision, best->revision));
+    step_loses(
+        s, d->name,
+        inventory_text(p->inventory, "any writes to %s that the backup lacks", d->name));
+    step_loses(s, NULL, USERS_LOSS);
+    give_up_branches(p, s, d, true);
 }
 
 /* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
@@ -361,26 +420,12 @@ void
 refill_offer_backups(struct recovery_plan *p)
 {
     EACH_DATABASE (d, p->primary) {
-        const struct found_database *saved = best_backup(p, d), *best;
+        const struct found_database *saved = best_backup(p, d);
 
-        if (!database_is_tenant(d) || saved == NULL || saved->tenant_id != d->tenant_id ||
-            is_lost(p, d))
-            continue;
-        best = standing_best(p->inventory, d);
-        if (best != NULL && saved->revision > best->revision)
-            offer_backup(p, saved, d->name,
-                         inventory_text(
-                             p->inventory,
-                             "Check %s, which has a higher revision than %s: %" PRId64
-                             " instead of %" PRId64
-                             ". If you do not need it, leave it out. If the whole fleet "
-                             "was set back, choose it with --keep. Otherwise start any "
-                             "stopped servers, run this, and then t4 recover again:",
-                             saved->copy->name, d->name, saved->revision,
-                             best->revision));
-        EACH_DATABASE (branch, p->primary)
-            if (database_descends_from(branch, d))
-                offer_branch(p, branch, saved);
+        if (database_is_tenant(d) && saved != NULL && !is_lost(p, d)) {
+            offer_tenant(p, d, saved);
+            offer_branches(p, d, saved);
+        }
     }
 }
 

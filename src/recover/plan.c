@@ -321,7 +321,7 @@ note_failing_uploads(struct recovery_plan *p)
         const struct found_database *best = best_directory(p, stored->name);
 
         if (p->steps.len == 0 && best != NULL && best->leads && !best->reaches_store &&
-            best->revision > stored->revision)
+            best->summary.last_index > stored->summary.last_index)
             step_add(p, ACTION_WAIT, p->primary,
                      "Keep the servers running. The leader cannot upload to %s, so only "
                      "their disks have the writes to %s after revision %" PRId64
