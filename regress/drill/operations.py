@@ -514,8 +514,9 @@ def at_primary(d: "Drill", database: str) -> list[str]:
 
 
 @operation
-def restore_in_place(d: "Drill") -> None:
-    database = d.rng.choice(d.world.setup.databases)
+def restore_in_place(d: "Drill", database: str | None = None) -> None:
+    if database is None:
+        database = d.rng.choice(d.world.setup.databases)
     book = d.ledger.books[database]
     if not book.promised or not d.world.primary.running():
         return

@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 from cases import accept_loss, advice_keeps, case, commands, run_cases, serves, set_store_back  # noqa: E402
 from drill import commits_on_all  # noqa: E402
 from operations import restore_backup, restore_in_place  # noqa: E402
-from sites import path_of  # noqa: E402
+from sites import copy_tree, path_of  # noqa: E402
 
 
 @case("majority", hosted="fleet")
@@ -156,11 +156,11 @@ def checkpoint_before_the_log(d):
     yield first[-1] == second[-1], "and looking does not make it forget the failure", second
 
 
-def restore_and_lose_engine(d, lose):
+def restore_and_lose_engine(d, lose, database=""):
     """The restore leaves a gap in every log, and the store is set back to before it."""
     east = d.world.primary
-    restore_in_place(d)
-    d.must("a write", lambda: all(d.ledger.write(machine, "", durable=True) for machine in east.machines))
+    restore_in_place(d, database)
+    d.must("a write", lambda: all(d.ledger.write(machine, database, durable=True) for machine in east.machines))
     east.stop()
     set_store_back(d)
     d.world.shelf.clear()
@@ -197,6 +197,21 @@ def restored_engine_of_member_is_lost(d):
     yield from restored_engine_is_lost(d)
 
 
+@case("majority", hosted="fleet")
+def restored_engine_of_tenant_is_lost(d):
+    def lose(machine):
+        for engine in Path(machine.disk.path).glob("db/*/engine"):
+            shutil.rmtree(engine)
+
+    restore_and_lose_engine(d, lose, "blue")
+    yield advice_keeps(d, "blue"), "the advice ends in a tenant that serves"
+
+
+@case("single", hosted="fleet")
+def restored_engine_of_single_servers_tenant_is_lost(d):
+    yield from restored_engine_of_tenant_is_lost(d)
+
+
 @case("lock", hosted="branch")
 def branch_names_replaced_server(d):
     """New servers go on with main, and then one of the old disks returns."""
@@ -219,6 +234,52 @@ def branch_names_replaced_server(d):
     yield "--accept-loss" in step["words"], "the plan does not wait for a server that it will never start", step
     d.operator.note_losses(step)
     yield d.operator.run(step["words"] + ["--take-over-now"]) and serves(d, east.machines[0], "preview"), "and the branch serves again"
+
+
+@case("lock", hosted="fleet")
+def replaced_server_has_newest_writes(d):
+    """The tenant's lock names three servers. The one that is left has an old copy."""
+    east, w = d.world.primary, d.world
+
+    def await_members():
+        d.must("the tenant's members", lambda: all(d.ledger.write(machine, "blue", durable=True) for machine in east.machines) and
+               any(commits_on_all(machine, "blue") for machine in east.machines))
+
+    def leads_blue(machine):
+        status = machine.ask("blue", "/v3/maintenance/status", {})
+        return status["leader"] == status["header"]["member_id"]
+
+    await_members()
+    survivor = next(machine for machine in east.machines if not leads_blue(machine))
+    lost = [machine for machine in east.machines if machine is not survivor]
+    folder, = Path(survivor.disk.path).glob("db/*/")
+    with d.frozen():
+        copy_tree(str(folder), old := w.new_name("old"))
+    await_members()
+    d.must("writes that are not uploaded", lambda: all(d.ledger.write(lost[0], "blue") for _ in range(5)))
+    east.kill()
+    disk = lost[0].disk
+    for part in "wal", "engine":
+        shutil.rmtree(folder / part)
+        Path(old, part).rename(folder / part)
+    w.t4("recover", f"--object-store={east.store}/catalog", "--alone", "--take-over-now")
+    for machine in lost:
+        machine.swap_disk()
+    w.shelf.clear()
+    # The new servers must not open the tenant yet.
+    hidden = {path: path.rename(w.new_name("hidden")) for path in (Path(path_of(east.store), "db"), folder.parent)}
+    survivor.start()
+    d.must("the survivor", survivor.leads)
+    east.start()
+    d.must("the new servers", lambda: all(machine.leads() for machine in east.machines))
+    east.stop()
+    for path, aside in hidden.items():
+        shutil.rmtree(path, ignore_errors=True)
+        aside.rename(path)
+    w.shelf.append(disk)
+    d.operator.finds_old_disks = True
+    promised = set(d.ledger.books["blue"].promised)
+    yield advice_keeps(d, "blue") and promised <= set(d.ledger.books["blue"].promised), "the advice keeps the writes of its disk"
 
 
 run_cases()

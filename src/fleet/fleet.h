@@ -183,6 +183,7 @@ struct fleet_view {
     const struct error *failure; /* only if it has failed */
     struct service *service;     /* only if it is awake */
     const char *last_failure;    /* if it has failed since it was last awake; or NULL */
+    bool is_damaged;             /* that was due to damage in its directory */
 };
 typedef void fleet_view_fn(void *arg, const struct fleet_view *view);
 /* Calls fn once, without a lock. */

@@ -89,6 +89,7 @@ struct fleet_database {
     char *last_failure;        /* [lock] its message, until it is awake again */
     bool has_forked;           /* [lock] a divergent tail, until it is awake again */
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
+    _Atomic bool is_damaged;   /* damage in its directory has stopped its last opening */
     uint32_t n_failures;       /* [lock] in a row */
     uint64_t retry_ns;         /* [lock] */
     uint64_t last_id;          /* [job] of the last instance */

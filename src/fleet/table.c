@@ -1126,6 +1126,7 @@ show(struct fleet_database *d, fleet_view_fn *fn, void *arg)
     if (d->last_failure != NULL) {
         snprintf(failure.message, sizeof failure.message, "%s", d->last_failure);
         view.last_failure = failure.message;
+        view.is_damaged = d->is_damaged;
     }
     if (d->state == FLEET_AWAKE) {
         view.service = d->instance->service;

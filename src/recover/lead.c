@@ -469,17 +469,22 @@ leads_damaged_voters(const struct recovery_plan *p, const struct found_database 
            n_damaged + 1 >= stored->lock.n_members;
 }
 
-/* A repair names the servers that are listed, which may be new ones that wait for the old. */
+/*
+ * No member that can start has all writes of the best directory.  A repair names the servers that
+ * are listed, which may be new ones that wait for the old.  Or that directory has been displaced.
+ */
 static bool
 names_wrong_members(const struct recovery_plan *p, const struct found_database *stored)
 {
     const struct lock_object *lock = &stored->lock;
+    const struct found_database *best = best_directory(p, stored->name);
 
     for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
          m++)
-        if (database_contains(find_member(p, stored, m), best_directory(p, stored->name)))
+        if (database_contains(find_member(p, stored, m), best))
             return false;
-    return lock->n_members > 0 && lock_is_repaired(lock);
+    return lock->n_members > 0 &&
+           (lock_is_repaired(lock) || (best != NULL && is_displaced(p, best)));
 }
 
 /* A server would keep trying to open its damaged copy of a branch or a tenant. */

@@ -360,7 +360,32 @@ give_up_unrepairable(struct found_copy *c, const struct found_copy *store)
         set_standing(c, STANDING_GIVEN_UP);
 }
 
-/* A member would get a copy from its peers.  A host sets such a folder aside by itself. */
+static bool
+has_hosted_leader(const struct inventory *i, const char *name)
+{
+    EACH_COPY (c, i) {
+        const struct found_database *d = copy_find(c, name);
+
+        if (d != NULL && (d->leads || d->follows))
+            return true;
+    }
+    return false;
+}
+
+/* A server sets a damaged folder aside by itself only if the lock proves that no write is lost. */
+static void
+give_up_unopened_hosted(const struct inventory *i, const struct found_copy *c,
+                        const struct found_copy *store)
+{
+    if (strcmp(c->address, store->address) != 0)
+        return;
+    EACH_DATABASE (d, c)
+        if (d->failure != NULL && d->is_damaged && !d->has_state &&
+            database_counts(copy_find(store, d->name)) && !has_hosted_leader(i, d->name))
+            d->standing = STANDING_GIVEN_UP;
+}
+
+/* A member would get a copy from its peers. */
 static bool
 cannot_rebuild_engine(const struct found_copy *c, const struct found_copy *store)
 {
@@ -402,6 +427,7 @@ give_up_refused_directories(const struct inventory *i)
                 remembers_too_much(c, store))
                 set_standing(c, STANDING_GIVEN_UP);
             give_up_damaged_hosted(c, store);
+            give_up_unopened_hosted(i, c, store);
             give_up_unrepairable(c, store);
         }
 }

@@ -53,11 +53,18 @@ has_damaged_identity(const struct subject *s)
                                &(struct error){0}) == T4_E_CORRUPT;
 }
 
+struct last_failure {
+    char *text;
+    bool is_damage;
+};
+
 static void
-copy_failure(void *text, const struct fleet_view *v)
+copy_failure(void *arg, const struct fleet_view *v)
 {
+    struct last_failure *failure = arg;
+
     if (v->last_failure != NULL)
-        *(char **)text = mem_strdup(v->last_failure);
+        *failure = (struct last_failure){mem_strdup(v->last_failure), v->is_damaged};
 }
 
 /* Appends the database as `held` of the response. */
@@ -68,14 +75,14 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     T4__V1__HeldDatabase held = T4__V1__HELD_DATABASE__INIT, *list = &held;
     struct leadership_recollection *memory = &s->identity.memory;
     struct buffer eras = {0};
-    char *failure = NULL;
+    struct last_failure failure = {0};
     struct copy c;
     t4_status status = copy_open(s, false, &c, error);
 
     if (s->donor->options.fleet != NULL && s->request->name[0] != '\0')
         fleet_look(s->donor->options.fleet, s->request->name, copy_failure, &failure);
-    if (failure != NULL)
-        held.failure = failure;
+    if (failure.text != NULL)
+        held.failure = failure.text;
     if (status == T4_OK && !c.leads)
         status = copy_check_has_entries(&c, &memory->place, error);
     if (status != T4_OK)
@@ -96,7 +103,8 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.oldest_index = c.oldest_index;
     held.last_damaged = c.last_damaged;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
-    held.is_damaged = c.is_damaged || has_damaged_identity(s);
+    held.is_damaged =
+        c.is_damaged || has_damaged_identity(s) || (status != T4_OK && failure.is_damage);
     held.lacks_engine = c.lacks_engine;
     held.is_diverged = c.is_diverged;
     held.has_lost_store = s->node != NULL && node_has_lost_store(s->node);
@@ -105,7 +113,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     r.held = &list;
     append_response(out, &r);
     buffer_free(&eras);
-    mem_free(failure);
+    mem_free(failure.text);
     copy_close(&c);
     /* These say nothing about the copy, so nobody may give it up because of them. */
     return status == T4_E_TIMEOUT || status == T4_E_NOMEM || status == T4_E_DENIED ||
