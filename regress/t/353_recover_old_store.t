@@ -15,6 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
+import t4test  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, run_cases, serves, set_store_back  # noqa: E402
 from drill import commits_on_all  # noqa: E402
 from operations import restore_backup, restore_in_place  # noqa: E402
@@ -280,6 +281,18 @@ def replaced_server_has_newest_writes(d):
     d.operator.finds_old_disks = True
     promised = set(d.ledger.books["blue"].promised)
     yield advice_keeps(d, "blue") and promised <= set(d.ledger.books["blue"].promised), "the advice keeps the writes of its disk"
+
+
+@case("single", standby=True, hosted="branch")
+def standby_loses_manifest_of_branch(d):
+    east, west = d.world.sites
+    manifest, = Path(path_of(west.store)).glob("branches+/*+/manifest+/latest")
+    manifest.unlink()
+    plan = d.operator.look(d.operator.arguments(None))
+    yield plan["steps"] or manifest.exists(), "the plan does not say that all is well", plan
+    yield any(manifest.exists() for _ in t4test.polls(120)), "the standby copies it again, although the branch is idle"
+    state = d.ledger.write(east.machines[0], "preview", durable=True)
+    yield any((d.ledger.read(west.machines[0], "preview") or set()) >= state for _ in t4test.polls(60)), "and serves the next write"
 
 
 run_cases()

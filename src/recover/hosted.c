@@ -88,20 +88,24 @@ give_up_branches(struct recovery_plan *p, struct plan_step *s,
                                  s->text, (int)strcspn(d->place, "?"), d->place, example);
 }
 
+static const char *
+doubt_of(const struct found_database *d, const struct found_database *saved)
+{
+    return saved->tenant_id == d->tenant_id
+               ? ""
+               : " The backup's database has another id. Unless this one was restored "
+                 "from it, that is a different database with the same name: then leave "
+                 "the backup out.";
+}
+
 static void
 restore_tenant(struct recovery_plan *p, const struct found_database *d,
                const struct found_database *saved)
 {
-    const char *doubt =
-        saved->tenant_id == d->tenant_id
-            ? ""
-            : " The backup's database has another id. Unless this one was restored from "
-              "it, that is a different database with the same name: then leave the "
-              "backup out.";
     struct plan_step *s = step_command(
         p, ACTION_TYPE, p->primary, "backup restore",
         inventory_text(p->inventory, "Restore %s into the running fleet.%s%s", d->name,
-                       doubt, older_checkpoint(p, d, saved->revision)));
+                       doubt_of(d, saved), older_checkpoint(p, d, saved->revision)));
 
     step_word(p, s, "%s", saved->copy->url);
     step_word(p, s, "--only=%s", d->name);
@@ -344,14 +348,14 @@ best_revision(const struct recovery_plan *p, const struct found_database *d)
 }
 
 static void
-offer_branch(struct recovery_plan *p, const struct found_database *saved,
-             const char *name, const char *reason)
+offer_branch(struct recovery_plan *p, const struct found_database *tenant,
+             const struct found_database *saved, const char *name, const char *reason)
 {
     const char *text = inventory_text(
         p->inventory,
-        "Check %s, which %s. If you do not need them, leave the backup out. While the "
+        "Check %s, which %s.%s If you do not need them, leave the backup out. While the "
         "servers run, this saves them as a new database:",
-        saved->copy->name, reason);
+        saved->copy->name, reason, doubt_of(tenant, saved));
 
     step_word(p, offer_backup(p, saved, name, text), "--as=NAME");
 }
@@ -359,7 +363,7 @@ offer_branch(struct recovery_plan *p, const struct found_database *saved,
 /* A backup's index has no names of branches, only the highest revision among them. */
 static void
 offer_branches(struct recovery_plan *p, const struct found_database *d,
-               const struct found_database *saved)
+               const struct found_database *saved, bool seems_well)
 {
     struct inventory *i = p->inventory;
     bool has_more = saved->tenant_id == d->tenant_id &&
@@ -373,15 +377,15 @@ offer_branches(struct recovery_plan *p, const struct found_database *d,
             has_more = false;
         } else if (is_lost(p, branch) || branch->has_lost_end) {
             offer_branch(
-                p, saved, branch->name,
+                p, d, saved, branch->name,
                 inventory_text(i, "may have writes that %s has lost", branch->name));
             has_more = false;
         }
     }
-    /* A branch that was set back looks sound. */
-    if (has_more)
+    /* A branch that was set back looks sound.  This doubt must not hold up another recovery. */
+    if (has_more && seems_well)
         offer_branch(
-            p, saved, inventory_text(i, "%s/BRANCH", d->name),
+            p, d, saved, inventory_text(i, "%s/BRANCH", d->name),
             inventory_text(i,
                            "has writes up to revision %" PRId64
                            " to a branch of %s that was removed or set back since",
@@ -417,14 +421,14 @@ offer_tenant(struct recovery_plan *p, const struct found_database *d,
 
 /* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
 void
-refill_offer_backups(struct recovery_plan *p)
+refill_offer_backups(struct recovery_plan *p, bool seems_well)
 {
     EACH_DATABASE (d, p->primary) {
         const struct found_database *saved = best_backup(p, d);
 
         if (database_is_tenant(d) && saved != NULL && !is_lost(p, d)) {
             offer_tenant(p, d, saved);
-            offer_branches(p, d, saved);
+            offer_branches(p, d, saved, seems_well);
         }
     }
 }

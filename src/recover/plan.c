@@ -268,7 +268,7 @@ note_newer_backups(struct recovery_plan *p)
                      "Check %s, which has a higher revision than the database. If it is "
                      "this database's, choose it with --keep. Otherwise leave it out.",
                      c->name);
-    refill_offer_backups(p);
+    refill_offer_backups(p, others.len == 0);
     buffer_append_slice(&p->steps, buffer_slice(&others));
     buffer_free(&others);
 }
@@ -330,6 +330,16 @@ note_failing_uploads(struct recovery_plan *p)
     }
 }
 
+/* A repair leaves out a branch that has a standby's lock but no manifest. */
+static bool
+is_standby_damaged(const struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->standby)
+        if (d->state == STATE_DAMAGED && database_counts(copy_find(p->primary, d->name)))
+            return true;
+    return p->standby->check.problems > 0;
+}
+
 static void
 note_waits(struct recovery_plan *p, const struct start *start)
 {
@@ -345,9 +355,9 @@ note_waits(struct recovery_plan *p, const struct start *start)
     else if (start->will_upload)
         step_add(p, ACTION_WAIT, p->primary,
                  "Wait a minute for the leader to upload the lost writes again.");
-    if (p->standby != NULL && (p->standby->copier_problem != NULL
-                                   ? start->has_leader
-                                   : p->standby->check.problems > 0 && p->steps.len == 0))
+    if (p->standby != NULL &&
+        (p->standby->copier_problem != NULL ? start->has_leader
+                                            : p->steps.len == 0 && is_standby_damaged(p)))
         step_add(p, ACTION_WAIT, p->standby,
                  "Wait for the standby to copy again. If it does not, stop its servers, "
                  "and start them with empty data directories and an empty prefix.");

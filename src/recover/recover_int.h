@@ -157,8 +157,8 @@ bool refill_resume_promotion(struct recovery_plan *p, const struct found_copy *s
 bool refill_given_up(struct recovery_plan *p);
 /* For the branches and tenants of which no store or directory has a copy. */
 void refill_lost_hosted(struct recovery_plan *p);
-/* For the branches and tenants of which a fleet's backup may have more. */
-void refill_offer_backups(struct recovery_plan *p);
+/* For the branches and tenants of which a fleet's backup may have more.  `seems_well`: the plan is empty. */
+void refill_offer_backups(struct recovery_plan *p, bool seems_well);
 /* These read all objects of the primary's store, and of the standby's. */
 bool refill_objects(struct recovery_plan *p);
 bool refill_standby(struct recovery_plan *p);

@@ -111,10 +111,23 @@ record_end(struct visit *v)
     return status;
 }
 
-/*
- * A slot is written once, so nothing else shows that the target has lost one.  Readers would stop
- * there.  Other objects may be gone too, so CANCELLED asks for a follower that remembers nothing.
- */
+/* Other objects may be gone too, so CANCELLED asks for a follower that remembers nothing. */
+static t4_status
+report_loss(struct visit *v, const char *key)
+{
+    const char *url = object_url(v->follower->options.target);
+    char room[IMAGE_KEY_BYTES];
+
+    v->b->fresh_ns = 0;
+    v->b->is_surveyed = false;
+    known_forget(v->r.copier);
+    image_key(room, v->b->image.folder, key);
+    LOG_WARN("the standby's store has lost a part of its log; copying it again", "store",
+             url, "key", room, NULL);
+    return error_set(v->r.error, T4_E_CANCELLED, "%s has lost %s", url, room);
+}
+
+/* A slot is written once, so nothing else shows that the target has lost one.  Readers would stop there. */
 static t4_status
 confirm_target(struct visit *v)
 {
@@ -123,7 +136,7 @@ confirm_target(struct visit *v)
         .copier = v->follower->reader, .image = &b->image, .error = v->r.error};
     uint64_t now = env_now_ns(v->follower->options.env), end = b->image.end.next_slot,
              slot = b->stored.floor.next_slot;
-    char key[SLOT_KEY_BYTES], room[IMAGE_KEY_BYTES];
+    char key[SLOT_KEY_BYTES];
     t4_status status;
 
     if (b->stored.counter == 0 || b->image.lock.move == MOVE_REMOVED ||
@@ -141,14 +154,23 @@ confirm_target(struct visit *v)
     b->fresh_ns = 0;
     if ((status = record_end(v)) != T4_OK)
         return status;
-    b->is_surveyed = false;
-    known_forget(v->r.copier);
     slot_key(key, slot);
-    image_key(room, b->image.folder, key);
-    LOG_WARN("the standby's store has lost a part of its log; copying it again", "store",
-             object_url(v->follower->options.target), "key", room, NULL);
-    return error_set(v->r.error, T4_E_CANCELLED, "%s has lost %s",
-                     object_url(v->follower->options.target), room);
+    return report_loss(v, key);
+}
+
+/*
+ * Only the source's next manifest would show that the target's is gone, and that may take long.
+ * PRECONDITION: the source continues the target's history.  A new follower cannot check that.
+ */
+static t4_status
+confirm_manifest(struct visit *v)
+{
+    char room[IMAGE_KEY_BYTES];
+    t4_status status = object_head(
+        v->follower->options.target, image_key(room, v->b->image.folder, MANIFEST_KEY),
+        OBJECT_ONCE(v->follower->options.timeout_ns), NULL, &(struct error){0});
+
+    return status == T4_E_NOTFOUND ? report_loss(v, MANIFEST_KEY) : T4_OK;
 }
 
 static t4_status
@@ -543,8 +565,8 @@ attempt(struct visit *v)
 {
     struct followed *b = v->b;
     const struct database_image *d = &b->image;
-    t4_status status = b->is_surveyed ? confirm_target(v) : survey(v);
-    bool is_thorough, has_files;
+    bool was_surveyed = b->is_surveyed, is_thorough, has_files;
+    t4_status status = was_surveyed ? confirm_target(v) : survey(v);
 
     v->began_ns = env_now_ns(v->follower->options.env);
     if (v->began_ns - b->checked_ns >= CHECK_NS)
@@ -556,7 +578,8 @@ attempt(struct visit *v)
     is_thorough = b->checked_ns == 0 || d->lock.move != b->mirrored.move ||
                   memcmp(d->manifest.put_id, b->stored.put_id, PUT_ID_BYTES) != 0;
     if (is_thorough && b->stored.counter > 0 && d->lock.move != MOVE_REMOVED &&
-        (status = check_history(v)) != T4_OK)
+        ((status = check_history(v)) != T4_OK ||
+         (was_surveyed && b->checked_ns == 0 && (status = confirm_manifest(v)) != T4_OK)))
         return status;
     b->is_trusted = true;
     if ((status = follower_publish_removals(v->follower, b, v->r.error)) != T4_OK)
