@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import re
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 from unittest import mock
@@ -167,6 +168,7 @@ def backup_of_restored_tenants_branch(d):
     lose_blue(d, lambda folder: ruin(*folder.glob("branches+/*+")), other_than=folders)
     d.world.t4("store", "repair", "--object-store=" + d.world.primary.store)
     yield "--only=blue/dev" in (plan := steps(d, backup))[0]["words"], "the plan names it, although the tenant has a new id", plan
+    yield "a different database with the same name" in plan[0]["text"], "and warns of that", plan
 
 
 def set_blue_back(d, *flags):
@@ -195,6 +197,17 @@ def branch_was_set_back(d):
     yield plan and "--only=blue/BRANCH" in plan[0]["words"], "the plan does not say that all is well", plan
     d.operator.run([word.replace("BRANCH", "dev").replace("NAME", "copy") for word in plan[0]["words"]])
     yield "saved" in d.world.t4("get", "k", "--database=copy", endpoints(d)).stdout, "and its command saves the write"
+
+
+@case("single", hosted="fleet")
+def branch_was_removed(d):
+    on_blue(d, "branch", "fork", "dev")
+    on_blue(d, "put", "k", "v", "--branch=dev")
+    backup = save(d)
+    on_blue(d, "branch", "unfork", "dev")
+    d.world.primary.stop()
+    plan = look(d, d.world.primary.store, backup)
+    yield [step["action"] for step in plan["steps"]] == ["start"], "its backup does not hold up another recovery", plan
 
 
 @case("single", hosted="fleet")
@@ -228,15 +241,42 @@ def dropped_without_log_of_branch(d):
     yield from dropped_without_runs(d, lambda folder: [path.unlink() for path in folder.glob("branches+/*/wal+/*")])
 
 
+def start_with_faults(d, folder, faults=""):
+    """Returns the file that controls them."""
+    control = Path(d.world.new_name("control"))
+    control.write_text(faults)
+    with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
+                         T4_FAULT_DIR=f"{folder}/", T4_FAULT_CONTROL=str(control)):
+        d.world.primary.start()
+    return control
+
+
+@case("asynchronous", hosted="fleet")
+def unreadable_folder(d):
+    machine, = d.world.primary.machines
+    d.must("a write", lambda: d.ledger.write(machine, "blue"))
+    machine.kill()
+    start_with_faults(d, *Path(machine.disk.path).glob("db/*/"), "read")
+    d.must("its failure", lambda: machine.ask("blue", "/v3/kv/range", {"key": "AA=="}) or "cannot open the database" in machine.last_log())
+    plan = steps(d)
+    yield plan and not any(step["action"] == "set aside" for step in plan), "read errors are no reason to set it aside", plan
+
+
+@case("asynchronous", hosted="fleet")
+def forbidden_identity(d):
+    machine, = d.world.primary.machines
+    machine.kill()
+    next(Path(machine.disk.path).glob("db/*/identity")).chmod(0)
+    as_user = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
+    said = subprocess.check_output([*as_user, t4test.T4.binary, "recover", d.world.primary.store, machine.disk.path], text=True)
+    yield "readable, or leave it out" in said and "gives up" not in said, "the plan asks for the permission, and gives up nothing", said
+
+
 @case("asynchronous")
 def failing_uploads(d, database="", command=("put", "k", "v")):
     machine, = d.world.primary.machines
-    control = Path(d.world.new_name("control"))
-    control.write_text("")
     machine.stop()
-    with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
-                         T4_FAULT_DIR=d.world.primary.folder + "/", T4_FAULT_CONTROL=str(control)):
-        machine.start()
+    control = start_with_faults(d, d.world.primary.folder)
     d.must("an upload", lambda: d.ledger.write(machine, database, durable=True))
     control.write_text("free 0")
     assert d.admin(*command, *([f"--database={database}"] if database else []))

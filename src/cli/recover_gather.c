@@ -58,6 +58,10 @@ static void
 note_refusal(struct inventory *i, struct found_copy *c, int code,
              const struct error *error)
 {
+    bool needs_root = etcd_error_in(error->message, ETCD_PERMISSION_DENIED) ||
+                      etcd_error_in(error->message, ETCD_USER_EMPTY) ||
+                      etcd_error_in(error->message, ETCD_AUTH_FAILED);
+
     c->is_running = c->blocks =
         code != CLIENT_TIMEOUT && (code != GRPC_STATUS_UNAVAILABLE ||
                                    etcd_error_in(error->message, ETCD_NO_LEADER));
@@ -69,7 +73,7 @@ note_refusal(struct inventory *i, struct found_copy *c, int code,
                              "its data directory",
                              error->message)
             : inventory_text(i, "%s%s", error->message,
-                             c->blocks ? "; this needs the user root" : "");
+                             needs_root ? "; this needs the user root" : "");
 }
 
 static bool

@@ -242,7 +242,8 @@ open_node(struct fleet_database *d, struct error *error)
         if (damage_set_aside(d, error))
             status = node_open(&i->options, &i->node, error);
     }
-    d->is_damaged = status != T4_OK && damage_is_in_directory(d, error);
+    /* After another error, the files may be intact. */
+    d->is_damaged = status == T4_E_CORRUPT && damage_is_in_directory(d, error);
     if (status != T4_OK)
         damage_adapt_hint(error);
     return status;

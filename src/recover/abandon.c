@@ -93,6 +93,9 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
                   d->place, c->name, d->name);
     if (!is_whole)
         s->place = d->place;
+    if (!is_whole && d->failure != NULL)
+        s->text = inventory_text(p->inventory, "%s The server could not open it: %s.",
+                                 s->text, d->failure);
     name_lost_writes(p, s, c, is_whole ? NULL : d);
 }
 

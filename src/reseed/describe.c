@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -45,12 +46,14 @@ describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras
     r->eras = (ProtobufCBinaryData){eras->len, eras->data};
 }
 
-static bool
-has_damaged_identity(const struct subject *s)
+/* Why the folder shows no identity, or OK. */
+static t4_status
+check_identity(const struct subject *s, struct error *error)
 {
-    return s->identity.lineage == 0 &&
-           node_directory_look(s->donor->env, s->dir, &(struct node_directory_view){0},
-                               &(struct error){0}) == T4_E_CORRUPT;
+    return s->identity.lineage != 0
+               ? T4_OK
+               : node_directory_look(s->donor->env, s->dir,
+                                     &(struct node_directory_view){0}, error);
 }
 
 struct last_failure {
@@ -77,8 +80,11 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     struct buffer eras = {0};
     struct last_failure failure = {0};
     struct copy c;
-    t4_status status = copy_open(s, false, &c, error);
+    t4_status identity = check_identity(s, error), status;
 
+    if (identity == T4_E_IO && error->number == EACCES)
+        return error->status = T4_E_DENIED; /* the copy may be intact */
+    status = copy_open(s, false, &c, error);
     if (s->donor->options.fleet != NULL && s->request->name[0] != '\0')
         fleet_look(s->donor->options.fleet, s->request->name, copy_failure, &failure);
     if (failure.text != NULL)
@@ -103,8 +109,8 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.oldest_index = c.oldest_index;
     held.last_damaged = c.last_damaged;
     held.time_ms = c.has_time ? c.last_time_ms : 0;
-    held.is_damaged =
-        c.is_damaged || has_damaged_identity(s) || (status != T4_OK && failure.is_damage);
+    held.is_damaged = c.is_damaged || identity == T4_E_CORRUPT ||
+                      (status != T4_OK && failure.is_damage);
     held.lacks_engine = c.lacks_engine;
     held.is_diverged = c.is_diverged;
     held.has_lost_store = s->node != NULL && node_has_lost_store(s->node);
