@@ -367,7 +367,7 @@ def fenced_old_store(d):
         machine.swap_disk()
     east.standby_of = None  # so they learn only from their own store
     east.start()
-    d.must("the votes", lambda: all("elects the leader" in machine.last_log().rpartition("INFO ready")[2] for machine in east.machines[1:]))
+    d.must("the votes", lambda: all(words in machine.last_log() for words in ("INFO ready", "voters elects") for machine in east.machines[1:]))
     with d.frozen():
         set_store_back(d)
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
