@@ -295,4 +295,15 @@ def standby_loses_manifest_of_branch(d):
     yield any((d.ledger.read(west.machines[0], "preview") or set()) >= state for _ in t4test.polls(60)), "and serves the next write"
 
 
+@case("single", standby=True)
+def standby_loses_manifest_of_last_copy(d):
+    east, west = d.world.sites
+    east.kill()
+    shutil.rmtree(path_of(east.store))
+    d.must("the copier's error", lambda: "cannot copy" in west.machines[0].last_log())
+    manifest = Path(path_of(west.store), "manifest+", "latest")
+    manifest.unlink()
+    yield any(manifest.exists() for _ in t4test.polls(120)), "the standby writes it again, without trusting the primary's store"
+
+
 run_cases()

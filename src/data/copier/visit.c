@@ -111,23 +111,10 @@ record_end(struct visit *v)
     return status;
 }
 
-/* Other objects may be gone too, so CANCELLED asks for a follower that remembers nothing. */
-static t4_status
-report_loss(struct visit *v, const char *key)
-{
-    const char *url = object_url(v->follower->options.target);
-    char room[IMAGE_KEY_BYTES];
-
-    v->b->fresh_ns = 0;
-    v->b->is_surveyed = false;
-    known_forget(v->r.copier);
-    image_key(room, v->b->image.folder, key);
-    LOG_WARN("the standby's store has lost a part of its log; copying it again", "store",
-             url, "key", room, NULL);
-    return error_set(v->r.error, T4_E_CANCELLED, "%s has lost %s", url, room);
-}
-
-/* A slot is written once, so nothing else shows that the target has lost one.  Readers would stop there. */
+/*
+ * A slot is written once, so nothing else shows that the target has lost one.  Readers would stop
+ * there.  Other objects may be gone too, so CANCELLED asks for a follower that remembers nothing.
+ */
 static t4_status
 confirm_target(struct visit *v)
 {
@@ -136,7 +123,7 @@ confirm_target(struct visit *v)
         .copier = v->follower->reader, .image = &b->image, .error = v->r.error};
     uint64_t now = env_now_ns(v->follower->options.env), end = b->image.end.next_slot,
              slot = b->stored.floor.next_slot;
-    char key[SLOT_KEY_BYTES];
+    char key[SLOT_KEY_BYTES], room[IMAGE_KEY_BYTES];
     t4_status status;
 
     if (b->stored.counter == 0 || b->image.lock.move == MOVE_REMOVED ||
@@ -154,23 +141,52 @@ confirm_target(struct visit *v)
     b->fresh_ns = 0;
     if ((status = record_end(v)) != T4_OK)
         return status;
+    b->is_surveyed = false;
+    known_forget(v->r.copier);
     slot_key(key, slot);
-    return report_loss(v, key);
+    image_key(room, b->image.folder, key);
+    LOG_WARN("the standby's store has lost a part of its log; copying it again", "store",
+             object_url(v->follower->options.target), "key", room, NULL);
+    return error_set(v->r.error, T4_E_CANCELLED, "%s has lost %s",
+                     object_url(v->follower->options.target), room);
+}
+
+static t4_status
+head_stored(struct visit *v, const char *key)
+{
+    char room[IMAGE_KEY_BYTES];
+
+    return object_head(
+        v->follower->options.target, image_key(room, v->b->image.folder, key),
+        OBJECT_ONCE(v->follower->options.timeout_ns), NULL, &(struct error){0});
 }
 
 /*
  * Only the source's next manifest would show that the target's is gone, and that may take long.
- * PRECONDITION: the source continues the target's history.  A new follower cannot check that.
+ * The remembered one goes back, because a first copy cannot check that the source continues the
+ * target's history.  An emptied folder has lost its slots too, which confirm_target() finds.
  */
 static t4_status
-confirm_manifest(struct visit *v)
+mend_manifest(struct visit *v)
 {
-    char room[IMAGE_KEY_BYTES];
-    t4_status status = object_head(
-        v->follower->options.target, image_key(room, v->b->image.folder, MANIFEST_KEY),
-        OBJECT_ONCE(v->follower->options.timeout_ns), NULL, &(struct error){0});
+    struct followed *b = v->b;
+    struct target_object made = {0};
+    t4_status status;
 
-    return status == T4_E_NOTFOUND ? report_loss(v, MANIFEST_KEY) : T4_OK;
+    if (b->manifest_object.text.len == 0 || b->image.lock.move == MOVE_REMOVED ||
+        head_stored(v, MANIFEST_KEY) != T4_E_NOTFOUND ||
+        head_stored(v, CLUSTER_KEY) != T4_OK)
+        return T4_OK;
+    status = follower_swap(v->follower, b->image.folder, MANIFEST_KEY, &made,
+                           buffer_slice(&b->manifest_object.text), v->r.error);
+    buffer_free(&made.text);
+    if (status != T4_OK)
+        return status;
+    b->manifest_object.version = made.version;
+    b->mirrored.term = 0; /* the lock may be gone too */
+    LOG_WARN("the standby's store had lost a manifest; it is written again", "store",
+             object_url(v->follower->options.target), NULL);
+    return T4_OK;
 }
 
 static t4_status
@@ -565,21 +581,22 @@ attempt(struct visit *v)
 {
     struct followed *b = v->b;
     const struct database_image *d = &b->image;
-    bool was_surveyed = b->is_surveyed, is_thorough, has_files;
-    t4_status status = was_surveyed ? confirm_target(v) : survey(v);
+    t4_status status = b->is_surveyed ? confirm_target(v) : survey(v);
+    bool is_thorough, has_files;
 
     v->began_ns = env_now_ns(v->follower->options.env);
     if (v->began_ns - b->checked_ns >= CHECK_NS)
         b->checked_ns = 0;
     if (status == T4_OK && b->checked_ns == 0)
         status = read_stored_registry(v);
+    if (status == T4_OK && b->checked_ns == 0)
+        status = mend_manifest(v);
     if (status != T4_OK || (status = read_source(v)) != T4_OK)
         return status;
     is_thorough = b->checked_ns == 0 || d->lock.move != b->mirrored.move ||
                   memcmp(d->manifest.put_id, b->stored.put_id, PUT_ID_BYTES) != 0;
     if (is_thorough && b->stored.counter > 0 && d->lock.move != MOVE_REMOVED &&
-        ((status = check_history(v)) != T4_OK ||
-         (was_surveyed && b->checked_ns == 0 && (status = confirm_manifest(v)) != T4_OK)))
+        (status = check_history(v)) != T4_OK)
         return status;
     b->is_trusted = true;
     if ((status = follower_publish_removals(v->follower, b, v->r.error)) != T4_OK)
