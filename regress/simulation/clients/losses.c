@@ -585,12 +585,11 @@ name_promotions(const char **words)
 
 /* No disk has a fork that was never served, so this needs --accept-loss. */
 static bool
-reseed(struct loss *l)
+reseed_from(struct loss *l, bool stops_all)
 {
     const char *words[6 + SERVERS_MOST + GUESTS_MOST] = {
         "store", "reseed", "--accept-loss", text_of("--to=%s", store_at(l->place))};
     const char *endpoints = NULL;
-    bool stops_all = sim_percent(40);
     const struct sim_process *p;
     size_t n = 4;
 
@@ -629,7 +628,15 @@ reseed(struct loss *l)
                                     : "re-seeds from directories");
     }
     servers_release();
+    if (p->exit_status != 0 && !stops_all && process_said(p, "--data-dir"))
+        return reseed_from(l, true);
     return p->exit_status == 0;
+}
+
+static bool
+reseed(struct loss *l)
+{
+    return reseed_from(l, sim_percent(40));
 }
 
 /* Servers forget a replaced branch, and a re-seed infers only one that lay right below main. */
