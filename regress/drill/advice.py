@@ -159,7 +159,7 @@ class Operator:
         if disk and (disk.machine.disk is disk or not disk.machine.disk.is_used):
             disk.machine.stop()  # if it runs, it hangs in its start, and the plan has not seen that
         for machine in [disk.machine] if disk else site.machines[:1] if "--from-snapshot" in flags else site.machines:
-            if step["standby"] and not disk and not machine.disk.is_used:
+            if (step["standby"] or "--from-snapshot" in flags) and not disk and not machine.disk.is_used:
                 machine.stop()  # the same without a directory
             if not machine.runs:
                 if machine.disk is not disk:
