@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 import t4test  # noqa: E402
 from cases import accept_loss, advice_keeps, case, commands, run_cases, serves, set_store_back  # noqa: E402
 from drill import commits_on_all  # noqa: E402
-from operations import restore_backup, restore_in_place  # noqa: E402
+from operations import empty, restore_backup, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -304,6 +304,32 @@ def standby_loses_manifest_of_last_copy(d):
     manifest = Path(path_of(west.store), "manifest+", "latest")
     manifest.unlink()
     yield any(manifest.exists() for _ in t4test.polls(120)), "the standby writes it again, without trusting the primary's store"
+
+
+@case("majority", hosted="fleet")
+def member_discards_engine_without_checkpoint(d):
+    """Its log begins after a re-seed, and the restored backup has only a log."""
+    east, w = d.world.primary, d.world
+    *others, old = east.machines
+    east.stop()
+    empty(path_of(east.store))
+    w.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines), "--to=" + east.store)
+    east.start()
+    d.must("a shorter log", lambda: d.ledger.write(old, "blue") and
+           '"index":1,' not in w.t4("wal", "export", f"--data-dir={old.disk.path}/catalog").stdout.replace(" ", ""))
+    east.kill()
+    empty(path_of(east.store))
+    assert w.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store).returncode == 0
+    for machine in others:
+        machine.swap_disk()
+        machine.start()
+    w.shelf.clear()
+    shutil.rmtree(Path(old.disk.path, "db"))
+    d.must("the new servers", lambda: all(machine.leads() for machine in others))
+    old.start("--discard-divergent-tail")
+    d.must("its refusal", lambda: not old.runs and "no checkpoint that reaches" in old.last_log())
+    step = d.operator.look(d.operator.arguments(None))["steps"][0]
+    yield (step["action"], step.get("copy")) == ("set aside", old.disk.path), "the plan does not start it again and again", step
 
 
 run_cases()

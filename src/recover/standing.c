@@ -385,14 +385,14 @@ give_up_unopened_hosted(const struct inventory *i, const struct found_copy *c,
             d->standing = STANDING_GIVEN_UP;
 }
 
-/* A member would get a copy from its peers. */
+/* Every start then fails.  A member that still runs may get a copy from its peers. */
 static bool
 cannot_rebuild_engine(const struct found_copy *c, const struct found_copy *store)
 {
     const struct found_database *own = own_database(c);
 
-    return database_counts(own) && own->lacks_engine && c->peer_address[0] == '\0' &&
-           !has_more_than(c, store) &&
+    return database_counts(own) && own->lacks_engine &&
+           (c->peer_address[0] == '\0' || !c->is_running) && !has_more_than(c, store) &&
            own->oldest_index > own_database(store)->checkpoint_index + 1;
 }
 
