@@ -311,7 +311,7 @@ def member_discards_engine_without_checkpoint(d):
     """Its log begins after a re-seed, and the restored backup has only a log."""
     east, w = d.world.primary, d.world
     *others, old = east.machines
-    east.stop()
+    east.kill()
     empty(path_of(east.store))
     w.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines), "--to=" + east.store)
     east.start()
@@ -328,7 +328,8 @@ def member_discards_engine_without_checkpoint(d):
     d.must("the new servers", lambda: all(machine.leads() for machine in others))
     old.start("--discard-divergent-tail")
     d.must("its refusal", lambda: not old.runs and "no checkpoint that reaches" in old.last_log())
-    step = d.operator.look(d.operator.arguments(None))["steps"][0]
+    # If the engine was flushed before the kill, the directory is a fork.
+    step, *_ = d.operator.look(d.operator.arguments(None))["steps"] or d.operator.look(d.operator.arguments(east.store))["steps"]
     yield (step["action"], step.get("copy")) == ("set aside", old.disk.path), "the plan does not start it again and again", step
 
 
