@@ -340,4 +340,8 @@ class Operator:
             if trouble is None and (not has_steps or self.world.program != self.world.advisor):
                 return
             self.world.say(f"not done yet: {trouble}")
+        if trouble is None:  # the last round may have been enough
+            plan = self.look(self.arguments(None))
+            if not plan["steps"] and not plan["choices"]:
+                return
         raise Violation(f"5: after {ROUNDS} rounds of advice, {trouble or 'there is still more advice'}")
