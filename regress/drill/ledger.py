@@ -43,6 +43,7 @@ class Book:
         self.meaning = {}
         self.revisions_may_recur = False  # in this one alone
         self.cluster_id = None  # of its last acknowledgement
+        self.has_leader = True  # a server accepted a write at the last check
 
 
 class Ledger:
@@ -163,3 +164,4 @@ class Ledger:
                 if time.monotonic() - began > FENCE_SECONDS:
                     raise Violation(f"4: two copies of '{database}' accept writes: {[m.name for m in found[0]]}")
                 time.sleep(3)
+            book.has_leader = bool(found[0])
