@@ -333,4 +333,33 @@ def member_discards_engine_without_checkpoint(d):
     yield (step["action"], step.get("copy")) == ("set aside", old.disk.path), "the plan does not start it again and again", step
 
 
+@case("single")
+def holder_behind_fence_of_repair(d):
+    """After a re-seed it does not remember its uploads, so it takes the lock before it finds the fence."""
+    east, w = d.world.primary, d.world
+    machine, = east.machines
+    database, = w.setup.databases
+    machine.stop()
+    machine.swap_disk()
+    w.shelf.clear()
+    machine.start()
+    d.must("the new disk", lambda: serves(d, machine, database))
+    empty(path_of(east.store))
+    assert w.t4("store", "reseed", "--endpoints=" + machine.address, "--to=" + east.store, "--accept-loss").returncode == 0
+    d.must("a write", lambda: serves(d, machine, database))
+    if database:
+        assert w.t4("database", "create", "green", "--no-auth", "--endpoints=" + machine.address).returncode == 0
+    with d.frozen():
+        set_store_back(d)
+        w.t4("store", "repair", "--object-store=" + east.store, "--force", "--take-over-now")
+    d.must("its refusal", lambda: not machine.runs and "does not contain" in machine.last_log())
+    yield advice_keeps(d, database), "the advice does not start it again and again"
+    yield not any("may be lost" in line or "--discard" in line for line in w.story), "and gives up no write"
+
+
+@case("single", hosted="fleet")
+def holder_of_catalog_behind_fence_of_repair(d):
+    yield from holder_behind_fence_of_repair(d)
+
+
 run_cases()

@@ -73,6 +73,7 @@ struct found_database {
     bool has_seen_more;  /* than its log has */
     bool lacks_engine;   /* a start needs a checkpoint that its log continues */
     bool is_in_lock;     /* a lock without a leader names it */
+    bool is_fenced_off;  /* another directory's fence keeps its last writes out */
     bool has_lost_store; /* its server has noticed that */
     bool reaches_store;  /* its server leads, and has no trouble with the store */
     /* A bit for each store's number: its log contradicts this one, or is not known to. */

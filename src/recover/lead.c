@@ -569,15 +569,18 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A repair releases the lock without knowing what the last leader had. */
     bool is_freed = !v.has_leader && d->lock.released && lock_is_repaired(&d->lock) &&
                     d->lock.rule == RULE_LOCAL;
+    const struct found_database *holder = find_holder(p, d);
     /* The repair's fence is in the last leader's name, so it stops any other directory. */
-    bool takes_over = v.need == NEEDS_TAKE_OVER ||
-                      (is_freed && d->ends_with_fence && find_holder(p, d) != best);
+    bool takes_over =
+        v.need == NEEDS_TAKE_OVER || (is_freed && d->ends_with_fence && holder != best);
+    /* A single server may have taken the lock before it found the fence that refuses it. */
+    bool is_refused = !v.has_leader && holder != NULL && holder->is_fenced_off;
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
                           d->lock.n_members == 0 && best != NULL && !best->is_in_lock;
     bool must_pass = !v.has_leader && revision_to_pass(p, d) > 0;
 
-    if ((would_not_jump && database_contains(best, d)) ||
+    if (is_refused || (would_not_jump && database_contains(best, d)) ||
         ((loses_end || must_pass || v.need == NEEDS_NEW_MEMBERS || takes_over ||
           (best != NULL && is_replaced(p, best)) ||
           (v.has_leader ? d->has_lost_end && (leads_damaged_voters(p, d) ||

@@ -386,8 +386,20 @@ compare_entries(const struct inventory *i, struct objectlog *log,
     if (check.n == 0)
         return;
     objectlog_begin_at(log, &m->newest.place);
-    if (objectlog_read(log, check_entry, &check, &tail, &(struct error){0}) == T4_OK)
-        stored->ends_with_fence = tail.foreign_fence;
+    if (objectlog_read(log, check_entry, &check, &tail, &(struct error){0}) != T4_OK)
+        return;
+    stored->ends_with_fence = tail.foreign_fence;
+    for (size_t k = 0; k < check.n; k++) {
+        struct found_database *d = check.directory[k];
+        uint64_t others_term =
+            d->incarnation == tail.foreign_writer ? tail.earlier_term : tail.foreign_term;
+
+        /* Members fence the log for each other. */
+        if (d->copy->peer_address[0] == '\0' &&
+            strcmp(d->copy->address, stored->copy->address) == 0)
+            d->is_fenced_off = tail.foreign_fence && others_term > d->summary.last_term &&
+                               d->summary.committed > tail.last_index;
+    }
 }
 
 static void

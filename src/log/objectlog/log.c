@@ -90,7 +90,10 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     if (s->fence) {
         /* A repair that knows of no leader writes 0. */
         if (s->writer != 0 && s->writer != c->options.incarnation) {
+            if (s->writer != t->foreign_writer)
+                t->earlier_term = t->foreign_term;
             t->foreign_fence = true;
+            t->foreign_writer = s->writer;
             t->foreign_term = s->term;
             t->own_term = 0;
         } else if (s->writer != 0 && t->own_term == 0) {

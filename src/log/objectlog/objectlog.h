@@ -220,7 +220,8 @@ struct objectlog_tail {
     uint64_t segments, ignored; /* accepted data segments, and skipped objects */
     /* A fence of another data directory follows the last accepted data segment. */
     bool foreign_fence;
-    uint64_t foreign_term; /* of the last of those */
+    uint64_t foreign_term, foreign_writer; /* of the last of those */
+    uint64_t earlier_term; /* of the last one by another directory than that; 0: none */
     uint64_t own_term;     /* of our first fence after the last of those; 0: none */
 };
 /*
