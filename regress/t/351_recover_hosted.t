@@ -83,30 +83,41 @@ def tenant_forked_without_era(d):
         "a tenant that went on after its store was set back has forked from its old directory", plan
 
 
-@case("asynchronous", hosted="fleet")
+@case("asynchronous", hosted="branch")
 def copy_ahead_and_behind(d):
     east = d.world.primary
     machine, = east.machines
+    hosted = d.world.setup.databases[-1]
+    own = "catalog" if d.world.setup.hosted == "fleet" else ""
     machine.stop()
     machine.start("--upload-max-age=1h")
-    d.must("a segment after its fence", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
-    d.must("a write that waits", lambda: machine.ask("catalog", "/v3/kv/put", {"key": "eA=="}) and serves(d, machine, "blue"))
+    d.must("a segment after its fence", lambda: machine.ask(own, "/v3/kv/put", {"key": "eA=="}, durable=True))
+    d.must("a write that waits", lambda: machine.ask(own, "/v3/kv/put", {"key": "eA=="}) and serves(d, machine, hosted))
     with d.frozen():
         copy_tree(machine.disk.path, copy := d.world.new_name("copy"))
-    d.must("a later one", lambda: serves(d, machine, "blue"))
+    d.must("a later one", lambda: serves(d, machine, hosted))
     machine.kill()
     shutil.rmtree(machine.disk.path)
     os.rename(copy, machine.disk.path)
     step, = look(d, machine.disk.path)["steps"]
     yield "--discard-divergent-tail" not in step["words"], "a copied disk can upload what it has beyond the store", step
     for key in ("leader-lock", "manifest+/latest"):
-        Path(path_of(east.store), "catalog", key).unlink()
+        Path(path_of(east.store), own, key).unlink()
     d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    if own:
+        yield advice_keeps(d, hosted) and machine.ask(own, "/v3/kv/range", {"key": "eA=="})["kvs"][0]["version"] == "2", \
+            "behind the fence of a repair, the advice saves the catalog's last write"
+        return
     step, = look(d, machine.disk.path)["steps"]
     d.operator.do(step)
     d.must("its verdict", lambda: not machine.runs or machine.leads())
     yield machine.runs and any(machine.disk.path in loss["text"] for loss in step["gives_up"]), \
         "but not behind the fence of a repair, so the plan names those writes, and starts without them", step, machine.last_log()
+
+
+@case("asynchronous", hosted="fleet")
+def catalog_ahead_and_tenant_behind(d):
+    yield from copy_ahead_and_behind(d)
 
 
 @case("asynchronous", hosted="branch")

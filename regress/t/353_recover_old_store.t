@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import accept_loss, advice_keeps, case, commands, run_cases, serves, set_store_back  # noqa: E402
+from cases import accept_loss, advice_keeps, case, commands, look, run_cases, serves, set_store_back  # noqa: E402
 from drill import commits_on_all  # noqa: E402
 from operations import empty, restore_backup, restore_in_place  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
@@ -352,7 +352,8 @@ def holder_behind_fence_of_repair(d):
     with d.frozen():
         set_store_back(d)
         w.t4("store", "repair", "--object-store=" + east.store, "--force", "--take-over-now")
-    d.must("its refusal", lambda: not machine.runs and "does not contain" in machine.last_log())
+    refusal = "does not contain" if w.setup.shape == "single" else "are on this disk only"  # an asynchronous server goes on running
+    d.must("its refusal", lambda: refusal in machine.last_log())
     yield advice_keeps(d, database), "the advice does not start it again and again"
     yield not any("may be lost" in line or "--discard" in line for line in w.story), "and gives up no write"
 
@@ -360,6 +361,30 @@ def holder_behind_fence_of_repair(d):
 @case("single", hosted="fleet")
 def holder_of_catalog_behind_fence_of_repair(d):
     yield from holder_behind_fence_of_repair(d)
+
+
+@case("asynchronous", hosted="fleet")
+def catalog_behind_fence_beside_reseeded_tenant(d):
+    """The advice re-seeds the tenant first, so the directory no longer has all of the store."""
+    yield from holder_behind_fence_of_repair(d)
+
+
+@case("single", standby=True)
+def damaged_standby_of_forked_primary(d):
+    east, west = d.world.sites
+    machine, = east.machines
+    state = d.ledger.write(machine, "", durable=True)
+    d.must("the copy", lambda: d.ledger.read(west.machines[0], "") == state)
+    east.kill()
+    west.stop()
+    Path(path_of(west.store), "manifest+", "latest").unlink()
+    set_store_back(d)
+    machine.swap_disk()
+    machine.start("--take-over-now")
+    d.must("its start", machine.leads)
+    steps = look(d, east.store, "--standby-of=" + west.store, "--endpoints=" + machine.address)["steps"]
+    yield [loss["database"] for step in steps if step["action"] == "clear" for loss in step["gives_up"]] == [""], \
+        "the step that clears the standby says that it may have the only copy of a write", steps
 
 
 run_cases()

@@ -443,7 +443,18 @@ lead_offer_alone(struct recovery_plan *p)
     step_loses_after(p, s, best, "that only the lost servers had");
 }
 
-/* A directory that the lock does not name, but that has more than the store. */
+static bool
+has_peers(const struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, "");
+
+    return best != NULL && best->copy->peer_address[0] != '\0';
+}
+
+/*
+ * A directory that the lock does not name, but that has more than the store.  Behind a fence only a
+ * re-seed saves those writes.  That of a single server's catalog can leave newer tenants as they are.
+ */
 static bool
 has_stranded_writes(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -451,7 +462,8 @@ has_stranded_writes(const struct recovery_plan *p, const struct found_database *
 
     return database_contains(best, stored) && best->revision > stored->revision &&
            best_directory(p, "") != NULL &&
-           (stored->name[0] != '\0' || directories_contain(p, stored->copy));
+           (stored->name[0] != '\0' || directories_contain(p, stored->copy) ||
+            (stored->ends_with_fence && stored->copy->is_fleet && !has_peers(p)));
 }
 
 /* Voters elect a leader even if all their logs are damaged, but it cannot upload what they lack. */
@@ -546,14 +558,6 @@ leads_beyond_lost_end(const struct found_database *best,
 {
     return best != NULL && stored->manifest_term < best->summary.term &&
            best->oldest_index > stored->summary.last_index + 1;
-}
-
-static bool
-has_peers(const struct recovery_plan *p)
-{
-    const struct found_database *best = best_directory(p, "");
-
-    return best != NULL && best->copy->peer_address[0] != '\0';
 }
 
 /* Returns false if the plan must re-seed instead. */

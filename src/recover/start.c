@@ -323,6 +323,12 @@ name_forked_copies(struct recovery_plan *p, struct plan_step *s)
                                       "any writes to %s that only the standby has, "
                                       "because its log differs from the primary's",
                                       database_label(d)));
+        else if (d->state == STATE_DAMAGED || d->state == STATE_ROOTLESS)
+            step_loses(s, d->name,
+                       inventory_text(p->inventory,
+                                      "any writes to %s that only the standby has; it is "
+                                      "too damaged to be compared with the primary",
+                                      database_label(d)));
 }
 
 void
