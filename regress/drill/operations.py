@@ -223,8 +223,8 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
 def note_passed_over(d: "Drill", site: Site, name: str) -> None:
     """The stopped witnesses of a write refuse the store. A member that lacks it then goes on without them (I4, I16)."""
     present, book = {machine.disk for machine in site.machines}, d.ledger.books[name]
-    # Without a leader of the branch or the tenant, no running server exposes the rollback in time (I16).
-    guards = {machine.disk for machine in site.running() if book.has_leader or not name}
+    # Nobody asks a running server that the older lock does not name.  And only a leader exposes the rollback (I16).
+    guards = {machine.disk for machine in site.running() if name not in d.snapshot_lacks_member and (book.has_leader or not name)}
 
     def may_be_passed_over(write) -> bool:
         witnesses = {disk for disk in write.disks if not name or name in disk.served}  # a server may run without opening it
