@@ -351,7 +351,7 @@ def holder_behind_fence_of_repair(d):
         assert w.t4("database", "create", "green", "--no-auth", "--endpoints=" + machine.address).returncode == 0
     with d.frozen():
         set_store_back(d)
-        w.t4("store", "repair", "--object-store=" + east.store, "--force", "--take-over-now")
+        w.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
     refusal = "does not contain" if w.setup.shape == "single" else "are on this disk only"  # an asynchronous server goes on running
     d.must("its refusal", lambda: refusal in machine.last_log())
     yield advice_keeps(d, database), "the advice does not start it again and again"
@@ -385,6 +385,24 @@ def damaged_standby_of_forked_primary(d):
     steps = look(d, east.store, "--standby-of=" + west.store, "--endpoints=" + machine.address)["steps"]
     yield [loss["database"] for step in steps if step["action"] == "clear" for loss in step["gives_up"]] == [""], \
         "the step that clears the standby says that it may have the only copy of a write", steps
+
+
+@case("asynchronous")
+def deposed_by_repair_without_leader(d):
+    """Only a part of a checkpoint is left, so the repair's fence is in nobody's name."""
+    east, w = d.world.primary, d.world
+    machine, = east.machines
+    restore_in_place(d)
+    with d.frozen():
+        for folder in "wal+", "run+":
+            empty(os.path.join(path_of(east.store), folder))
+        for key in "leader-lock", "manifest+/latest":
+            Path(path_of(east.store), key).unlink()
+        w.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
+    d.must("its refusal", lambda: d.ledger.write(machine, "") is None and "are on this disk only" in machine.last_log())
+    steps = d.operator.look(d.operator.arguments(None))["steps"]
+    yield [step["action"] for step in steps] == ["stop", "start"], "the plan restarts a deposed server that keeps running", steps
+    yield advice_keeps(d, ""), "and its writes are kept"
 
 
 run_cases()

@@ -625,6 +625,9 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A server takes such a lock only while it starts, and a voter only if it is given a flag. */
     start->take_over_now |=
         is_own && is_freed && best != NULL && best->copy->n_servers > 0;
+    /* One that was deposed before it had uploaded its writes does not start again by itself. */
+    if (is_own && is_freed && best != NULL && !has_peers(p))
+        step_stop(p, best->copy);
     if (is_own) {
         start->has_leader = v.has_leader;
         start->knows_all_leaders = v.need == NEEDS_ALONE || v.need == NEEDS_NEW_MEMBERS ||
