@@ -186,6 +186,10 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
     l->eras_end = 0;
     if (l->was_uploaded > keep)
         l->was_uploaded = keep;
+    /* The entries that take these indexes next are neither uploaded nor committed. */
+    if (l->recovered_frontier > keep)
+        l->recovered_frontier = keep;
+    wal_set_object_frontier(l->wal, l->recovered_frontier);
     j->wal_started = false;
     return status;
 }
