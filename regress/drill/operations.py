@@ -375,7 +375,10 @@ def repair(d: "Drill") -> None:
     if "--accept-loss" in flags:  # the manual says to stop the servers first
         site.kill()
         d.ledger.excuse("--accept-loss", lambda write: not write.is_stored)
-    tiredly(d, "store", "repair", "--object-store=" + site.store, "--leadership-lease=1s", *flags)
+    runs = tiredly(d, "store", "repair", "--object-store=" + site.store, "--leadership-lease=1s", *flags)
+    if len(site.machines) > 1 and any("only a replaced disk has are lost" in run.stdout or run.returncode < 0 for run in runs):
+        present = {machine.disk for machine in site.machines}
+        d.ledger.excuse("what the repair has said", lambda write: not write.is_stored and not write.disks & present)
     perhaps_restart(d, site)
 
 

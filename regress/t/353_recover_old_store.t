@@ -405,4 +405,41 @@ def deposed_by_repair_without_leader(d):
     yield advice_keeps(d, ""), "and its writes are kept"
 
 
+@case("majority", hosted="fleet")
+def member_discards_uploaded_tail(d):
+    """The restored catalog is shorter than what that member had seen in the store."""
+    east, w = d.world.primary, d.world
+    *others, old = east.machines
+    for _ in range(12):
+        d.must("a write", lambda: old.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    east.kill()
+    empty(path_of(east.store))
+    assert w.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store).returncode == 0
+    for machine in others:
+        machine.swap_disk()
+        machine.start()
+    w.shelf.clear()
+    shutil.rmtree(Path(old.disk.path, "db"))
+    d.must("the new servers", lambda: all(machine.leads() for machine in others))
+    old.start("--discard-divergent-tail")
+    d.must("its return", lambda: "INFO following" in old.last_log())
+    yield any(old.leads() for _ in t4test.polls(20)), "it serves the restored history", old.last_log()
+    old.stop()
+    problems = [copy.get("problem") for copy in d.operator.look(d.operator.arguments(None))["copies"]]
+    yield not any(problems), "and does not take the end of the store's log for lost", problems
+
+
+@case("majority")
+def repair_lists_new_servers(d):
+    east = d.world.primary
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("their wait", lambda: all("joining the cluster" in machine.last_log() for machine in east.machines))
+    Path(path_of(east.store), "leader-lock").unlink()
+    said = d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--dry-run").stdout
+    yield "only a replaced disk has are lost" in said, "a repair says beforehand that new servers will go on without the old disks", said
+
+
 run_cases()

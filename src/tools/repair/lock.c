@@ -253,7 +253,8 @@ explain_lock(struct repair *r, const struct lock_object *l)
         repair_tell(
             r, REPAIR_NOTE,
             "the %u servers will compare their logs, and revisions jump unless all "
-            "answer; if all their disks are lost, add --accept-loss",
+            "answer; writes that only a replaced disk has are lost; if all their disks "
+            "are lost, add --accept-loss",
             l->n_members);
     else if (l->lease_ms > 0)
         repair_tell(
