@@ -13,6 +13,7 @@ import subprocess
 import sys
 import traceback
 from pathlib import Path
+from unittest import mock
 
 import t4test
 from drill import Drill, play
@@ -115,6 +116,16 @@ def damage_before_intact_slots(d):
     d.world.shelf.clear()
     zero(slot)
     return before
+
+
+def start_with_faults(d, folder, faults="", *flags):
+    """Returns the file that controls them."""
+    control = Path(d.world.new_name("control"))
+    control.write_text(faults)
+    with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
+                         T4_FAULT_DIR=f"{folder}/", T4_FAULT_CONTROL=str(control)):
+        d.world.primary.start(*flags)
+    return control
 
 
 def run_case(function, setup):

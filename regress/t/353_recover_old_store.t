@@ -16,10 +16,11 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import accept_loss, advice_keeps, case, commands, look, run_cases, serves, set_store_back  # noqa: E402
+from cases import (accept_loss, advice_keeps, case, commands, look, run_cases, serves, set_store_back,  # noqa: E402
+                   start_with_faults, write_some)
 from drill import commits_on_all  # noqa: E402
 from operations import empty, restore_backup, restore_in_place  # noqa: E402
-from sites import copy_tree, path_of  # noqa: E402
+from sites import copy_tree, encoded, path_of  # noqa: E402
 
 
 @case("majority", hosted="fleet")
@@ -440,6 +441,73 @@ def repair_lists_new_servers(d):
     Path(path_of(east.store), "leader-lock").unlink()
     said = d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s", "--dry-run").stdout
     yield "only a replaced disk has are lost" in said, "a repair says beforehand that new servers will go on without the old disks", said
+
+
+def go_on_without(d, machine):
+    """Another disk continues the store from an earlier state. Returns the old disk."""
+    old = machine.disk
+    machine.kill()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    set_store_back(d)
+    machine.start("--take-over-now")
+    d.must("its write", lambda: machine.ask("", "/v3/kv/put", {"key": "eQ=="}))
+    return old
+
+
+def discard_tail(d, machine):
+    old = go_on_without(d, machine)
+    machine.stop()
+    machine.swap_disk(old)
+    d.world.shelf.clear()
+    machine.start("--discard-divergent-tail")
+    d.must("its return", machine.leads)
+
+
+@case("single")
+def repaired_log_discards_tail(d):
+    """A repair writes into every frame how far the store had the log."""
+    machine, = d.world.primary.machines
+    d.must("a write", lambda: machine.ask("", "/v3/kv/put", {"key": encoded("to be damaged")}))
+    write_some(d, 20)
+    machine.kill()
+    for path in Path(machine.disk.path).glob("wal/*.wal"):
+        path.write_bytes(path.read_bytes().replace(b"to be damaged", b"it is damaged"))
+    machine.start()
+    d.must("the repair", lambda: "repaired it" in machine.last_log() and machine.leads())
+    discard_tail(d, machine)
+    machine.stop()
+    plan = d.operator.look(d.operator.arguments(None))
+    yield not commands(plan), "the store needs no re-seed afterwards", plan
+
+
+@case("single")
+def discards_uploaded_writes(d):
+    machine, = d.world.primary.machines
+    write_some(d, 20)
+    discard_tail(d, machine)
+    yield "tail of acknowledged writes" in machine.last_log(), "they are reported as acknowledged", machine.last_log()
+
+
+@case("single")
+def log_fails_while_tail_is_discarded(d):
+    """The old tail is longer than the checkpoint that is to replace the engine."""
+    machine, = d.world.primary.machines
+    write_some(d, 20)
+    old = go_on_without(d, machine)
+    assert d.world.t4("restore", "--in-place", "--to-revision=3", "--endpoints=" + machine.address).returncode == 0
+    machine.stop()
+    machine.swap_disk(old)
+
+    def refusal():
+        machine.start()
+        machine.process.wait(60)
+        return re.findall(r"holds \d+ acknowledged writes", machine.last_log())
+
+    before = refusal()
+    start_with_faults(d, Path(old.path, "wal"), "write", "--discard-divergent-tail")
+    machine.process.wait(60)
+    yield before and refusal() == before, "the next start still sees the whole divergent tail", before, machine.last_log()
 
 
 run_cases()

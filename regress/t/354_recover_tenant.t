@@ -10,14 +10,13 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from unittest import mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import case, look, ruin, run_cases, zero  # noqa: E402
+from cases import case, look, ruin, run_cases, start_with_faults, zero  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
 
@@ -239,16 +238,6 @@ def dropped_without_log_of_branch(d):
     on_blue(d, "branch", "fork", "dev")
     on_blue(d, "put", "k", "v", "--branch=dev")
     yield from dropped_without_runs(d, lambda folder: [path.unlink() for path in folder.glob("branches+/*/wal+/*")])
-
-
-def start_with_faults(d, folder, faults=""):
-    """Returns the file that controls them."""
-    control = Path(d.world.new_name("control"))
-    control.write_text(faults)
-    with mock.patch.dict(d.world.environment, LD_PRELOAD=os.path.join(t4test.BUILD_DIR, "regress/preload/disk_fault.so"),
-                         T4_FAULT_DIR=f"{folder}/", T4_FAULT_CONTROL=str(control)):
-        d.world.primary.start()
-    return control
 
 
 @case("asynchronous", hosted="fleet")

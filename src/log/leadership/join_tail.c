@@ -198,8 +198,12 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
 bool
 join_tail_was_acknowledged(const struct leadership *l, uint64_t keep)
 {
+    /* That flag keeps the log unapplied. */
+    bool was_committed =
+        l->options.set.discard_divergent_tail && keep < l->recovered_frontier;
+
     return l->memory.rule != RULE_OBJECT || keep < l->applied ||
-           (!l->is_clustered && keep < l->was_uploaded);
+           (!l->is_clustered && (keep < l->was_uploaded || was_committed));
 }
 
 t4_status

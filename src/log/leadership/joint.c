@@ -537,6 +537,7 @@ begin_reading(struct join *j, struct error *error)
     struct chain_floor place;
     enum beginning beginning = choose_beginning(l, &place);
     bool is_unproven = beginning != BEGIN_BY_LOG && join_is_unproven(l);
+    uint64_t end = l->local_end;
     t4_status status = T4_OK;
 
     switch (beginning) {
@@ -554,6 +555,9 @@ begin_reading(struct join *j, struct error *error)
     }
     if (status == T4_OK && is_unproven && beginning != BEGIN_FORKED)
         status = save_unproven(j, &place, beginning == BEGIN_RESTORED, error);
+    /* After a crash, the divergent entries would pass for the continuation of the new engine. */
+    if (status == T4_OK && l->local_end < end && l->local_end >= l->applied)
+        status = wal_sync_cut(l->wal, error);
     /* A watch must not read entries that were never compared with the chain. */
     if (status == T4_OK && join_is_member(l) && l->log_begins == 0 &&
         beginning != BEGIN_FORKED)

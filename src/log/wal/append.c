@@ -313,6 +313,13 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     return start_log(w, generation, term, error);
 }
 
+t4_status
+wal_sync_cut(struct wal *w, struct error *error)
+{
+    ONE_WRITER(w);
+    return w->continues ? T4_OK : start_log(w, w->generation, w->term, error);
+}
+
 void
 wal_close(struct wal *w)
 {

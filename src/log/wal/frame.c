@@ -180,6 +180,15 @@ frame_finish(uint8_t *p, uint64_t salt, uint64_t offset, uint64_t synced_through
     put_u32le(p + 4, checksum(p, frame_size_at(p), salt, offset));
 }
 
+/* A start frame may have cut the log, and earlier frames know nothing of the new entries. */
+uint64_t
+frame_frontier(const struct frame *f, uint64_t before)
+{
+    if (f->kind == FRAME_START && before > f->log_end)
+        before = f->log_end;
+    return f->object_frontier > before ? f->object_frontier : before;
+}
+
 static bool
 parse_entry(struct frame *f, const uint8_t *body, size_t length)
 {

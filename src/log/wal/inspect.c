@@ -305,8 +305,7 @@ walk_segment(struct inspect *s, size_t position, struct cursor *c, struct error 
         }
         if (f.synced_through > s->synced)
             s->synced = f.synced_through;
-        if (f.object_frontier > s->found->object_frontier)
-            s->found->object_frontier = f.object_frontier;
+        s->found->object_frontier = frame_frontier(&f, s->found->object_frontier);
         if (f.term > s->found->term)
             s->found->term = f.term;
         if (f.kind == FRAME_START && f.log_end + 1 >= s->next)

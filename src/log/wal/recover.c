@@ -101,8 +101,7 @@ note(struct scan *s, const struct frame *f)
 {
     if (f->synced_through > s->synced)
         s->synced = f->synced_through;
-    if (f->object_frontier > s->found->object_frontier)
-        s->found->object_frontier = f->object_frontier;
+    s->found->object_frontier = frame_frontier(f, s->found->object_frontier);
     if (f->term > s->found->last_term)
         s->found->last_term = f->term;
 }
@@ -625,6 +624,7 @@ recover(struct wal *w, wal_replay_fn *replay, void *arg, struct wal_recovered *f
     found->torn = s.stopped && !s.damaged;
     found->damaged = s.damaged;
     w->generation = found->generation;
+    w->term = found->last_term;
     atomic_store(&w->object_frontier, found->object_frontier);
     atomic_store(&w->written, s.end);
     atomic_store(&w->synced, s.end);

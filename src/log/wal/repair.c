@@ -69,7 +69,7 @@ take_frame(struct search *s, const struct frame *f, struct error *error)
     r->last = before + (f->kind == FRAME_ENTRY);
     r->is_torn = false;
     r->term = larger(r->term, f->term);
-    r->object_frontier = larger(r->object_frontier, f->object_frontier);
+    r->object_frontier = frame_frontier(f, r->object_frontier);
     if (f->kind == FRAME_START)
         r->generation = f->generation;
     return f->kind == FRAME_ENTRY && r->sequence == s->wanted

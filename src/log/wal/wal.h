@@ -74,7 +74,7 @@ struct wal_recovered {
     uint64_t last_term;       /* the largest term in any frame; 0: none */
     uint64_t generation;      /* of the newest start frame */
     int64_t last_revision;    /* of the newest entry; 0: none or unknown */
-    uint64_t object_frontier; /* the highest in any frame */
+    uint64_t object_frontier; /* the highest that no cut has made void */
     bool torn;                /* there is a torn tail, which is ignored */
     /*
      * A synced sector may have turned into zeros: nothing proves that the torn write was
@@ -167,6 +167,8 @@ t4_status wal_finish_repair(const struct wal_options *options, const char *paren
  * passed `index`.
  */
 t4_status wal_cut(struct wal *w, uint64_t index, struct error *error);
+/* Makes the cut durable now, with a start frame of the log's present generation and term. */
+t4_status wal_sync_cut(struct wal *w, struct error *error);
 /*
  * Call it between wal_open() and wal_start(): the log will continue above `index`, which
  * is above its end.  The entries in between are elsewhere (in a checkpoint).  From then
@@ -338,7 +340,7 @@ struct wal_inspection {
     uint64_t end;          /* its last index, even if it began after that */
     bool is_torn;          /* the log ends in an incomplete frame */
     uint64_t segments, bytes;  /* files, and their total size */
-    uint64_t object_frontier;  /* the highest in any frame that was read */
+    uint64_t object_frontier;  /* as in wal_recovered, of the frames that were read */
     uint64_t generation, term; /* of the newest start frame that was read */
 };
 

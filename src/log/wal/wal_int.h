@@ -74,6 +74,8 @@ size_t frame_size_at(const uint8_t *p);
 /* Completes a frame for its place in a file. */
 void frame_finish(uint8_t *p, uint64_t salt, uint64_t offset, uint64_t synced_through,
                   uint64_t object_frontier);
+/* Returns the log's object frontier after this frame, given the one before it. */
+uint64_t frame_frontier(const struct frame *f, uint64_t before);
 /* Returns true if the n bytes at p are a valid frame.  The entry points into p. */
 bool frame_parse(const uint8_t *p, size_t n, uint64_t salt, uint64_t offset,
                  struct frame *f);
