@@ -958,6 +958,34 @@ the_only_copy_knows_where_it_ended(void **state)
     }
 }
 
+static void
+a_synced_cut_is_no_damage_after_a_power_failure(void **state)
+{
+    struct world w, after;
+
+    (void)state;
+    world_init(&w, simdisk_new(42));
+    w.options.is_only_copy = w.options.cuts_damaged_tail = true;
+    w.tried_term = 9;
+    assert_int_equal(world_boot(&w, 0), T4_OK);
+    assert_int_equal(world_write(&w, SIZES(10, 10, 10)), T4_OK);
+    assert_int_equal(world_sync(&w), T4_OK);
+    wal_roll(w.wal); /* the use of a new segment syncs the file progress */
+    put(&w, 10);
+    assert_int_equal(reopen(&w, 0), T4_OK);
+    assert_int_equal(wal_cut(w.wal, 1, NULL), T4_OK);
+    assert_int_equal(wal_sync_cut(w.wal, NULL), T4_OK);
+    w.durable = w.marked = 1;
+    for (unsigned i = 0; i < simdisk_images(w.disk); i++) {
+        world_clone(&after, &w, simdisk_image(w.disk, i));
+        assert_int_equal(reopen(&after, 0), T4_OK);
+        assert_int_equal(after.recovered.last_index, 1);
+        assert_false(after.recovered.damaged);
+        world_free(&after);
+    }
+    world_free(&w);
+}
+
 /* --- a full disk --- */
 
 /* On a disk that copies on write, any write may find it full. */
@@ -1199,6 +1227,7 @@ main(void)
         cmocka_unit_test(zeros_ahead_harm_no_entry),
         cmocka_unit_test(only_own_leftovers_are_removed),
         cmocka_unit_test(the_only_copy_knows_where_it_ended),
+        cmocka_unit_test(a_synced_cut_is_no_damage_after_a_power_failure),
         cmocka_unit_test(a_refused_write_frees_the_reserve),
         cmocka_unit_test(full_disk_refuses_and_recovers),
         cmocka_unit_test(promises_are_kept),

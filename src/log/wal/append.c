@@ -316,8 +316,13 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
 t4_status
 wal_sync_cut(struct wal *w, struct error *error)
 {
+    t4_status status;
+
     ONE_WRITER(w);
-    return w->continues ? T4_OK : start_log(w, w->generation, w->term, error);
+    if (w->continues)
+        return T4_OK;
+    status = progress_before_cut(w, error);
+    return status == T4_OK ? start_log(w, w->generation, w->term, error) : status;
 }
 
 void

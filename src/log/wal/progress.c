@@ -109,6 +109,24 @@ progress_start(struct wal *w, struct error *error)
                : T4_OK;
 }
 
+static t4_status
+sync_progress(struct wal *w, struct error *error)
+{
+    return w->progress == NULL ||
+                   w->env->datasync(w->env->state, w->progress, error) == T4_OK
+               ? T4_OK
+               : wal_dead(w, error);
+}
+
+/* After a cut in the same term, the old version would report the void entries as lost. */
+t4_status
+progress_before_cut(struct wal *w, struct error *error)
+{
+    t4_status status = progress_start(w, error);
+
+    return status == T4_OK ? sync_progress(w, error) : status;
+}
+
 /* A segment whose only frames turn into zeros looks like a spare one, so its use is synced. */
 t4_status
 progress_after_sync(struct wal *w, struct error *error)
@@ -117,7 +135,5 @@ progress_after_sync(struct wal *w, struct error *error)
     if (w->progress == NULL || w->recorded_segment == w->active)
         return T4_OK;
     w->recorded_segment = w->active;
-    return w->env->datasync(w->env->state, w->progress, error) == T4_OK
-               ? T4_OK
-               : wal_dead(w, error);
+    return sync_progress(w, error);
 }

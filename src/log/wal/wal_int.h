@@ -302,6 +302,7 @@ struct progress progress_read(struct wal *w, uint64_t term);
 /* `writing` is the last index of the write that follows, or 0. */
 void progress_write(struct wal *w, uint64_t writing);
 t4_status progress_start(struct wal *w, struct error *error);
+t4_status progress_before_cut(struct wal *w, struct error *error);
 t4_status progress_after_sync(struct wal *w, struct error *error);
 void progress_close(struct wal *w);
 
