@@ -510,4 +510,23 @@ def log_fails_while_tail_is_discarded(d):
     yield before and refusal() == before, "the next start still sees the whole divergent tail", before, machine.last_log()
 
 
+@case("single")
+def start_fails_for_lost_checkpoint(d):
+    """That start has taken the lock."""
+    east = d.world.primary
+    machine, = east.machines
+    old = go_on_without(d, machine)
+    assert d.world.t4("restore", "--in-place", "--to-revision=3", "--endpoints=" + machine.address).returncode == 0
+    machine.stop()
+    machine.swap_disk(old)
+    d.world.shelf.clear()
+    empty(os.path.join(path_of(east.store), "run+"))
+    machine.start("--discard-divergent-tail")
+    machine.process.wait(60)
+    plan = look(d, east.store, old.path)
+    yield commands(plan) == [("run", "store", "repair")], "the plan does not repeat that start", plan, machine.last_log()
+    said = d.world.t4(*plan["steps"][-1]["words"]).stdout
+    yield "databases checked: 1" in said and "holds the lock" not in said, "and the lock does not keep the repair out", said
+
+
 run_cases()

@@ -490,10 +490,10 @@ refill_objects(struct recovery_plan *p)
     else if (check->repairs > 0)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
-    else if (check->problems > 0 && own_database(p->primary)->lock.released &&
+    else if (check->problems > 0 && lead_is_vacant(p, own_database(p->primary)) &&
              needs_checkpoint(p) && !has_gone_hosted(p->primary))
         step_loses(
-            refill_repair(p, p->primary, NULL, false,
+            refill_repair(p, p->primary, NULL, !own_database(p->primary)->lock.released,
                           "Rebuild the lost objects from the rest of the store. If a "
                           "problem is left, choose a backup with --keep."),
             NULL, "the history that needs an object which cannot be rebuilt");

@@ -133,6 +133,15 @@ find_holder(const struct recovery_plan *p, const struct found_database *stored)
     return holder;
 }
 
+bool
+lead_is_vacant(const struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *holder = find_holder(p, stored);
+
+    return stored->lock.released || (holder != NULL && !holder->copy->is_running &&
+                                     holder->copy->peer_address[0] == '\0');
+}
+
 static struct found_database *
 find_member(const struct recovery_plan *p, const struct found_database *stored,
             const struct lock_member *m)

@@ -119,6 +119,8 @@ struct start {
 bool plan_locks(struct recovery_plan *p, struct start *start);
 /* Adds nothing unless voters are running. */
 void lead_offer_alone(struct recovery_plan *p);
+/* The lock is released, or the single server that holds it has stopped, as after a failed start. */
+bool lead_is_vacant(const struct recovery_plan *p, const struct found_database *stored);
 /* True if the inventory has each server that went into this result of cluster_hosts_id(). */
 bool lead_sees_hosts(const struct recovery_plan *p, uint64_t hosts_id);
 /* Adds nothing for a member that the inventory has.  `list` has the members' names. */
