@@ -177,8 +177,9 @@ rewinds_see_log(const struct server *s, const char *line)
         struct era *e = &eras[revision / JUMP % ERAS];
 
         e->was_logged = true;
-        e->passes_damage = world.is_cluster && s == last_with_damaged_log &&
-                           strstr(line, "the store may lack writes") != NULL;
+        /* Followers log the same jump. */
+        e->passes_damage |= world.is_cluster && s == last_with_damaged_log &&
+                            strstr(line, "the store may lack writes") != NULL;
     }
     if (jump != NULL && world.is_fleet && may_have_lost(0))
         tenants_doubt();
