@@ -17,7 +17,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
 from cases import (accept_loss, advice_keeps, case, commands, look, run_cases, serves, set_store_back,  # noqa: E402
-                   start_with_faults, write_some)
+                   start_with_faults, write_some, zero)
 from drill import commits_on_all  # noqa: E402
 from operations import empty, restore_backup, restore_in_place  # noqa: E402
 from sites import copy_tree, encoded, path_of  # noqa: E402
@@ -527,6 +527,19 @@ def start_fails_for_lost_checkpoint(d):
     yield commands(plan) == [("run", "store", "repair")], "the plan does not repeat that start", plan, machine.last_log()
     said = d.world.t4(*plan["steps"][-1]["words"]).stdout
     yield "databases checked: 1" in said and "holds the lock" not in said, "and the lock does not keep the repair out", said
+
+
+@case("single", standby=True)
+def damaged_log_without_manifest(d):
+    east = d.world.primary
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    for slot in Path(path_of(east.store)).glob("wal+/*"):
+        zero(slot)
+    for key in "leader-lock", "manifest+/latest":
+        Path(path_of(east.store), key).unlink()
+    run = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store, "--leadership-lease=1s")
+    yield run.returncode == 0, "a repair replaces the damaged segments with the standby's", run.stdout
 
 
 run_cases()

@@ -227,12 +227,16 @@ put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *
     const struct manifest_object *m = &p->own->manifest;
     uint64_t first, last = 0;
     bool is_needed = p->takes_all;
+    /* Without a manifest, verify cannot say which objects are damaged. */
+    bool may_be_bad =
+        !is_here || (p->takes_all && p->own->manifest_at.state != STORED_INTACT);
 
     if (slot_key_parse(slice_str(key), &last))
         is_needed |= last >= m->floor.next_slot;
     else if (archive_key_parse(slice_str(key), &first, &last))
         is_needed |= last >= m->archive.next_slot;
-    return is_needed && !is_here && last < p->end_slot && !is_of_unfinished_epoch(p, key)
+    return is_needed && may_be_bad && last < p->end_slot &&
+                   !is_of_unfinished_epoch(p, key)
                ? put_back(p, key, error)
                : T4_OK;
 }
