@@ -335,7 +335,7 @@ def member_discards_engine_without_checkpoint(d):
 
 
 @case("single")
-def holder_behind_fence_of_repair(d):
+def holder_behind_fence_of_repair(d, trims_log=False):
     """After a re-seed it does not remember its uploads, so it takes the lock before it finds the fence."""
     east, w = d.world.primary, d.world
     machine, = east.machines
@@ -350,6 +350,8 @@ def holder_behind_fence_of_repair(d):
     d.must("a write", lambda: serves(d, machine, database))
     if database:
         assert w.t4("database", "create", "green", "--no-auth", "--endpoints=" + machine.address).returncode == 0
+    if trims_log:
+        d.must("the trim", lambda: any(path.stat().st_size < 65536 for path in Path(machine.disk.path).glob("wal/*.wal")))
     with d.frozen():
         set_store_back(d)
         w.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
@@ -357,6 +359,12 @@ def holder_behind_fence_of_repair(d):
     d.must("its refusal", lambda: refusal in machine.last_log())
     yield advice_keeps(d, database), "the advice does not start it again and again"
     yield not any("may be lost" in line or "--discard" in line for line in w.story), "and gives up no write"
+
+
+@case("single")
+def trimmed_log_behind_fence_of_repair(d):
+    """Its log no longer has the first write that the store lacks."""
+    yield from holder_behind_fence_of_repair(d, trims_log=True)
 
 
 @case("single", hosted="fleet")

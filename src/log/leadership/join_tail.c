@@ -139,6 +139,9 @@ join_refuse_tail(struct join *j, uint64_t keep, struct error *error)
     t4_status status = wal_replay(l->wal, keep, l->local_end, note_tail_entry, &f, error);
 
     buffer_free(&f.text);
+    /* After a trim, only the engine has the first of them. */
+    if (status == T4_E_NOTFOUND && !wal_has(l->wal, keep + 1))
+        return join_refuse_state(l, error);
     if (status != T4_OK)
         return status;
     error_set(error, T4_E_INVALID,
