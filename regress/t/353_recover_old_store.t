@@ -307,17 +307,10 @@ def standby_loses_manifest_of_last_copy(d):
     yield any(manifest.exists() for _ in t4test.polls(120)), "the standby writes it again, without trusting the primary's store"
 
 
-@case("majority", hosted="fleet")
-def member_discards_engine_without_checkpoint(d):
-    """Its log begins after a re-seed, and the restored backup has only a log."""
+def return_after_restore(d):
+    """The other members go on from a backup with new disks. The last one comes back with its old disk."""
     east, w = d.world.primary, d.world
     *others, old = east.machines
-    east.kill()
-    empty(path_of(east.store))
-    w.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines), "--to=" + east.store)
-    east.start()
-    d.must("a shorter log", lambda: d.ledger.write(old, "blue") and
-           '"index":1,' not in w.t4("wal", "export", f"--data-dir={old.disk.path}/catalog").stdout.replace(" ", ""))
     east.kill()
     empty(path_of(east.store))
     assert w.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store).returncode == 0
@@ -328,6 +321,20 @@ def member_discards_engine_without_checkpoint(d):
     shutil.rmtree(Path(old.disk.path, "db"))
     d.must("the new servers", lambda: all(machine.leads() for machine in others))
     old.start("--discard-divergent-tail")
+
+
+@case("majority", hosted="fleet")
+def member_discards_engine_without_checkpoint(d):
+    """Its log begins after a re-seed, and the restored backup has only a log."""
+    east, w = d.world.primary, d.world
+    old = east.machines[-1]
+    east.kill()
+    empty(path_of(east.store))
+    w.t4("store", "reseed", *("--data-dir=" + machine.disk.path for machine in east.machines), "--to=" + east.store)
+    east.start()
+    d.must("a shorter log", lambda: d.ledger.write(old, "blue") and
+           '"index":1,' not in w.t4("wal", "export", f"--data-dir={old.disk.path}/catalog").stdout.replace(" ", ""))
+    return_after_restore(d)
     d.must("its refusal", lambda: not old.runs and "no checkpoint that reaches" in old.last_log())
     # If the engine was flushed before the kill, the directory is a fork.
     step, *_ = d.operator.look(d.operator.arguments(None))["steps"] or d.operator.look(d.operator.arguments(east.store))["steps"]
@@ -417,20 +424,10 @@ def deposed_by_repair_without_leader(d):
 @case("majority", hosted="fleet")
 def member_discards_uploaded_tail(d):
     """The restored catalog is shorter than what that member had seen in the store."""
-    east, w = d.world.primary, d.world
-    *others, old = east.machines
+    old = d.world.primary.machines[-1]
     for _ in range(12):
         d.must("a write", lambda: old.ask("catalog", "/v3/kv/put", {"key": "eA=="}, durable=True))
-    east.kill()
-    empty(path_of(east.store))
-    assert w.t4("backup", "restore", d.backups[0].name, "--object-store=" + east.store).returncode == 0
-    for machine in others:
-        machine.swap_disk()
-        machine.start()
-    w.shelf.clear()
-    shutil.rmtree(Path(old.disk.path, "db"))
-    d.must("the new servers", lambda: all(machine.leads() for machine in others))
-    old.start("--discard-divergent-tail")
+    return_after_restore(d)
     d.must("its return", lambda: "INFO following" in old.last_log())
     yield any(old.leads() for _ in t4test.polls(20)), "it serves the restored history", old.last_log()
     old.stop()
