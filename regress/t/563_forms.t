@@ -82,7 +82,8 @@ def walk(script, flags=""):
 def styles(line, for_people, for_pipes):
     seen, asked, plain = on_terminal(line), piped(line + " -w table"), piped(line)
     name = "t4 " + line.split(" --")[0]
-    TAP.ok(all(re.search(for_people, text) and not re.search(OTHER_STYLES, text) for text in (seen, asked)),
+    folder = tempfile.gettempdir()  # its random name may look like a size or a time
+    TAP.ok(all(re.search(for_people, text) and not re.search(OTHER_STYLES, text.replace(folder, "")) for text in (seen, asked)),
            name + " has the one style on a terminal and with -w table", seen, asked)
     TAP.ok(re.search(for_pipes, plain), name + " keeps its form in a pipe", plain)
 
