@@ -62,6 +62,53 @@ put_back(struct pair *p, const char *key, struct error *error)
     return status == T4_E_PRECONDITION ? T4_OK : status; /* a leader was faster */
 }
 
+/* Takes the store's ids from this object, if it is intact. */
+static t4_status
+read_ids(struct repair *r, const char *key, struct error *error)
+{
+    struct checkpoint_object c;
+    struct segment s;
+    struct archive a;
+    struct stored at;
+    t4_status status = repair_read(r, key, COPIER_OBJECT_MAX, &at, error);
+    struct t4_slice text = buffer_slice(&r->text);
+
+    if (status != T4_OK || at.state != STORED_INTACT)
+        return status;
+    if (segment_decode(text, &s) == T4_OK) {
+        repair_is_ours(r, s.cluster_id, s.lineage);
+    } else if (checkpoint_decode(text, &c) == T4_OK) {
+        repair_is_ours(r, c.cluster_id, c.lineage);
+    } else if (archive_decode(text, &a) == T4_OK) {
+        repair_is_ours(r, a.cluster_id, a.lineage);
+        archive_free(&a);
+    }
+    return T4_OK;
+}
+
+/* Without its ids, the store's intact objects would look damaged beside another database's copy. */
+static t4_status
+find_ids(struct pair *p, struct error *error)
+{
+    static const char *const prefixes[] = {"checkpoint/", "log/", "wal/"};
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
+        struct object_cursor c = {.store = p->own->store,
+                                  .prefix = slice_str(prefixes[i])};
+        char key[IMAGE_KEY_BYTES];
+
+        while (status == T4_OK && p->own->ids.cluster_id == 0 &&
+               (status = copier_list_next(p->lister, &c, error)) == T4_OK &&
+               !c.has_ended) {
+            snprintf(key, sizeof key, "%.*s", (int)c.key.len, (const char *)c.key.data);
+            status = read_ids(p->own, key, error);
+        }
+        object_cursor_free(&c);
+    }
+    return status;
+}
+
 /* --- what listings show ------------------------------------------------------------- */
 
 typedef t4_status listed_fn(struct pair *p, const char *key, bool is_here,
@@ -310,8 +357,10 @@ put_back_all(struct pair *p, struct error *error)
     bool is_standby = own->lock.move == MOVE_STANDBY,
          has_manifest = own->manifest_at.state == STORED_INTACT;
     bool was_empty = own->ids.cluster_id == 0;
-    t4_status status;
+    t4_status status = find_ids(p, error);
 
+    if (status != T4_OK)
+        return status;
     if (store_role_check(&(struct role_facts){.url = object_url(copy->store),
                                               .wanted = IDS_OF(&own->ids),
                                               .found = IDS_OF(&copy->ids)},
