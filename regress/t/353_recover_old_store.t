@@ -341,8 +341,7 @@ def member_discards_engine_without_checkpoint(d):
     yield (step["action"], step.get("copy")) == ("set aside", old.disk.path), "the plan does not start it again and again", step
 
 
-@case("single")
-def holder_behind_fence_of_repair(d, trims_log=False):
+def meet_fence_of_repair(d, trims_log):
     """After a re-seed it does not remember its uploads, so it takes the lock before it finds the fence."""
     east, w = d.world.primary, d.world
     machine, = east.machines
@@ -364,14 +363,38 @@ def holder_behind_fence_of_repair(d, trims_log=False):
         w.t4("store", "repair", "--object-store=" + east.store, "--force", "--leadership-lease=1s")
     refusal = "does not contain" if w.setup.shape == "single" else "are on this disk only"  # an asynchronous server goes on running
     d.must("its refusal", lambda: refusal in machine.last_log())
+
+
+@case("single")
+def holder_behind_fence_of_repair(d, trims_log=False):
+    database, = d.world.setup.databases
+    meet_fence_of_repair(d, trims_log)
     yield advice_keeps(d, database), "the advice does not start it again and again"
-    yield not any("may be lost" in line or "--discard" in line for line in w.story), "and gives up no write"
+    yield not any("may be lost" in line or "--discard" in line for line in d.world.story), "and gives up no write"
 
 
 @case("single")
 def trimmed_log_behind_fence_of_repair(d):
     """Its log no longer has the first write that the store lacks."""
     yield from holder_behind_fence_of_repair(d, trims_log=True)
+
+
+@case("single")
+def trimmed_log_cannot_be_discarded(d):
+    machine, = d.world.primary.machines
+
+    def keys():
+        return d.world.t4("inspect", "list", "--data-dir=" + machine.disk.path).stdout
+
+    meet_fence_of_repair(d, trims_log=True)
+    machine.stop()
+    before = keys()
+    assert before
+    machine.start("--discard-divergent-tail")
+    d.must("its exit", lambda: not machine.runs)
+    yield "are not discarded" in machine.last_log(), "the server says that the flag cannot help", machine.last_log()
+    yield keys() == before, "t4 inspect still shows the writes", keys()
+    yield advice_keeps(d, ""), "and the advice keeps them"
 
 
 @case("single", hosted="fleet")
@@ -545,6 +568,28 @@ def damaged_log_without_manifest(d):
         Path(path_of(east.store), key).unlink()
     run = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store, "--leadership-lease=1s")
     yield run.returncode == 0, "a repair replaces the damaged segments with the standby's", run.stdout
+
+
+@case("single", standby=True)
+def copy_of_other_database(d):
+    """Only the log still says whose store it is."""
+    east, west = d.world.sites
+    machine, = east.machines
+    root = Path(path_of(east.store))
+    d.must("the standby", lambda: d.operator.is_well(30) is None)
+    east.kill()
+    west.kill()
+    empty(root)
+    machine.swap_disk()
+    machine.start(names_other_site=False)
+    d.must("a new database", lambda: machine.ask("", "/v3/kv/put", {"key": "eA=="}, durable=True))
+    machine.kill()
+    for key in "leader-lock", "manifest+/latest", "cluster":
+        (root / key).unlink()
+    log = {slot: slot.read_bytes() for slot in root.glob("wal+/*")}
+    run = d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s")
+    yield run.returncode != 0 and "another database" in run.stdout, "the repair refuses that copy", run.stdout
+    yield log and all(slot.read_bytes() == text for slot, text in log.items()), "and leaves the log alone", run.stdout
 
 
 run_cases()

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/env/file.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
 #include "base/report.h"
@@ -27,6 +28,7 @@
 #include "cli/named_branch.h"
 #include "cli/output.h"
 #include "cli/unused.h"
+#include "node/reseed.h"
 #include "plugin/backends/built_in_store.h"
 #include "plugin/plugin.h"
 #include "server/progress.h"
@@ -227,6 +229,16 @@ range_of(struct look *l, struct t4_slice *lo, struct t4_slice *hi, struct error 
 
 /* --- the source ------------------------------------------------------------------------------------ */
 
+static bool
+has_sound_engine_aside(const struct inspection_options *o)
+{
+    char *path = env_path(o->data_dir, NODE_ASIDE_IS_SOUND);
+    bool has = o->env->stat(o->env->state, path, &(struct env_stat){0}, NULL) == T4_OK;
+
+    mem_free(path);
+    return has;
+}
+
 static t4_status
 open_directory(struct look *l, struct error *error)
 {
@@ -246,6 +258,11 @@ open_directory(struct look *l, struct error *error)
         options.engine_plugin = plugin_state(l->plugin);
     }
     status = inspection_open(&options, &l->inspection, error);
+    /* A start that was refused may have left the only copy of the older entries there. */
+    if (status == T4_E_BUSY && has_sound_engine_aside(&options)) {
+        options.engine_folder = NODE_ENGINE_ASIDE;
+        status = inspection_open(&options, &l->inspection, error);
+    }
     if (status == T4_OK) {
         l->current = inspection_facts(l->inspection)->revision;
         l->compacted = inspection_facts(l->inspection)->compacted;

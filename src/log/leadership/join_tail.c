@@ -171,6 +171,8 @@ join_cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *er
     CHECK(!acknowledged || keep >= l->applied); /* that flag keeps the log unapplied */
     j->may_be_late |= keep < l->was_uploaded;
     status = join_save_tail(j, keep, error);
+    if (status == T4_E_NOTFOUND && !wal_has(l->wal, keep + 1))
+        return join_refuse_state(l, error);
     if (status != T4_OK)
         return status;
     if (acknowledged)
@@ -223,5 +225,8 @@ join_refuse_state(const struct leadership *l, struct error *error)
               "contain",
               l->data_dir, object_url(l->options.store));
     error_cause(error, CAUSE_DIVERGENT_TAIL);
-    return error_hint(error, "the store went on from an older copy; " RECOVER_HINT);
+    return error_hint(error, "%s; " RECOVER_HINT,
+                      l->options.set.discard_divergent_tail
+                          ? "they are not discarded, because they cannot be saved first"
+                          : "the store went on from an older copy");
 }
