@@ -180,7 +180,7 @@ kill $!; wait
 
 def abandoned_directory():
     """With the default address and directory, as on a machine that guide/production.md has set up."""
-    if not shutil.which("ip") or not (start := t4test.isolated(BESIDE_TLS, "--net", "--pid", "--kill-child")):
+    if not shutil.which("ip") or not (start := t4test.isolated(BESIDE_TLS, "--net", "--pid", "--mount-proc", "--kill-child")):
         TAP.skip("needs ip, and namespaces")
         return
     environment = {k: v for k, v in os.environ.items() if not k.startswith(("T4_", "ETCDCTL_"))}
