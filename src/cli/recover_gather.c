@@ -66,8 +66,8 @@ note_refusal(struct inventory *i, struct found_copy *c, int code,
         code != CLIENT_TIMEOUT && (code != GRPC_STATUS_UNAVAILABLE ||
                                    etcd_error_in(error->message, ETCD_NO_LEADER));
     c->problem =
-        code == CLIENT_UNIMPLEMENTED || (code == GRPC_STATUS_INVALID_ARGUMENT &&
-                                         !etcd_error_in(error->message, ETCD_AUTH_FAILED))
+        code == CLIENT_UNIMPLEMENTED ||
+                (code == GRPC_STATUS_INVALID_ARGUMENT && !needs_root)
             ? inventory_text(i,
                              "%s; if the server is older than 0.6.0, stop it, and name "
                              "its data directory",
