@@ -379,22 +379,63 @@ def trimmed_log_behind_fence_of_repair(d):
     yield from holder_behind_fence_of_repair(d, trims_log=True)
 
 
-@case("single")
-def trimmed_log_cannot_be_discarded(d):
+def refuses_to_discard(d):
+    """That start sets the engine aside before it is refused."""
     machine, = d.world.primary.machines
 
     def keys():
         return d.world.t4("inspect", "list", "--data-dir=" + machine.disk.path).stdout
 
-    meet_fence_of_repair(d, trims_log=True)
-    machine.stop()
     before = keys()
-    assert before
+    assert "/founded" in before
     machine.start("--discard-divergent-tail")
     d.must("its exit", lambda: not machine.runs)
+    yield keys() == before, "t4 inspect shows the same keys after a refused start", keys()
+
+
+@case("single")
+def trimmed_log_cannot_be_discarded(d):
+    machine, = d.world.primary.machines
+    meet_fence_of_repair(d, trims_log=True)
+    machine.stop()
+    yield from refuses_to_discard(d)
     yield "are not discarded" in machine.last_log(), "the server says that the flag cannot help", machine.last_log()
-    yield keys() == before, "t4 inspect still shows the writes", keys()
-    yield advice_keeps(d, ""), "and the advice keeps them"
+    yield advice_keeps(d, ""), "and the advice keeps the writes"
+
+
+@case("single")
+def restore_cannot_be_discarded(d):
+    east = d.world.primary
+    write_some(d, 2)
+    restore_in_place(d, "")
+    write_some(d, 2)
+    east.stop()
+    set_store_back(d)
+    yield from refuses_to_discard(d)
+
+
+@case("single")
+def engine_without_log_cannot_be_discarded(d):
+    east = d.world.primary
+    machine, = east.machines
+    empty(path_of(east.store))
+    assert d.world.t4("store", "reseed", "--endpoints=" + machine.address, "--to=" + east.store, "--accept-loss").returncode == 0
+    machine.stop()
+    machine.swap_disk()
+    machine.start()
+    d.must("the checkpoint", lambda: "/founded" in d.world.t4("inspect", "list", "--data-dir=" + machine.disk.path).stdout)
+    machine.stop()
+    set_store_back(d)
+    yield from refuses_to_discard(d)
+
+
+@case("single", users=True)
+def server_is_asked_without_user(d):
+    east = d.world.primary
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("T4_USER", "ETCDCTL_"))}
+    said = subprocess.run([t4test.T4.binary, "recover", east.store, "--endpoints=" + east.machines[0].address],
+                          env=environment, capture_output=True, text=True, timeout=60, check=False).stdout
+    yield "needs the user root" in said and "older than" not in said, "t4 recover asks for root", said
 
 
 @case("single", hosted="fleet")

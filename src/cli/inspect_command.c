@@ -259,7 +259,10 @@ open_directory(struct look *l, struct error *error)
     }
     status = inspection_open(&options, &l->inspection, error);
     /* A start that was refused may have left the only copy of the older entries there. */
-    if (status == T4_E_BUSY && has_sound_engine_aside(&options)) {
+    if ((status == T4_E_BUSY ||
+         (status == T4_OK && inspection_facts(l->inspection)->index == 0)) &&
+        has_sound_engine_aside(&options)) {
+        inspection_close(l->inspection);
         options.engine_folder = NODE_ENGINE_ASIDE;
         status = inspection_open(&options, &l->inspection, error);
     }

@@ -32,7 +32,8 @@
 
 struct reading {
     struct inspection *i;
-    uint64_t bytes, first;
+    uint64_t bytes;
+    uint64_t gap_first, gap_last; /* the first entries that are missing, or 0 */
     struct buffer ikey;
     struct error damage; /* the first one */
 };
@@ -59,8 +60,11 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
                           "start the server, which writes them there; or ask the server "
                           "with --endpoint");
     }
-    if (r->first == 0)
-        r->first = index;
+    /* A restore in place skips an index, so the log alone does not give the state after it. */
+    if (r->gap_first == 0 && index > i->facts.index + 1) {
+        r->gap_first = i->facts.index + 1;
+        r->gap_last = index - 1;
+    }
     for (uint32_t n = 0; good && n < e.mutations; n++) {
         struct version v;
 
@@ -148,11 +152,10 @@ read_log(struct inspection *i, struct error *error)
     /*
      * The server may have deleted log files since the snapshot.  BUSY repeats both steps.
      */
-    if (r.first > i->facts.flushed + 1) {
+    if (r.gap_first == i->facts.flushed + 1 || (r.gap_first != 0 && found.damaged == 0)) {
         error_set(error, T4_E_BUSY,
                   "entries %llu to %llu are neither in the storage engine nor in the log",
-                  (unsigned long long)i->facts.flushed + 1,
-                  (unsigned long long)r.first - 1);
+                  (unsigned long long)r.gap_first, (unsigned long long)r.gap_last);
         error_hint(error, "entries between the engine and the log are missing: start the "
                           "server, which gets them from the object store");
         return T4_E_BUSY;
