@@ -429,6 +429,23 @@ def engine_without_log_cannot_be_discarded(d):
     yield from refuses_to_discard(d)
 
 
+@case("single")
+def new_database_loses_its_store(d):
+    """The re-seed would jump above the backup's revision, and no later plan would name the backup."""
+    east = d.world.primary
+    machine, = east.machines
+    machine.kill()
+    machine.swap_disk()
+    d.world.shelf.clear()
+    empty(path_of(east.store))
+    machine.start()
+    d.must("a new database", machine.leads)
+    machine.kill()
+    empty(path_of(east.store))
+    step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
+    yield "has a higher revision" in step["text"], "the plan names the backup before it re-seeds an empty database", step
+
+
 @case("single", users=True)
 def server_is_asked_without_user(d):
     east = d.world.primary

@@ -257,7 +257,7 @@ has_higher_revision(const struct recovery_plan *p, const struct found_copy *back
 
 /* These steps come first, because another may jump the revisions, which would hide the backup. */
 static void
-note_newer_backups(struct recovery_plan *p)
+note_newer_backups(struct recovery_plan *p, bool is_sound)
 {
     struct buffer others = p->steps;
 
@@ -268,7 +268,8 @@ note_newer_backups(struct recovery_plan *p)
                      "Check %s, which has a higher revision than the database. If it is "
                      "this database's, choose it with --keep. Otherwise leave it out.",
                      c->name);
-    refill_offer_backups(p, others.len == 0);
+    if (is_sound)
+        refill_offer_backups(p, others.len == 0);
     buffer_append_slice(&p->steps, buffer_slice(&others));
     buffer_free(&others);
 }
@@ -278,7 +279,7 @@ note_doubts(struct recovery_plan *p)
 {
     const struct found_database *branch = unlisted_branch(p);
 
-    note_newer_backups(p);
+    note_newer_backups(p, true);
     EACH_COPY (c, p->inventory)
         if (c->check.has_failed)
             step_add(p, ACTION_OTHER, c,
@@ -456,6 +457,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
         note_doubts(p);
         note_first_failure(p);
         note_failing_uploads(p);
+    } else if (keep == NULL && p->restored == NULL && changes_store(p)) {
+        note_newer_backups(p, false);
     }
     buffer_free(&start.losses.losses);
 }
