@@ -896,6 +896,17 @@ def leader_behind_forgetful_standby(d):
     yield advice_keeps(d, ""), "also if its store has them, and the standby has no log to compare"
 
 
+@case("single", standby=True)
+def leader_behind_standby_without_common_slot(d):
+    go_back_behind_standby(d, forgets=True)
+    east, west = d.world.sites
+    west.kill()
+    for slot in Path(path_of(east.store)).glob("wal+/*"):  # the standby's own collection may not have run yet
+        Path(path_of(west.store), "wal+", slot.name).unlink(missing_ok=True)
+    step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
+    yield "went back to an earlier state" in str(step["gives_up"]), "a repair names them too", step
+
+
 @case("asynchronous", standby=True)
 def stopped_behind_standby(d):
     go_back_behind_standby(d).kill()

@@ -946,6 +946,18 @@ lacks_restore(const struct found_database *stored, const struct found_database *
            (databases_compare(directory, stored).causes & ERA_BIT(ERA_RESTORE)) != 0;
 }
 
+/* After t4 forget, the two logs may have no slot in common that would show a fork. */
+static void
+catch_up_from_standby(struct recovery_plan *p, const struct found_database *directory,
+                      const struct found_database *copied)
+{
+    struct plan_step *s = refill_repair(p, p->primary, p->standby, true,
+                                        "Bring the store up to date from the standby.");
+
+    if (directory != NULL && directory->leads && is_behind(directory, copied))
+        name_second_history(p, s, copied);
+}
+
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
 bool
 refill_set_back(struct recovery_plan *p, struct found_database *stored)
@@ -993,8 +1005,7 @@ refill_set_back(struct recovery_plan *p, struct found_database *stored)
              directory->summary.last_term > copied->summary.term)
         refill_from_directories(p, stored); /* a repair would name an earlier leader */
     else if (standby_has_more && copied->summary.last_index >= remembered_end(p, stored))
-        refill_repair(p, p->primary, p->standby, true,
-                      "Bring the store up to date from the standby.");
+        catch_up_from_standby(p, directory, copied);
     else if ((remembered_end(p, stored) <= stored->summary.last_index &&
               stored->stray_slot == 0 && unlisted_branch(p) == NULL &&
               !lacks_restore(stored, directory) &&
