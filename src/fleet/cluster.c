@@ -356,16 +356,20 @@ fleet_announce(struct fleet *f)
 /* --- closing on all servers --------------------------------------------------------- */
 
 void
-cluster_close_here(struct fleet *f, const char *name)
+cluster_note_closing(struct fleet_cluster *c, const char *name)
 {
-    struct fleet_cluster *c = f->cluster;
-
     mutex_lock(&c->lock);
     for (size_t i = 0; i < LINK_SLOTS; i++)
         for (struct fleet_link *l = c->slot[i]; l != NULL; l = l->same_slot)
             if (strcmp(l->name, name) == 0)
                 l->closes_everywhere = true;
     mutex_unlock(&c->lock);
+}
+
+static void
+close_here(struct fleet *f, const char *name)
+{
+    cluster_note_closing(f->cluster, name);
     table_close(f, name);
 }
 
@@ -376,7 +380,7 @@ fleet_close(struct fleet *f, const char *name)
         table_close(f, name);
         return;
     }
-    cluster_close_here(f, name);
+    close_here(f, name);
     mutex_lock(&f->cluster->lock);
     tell_all(f->cluster, SAY_CLOSE, name);
     mutex_unlock(&f->cluster->lock);
@@ -524,7 +528,7 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
 
     switch (m->kind) {
     case SAY_WAKE: wake_for_peer(c, m->name); return;
-    case SAY_CLOSE: cluster_close_here(c->fleet, m->name); return;
+    case SAY_CLOSE: close_here(c->fleet, m->name); return;
     case SAY_SUSPECT: sleepers_suspect(c->fleet->sleepers, m->name, 0, NULL); return;
     case SAY_RETRY: crashes_forget_here(c->fleet, m->name); return;
     case SAY_HOLD:

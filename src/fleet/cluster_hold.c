@@ -47,6 +47,14 @@ remove_id(struct peer_ids *ids, uint64_t id)
             ids->id[i] = ids->id[--ids->n];
 }
 
+/* The hold itself must close it.  An opening that ends before a hold counts keeps its mark. */
+static void
+hold_here(struct fleet_cluster *c, const char *name)
+{
+    cluster_note_closing(c, name);
+    table_begin_hold(c->fleet, name);
+}
+
 /* --- this server's holds ------------------------------------------------------------ */
 
 /* [lock] */
@@ -117,7 +125,7 @@ fleet_hold(struct fleet *f, const char *name, struct error *error)
     if (c == NULL)
         return table_hold(f, name, error);
     until = cluster_now(c) + HOLD_NS;
-    cluster_close_here(f, name);
+    hold_here(c, name);
     mutex_lock(&c->lock);
     number = cluster_next_serial(c);
     h = add_hold(&c->own, number, name);
@@ -127,7 +135,7 @@ fleet_hold(struct fleet *f, const char *name, struct error *error)
     for (uint32_t i = 0; i < h->waiting.n; i++)
         cluster_tell(c, h->waiting.id[i], SAY_HOLD, number, name);
     mutex_unlock(&c->lock);
-    status = table_hold(f, name, error);
+    status = table_finish_hold(f, name, error);
     if (status != T4_OK) {
         release_peers(c, name);
         return status;
@@ -213,8 +221,7 @@ holds_end(struct fleet_cluster *c, uint64_t peer)
 static void
 grant(struct fleet_cluster *c, uint64_t peer, const struct said *m)
 {
-    cluster_close_here(c->fleet, m->name);
-    table_begin_hold(c->fleet, m->name);
+    hold_here(c, m->name);
     mutex_lock(&c->lock);
     add_hold(&c->granted, m->number, m->name)->holder = peer;
     mutex_unlock(&c->lock);

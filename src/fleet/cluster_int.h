@@ -118,8 +118,8 @@ bool cluster_awaits_opening(struct fleet_link *l, uint64_t peer);
 /* The rule of that function. */
 bool opening_wait_lasts(struct opening_wait *w, uint64_t now, uint64_t opened_ns,
                         size_t n_databases, uint64_t member_wait_ns);
-/* Closes it on this server, knowing that the others do the same. */
-void cluster_close_here(struct fleet *f, const char *name);
+/* Call this before a database closes here if the other servers close it too. */
+void cluster_note_closing(struct fleet_cluster *c, const char *name);
 /* Adds the link, and tells the peers.  Returns true if this server is leaving. */
 bool cluster_add_link(struct fleet_link *l);
 /* Waits for the calls that use the link, and tells the peers. */

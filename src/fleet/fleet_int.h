@@ -334,6 +334,8 @@ void table_close(struct fleet *f, const char *name);
 /* Closes a branch that has opened with another instance.was_removed. */
 void table_note_removal(struct fleet *f, const char *name, bool was_removed);
 void table_begin_hold(struct fleet *f, const char *name); /* does not wait */
+/* Waits until it is closed.  A failure ends the hold. */
+t4_status table_finish_hold(struct fleet *f, const char *name, struct error *error);
 bool table_is_closed(struct fleet *f, const char *name);
 
 #endif

@@ -1061,13 +1061,20 @@ fleet_borrow_node(struct fleet *f, const char *name, struct fleet_use *u)
 t4_status
 table_hold(struct fleet *f, const char *name, struct error *error)
 {
+    table_begin_hold(f, name);
+    return table_finish_hold(f, name, error);
+}
+
+t4_status
+table_finish_hold(struct fleet *f, const char *name, struct error *error)
+{
     uint64_t now = env_now_ns(f->env), end = now + HOLD_NS;
     struct fleet_database *d;
     bool is_held;
 
-    table_begin_hold(f, name);
     mutex_lock(&f->lock);
     d = find(f, name);
+    ASSERT(d != NULL && d->n_holds > 0);
     for (; !is_closed(d) && now < end; now = env_now_ns(f->env))
         condition_wait_for(&f->changed, &f->lock, end - now);
     is_held = is_closed(d);
