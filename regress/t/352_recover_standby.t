@@ -898,13 +898,16 @@ def leader_behind_forgetful_standby(d):
 
 @case("single", standby=True)
 def leader_behind_standby_without_common_slot(d):
-    go_back_behind_standby(d, forgets=True)
+    machine = go_back_behind_standby(d, forgets=True)
     east, west = d.world.sites
     west.kill()
     for slot in Path(path_of(east.store)).glob("wal+/*"):  # the standby's own collection may not have run yet
         Path(path_of(west.store), "wal+", slot.name).unlink(missing_ok=True)
-    step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
-    yield "went back to an earlier state" in str(step["gives_up"]), "a repair names them too", step
+    for state, reach in ("runs", lambda: None), ("has stopped", machine.stop), ("has lost its disk", machine.swap_disk):
+        reach()
+        d.world.shelf.clear()
+        step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
+        yield "went back to an earlier state" in str(step["gives_up"]), f"a repair names them too, if the leader {state}", step
 
 
 @case("asynchronous", standby=True)

@@ -946,7 +946,10 @@ lacks_restore(const struct found_database *stored, const struct found_database *
            (databases_compare(directory, stored).causes & ERA_BIT(ERA_RESTORE)) != 0;
 }
 
-/* After t4 forget, the two logs may have no slot in common that would show a fork. */
+/*
+ * After t4 forget, the two logs may have no slot in common that would show a fork.  So only a
+ * directory with all of the standby's writes shows that the primary did not go back with its store.
+ */
 static void
 catch_up_from_standby(struct recovery_plan *p, const struct found_database *directory,
                       const struct found_database *copied)
@@ -954,7 +957,7 @@ catch_up_from_standby(struct recovery_plan *p, const struct found_database *dire
     struct plan_step *s = refill_repair(p, p->primary, p->standby, true,
                                         "Bring the store up to date from the standby.");
 
-    if (directory != NULL && directory->leads && is_behind(directory, copied))
+    if (!database_contains(directory, copied))
         name_second_history(p, s, copied);
 }
 
