@@ -112,7 +112,8 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
     if (c->last_term == 0) /* the log has no entry, but each term has written this */
         c->last_term = c->eras.n > 0 ? c->eras.term : 0;
     /* A leader's engine has all that it has acknowledged, and its log is being written. */
-    c->is_damaged = !c->leads && (c->is_damaged || found.damaged > 0);
+    c->is_damaged =
+        !c->leads && (c->is_damaged || found.damaged > 0 || found.end > c->last_index);
     c->term = found.term > c->last_term ? found.term : c->last_term;
     if (s->identity.memory.place.term > c->term)
         c->term = s->identity.memory.place.term;

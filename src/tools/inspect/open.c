@@ -149,6 +149,12 @@ read_log(struct inspection *i, struct error *error)
     if (found.term > i->facts.term)
         i->facts.term = found.term;
     note_uncommitted(i, &found);
+    /* No entry may follow a restore in place yet, but the log has begun anew after it. */
+    if (r.gap_first == 0 && found.damaged == 0 && i->options.last_index == 0 &&
+        found.end > i->facts.index) {
+        r.gap_first = i->facts.index + 1;
+        r.gap_last = found.end;
+    }
     /*
      * The server may have deleted log files since the snapshot.  BUSY repeats both steps.
      */
