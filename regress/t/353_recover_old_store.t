@@ -19,7 +19,7 @@ import t4test  # noqa: E402
 from cases import (accept_loss, advice_keeps, case, commands, look, run_cases, serves, set_store_back,  # noqa: E402
                    start_with_faults, write_some, zero)
 from drill import commits_on_all  # noqa: E402
-from operations import empty, restore_backup, restore_in_place  # noqa: E402
+from operations import empty, restore_backup, restore_in_place, roll_back  # noqa: E402
 from sites import copy_tree, encoded, path_of  # noqa: E402
 
 
@@ -415,6 +415,21 @@ def restore_cannot_be_discarded(d):
 
 
 @case("single")
+def restore_without_later_write_cannot_be_discarded(d):
+    east = d.world.primary
+    machine, = east.machines
+    revision = write_some(d, 1)
+    d.world.t4("put", "/deleted", "1", "--endpoints=" + machine.address)
+    assert d.world.t4("restore", "--in-place", f"--to-revision={revision}", "--endpoints=" + machine.address).returncode == 0
+    east.stop()
+    set_store_back(d)
+    yield from refuses_to_discard(d)
+    d.operator.recover()
+    found = d.world.t4("get", "/deleted", "--endpoints=" + machine.address)
+    yield (found.returncode, found.stdout) == (0, ""), "the advice keeps the restore", found
+
+
+@case("single")
 def engine_without_log_cannot_be_discarded(d):
     east = d.world.primary
     machine, = east.machines
@@ -444,6 +459,23 @@ def new_database_loses_its_store(d):
     empty(path_of(east.store))
     step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
     yield "has a higher revision" in step["text"], "the plan names the backup before it re-seeds an empty database", step
+
+
+@case("single", hosted="fleet")
+def old_disk_of_fleet_loses_its_store(d):
+    """The catalog has the same revision in the backup, so only the tenant shows that the disk is old."""
+    east = d.world.primary
+    machine, = east.machines
+    for _ in range(2):
+        d.ledger.write(machine, "blue", durable=True)
+    d.backups.clear()
+    d.must("a backup", d.take_backup)
+    east.kill()
+    roll_back(d, machine)
+    d.world.shelf.clear()
+    empty(path_of(east.store))
+    plan = d.operator.look(d.operator.arguments(None))
+    yield "higher revision than blue" in plan["steps"][0]["text"] and not plan.get("plan"), "the plan names the backup before it re-seeds", plan
 
 
 @case("single", users=True)

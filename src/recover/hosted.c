@@ -433,6 +433,40 @@ refill_offer_backups(struct recovery_plan *p, bool seems_well)
     }
 }
 
+static int64_t
+highest_live_revision(const struct recovery_plan *p, const char *name)
+{
+    int64_t highest = 0;
+
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *d = copy_find(c, name);
+
+        if (copy_is_live(c) && database_counts(d) && d->revision > highest)
+            highest = d->revision;
+    }
+    return highest;
+}
+
+void
+refill_warn_of_backups(struct recovery_plan *p)
+{
+    EACH_DATABASE (d, p->primary) {
+        const struct found_database *saved = best_backup(p, d);
+        int64_t live = highest_live_revision(p, d->name);
+
+        if (database_is_tenant(d) && saved != NULL && saved->tenant_id == d->tenant_id &&
+            live > 0 && saved->revision > live)
+            step_add(
+                p, ACTION_OTHER, saved->copy,
+                "Check %s, which has a higher revision than %s: %" PRId64
+                " instead of %" PRId64
+                ". If the whole fleet was set back, choose it with --keep. Otherwise "
+                "leave it out, and use t4 backup restore --only=%s after the recovery "
+                "if you need those writes.",
+                saved->copy->name, d->name, saved->revision, live, d->name);
+    }
+}
+
 void
 refill_lost_hosted(struct recovery_plan *p)
 {

@@ -270,6 +270,8 @@ note_newer_backups(struct recovery_plan *p, bool is_sound)
                      c->name);
     if (is_sound)
         refill_offer_backups(p, others.len == 0);
+    else if (p->primary != NULL)
+        refill_warn_of_backups(p);
     buffer_append_slice(&p->steps, buffer_slice(&others));
     buffer_free(&others);
 }
