@@ -209,11 +209,16 @@ def sleep_while_peer_opens(server, peer):
     def is_noted():
         return any(path.read_text() == "green" for path in pathlib.Path(peer.data_dir, "awake").iterdir())
 
+    def sleep_ends_note():
+        """Another server's call to open it may cross the sleep. Only an awake database can then be put to sleep again."""
+        wait_for("a write", lambda: put(server.rest("green")))
+        wait_for("the peer to open it", is_noted)
+        sleep(server, "green")
+        return not is_noted()
+
     server.create("green", no_auth=True)
     peer.store.control("hold get manifest/latest")
-    wait_for("a write", lambda: put(server.rest("green")))
-    wait_for("the peer to open it", is_noted)
-    wait_for("a lasting sleep", lambda: sleep(server, "green") or not is_noted(), 60)
+    wait_for("a lasting sleep", sleep_ends_note, 60)
     peer.store.control()
 
 
