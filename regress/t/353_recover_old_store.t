@@ -462,12 +462,25 @@ def new_database_loses_its_store(d):
 
 
 @case("single", hosted="fleet")
-def old_disk_of_fleet_loses_its_store(d):
+def old_disk_of_fleet_loses_its_store(d, database="blue"):
     """The catalog has the same revision in the backup, so only the tenant shows that the disk is old."""
     east = d.world.primary
     machine, = east.machines
-    for _ in range(2):
-        d.ledger.write(machine, "blue", durable=True)
+
+    def t4(*words):
+        done = d.world.t4(*words, "--endpoints=" + machine.address)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    t4("branch", "create", "dev", "--database=blue")
+    t4("put", "/old", "1", "--database=blue/dev")
+    machine.stop()
+    old = d.world.new_name("old")
+    copy_tree(machine.disk.path, old)
+    d.disk_snapshots[machine] = machine.disk, old
+    machine.start()
+    d.must("its start", machine.leads)
+    t4("put", "/saved", "kept", "--database=" + database)
     d.backups.clear()
     d.must("a backup", d.take_backup)
     east.kill()
@@ -475,7 +488,30 @@ def old_disk_of_fleet_loses_its_store(d):
     d.world.shelf.clear()
     empty(path_of(east.store))
     plan = d.operator.look(d.operator.arguments(None))
-    yield "higher revision than blue" in plan["steps"][0]["text"] and not plan.get("plan"), "the plan names the backup before it re-seeds", plan
+    offer, *steps = plan["steps"]
+    yield offer["words"][:2] == ["backup", "restore"] and not plan.get("plan"), "the plan names the backup before it re-seeds", plan
+    assert all(d.operator.do(step) for step in steps)
+    d.must("its start", machine.leads)
+    t4(*(word.replace("BRANCH", "dev").replace("NAME", "saved") for word in offer["words"] if not word.startswith("--endpoints")))
+    yield "kept" in t4("get", "/saved", "--database=saved"), "and its command brings the write back afterwards"
+
+
+@case("single", hosted="fleet")
+def old_disk_of_fleets_branch_loses_its_store(d):
+    yield from old_disk_of_fleet_loses_its_store(d, "blue/dev")
+
+
+@case("single")
+def restore_loses_engine_and_store(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 2)
+    restore_in_place(d, "")
+    east.kill()
+    shutil.rmtree(Path(machine.disk.path, "engine"))
+    empty(path_of(east.store))
+    losses = [step["gives_up"] for step in d.operator.look(["recover", east.store, machine.disk.path])["steps"]]
+    yield "its damaged directory" in str(losses), "the plan does not blame the loss on other disks alone", losses
 
 
 @case("single", users=True)

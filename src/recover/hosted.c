@@ -348,8 +348,8 @@ best_revision(const struct recovery_plan *p, const struct found_database *d)
 }
 
 static void
-offer_branch(struct recovery_plan *p, const struct found_database *tenant,
-             const struct found_database *saved, const char *name, const char *reason)
+offer_copy(struct recovery_plan *p, const struct found_database *tenant,
+           const struct found_database *saved, const char *name, const char *reason)
 {
     const char *text = inventory_text(
         p->inventory,
@@ -361,6 +361,17 @@ offer_branch(struct recovery_plan *p, const struct found_database *tenant,
 }
 
 /* A backup's index has no names of branches, only the highest revision among them. */
+static void
+offer_some_branch(struct recovery_plan *p, const struct found_database *d,
+                  const struct found_database *saved)
+{
+    offer_copy(p, d, saved, inventory_text(p->inventory, "%s/BRANCH", d->name),
+               inventory_text(p->inventory,
+                              "has writes up to revision %" PRId64
+                              " to a branch of %s that was removed or set back since",
+                              saved->branch_revision, d->name));
+}
+
 static void
 offer_branches(struct recovery_plan *p, const struct found_database *d,
                const struct found_database *saved, bool seems_well)
@@ -376,7 +387,7 @@ offer_branches(struct recovery_plan *p, const struct found_database *d,
         if (saved->branch_revision <= best_revision(p, branch)) {
             has_more = false;
         } else if (is_lost(p, branch) || branch->has_lost_end) {
-            offer_branch(
+            offer_copy(
                 p, d, saved, branch->name,
                 inventory_text(i, "may have writes that %s has lost", branch->name));
             has_more = false;
@@ -384,12 +395,7 @@ offer_branches(struct recovery_plan *p, const struct found_database *d,
     }
     /* A branch that was set back looks sound.  This doubt must not hold up another recovery. */
     if (has_more && seems_well)
-        offer_branch(
-            p, d, saved, inventory_text(i, "%s/BRANCH", d->name),
-            inventory_text(i,
-                           "has writes up to revision %" PRId64
-                           " to a branch of %s that was removed or set back since",
-                           saved->branch_revision, d->name));
+        offer_some_branch(p, d, saved);
 }
 
 /* Writes after a set-back may have lower revisions than the backup's. */
@@ -434,36 +440,40 @@ refill_offer_backups(struct recovery_plan *p, bool seems_well)
 }
 
 static int64_t
-highest_live_revision(const struct recovery_plan *p, const char *name)
+highest_live_revision(const struct recovery_plan *p, const struct found_database *tenant,
+                      bool counts_branches)
 {
     int64_t highest = 0;
 
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *d = copy_find(c, name);
-
-        if (copy_is_live(c) && database_counts(d) && d->revision > highest)
-            highest = d->revision;
-    }
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (copy_is_live(c) && database_counts(d) && d->revision > highest &&
+                (strcmp(d->name, tenant->name) == 0 ||
+                 (counts_branches && database_descends_from(d, tenant))))
+                highest = d->revision;
     return highest;
 }
 
 void
 refill_warn_of_backups(struct recovery_plan *p)
 {
+    struct inventory *i = p->inventory;
+
     EACH_DATABASE (d, p->primary) {
         const struct found_database *saved = best_backup(p, d);
-        int64_t live = highest_live_revision(p, d->name);
+        int64_t live;
 
-        if (database_is_tenant(d) && saved != NULL && saved->tenant_id == d->tenant_id &&
-            live > 0 && saved->revision > live)
-            step_add(
-                p, ACTION_OTHER, saved->copy,
-                "Check %s, which has a higher revision than %s: %" PRId64
-                " instead of %" PRId64
-                ". If the whole fleet was set back, choose it with --keep. Otherwise "
-                "leave it out, and use t4 backup restore --only=%s after the recovery "
-                "if you need those writes.",
-                saved->copy->name, d->name, saved->revision, live, d->name);
+        if (!database_is_tenant(d) || saved == NULL || saved->tenant_id != d->tenant_id ||
+            (live = highest_live_revision(p, d, false)) == 0)
+            continue;
+        if (saved->revision > live)
+            offer_copy(p, d, saved, d->name,
+                       inventory_text(i,
+                                      "has writes to %s up to revision %" PRId64
+                                      ", while the other copies end at %" PRId64,
+                                      d->name, saved->revision, live));
+        else if (saved->branch_revision > highest_live_revision(p, d, true))
+            offer_some_branch(p, d, saved);
     }
 }
 

@@ -161,7 +161,7 @@ bool refill_given_up(struct recovery_plan *p);
 void refill_lost_hosted(struct recovery_plan *p);
 /* For the branches and tenants of which a fleet's backup may have more.  `seems_well`: the plan is empty. */
 void refill_offer_backups(struct recovery_plan *p, bool seems_well);
-/* The same for the tenants, before steps that may jump their revisions. */
+/* The same, before steps that may jump their revisions. */
 void refill_warn_of_backups(struct recovery_plan *p);
 /* These read all objects of the primary's store, and of the standby's. */
 bool refill_objects(struct recovery_plan *p);

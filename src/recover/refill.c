@@ -211,7 +211,10 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
     /* Nothing has read that tenant's prefix, which may have such an upload too. */
     must_accept |= is_in_place && stored == NULL && database_is_tenant(best);
     if (!best->leads)
-        step_loses_after(p, s, best, "that a disk which is not named here has");
+        step_loses_after(p, s, best,
+                         best->is_damaged
+                             ? "that its damaged directory or another disk had"
+                             : "that a disk which is not named here has");
     EACH_COPY (c, p->inventory) {
         const struct found_database *d = copy_find(c, name);
 
@@ -649,8 +652,8 @@ name_second_history(struct recovery_plan *p, struct plan_step *s,
         (p->primary != NULL && is_behind(copy_find(p->primary, copied->name), copied)))
         step_loses(s, copied->name,
                    inventory_text(p->inventory,
-                                  "any writes to %s that the primary has accepted after "
-                                  "it went back to an earlier state",
+                                  "any writes to %s that the primary has accepted, if it "
+                                  "ran after it went back to an earlier state",
                                   database_label(copied)));
 }
 
@@ -947,8 +950,8 @@ lacks_restore(const struct found_database *stored, const struct found_database *
 }
 
 /*
- * After t4 forget, the two logs may have no slot in common that would show a fork.  So only a
- * directory with all of the standby's writes shows that the primary did not go back with its store.
+ * After t4 forget, the two logs may have no slot in common that would show a fork.  So the
+ * primary may have gone back with its store, unless a directory seems to have the standby's writes.
  */
 static void
 catch_up_from_standby(struct recovery_plan *p, const struct found_database *directory,
