@@ -181,9 +181,17 @@ class Machine:
             login = self.post("/v3/auth/authenticate", {"name": "root", "password": PASSWORD}, headers, seconds)
             if login is not None:
                 headers["Authorization"] = login["token"]
-            elif not self.world.may_lack_users:
+            elif not self.world.may_lack_users and not self.is_new_database(headers):
                 return None
         return self.post(path, body, headers | ({"t4-durability": "object"} if durable else {}), seconds)
+
+    def is_new_database(self, headers: dict) -> bool:
+        """A new database in an emptied prefix (I16) has neither users nor keys. One that has lost only its users is a fault."""
+        everything = {"key": encoded("\0"), "range_end": encoded("\0"), "limit": 1, "serializable": True}
+        answer = self.post("/v3/kv/range", everything, headers, 0.5)
+        is_new = answer is not None and "kvs" not in answer
+        self.world.may_lack_users |= is_new
+        return is_new
 
     def leads(self) -> bool:
         status = self.runs and self.ask("catalog" * (self.world.setup.hosted == "fleet"), "/v3/maintenance/status", {})
