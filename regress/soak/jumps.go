@@ -26,6 +26,8 @@ type jump struct {
 	at      time.Time
 	kept    int64 // the last revision before it
 	mayLose bool
+	// Its leader's damaged log has lost an entry that the store lacks too.
+	passesDamage bool
 }
 
 // A span is open while `to` is zero. round.mu protects it.
@@ -120,7 +122,11 @@ func databaseOf(line string) string {
 func (r *round) loggedJumps() map[string]map[int64]jump {
 	all := map[string]map[int64]jump{r.database: {}}
 	for _, x := range append(slices.Clone(r.nodes), &node{dir: r.dir + "/clone"}) {
+		hasDamagedLog := map[string]bool{}
 		for line := range strings.Lines(x.log()) {
+			if strings.Contains(line, "the log is damaged; ") {
+				hasDamagedLog[databaseOf(line)] = true
+			}
 			stamp, _, _ := strings.Cut(line, " ")
 			if at, err := time.Parse(time.RFC3339, stamp); err == nil && strings.Contains(line, " newest_kept=") {
 				// Servers that fetch the jump later log it too.
@@ -130,7 +136,8 @@ func (r *round) loggedJumps() map[string]map[int64]jump {
 				}
 				jumps := all[database]
 				if first, ok := jumps[to]; !ok || at.Before(first.at) {
-					jumps[to] = jump{at: at, kept: number(line, " newest_kept=")}
+					jumps[to] = jump{at: at, kept: number(line, " newest_kept="),
+						passesDamage: hasDamagedLog[database] && strings.Contains(line, "the store may lack writes")}
 				}
 			}
 		}
@@ -143,10 +150,15 @@ func (r *round) judge(database string, to int64, j jump) bool {
 	if *story == "promotion" && to-j.kept >= promotionJump {
 		return true
 	}
+	hadBadDisk := len(r.during(&r.badDisks, j.at.Add(-memberWait), j.at)) > 0
 	if r.count("jumps"); r.forever || !r.keptSilent(j.at) {
+		// If the lock has no members, such a leader waits for nobody, and must lose no write.
+		if j.passesDamage && hadBadDisk {
+			return false
+		}
 		r.fail("needless-jump", "of %q from %d to %d at %v, although no member was silent for too long", database, j.kept, to, j.at)
 	}
-	return len(r.during(&r.badDisks, j.at.Add(-memberWait), j.at)) > 0
+	return hadBadDisk
 }
 
 func (r *round) checkJumps() {
