@@ -910,6 +910,28 @@ def leader_behind_standby_without_common_slot(d):
         yield "went back to an earlier state" in str(step["gives_up"]), f"a repair names them too, if the leader {state}", step
 
 
+@case("single", standby=True)
+def standby_has_only_compaction_of_forget(d):
+    """It begins from a checkpoint that is compacted no further than its own disk was."""
+    (primary,), (standby,) = (site.machines for site in d.world.sites)
+    revision = write_some(d, 2)
+    assert d.admin("compact", str(revision))
+    d.must("the compaction", lambda: "compacted" in d.world.t4("get", "/founded", "--rev=2", "--consistency=s", "--endpoints=" + standby.address).stderr)
+    standby.stop()
+    old = d.world.new_name("old")
+    copy_tree(standby.disk.path, old)
+    d.disk_snapshots[standby] = standby.disk, old
+    standby.start()
+    assert d.admin("lease", "grant", "600")  # an entry without a revision
+    d.must("forgetting", lambda: d.admin("forget", "--before=now", "--yes"))
+    d.must("its part", lambda: "no longer has the history" in standby.last_log())
+    standby.stop()
+    roll_back(d, standby)
+    standby.start()
+    trouble = d.operator.is_well(30)
+    yield trouble is None and "beginning from a checkpoint" in standby.last_log(), "the standby serves again", standby.last_log()
+
+
 @case("asynchronous", standby=True)
 def stopped_behind_standby(d):
     go_back_behind_standby(d).kill()

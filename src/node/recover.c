@@ -412,6 +412,9 @@ recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
         status = begin_at_checkpoint(e, c, error);
     if (status != T4_OK)
         return status;
+    /* The old engine's state may have had this compaction, so publishing need not announce it. */
+    if (e->now.compacted > 0)
+        mvcc_compact(e->core->mvcc, e->now.compacted);
     snprintf(revision, sizeof revision, "%" PRId64, c->revision);
     snprintf(index, sizeof index, "%" PRIu64, c->index);
     LOG_INFO("beginning from a checkpoint", "revision", revision, "index", index, NULL);
