@@ -462,7 +462,7 @@ def new_database_loses_its_store(d):
 
 
 @case("single", hosted="fleet")
-def old_disk_of_fleet_loses_its_store(d, database="blue"):
+def old_disk_of_fleet_loses_its_store(d, databases=("blue",)):
     """The catalog has the same revision in the backup, so only the tenant shows that the disk is old."""
     east = d.world.primary
     machine, = east.machines
@@ -480,7 +480,8 @@ def old_disk_of_fleet_loses_its_store(d, database="blue"):
     d.disk_snapshots[machine] = machine.disk, old
     machine.start()
     d.must("its start", machine.leads)
-    t4("put", "/saved", "kept", "--database=" + database)
+    for database in databases:
+        t4("put", "/saved", "kept", "--database=" + database)
     d.backups.clear()
     d.must("a backup", d.take_backup)
     east.kill()
@@ -488,8 +489,9 @@ def old_disk_of_fleet_loses_its_store(d, database="blue"):
     d.world.shelf.clear()
     empty(path_of(east.store))
     plan = d.operator.look(d.operator.arguments(None))
-    offer, *steps = plan["steps"]
-    yield offer["words"][:2] == ["backup", "restore"] and not plan.get("plan"), "the plan names the backup before it re-seeds", plan
+    offer, steps = plan["steps"][len(databases) - 1], plan["steps"][len(databases):]
+    assert offer["words"][:2] == ["backup", "restore"], plan
+    yield not plan.get("plan"), "the plan names the backup before it re-seeds", plan
     assert all(d.operator.do(step) for step in steps)
     d.must("its start", machine.leads)
     t4(*(word.replace("BRANCH", "dev").replace("NAME", "saved") for word in offer["words"] if not word.startswith("--endpoints")))
@@ -498,7 +500,12 @@ def old_disk_of_fleet_loses_its_store(d, database="blue"):
 
 @case("single", hosted="fleet")
 def old_disk_of_fleets_branch_loses_its_store(d):
-    yield from old_disk_of_fleet_loses_its_store(d, "blue/dev")
+    yield from old_disk_of_fleet_loses_its_store(d, ["blue/dev"])
+
+
+@case("single", hosted="fleet")
+def old_disk_of_tenant_and_branch_loses_its_store(d):
+    yield from old_disk_of_fleet_loses_its_store(d, ["blue", "blue/dev"])
 
 
 @case("single")

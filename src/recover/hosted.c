@@ -393,7 +393,7 @@ offer_branches(struct recovery_plan *p, const struct found_database *d,
             has_more = false;
         }
     }
-    /* A branch that was set back looks sound.  This doubt must not hold up another recovery. */
+    /* A branch that was set back looks sound.  A later plan can still raise this doubt. */
     if (has_more && seems_well)
         offer_some_branch(p, d, saved);
 }
@@ -472,7 +472,9 @@ refill_warn_of_backups(struct recovery_plan *p)
                                       "has writes to %s up to revision %" PRId64
                                       ", while the other copies end at %" PRId64,
                                       d->name, saved->revision, live));
-        else if (saved->branch_revision > highest_live_revision(p, d, true))
+        /* The branch may only have been removed, but after a jump no plan could raise the doubt. */
+        if (saved->branch_revision > saved->revision &&
+            saved->branch_revision > highest_live_revision(p, d, true))
             offer_some_branch(p, d, saved);
     }
 }
