@@ -123,6 +123,8 @@ def roll_back_disk(d: "Drill") -> None:
     if len(others) < 2 and (d.world.setup.shape != "single" or machine.site in d.hurt_stores):
         d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored)
         d.ledger.revisions_may_recur = True
+    elif d.world.setup.shape != "single":  # new disks may have served only a branch
+        d.ledger.excuse("an old disk beside disks that never had them", lambda write: not write.is_stored and not write.disks & others)
     note_lost_disks(d, machine.site)  # it may fit a store that was set back, and lead first (I16)
     d.has_silent_old_disk = True
     perhaps_restart(d, machine.site)
