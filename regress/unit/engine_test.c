@@ -852,7 +852,7 @@ test_open_reading(void **unused)
         engine_open_reading(engine_memory_ops(), NULL, "memory", "", &e, &error),
         T4_E_UNSUPPORTED);
     assert_non_null(
-        strstr(error.message, "\"memory\" cannot be read while a server runs"));
+        strstr(error.message, "only a server can read the storage engine \"memory\""));
 }
 
 #define BOTH(fn)                                                                         \

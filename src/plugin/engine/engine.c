@@ -205,8 +205,7 @@ open_one(const struct t4_engine_ops *ops, bool reading, void *plugin, const char
         return st;
     if (reading && own.open_reading == NULL)
         return error_set(error, T4_E_UNSUPPORTED,
-                         "storage engine \"%s\" cannot be read while a server runs",
-                         name);
+                         "only a server can read the storage engine \"%s\"", name);
     e = mem_zalloc(sizeof *e);
     e->ops = own;
     e->trusted_length = UINT64_MAX;
