@@ -30,7 +30,6 @@ request(struct call *c, const char *method, const char *path, const char *header
     snprintf(c->name, sizeof c->name, "%s %u on %s", method, ++n_calls,
              c->server->machine->name);
     c->began = sim_now();
-    c->process = c->server->process;
     c->was_sent = true;
     buffer_printf(&text, "%s %s/t4/v1%s HTTP/1.0\r\nHost: %s\r\nContent-Length: %zu\r\n",
                   method, world.is_fleet ? "/db/catalog" : "", path,
@@ -40,7 +39,8 @@ request(struct call *c, const char *method, const char *path, const char *header
     buffer_printf(&text, "%s\r\n%s", headers, body);
     json_decref(r->json);
     *r = (struct response){.status = server_exchange(c->server, CLIENT_PORT,
-                                                     c->began + c->patience_ns, &text)};
+                                                     c->began + c->patience_ns, &text,
+                                                     &c->process)};
     if (r->status != 0) {
         const char *content = strstr((const char *)text.data, "\r\n\r\n") + 4;
 
@@ -162,11 +162,14 @@ static const json_t *
 operate(struct call *c, const char *path, const char *body, struct response *r)
 {
     struct span place = {.key = "/operations"};
-    size_t logged = c->server->process->output.len;
+    const struct sim_process *first = c->server->process;
+    size_t logged = first->output.len;
 
     c->code = CODE_UNKNOWN;
     c->patience_ns = 40 * SECOND;
     request(c, "POST", path, "Prefer: respond-async\r\n", body, r);
+    if (c->process != first)
+        logged = 0;
     if (r->status == 202)
         place = span_of_key("/operations/%s", text_in(r->json, "id"));
     else if (r->status != 0)

@@ -239,11 +239,15 @@ server_any(void)
 }
 
 int
-server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text)
+server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text,
+                const struct sim_process **peer)
 {
     int fd = socket_dial(s->machine, port, deadline);
     ssize_t n = 1;
 
+    /* The server may have restarted while we waited for its machine. */
+    if (peer != NULL)
+        *peer = s->process;
     if (fd < 0)
         return 0;
     sys_write(fd, text->data, text->len);
@@ -265,7 +269,7 @@ server_page(struct server *s, const char *path, struct buffer *body)
     int status;
 
     buffer_printf(&text, "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n", path, s->machine->ip);
-    status = server_exchange(s, PROBE_PORT, sim_now() + PAGE_MOST_NS, &text);
+    status = server_exchange(s, PROBE_PORT, sim_now() + PAGE_MOST_NS, &text, NULL);
     if (status != 0 && body != NULL)
         buffer_append_text(body, strstr((const char *)text.data, "\r\n\r\n") + 4);
     buffer_free(&text);

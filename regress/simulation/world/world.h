@@ -138,8 +138,12 @@ struct server *server_leader(void);
 struct server *server_victim(void);
 /* GETs a page of the probes' port.  Returns the status, or 0.  `body` may be NULL. */
 int server_page(struct server *s, const char *path, struct buffer *body);
-/* The same for any request.  `text` has it, and then the whole response with a NUL. */
-int server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text);
+/*
+ * The same for any request.  `text` has it, and then the whole response with a NUL.
+ * `peer` gets the process that was asked, and may be NULL.
+ */
+int server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text,
+                    const struct sim_process **peer);
 
 /* --- commands.c ---------------------------------------------------------------------- */
 
