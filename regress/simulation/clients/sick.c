@@ -119,15 +119,21 @@ set_sick(bool on)
 static void
 probe(void *server)
 {
+    size_t bytes = 0;
+
     for (unsigned i = 0; sim_now() < window.to; i++, nap(50, 250)) {
         enum probe p = i % (sickness == REFUSED ? PROBES : UPLOAD);
         struct call c = {server, PATIENCE + 4 * delay_ns, .wants_upload = p == UPLOAD};
         uint64_t took;
 
-        if (p == READ)
+        if (p == READ) {
             get(&c, &(struct reading){.span = span_of_key("/sick")}, false);
-        else
-            put(&c, "/sick", SIM_PICK(size_t, 0, 2 * MTU_BYTES), 0);
+        } else {
+            /* After a second of small writes, a small MTU looks healed, and is tried again. */
+            bytes = sickness == MTU && bytes == 0 ? 2 * MTU_BYTES
+                                                  : SIM_PICK(size_t, 0, 2 * MTU_BYTES);
+            put(&c, "/sick", bytes, 0);
+        }
         /* A token expires early on a server whose clock is wrong. */
         if (server == patient || c.began < window.from ||
             c.code == CODE_UNAUTHENTICATED || call_says(&c, "user name is empty"))
