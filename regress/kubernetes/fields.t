@@ -45,7 +45,8 @@ with t4test.T4() as server:
         old = {b"/registry/pods/n/" + each.key: each.value for each in stored}
         since = write(client, old)
         until = write(client, {key: value.replace(b"labelsValue", b"labelsWrong") for key, value in old.items()})
-        call(client, "Undo", after_revision=since, revision=until, count_only=True)
+        # Every kind is stored as a pod here, and a pod's rules forbid most changes.
+        call(client, "Undo", after_revision=since, revision=until, count_only=True, accept="refused-update")
         now = values(client)
         # A label in a template also raises the generation, which is field 7 and is 7.
         TAP.equal([key for key in old if now[key] not in (old[key], old[key].replace(b"\x38\x07", b"\x38\x08", 1))], [],
