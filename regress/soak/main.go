@@ -204,6 +204,9 @@ func (r *round) chooseSettings(g *rand.Rand) {
 		"--leadership-lease=" + pick(g, "1s", "2s"),
 		"--memory-limit=" + pick(g, "0", "64MiB", "128MiB"), // small memtables reach the engine
 	}, strings.Fields(*extra)...)
+	if *story == "promotion" { // rejoin saves only the writes that the old site's log still has
+		r.flags[1] = "--history-retention=1h"
+	}
 	r.size, r.replica = n, n > 2 && g.Intn(4) == 0
 	if *plain {
 		r.sealed, r.auth, r.replica = false, false, false

@@ -350,6 +350,43 @@ def forced():
         TAP.ok(b.has(b"home 5") and b.damage() + again.damage() == "", "... and the other follows its new prefix")
 
 
+def rejoin_after_restore():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b, is_named=False)
+        before = a.put(b"kept")
+        a.put(b"undone")
+        b.has(b"undone")
+        for link in b.link, b.far:
+            link.control("outage")
+        b.command("promote", "--force")
+        a.ask("restore", "--to=%d" % before, "--in-place")
+        a.first.stop()
+        done = a.command("rejoin", "--save-to=%s/saved" % a.first.directory)
+        TAP.ok("it lacks the entries" in done.stdout and "found no entries" not in done.stdout and "t4 inspect" in done.stdout,
+               "rejoin names a change that no log has, and says where its result is", done.stdout)
+        text = t4("inspect", "list", "--object-store=" + a.url).stdout
+        TAP.ok("kept" in text and "undone" not in text, "... and that command shows it", text)
+
+
+def rejoin_after_collection():
+    with Site(1, "--checkpoint-interval=100ms", "--history-retention=0") as a, Site(1) as b:
+        pair(a, b, is_named=False)
+        for link in b.link, b.far:
+            link.control("outage")
+        b.command("promote", "--force")
+        a.put(b"collected")
+        a.first.stop()
+        old_disk = shutil.copytree(a.first.data_dir, a.first.data_dir + "-old")
+        a.first.start()
+        wait_for("the collection", lambda: a.put(b"filler") and int(a.line("manifest+/latest", "archive-index")) > 2)
+        a.put(b"last")
+        a.first.stop()
+        saved = os.path.join(a.first.directory, "saved")
+        done = a.command("rejoin", "--data-dir=" + old_disk, "--save-to=" + saved)
+        TAP.ok(any("collected" in t4("wal", "export", "--file=" + entry.path).stdout for entry in os.scandir(saved)),
+               "rejoin takes from a disk that stopped earlier what the store has collected", done.stdout)
+
+
 def files_in_transit():
     def manifest(site, name):
         return int(site.line("manifest+/latest", name) or 0)
@@ -455,7 +492,7 @@ def unsealed():
 
 
 for case in (planned, over_rest, promoted_over_rest, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit,
-             lost_bucket, old_disk, sealed, unsealed):
+             rejoin_after_restore, rejoin_after_collection, lost_bucket, old_disk, sealed, unsealed):
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

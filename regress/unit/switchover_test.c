@@ -744,6 +744,8 @@ a_rescue_saves_exactly_the_lost_writes(void **state)
                                              {"wcw", "fWW", "3 4 | "},
                                              {"wcfW", "Wx", ""},
                                              {"wcfWp", "W", "4 | "},
+                                             {"wcw", "wr", "! 4 | "},
+                                             {"wcw", "wwcag", "! "},
                                              {"wcw", "wwcwag", "! 6 | "}};
     char folder[SCRATCH_ROOM + 8];
     const struct rescue_options o = {folder, .found = note_lost};

@@ -38,6 +38,7 @@ struct tail_file {
     struct env_file *file;    /* NULL until the first entry */
     uint64_t lineage, origin; /* for its name */
     uint64_t next, offset;
+    uint64_t first_gap; /* the first index that it lacks below its end, or 0 */
     struct buffer bytes;
 };
 
@@ -57,6 +58,24 @@ note_remark(void *file, bool is_damage, const struct error *what)
 {
     if (is_damage)
         tell_problem(file, what->message);
+}
+
+/* Without `next`, the log's beginning is not known. */
+static bool
+tell_gap(struct tail_file *f, uint64_t last)
+{
+    char text[160];
+
+    if (f->next == 0 || last < f->next)
+        return false;
+    if (f->first_gap == 0)
+        f->first_gap = f->next;
+    snprintf(text, sizeof text,
+             "it lacks the entries %" PRIu64 " to %" PRIu64
+             ", which a restore has skipped or a checkpoint has replaced",
+             f->next, last);
+    tell_problem(f, text);
+    return true;
 }
 
 static t4_status
@@ -109,16 +128,8 @@ save_entry(void *file, uint64_t index, struct t4_slice entry, struct error *erro
     if (!entry_decode_head(&r, &e))
         return error_set(error, T4_E_CORRUPT, "entry %" PRIu64 " cannot be decoded",
                          index);
-    if (index > f->next && f->next > 0) {
-        char text[160];
-
-        snprintf(text, sizeof text,
-                 "it lacks the entries %" PRIu64 " to %" PRIu64
-                 ", which a restore has skipped or a checkpoint has replaced",
-                 f->next, index - 1);
-        tell_problem(f, text);
+    if (tell_gap(f, index - 1))
         status = close_file(f, error);
-    }
     if (status == T4_OK && f->file == NULL)
         status = begin_file(f, &e, error);
     buffer_clear(&f->bytes);
@@ -196,7 +207,10 @@ save_database(struct visit *v, struct error *error)
     struct tail_file f = {.rescue = r,
                           .facts.source = url_of_log(v->other),
                           .origin = v->pass->hold->site.change};
-    struct stored_log log = {.env = r->env, .store = objectlog_options(v->other)->store};
+    uint64_t last_index = 0;
+    struct stored_log log = {.env = r->env,
+                             .store = objectlog_options(v->other)->store,
+                             .last_index = &last_index};
     t4_status status = need_lock(v->other, error);
 
     if (status != T4_OK || objectlog_lock(v->other)->move == MOVE_REMOVED)
@@ -208,8 +222,12 @@ save_database(struct visit *v, struct error *error)
     f.next = log.from_index = objectlog_lock(v->own)->promoted_index;
     if (f.next == 0 && objectlog_lock(v->own)->move == MOVE_PROMOTED)
         return T4_OK; /* a branch had replaced it before */
-    status = end_log(&f, stored_log_read(&log, save_entry, &f, error), error);
-    return status == T4_OK ? save_directories(r, f.lineage, f.next, error) : status;
+    status = stored_log_read(&log, save_entry, &f, error);
+    tell_gap(&f, last_index);
+    if ((status = end_log(&f, status, error)) != T4_OK)
+        return status;
+    /* A disk may still have what the store has collected. */
+    return save_directories(r, f.lineage, f.first_gap != 0 ? f.first_gap : f.next, error);
 }
 
 /* For the databases that the old store has lost. */

@@ -140,6 +140,8 @@ struct stored_log {
     /* Entries before this index, or before this revision, may be skipped. */
     uint64_t from_index;
     int64_t from_revision;
+    /* Unless NULL, gets the index of the newest change, even if only a checkpoint has it. */
+    uint64_t *last_index;
 };
 /* Passes the entries to `take` in order, until it returns CANCELLED.  Takes no lock. */
 t4_status stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,

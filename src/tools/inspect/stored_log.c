@@ -44,6 +44,14 @@ seek(struct objectlog *log, const struct stored_log *s)
     }
 }
 
+static uint64_t
+last_index_of(const struct manifest_object *m, const struct objectlog_tail *tail)
+{
+    return m->n_checkpoints > 0 && m->checkpoint[0].index > tail->last_index
+               ? m->checkpoint[0].index
+               : tail->last_index;
+}
+
 t4_status
 stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,
                 struct error *error)
@@ -71,6 +79,8 @@ stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,
     } else {
         seek(log, s);
         status = objectlog_read(log, deliver, &d, &tail, error);
+        if (status == T4_OK && s->last_index != NULL)
+            *s->last_index = last_index_of(objectlog_manifest(log), &tail);
     }
     objectlog_close(log);
     return status == T4_E_CANCELLED ? T4_OK : status;
