@@ -48,9 +48,8 @@ not_empty(const struct restore *r, struct error *error)
         error, T4_E_INVALID,
         "the store %s is not empty: a snapshot can only be restored into an empty one",
         url_of(r));
-    return error_hint(error,
-                      "to start with the data in the store, leave out --from-snapshot; "
-                      "to start from the snapshot, use another store");
+    return error_hint(error, "to use the snapshot, name another store; to use the data "
+                             "in this one, run a server and leave out --from-snapshot");
 }
 
 static t4_status
