@@ -41,7 +41,7 @@ reset(struct invocation *v)
 
 static const struct flag reset_flags[] = {
     SHOWN_SETTING("data-dir", "DIR",
-                  "the server's data directory; with a bucket, it may be empty"),
+                  "the server's data directory; with a bucket, an empty one will do"),
     SHOWN_SETTING("object-store", "URL", "the server's bucket, if it has one"),
     FLAG(reset_flags, password_file, "new-user-password-file", PATH, "FILE",
          "read the new password from this file instead of asking; - is standard input"),
