@@ -67,6 +67,9 @@ def looks(ui, shop):
              "marks": ("marks", {}, "deploy 4.12.0"), "traffic": ("traffic", {}, "median latency"),
              "contents": ("contents", {}, "/stock/"),
              "access": ("access", {"user": "tom", "op": "write", "key": FLAG}, "Yes.")}
+    with ui.test("the manual's pictures show a healthy server"):
+        ui.open("overview")
+        ui.shows("Healthy", "body")
     look_at(ui, views)
 
 

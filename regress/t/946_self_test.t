@@ -18,6 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import metrictest
 import storetest
 import t4test
+from clocktest import Clock
 from clustertest import Cluster, retry, wait_for
 from fleettest import PATIENT
 from resttest import Rest
@@ -83,6 +84,14 @@ def unasked():
         follower.store.control("readonly")
         TAP.ok(storetest.until(lambda: "cannot write" in follower.page("/readyz")[1]), "the test runs without doctor")
         TAP.ok(storetest.until(lambda: "member_unhealthy" in leader.status()["findings"]), "the leader's status shows it")
+
+
+def suspended():
+    clock = Clock()
+    with storetest.DirStore() as store, t4test.T4(store.options(), clock.environment) as server:
+        server.start()
+        clock.advance(3600)  # as in a suspended machine, no timer sees that hour
+        TAP.equal(Rest(server).get("/status")["alarms"], [], "a suspend raises no alarm")
 
 
 def other_checks():
@@ -158,7 +167,7 @@ def peers():
 
 
 with futures.ThreadPoolExecutor(5) as pool:
-    for case in [pool.submit(case) for case in (peers, on_request, unasked, other_checks, branch_without_bucket, standby)
+    for case in [pool.submit(case) for case in (peers, on_request, unasked, suspended, other_checks, branch_without_bucket, standby)
                  if case.__name__ in sys.argv or len(sys.argv) == 1]:
         case.result()
 TAP.done()

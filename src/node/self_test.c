@@ -259,7 +259,7 @@ take_turn(void *self_test)
     after = t->n_failures = error.status == T4_OK ? 0 : before + 1;
     t->failure = error;
     if (after == 0)
-        t->overdue_ns = core_now(t->core) + OVERDUE_NS;
+        t->overdue_ns = timer_now_ns() + OVERDUE_NS;
     if (after == 0 || after >= FAILURES_IN_A_ROW) {
         t->judged_run = run;
         condition_broadcast(&t->ended);
@@ -311,7 +311,7 @@ node_self_test_begin(struct node *n)
     if (t->store == NULL)
         return;
     mutex_lock(&t->lock);
-    t->overdue_ns = core_now(t->core) + OVERDUE_NS;
+    t->overdue_ns = timer_now_ns() + OVERDUE_NS;
     mutex_unlock(&t->lock);
     timer_set(&t->delay, interval_of(t));
     parent_watch_begin(&t->parent);
@@ -406,7 +406,7 @@ node_self_test_fails(struct node *n, struct self_test_view *out)
                       : blames_objects(&t->failure) ? BLAMES_OBJECTS
                                                     : BLAMES_STORE;
         snprintf(out->why, sizeof out->why, "%.500s", t->failure.message);
-    } else if (t->overdue_ns != 0 && core_now(t->core) > t->overdue_ns) {
+    } else if (t->overdue_ns != 0 && timer_now_ns() > t->overdue_ns) {
         out->blames = t->is_at_disk ? BLAMES_DISK : BLAMES_STORE;
         snprintf(out->why, sizeof out->why, "the self-test does not finish");
     } else if (t->peer[0] != '\0') {

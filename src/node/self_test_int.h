@@ -29,8 +29,11 @@ struct self_test {
     struct mutex lock;
     struct condition ended;
     uint64_t judged_run; /* [lock] the last that has passed, or has failed again */
-    uint64_t
-        overdue_ns; /* [lock] when the next pass is late; 0: nobody has begun the test */
+    /*
+     * [lock] When the next pass is late; 0: nobody has begun the test.  It is by the timers'
+     * clock, because no test can run while the machine is suspended.
+     */
+    uint64_t overdue_ns;
     uint64_t guests_run,
         guests_wait_until_ns; /* [lock] the last that a guest has asked for */
     unsigned n_failures;      /* [lock] in a row */
