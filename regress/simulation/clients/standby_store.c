@@ -48,7 +48,8 @@ verify_branches(const char *store, const char *id)
                    "{\"name\":\"%63[^\"]\",\"parent\":\"%*[^\"]\",\"id\":\"%16s"
                    "\",\"state\":\"%15[a-z]",
                    name, own_id, state) == 3 &&
-            strcmp(state, "removed") != 0 && (id == NULL || strstr(id, own_id) != NULL)) {
+            strcmp(state, "removed") != 0 && strcmp(state, "outside") != 0 &&
+            (id == NULL || strstr(id, own_id) != NULL)) {
             inspect(WORDS("verify", "--deep", store, text_of("--branch=%s", name)));
             sim_count("verified states of a standby's branch");
         }
