@@ -105,6 +105,22 @@ def live_and_store():
                "a server with the built-in store says so", seen)
 
 
+def recover_without_bucket():
+    def plan():
+        return command("recover", "--endpoints=" + instance.address)[1]
+
+    with t4test.T4(["--upload-max-age=10ms"]) as instance:
+        instance.start()
+        TAP.ok("Nothing needs to be recovered" in plan(), "t4 recover leaves a new server without a bucket alone", plan())
+        command("put", "key", "value", "--endpoints=" + instance.address)
+        until(lambda: os.path.exists(instance.data_dir + "/store/manifest+/latest"))
+        TAP.ok(until(lambda: "Nothing needs to be recovered" in plan()) and "/store\n" in plan(), "... and finds its store later", plan())
+        instance.stop()
+        instance.data_dir = "data"  # this path means nothing outside the server's working directory
+        instance.start()
+        TAP.ok("on its machine" in plan() and "Stop" not in plan(), "... or asks for its directory, without stopping it", plan())
+
+
 def finding_the_server():
     """Every command takes --endpoints and T4_ENDPOINTS alike, and any address of the server."""
     import etcdclient
@@ -195,6 +211,7 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     live_and_store()
+    recover_without_bucket()
     finding_the_server()
     failures()
     abandoned_directory()

@@ -308,7 +308,7 @@ report_one_store(const struct invocation *v, const struct inventory *i)
     EACH_COPY (c, i)
         if (store == NULL && c->kind == KIND_STORE)
             store = c;
-    if (store == NULL || !names_one_store(v))
+    if (store == NULL || !names_one_store(v) || i->has_unnamed_directory)
         return EXIT_OK;
     if (setting_word(v, "object-store") == NULL && setting_word(v, "s3-bucket") == NULL &&
         setting_word(v, "gcs-bucket") == NULL && !store->is_built_in)

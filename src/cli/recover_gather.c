@@ -290,6 +290,7 @@ gather_named(struct gathering *g)
     if (read_settings(g, names_store, &error) != T4_OK ||
         add_named(g, names_store, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
+    inventory_add_built_in_stores(&g->inventory);
     return EXIT_OK;
 }
 

@@ -244,3 +244,18 @@ inventory_add_directory(struct inventory *i, const char *path)
         url_address(c->url = built_in_url(i, path), false, c->address);
     return true;
 }
+
+void
+inventory_add_built_in_stores(struct inventory *i)
+{
+    EACH_COPY (c, i) {
+        const struct found_database *own = own_database(c);
+        struct node_directory_view view;
+
+        /* On another machine, that path may be another server's, or a copy. */
+        if (c->is_built_in && c->path == NULL && own != NULL &&
+            node_directory_look(i->env, own->place, &view, &(struct error){0}) == T4_OK &&
+            view.incarnation == own->incarnation && is_in_use(i->env, own->place))
+            i->has_unnamed_directory |= inventory_add_directory(i, own->place);
+    }
+}

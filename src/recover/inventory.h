@@ -177,6 +177,7 @@ struct inventory {
 
     struct found_copy *copy[COPIES_MAX];
     size_t n;
+    bool has_unnamed_directory; /* see inventory_add_built_in_stores() */
     struct mutex lock;
     struct buffer allocations; /* [lock] */
 };
@@ -243,6 +244,8 @@ void inventory_describe(struct inventory *i, struct found_copy *c,
 const char *inventory_store_of(struct inventory *i, const char *data_dir);
 /* False: the inventory is full. */
 bool inventory_add_directory(struct inventory *i, const char *path);
+/* Adds the directories of running servers without a bucket, if they can be read here. */
+void inventory_add_built_in_stores(struct inventory *i);
 
 /* --- store.c, links.c --------------------------------------------------------------- */
 

@@ -131,6 +131,11 @@ is_blocked(struct recovery_plan *p, const struct found_copy *keep)
                      "A server is using %s. Name it with --endpoints; if it does not "
                      "answer there, stop it.",
                      c->path);
+        else if (c->is_built_in && c->endpoint != NULL && c->path == NULL)
+            step_add(p, ACTION_OTHER, c,
+                     "The server at %s keeps its store in its data directory. Run t4 "
+                     "recover on its machine, as its user, and name that directory too.",
+                     c->name);
     return p->steps.len > 0;
 }
 
@@ -420,6 +425,17 @@ ask_for_access(struct recovery_plan *p)
     return true;
 }
 
+/* A server writes to its built-in store only at its first upload. */
+static bool
+awaits_first_upload(const struct recovery_plan *p)
+{
+    const struct found_database *best = best_directory(p, ""),
+                                *stored = own_database(p->primary);
+
+    return best != NULL && best->leads && best->lock_counter == 0 && stored != NULL &&
+           p->primary->is_built_in && stored->state == STATE_EMPTY;
+}
+
 static void
 plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -428,6 +444,10 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 
     ask_for_writable(p);
     stop_abandoned(p);
+    if (keep == NULL && awaits_first_upload(p)) {
+        note_newer_backups(p, false);
+        return;
+    }
     if ((keep == NULL && ask_for_access(p)) || finish_move(p) || finish_switchover(p) ||
         ((keep == NULL || copy_is_live(keep)) && plan_outside(p)))
         return;

@@ -56,6 +56,13 @@ check_identity(const struct subject *s, struct error *error)
                                      &(struct node_directory_view){0}, error);
 }
 
+/* A directory remembers its store only from the first upload on. */
+static bool
+has_built_in_store(const struct subject *s)
+{
+    return s->identity.memory.built_in || (s->node != NULL && !node_has_store(s->node));
+}
+
 struct last_failure {
     char *text;
     bool is_damage;
@@ -99,7 +106,7 @@ describe_database(struct subject *s, struct buffer *out, struct error *error)
     held.state = &state;
     held.directory = s->dir;
     held.store = memory->url;
-    held.built_in_store = memory->built_in;
+    held.built_in_store = has_built_in_store(s);
     held.incarnation = s->identity.incarnation;
     held.lock_counter = memory->lock_counter;
     held.manifest_counter = memory->manifest_counter;
@@ -161,7 +168,7 @@ describe_server(const struct subject *own, struct buffer *out)
     r.member_id = own->identity.member_id;
     r.is_fleet = d->is_fleet;
     r.site_role = site.role;
-    if (own->node != NULL && !own->identity.memory.built_in)
+    if (own->node != NULL && !has_built_in_store(own))
         r.target = (char *)(uintptr_t)object_url(d->options.backends->store);
     else if (moved != NULL)
         r.target = moved;
