@@ -525,9 +525,9 @@ def restore_loses_engine_and_store(d):
 def server_is_asked_without_user(d):
     east = d.world.primary
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("T4_USER", "ETCDCTL_"))}
-    said = subprocess.run([t4test.T4.binary, "recover", east.store, "--endpoints=" + east.machines[0].address],
+    said = subprocess.run([t4test.T4.binary, "recover", east.store, str(east.machines[0].disk.path), "--endpoints=" + east.machines[0].address],
                           env=environment, capture_output=True, text=True, timeout=60, check=False).stdout
-    yield "needs the user root" in said and "older than" not in said, "t4 recover asks for root", said
+    yield "--user=root" in said and "older than" not in said and "stop it" not in said, "t4 recover only asks for root", said
 
 
 @case("single", hosted="fleet")

@@ -298,8 +298,9 @@ apply(struct invocation *v, const struct recovery_plan *p, const char *id)
 
 /* For one store, 0.5.0's lines, members and exit status come first. */
 static int
-report_one_store(const struct invocation *v, const struct inventory *i)
+report_one_store(const struct invocation *v, const struct recovery_plan *p)
 {
+    const struct inventory *i = p->inventory;
     const struct found_copy *store = NULL;
     const struct found_database *own;
     struct invocation looking;
@@ -314,8 +315,10 @@ report_one_store(const struct invocation *v, const struct inventory *i)
         setting_word(v, "gcs-bucket") == NULL && !store->is_built_in)
         return EXIT_OK;
     own = copy_find(store, "");
-    if (own->state != STATE_SOUND)
-        return EXIT_FAILED;
+    if (own->state != STATE_SOUND) /* a built-in one is empty until the first upload */
+        return store->is_built_in && p->steps.len == 0 && p->choices.len == 0
+                   ? EXIT_OK
+                   : EXIT_FAILED;
     if (store->is_fleet && !store->was_named_within)
         return EXIT_OK;
     looking = given_with_setting(v, "accept-loss", accepts_loss(v) ? "false" : NULL);
@@ -328,7 +331,7 @@ report_one_store(const struct invocation *v, const struct inventory *i)
 static int
 show(const struct invocation *v, const struct recovery_plan *p)
 {
-    int status = report_one_store(v, p->inventory);
+    int status = report_one_store(v, p);
     struct buffer json = {0};
 
     if (!output_is_json()) {

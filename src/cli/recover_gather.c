@@ -73,7 +73,8 @@ note_refusal(struct inventory *i, struct found_copy *c, int code,
                              "its data directory",
                              error->message)
             : inventory_text(i, "%s%s", error->message,
-                             needs_root ? "; this needs the user root" : "");
+                             needs_root ? "; this needs the user root, so add --user=root"
+                                        : "");
 }
 
 static bool

@@ -186,6 +186,17 @@ find_known(const struct inventory *i, const struct node_directory_view *view,
     return NULL;
 }
 
+/* Before its first upload, only that folder shows that the server has no bucket. */
+static bool
+has_store_folder(const char *data_dir)
+{
+    struct buffer url = {0};
+    t4_status status = built_in_store_find(data_dir, &url, &(struct error){0});
+
+    buffer_free(&url);
+    return status == T4_OK;
+}
+
 static void
 read_directory(struct inventory *i, struct found_copy *c)
 {
@@ -209,6 +220,8 @@ read_directory(struct inventory *i, struct found_copy *c)
         (answer = t4__v1__reseed_response__unpack(NULL, text.len, text.data)) == NULL)
         status = error_set(&error, T4_E_NOMEM, "out of memory");
     if (status == T4_OK) {
+        if (answer->n_held > 0 && answer->held[0]->store[0] == '\0')
+            answer->held[0]->built_in_store = has_store_folder(c->path);
         inventory_describe(i, c, answer);
         protobuf_c_message_free_unpacked(&answer->base, NULL);
     } else {

@@ -117,6 +117,10 @@ find_primary(const struct recovery_plan *p)
 static bool
 is_blocked(struct recovery_plan *p, const struct found_copy *keep)
 {
+    bool has_refusal = false; /* that server may be the one that uses a directory */
+
+    EACH_COPY (c, p->inventory)
+        has_refusal |= c->blocks && c->endpoint != NULL;
     EACH_COPY (c, p->inventory)
         if (c->blocks)
             step_add(p, ACTION_OTHER, c, "Make %s readable, or leave it out: %s.",
@@ -126,7 +130,7 @@ is_blocked(struct recovery_plan *p, const struct found_copy *keep)
                      "Check the credentials and the seal key for %s. If you have lost "
                      "them for good, choose another copy with --keep.",
                      c->name);
-        else if (c->is_running && c->endpoint == NULL)
+        else if (c->is_running && c->endpoint == NULL && !has_refusal)
             step_add(p, ACTION_STOP, c,
                      "A server is using %s. Name it with --endpoints; if it does not "
                      "answer there, stop it.",
@@ -427,13 +431,23 @@ ask_for_access(struct recovery_plan *p)
 
 /* A server writes to its built-in store only at its first upload. */
 static bool
-awaits_first_upload(const struct recovery_plan *p)
+await_first_upload(struct recovery_plan *p)
 {
     const struct found_database *best = best_directory(p, ""),
                                 *stored = own_database(p->primary);
 
-    return best != NULL && best->leads && best->lock_counter == 0 && stored != NULL &&
-           p->primary->is_built_in && stored->state == STATE_EMPTY;
+    if (best == NULL || stored == NULL || !p->primary->is_built_in ||
+        stored->state != STATE_EMPTY || best->lock_counter > 0 || best->is_damaged ||
+        best->oldest_index > 1 || best->leads != best->copy->is_running)
+        return false;
+    if (!best->leads)
+        step_word(p,
+                  step_add(p, ACTION_START, best->copy, "Start the server on %s.",
+                           best->copy->name),
+                  "--data-dir=%s", best->copy->path);
+    note_failing_uploads(p);
+    note_newer_backups(p, false);
+    return true;
 }
 
 static void
@@ -444,11 +458,8 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
 
     ask_for_writable(p);
     stop_abandoned(p);
-    if (keep == NULL && awaits_first_upload(p)) {
-        note_newer_backups(p, false);
-        return;
-    }
-    if ((keep == NULL && ask_for_access(p)) || finish_move(p) || finish_switchover(p) ||
+    if ((keep == NULL && (await_first_upload(p) || ask_for_access(p))) ||
+        finish_move(p) || finish_switchover(p) ||
         ((keep == NULL || copy_is_live(keep)) && plan_outside(p)))
         return;
     is_sound = !refill_primary(p, keep) && !refill_hosted(p);
