@@ -188,7 +188,7 @@ fail_in_folder(struct server *s, struct disk_health *h)
     if (strcmp(guest.path, DATA_DIR) == 0 || s == world.keeper)
         return;
     h->failing_folder = guest.path;
-    s->may_exit = true;
+    s->may_exit = s->had_disk_errors = true;
     sim_note("%s: the syncs in %s fail", s->machine->name, guest.path);
     sim_wait_for_end(s->process, sim_now() + 3 * SECOND);
     server_end(s, SIGKILL);
