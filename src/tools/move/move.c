@@ -194,11 +194,8 @@ check_no_branches(const struct move *m, struct error *error)
     if (n_names > 0) {
         error_set(error, T4_E_INVALID, "the store %s has branches: %s", source_url(m),
                   names);
-        return error_hint(error, m->options.built_in
-                                     ? "unfork them first; or use t4 store reseed, which "
-                                       "keeps them but not the history"
-                                     : "use --online, or unfork them first; t4 restore "
-                                       "--into copies a branch");
+        return error_hint(error, "%sunfork them first; t4 restore --into copies a branch",
+                          m->options.built_in ? "" : "use --online, or ");
     }
     error_set(error, T4_E_INVALID, "another command is reading %s", source_url(m));
     return error_hint(error, "wait for it; if it was killed, run t4 gc --drop-holds");
