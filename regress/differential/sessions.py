@@ -54,7 +54,8 @@ class Life:
     def __init__(self, request, created):
         self.request = request
         self.id = created.watch_id
-        self.start = request.start_revision or created.header.revision + 1
+        self.created = created.header.revision
+        self.start = request.start_revision or self.created + 1
         self.range = (request.key or b"\0", request.range_end)
         self.log = []           # events, and the cancellation by a compaction
         self.events = 0
@@ -88,7 +89,7 @@ class Stream:
     """One stream of one server."""
 
     def __init__(self, play, server, client):
-        self.play, self.server = play, server
+        self.play, self.server, self.client = play, server, client
         self.stream = client.watch_stream()
         self.pending = []       # creates not answered yet
         self.answers = []       # responses to creates and cancels
@@ -158,9 +159,20 @@ class Stream:
                 life.pieces.append([])
             life.pieces[-1].append(len(response.events))
         self.fragment = life if response.fragment else None
+        if life.request.prev_kv and self.server is self.play.servers[0]:
+            self.add_previous(life, response.events)
         life.newest = last
         life.events += len(response.events)
         life.log.extend(response.events)
+
+    def add_previous(self, life, events):
+        """etcd starts a watch before it notes prev_kv, so its catch-up can lack those values.  We read them from it."""
+        for event in events:
+            kv = event.kv
+            if (self.play.compacted < kv.mod_revision <= life.created
+                    and kv.create_revision != kv.mod_revision and not event.HasField("prev_kv")):
+                for previous in self.client.range(kv.key, revision=kv.mod_revision - 1).kvs:
+                    event.prev_kv.CopyFrom(previous)
 
     def take_progress(self, response):
         revision = response.header.revision

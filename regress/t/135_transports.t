@@ -27,9 +27,10 @@ def main():
         done = subprocess.run([os.path.join(HERE, name + ".t")], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, check=False,
                               env={**SIZES, **os.environ, "T4_TRANSPORT": OTHER})
-        bad = [line for line in done.stdout.splitlines() if line.startswith(("not ok", "#"))]
+        # A summary shows only the first lines of a failure, so leave out what passed before it.
+        bad = done.stdout[max(done.stdout.find("\nnot ok"), 0):].strip()
         tap.ok(done.returncode == 0 and "ok 1" in done.stdout,
-               "%s passes with --grpc-transport=%s" % (name, OTHER), "\n".join(bad))
+               "%s passes with --grpc-transport=%s" % (name, OTHER), bad)
     tap.done()
 
 
