@@ -270,7 +270,8 @@ start_batch(grpc_call *call, const grpc_op *ops, size_t n, void *tag, void *rese
             t.has_status = true;
             t.trailers = h2_trailers_of(o);
             t.code = o->data.send_status_from_server.status;
-            t.details = details != NULL ? grpc_slice_ref(*details) : grpc_empty_slice();
+            /* A shared slice is counted inside gRPC, where the thread sanitizer cannot see it. */
+            t.details = details != NULL ? grpc_slice_copy(*details) : grpc_empty_slice();
         }
     }
     add_task(t.call->gateway, &t);
