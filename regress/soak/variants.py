@@ -29,10 +29,11 @@ PROGRAM = pathlib.Path("t4-variant").resolve()  # beside the plugins
 
 
 def build(mutant: str, folder: str) -> None:
-    """The changed files lose their assertions, so that the soak's own checks must find the fault."""
+    """The changed files and the protocol's invariants lose their assertions, so that the soak's own checks must find the fault."""
     compiler, linker, inputs = (shlex.split(os.environ[f"SERVER_{part}"]) for part in ("CC", "LINK", "INPUTS"))
     objects = []
-    for path, text in mutants.mutate(mutant).items():
+    invariants = mutants.SOURCES["invariants.c"]
+    for path, text in {invariants: invariants.read_text(), **mutants.mutate(mutant)}.items():
         objects.append(f"{folder}/{path.stem}.o")
         subprocess.run([*compiler, "-w", "-c", "-o", objects[-1], "-x", "c", "-"],
                        input=re.sub(r"\b(CHECK|ASSERT)\(", "(void)(", text), text=True, check=True)
