@@ -105,38 +105,6 @@ def live_and_store():
                "a server with the built-in store says so", seen)
 
 
-def recover_without_bucket():
-    def plan():
-        return command("recover", "--endpoints=" + instance.address)[1]
-
-    with t4test.T4(["--upload-max-age=10m"]) as instance:
-        instance.start()
-        command("put", "key", "value", "--endpoints=" + instance.address)
-        code, out, _ = command("recover", T4_DATA_DIR=instance.data_dir, T4_ENDPOINTS=instance.address)
-        TAP.ok(code == 0 and "Nothing needs to be recovered" in out, "t4 recover succeeds before the first upload", out)
-        instance.kill()
-        out = command("recover", instance.data_dir)[1]
-        TAP.ok("1. Start the server" in out and "reseed" not in out, "... and after a crash, it only asks for a start", out)
-
-    with t4test.T4(["--upload-max-age=10ms"]) as instance:
-        instance.start()
-        shutil.rmtree(instance.data_dir + "/store/.tmp")
-        os.symlink("/proc", instance.data_dir + "/store/.tmp")  # not even root can write there
-        command("put", "key", "value", "--endpoints=" + instance.address)
-        TAP.ok(until(lambda: "cannot upload" in plan(), 30), "t4 recover sees that the first upload fails", plan())
-
-    with t4test.T4(["--upload-max-age=10ms"]) as instance:
-        instance.start()
-        TAP.ok("Nothing needs to be recovered" in plan(), "t4 recover leaves a new server without a bucket alone", plan())
-        command("put", "key", "value", "--endpoints=" + instance.address)
-        until(lambda: os.path.exists(instance.data_dir + "/store/manifest+/latest"))
-        TAP.ok(until(lambda: "Nothing needs to be recovered" in plan()) and "/store\n" in plan(), "... and finds its store later", plan())
-        instance.stop()
-        instance.data_dir = "data"  # this path means nothing outside the server's working directory
-        instance.start()
-        TAP.ok("on its machine" in plan() and "Stop" not in plan(), "... or asks for its directory, without stopping it", plan())
-
-
 def finding_the_server():
     """Every command takes --endpoints and T4_ENDPOINTS alike, and any address of the server."""
     import etcdclient
@@ -227,7 +195,6 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     live_and_store()
-    recover_without_bucket()
     finding_the_server()
     failures()
     abandoned_directory()

@@ -186,7 +186,7 @@ find_known(const struct inventory *i, const struct node_directory_view *view,
     return NULL;
 }
 
-/* Before its first upload, only that folder shows that the server has no bucket. */
+/* Before its first upload, or after damage, only that folder shows that the server has no bucket. */
 static bool
 has_store_folder(const char *data_dir)
 {
@@ -228,6 +228,9 @@ read_directory(struct inventory *i, struct found_copy *c)
         c->problem = inventory_text(i, "%s", error.message);
         c->blocks =
             status != T4_E_NOTFOUND && status != T4_E_CORRUPT && status != T4_E_IO;
+        c->is_built_in = !c->blocks && has_store_folder(c->path);
+        if (c->is_built_in)
+            url_address(c->url = built_in_url(i, c->path), false, c->address);
     }
     buffer_free(&text);
 }

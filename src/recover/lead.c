@@ -591,6 +591,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     /* A server on another directory would see no loss, and use the lost revisions again (I10). */
     bool would_not_jump = loses_end && d->looks_complete && v.need == NEEDS_NOTHING &&
                           d->lock.n_members == 0 && best != NULL && !best->is_in_lock;
+    bool holder_lacks_log = !v.has_leader && holder != NULL && !holder->has_state &&
+                            d->lock.rule == RULE_LOCAL && !d->lock.released;
     bool must_pass = !v.has_leader && revision_to_pass(p, d) > 0;
 
     if (is_refused || (would_not_jump && database_contains(best, d)) ||
@@ -620,7 +622,8 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
     start->accept_loss |= loses_end && v.need != NEEDS_NEW_MEMBERS;
     if (loses_end && v.need != NEEDS_NEW_MEMBERS)
         step_loses_after(p, &start->losses, d, "that the log has lost");
-    else if (v.need == NEEDS_TAKE_OVER || (is_freed && !database_contains(best, d)))
+    else if (v.need == NEEDS_TAKE_OVER || holder_lacks_log ||
+             (is_freed && !database_contains(best, d)))
         step_loses_after(p, &start->losses, d, "that the last leader had not uploaded");
     else if (v.lacks_members && v.need == NEEDS_NOTHING && best != NULL)
         step_loses_after(p, &start->losses, best, "that only the other members have");

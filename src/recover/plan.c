@@ -429,22 +429,26 @@ ask_for_access(struct recovery_plan *p)
     return true;
 }
 
-/* A server writes to its built-in store only at its first upload. */
+/* A server creates its built-in store at its first upload, and resumes that after an interruption. */
 static bool
 await_first_upload(struct recovery_plan *p)
 {
     const struct found_database *best = best_directory(p, ""),
                                 *stored = own_database(p->primary);
+    struct start start = {0};
 
     if (best == NULL || stored == NULL || !p->primary->is_built_in ||
-        stored->state != STATE_EMPTY || best->lock_counter > 0 || best->is_damaged ||
-        best->oldest_index > 1 || best->leads != best->copy->is_running)
+        (stored->state != STATE_EMPTY &&
+         (stored->has_cluster || stored->lock.term != 1)) ||
+        best->lock_counter > 0 || best->is_damaged || best->oldest_index > 1 ||
+        best->leads != best->copy->is_running)
         return false;
-    if (!best->leads)
-        step_word(p,
-                  step_add(p, ACTION_START, best->copy, "Start the server on %s.",
-                           best->copy->name),
-                  "--data-dir=%s", best->copy->path);
+    /* Without an upload, nothing remembers the entries of a segment that is gone. */
+    if (!best->leads && best->summary.last_index == 0)
+        step_loses_after(p, &start.losses, best, "that its empty log once had");
+    start.has_leader = best->leads;
+    start_primary(p, &start);
+    buffer_free(&start.losses.losses);
     note_failing_uploads(p);
     note_newer_backups(p, false);
     return true;

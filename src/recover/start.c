@@ -143,7 +143,8 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
     if (start->accept_loss)
         s->text = inventory_text(p->inventory,
                                  "%s Leave --accept-loss out of later starts.", s->text);
-    if (p->primary == NULL || !p->primary->is_built_in || url != p->primary->url)
+    if (p->primary == NULL || !p->primary->is_built_in || url != p->primary->url ||
+        s->copy == NULL)
         step_word(p, s, "--object-store=%s", url);
     if (is_standby)
         step_word(p, s, "--standby-of=%s", p->store_url);
@@ -188,6 +189,31 @@ undo_redirection(struct recovery_plan *p, const struct found_copy *c, const char
                               c->address));
 }
 
+/* An empty directory would lack the built-in store.  Returns false if none of them holds it. */
+static bool
+start_damaged_directory(struct recovery_plan *p, struct start *start, const char *url)
+{
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_DIRECTORY && c->is_built_in && c->path != NULL &&
+            (own_database(c) == NULL || copy_is_kept(c)) && p->primary != NULL &&
+            url == p->primary->url && strcmp(c->address, p->primary->address) == 0) {
+            /* The server may have led without taking the lock, so a released one proves nothing. */
+            if (start->losses.losses.len == 0)
+                step_loses_after(p, &start->losses, own_database(p->primary),
+                                 "that only the damaged directory had");
+            add_start_flags(
+                p,
+                step_add(p, ACTION_START, c,
+                         "Start the server on %s, which it repairs from its built-in "
+                         "store. If it refuses, move everything except the folder store "
+                         "out of that directory, and start it again.",
+                         c->name),
+                start, false, url);
+            return true;
+        }
+    return false;
+}
+
 static void
 start_site(struct recovery_plan *p, struct start *start, bool is_standby, const char *url)
 {
@@ -219,6 +245,8 @@ start_site(struct recovery_plan *p, struct start *start, bool is_standby, const 
         if (is_of_site(p, c, is_standby) && c->n_servers > wanted)
             wanted = c->n_servers;
     }
+    if (n == 0 && !is_standby && start_damaged_directory(p, start, url))
+        return;
     if (n == 0 && is_standby && own_database(p->standby)->state == STATE_SOUND)
         plan_note_unseen(p, "the standby's servers");
     if (n == 0 || (n < wanted && (!start->has_leader || has_abandoned)))
