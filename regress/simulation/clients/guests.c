@@ -488,12 +488,13 @@ expect_service(struct guest *g, struct server *s, uint64_t *deadline)
     }
 }
 
-static bool awaits_operator;
+static bool awaits_operator, has_doubted_history;
 
 /* The operator recovers no tenant that the model has given up, even if its members are lost. */
 void
 guests_see_log(const char *line)
 {
+    has_doubted_history |= strstr(line, "history cannot be rebuilt") != NULL;
     if (!world.is_calm || strstr(line, "members that have the newest writes") == NULL)
         return;
     EACH_GUEST (g)
@@ -525,7 +526,9 @@ guests_check_end(void)
         for (unsigned i = 0; guest_has_been(g, SERVED, SIM_NEVER) && i < world.n_servers;
              i++)
             expect_service(g, world.servers[i], &deadline);
-    deadline = sim_now() + 12 * world.sleep_after_ns + 2 * MINUTE;
+    /* After a miss, a database stays awake until it has looked again, four minutes later. */
+    deadline =
+        sim_now() + 12 * world.sleep_after_ns + (has_doubted_history ? 6 : 2) * MINUTE;
     while (server_with_awake_guest() != NULL) {
         if (sim_now() > deadline && awaits_operator)
             return;

@@ -205,6 +205,9 @@ judge(const char *what, const struct window *usual, bool has_stayed)
     for (enum probe p = 0; patient != NULL && p < PROBES; p++) {
         uint64_t most = MAX(FAST_NS, 2 * usual->slowest[p]);
 
+        /* A request may wait for one call to the bucket to end, and then for its own. */
+        if (strcmp(mode(), "none") == 0)
+            most = MAX(most, 2 * store_settings.latency_ns);
         /* The operator has asked to wait for it. */
         if (strcmp(mode(), "all") == 0 && sickness != BUCKET)
             most += sickness == MTU
