@@ -103,8 +103,11 @@ command_finish(struct machine *m, const char *const *words)
         uint64_t began = sim_now();
         const struct sim_process *p = n_rough > 0 ? command_run_roughly(m, words)
                                                   : command_run_on(m, COMMAND_NS, words);
+        bool has_lost_power =
+            p->exit_status == 128 + SIGKILL && sim_now() - began < COMMAND_NS;
 
-        if (p->exit_status == 0 || (n_rough == 0 && store_has_been_well(m, began)))
+        if (p->exit_status == 0 ||
+            (n_rough == 0 && !has_lost_power && store_has_been_well(m, began)))
             return p;
         n_rough -= n_rough > 0;
     }
