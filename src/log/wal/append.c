@@ -231,6 +231,21 @@ begin_segment(struct wal *w, struct segment *s, const struct frame *start)
     s->last_index = start->first_index - 1;
 }
 
+/* A start frame voids only older segments, so entries left in later ones would look like damage. */
+static t4_status
+replace_remains(struct wal *w, size_t after, struct error *error)
+{
+    t4_status status = T4_OK;
+    struct segment *s;
+
+    for (size_t i = after + 1; i < w->count && status == T4_OK; i++) {
+        CHECK(!w->segments[i]->started);
+        if (!w->segments[i]->clean)
+            status = segment_ready(w, i, 0, &s, error);
+    }
+    return status;
+}
+
 static t4_status
 start_log(struct wal *w, uint64_t generation, uint64_t term, struct error *error)
 {
@@ -268,7 +283,10 @@ start_log(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     if (begins) {
         offset = SEGMENT_HEADER_BYTES;
         position = position == SIZE_MAX ? 0 : position + 1;
-        status = segment_ready(w, position, 0, &s, error);
+        if (!w->started)
+            status = replace_remains(w, position, error);
+        if (status == T4_OK)
+            status = segment_ready(w, position, 0, &s, error);
     } else {
         status = segment_open(w, s, error);
     }
