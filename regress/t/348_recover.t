@@ -655,7 +655,7 @@ def diverge_member(d, has_higher_counters):
         store.mkdir()
     seeds.sort(key=lambda seed: seed[0], reverse=has_higher_counters)
     for _, machine, seed in seeds:
-        east.kill()
+        east.stop()  # after a kill, a disk may not know that its entries were committed, and would simply replace them
         store.rename(d.world.new_name("aside"))
         seed.rename(store)
         d.ledger.excuse("the re-seed")
