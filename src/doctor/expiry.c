@@ -186,7 +186,7 @@ json_t *
 doctor_own_certificate(int64_t left)
 {
     const struct health_check *check = &health_checks[credential_check(left)];
-    char words[WORDS_BYTES], text[WORDS_BYTES];
+    char words[WORDS_BYTES], text[2 * WORDS_BYTES];
 
     if (left >= WARNING_S)
         return NULL;
