@@ -40,6 +40,13 @@ AUDIT = """async () => {
   const wide = [...document.querySelectorAll("body, main, .detail, dialog")].filter(e => e.scrollWidth > e.clientWidth + 1);
   return [...violations.map(v => `${v.id}: ${v.nodes[0].html}`), ...wide.map(e => `${e.tagName} scrolls sideways`)];
 }"""
+# The manual's pictures should not show a test's temporary folders.
+SHOW_USUAL_PATHS = r"""() => {
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode())
+        texts.currentNode.data = texts.currentNode.data.replace(/(fault\+)?file:\/\/\S*\/t4test-[^/]*\/store/g, "s3://shop/t4")
+            .replace(/(\/[\w.-]+)*\/t4test-[^/]*\/data/g, "/var/lib/t4");
+}"""
 
 
 def before_mistake(shop):
@@ -88,8 +95,9 @@ def look_at(ui, views):
                 ui.page.mouse.move(0, 0)
                 for scheme in ("dark", "light"):
                     ui.page.emulate_media(color_scheme=scheme)
-                    ui.page.screenshot(path=SHOTS / ("%s-%s-%s.png" % (name, device, scheme)))
                     ui.complaints += ui.page.evaluate(AUDIT)
+                    ui.page.evaluate(SHOW_USUAL_PATHS)
+                    ui.page.screenshot(path=SHOTS / ("%s-%s-%s.png" % (name, device, scheme)))
 
 
 def keyboard(ui, shop):
