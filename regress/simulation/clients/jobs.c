@@ -285,15 +285,21 @@ suffer(struct store_fault f, const char *what)
 
 /* One object is missed at a time.  A store that hides them all looks like a new one. */
 static void
-miss_objects(void)
+miss_objects(const char *part, unsigned percent)
 {
-    struct store_fault f = {.missed = SIM_PICK(unsigned, 30, 100)};
-
-    f.part = SIM_PICK(const char *, INHERITS_KEY, REGISTRY_KEY, "/" CLUSTER_KEY, LOCK_KEY,
-                      MANIFEST_KEY, "sst/", "run/", "checkpoint/");
     job.has_missed = true;
-    suffer(f, "misses objects");
+    suffer((struct store_fault){.part = part, .missed = percent}, "misses objects");
     sim_count("wrong 404s for a job");
+}
+
+static void
+miss_any_objects(void)
+{
+    unsigned percent = SIM_PICK(unsigned, 30, 100);
+
+    miss_objects(SIM_PICK(const char *, INHERITS_KEY, REGISTRY_KEY, "/" CLUSTER_KEY,
+                          LOCK_KEY, MANIFEST_KEY, "sst/", "run/", "checkpoint/"),
+                 percent);
 }
 
 static void
@@ -314,7 +320,7 @@ disturb(void)
                "loses answers");
         break;
     case 7:
-    case 8: miss_objects(); break;
+    case 8: miss_any_objects(); break;
     default: break;
     }
 }
@@ -326,7 +332,11 @@ run_faults(void *unused)
     uint64_t most_ms = SIM_PICK(uint64_t, 2000, 6000, 15000);
 
     (void)unused;
-    for (start(); is_working; keep_running()) {
+    start();
+    /* Only a first start reads the fork's registry, and only if it has found the parent's. */
+    if (job.first_flags[0] != NULL && sim_percent(20))
+        miss_objects(REGISTRY_KEY, 50);
+    for (; is_working; keep_running()) {
         disturb();
         keep_running();
         nap(0, most_ms);
