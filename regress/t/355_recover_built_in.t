@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -109,12 +110,11 @@ def start(server, step):
     try:
         server.start()
     except t4test.StartError:
-        if "move everything except the folder store out of" not in step["text"]:
+        damaged = re.search(r"/(identity) is damaged|/(wal)/.* is damaged", server.log_tail())
+        if damaged is None or "move only that file, or the folder wal, out of" not in step["text"]:
             raise
         server.kill()
-        data.rename(data.with_name("old"))
-        data.mkdir()
-        data.with_name("old").joinpath("store").rename(data / "store")
+        (data / (damaged[1] or damaged[2])).rename(data.with_name("damaged"))
         server.start()
 
 
@@ -164,6 +164,8 @@ def recover_from(state, name, damage, is_harmless):
         found = set(ask(server, "get", "", "--prefix", "--keys-only").stdout.split())
         TAP.ok(due <= found and ALL_IS_WELL in ask(server, "recover").stdout, f"{name} {state}: only named writes are lost",
                steps, server.log_tail())
+        revision = json.loads(ask(server, "put", "next", "value", "--json").stdout)["header"]["revision"]
+        TAP.ok(revision > max(revisions.values()), "... and no revision is used again (I10)", revision, revisions, steps)
         # Nothing shows that a copy has all writes of a server that still held the lock.
         if is_harmless and (name, state) != ("a copy", "after a crash"):
             TAP.ok([step["action"] for step in steps] == ["start"] and not limits, "... and a start is enough", steps)

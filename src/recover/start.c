@@ -201,12 +201,15 @@ start_damaged_directory(struct recovery_plan *p, struct start *start, const char
             if (start->losses.losses.len == 0)
                 step_loses_after(p, &start->losses, own_database(p->primary),
                                  "that only the damaged directory had");
+            step_loses(&start->losses, NULL, USERS_LOSS);
+            /* The other files make the server jump (I10), and refuse a store that is too old. */
             add_start_flags(
                 p,
                 step_add(p, ACTION_START, c,
                          "Start the server on %s, which it repairs from its built-in "
-                         "store. If it refuses, move everything except the folder store "
-                         "out of that directory, and start it again.",
+                         "store. If it says that the file identity or the log is "
+                         "damaged, move only that file, or the folder wal, out of that "
+                         "directory, and start it again.",
                          c->name),
                 start, false, url);
             return true;
