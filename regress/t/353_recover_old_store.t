@@ -565,6 +565,7 @@ def deposed_by_repair_without_leader(d):
     east, w = d.world.primary, d.world
     machine, = east.machines
     restore_in_place(d)
+    d.must("a write that is not uploaded", lambda: d.ledger.write(machine, ""))  # or the server might simply start again
     with d.frozen():
         for folder in "wal+", "run+":
             empty(os.path.join(path_of(east.store), folder))
