@@ -15,6 +15,18 @@ AC_PROG_RANLIB
 AC_CHECK_TOOL([AR],[ar],[ar])
 AC_CHECK_TOOL([OBJCOPY],[objcopy],[objcopy])
 
+dnl t4 is written in C23. Debian 12's compiler, which builds the packages, knows it by its draft's name.
+AC_MSG_CHECKING([for C23])
+T4_SAVED=$CFLAGS
+for C_STANDARD in gnu23 gnu2x no; do
+  CFLAGS="$T4_SAVED -std=$C_STANDARD"
+  AC_COMPILE_IFELSE([AC_LANG_PROGRAM([])],[break])
+done
+CFLAGS=$T4_SAVED
+AC_MSG_RESULT([$C_STANDARD])
+AS_IF([test "$C_STANDARD" = no],[AC_MSG_ERROR([t4 is written in C23, which $CC does not compile. Use GCC 16])])
+AC_SUBST([C_STANDARD])
+
 dnl T4_REQUIRE(what, a condition of the preprocessor, why it is needed)
 AC_DEFUN([T4_REQUIRE],[
 AC_MSG_CHECKING([for $1])

@@ -17,7 +17,7 @@ shared := $(shell $(PKG_CONFIG) --libs t4) -Wl,-rpath,$(libdir)
 static := $(libdir)/libt4.a $(filter-out -lt4,$(shell $(PKG_CONFIG) --static --libs t4))
 
 embed: embed.c
-	$(CC) -std=c11 $(CFLAGS) $(cflags) -o $@ embed.c $(if $(STATIC),$(static),$(shared))
+	$(CC) $(CFLAGS) $(cflags) -o $@ embed.c $(if $(STATIC),$(static),$(shared))
 
 clean:
 	rm -f embed

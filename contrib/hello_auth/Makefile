@@ -14,7 +14,7 @@ T4_CFLAGS = $(shell $(PKG_CONFIG) --cflags t4)
 T4 = $(shell $(PKG_CONFIG) --variable=prefix t4)/bin/t4
 
 hello_auth.so: hello_auth.c
-	$(CC) -std=c11 -D_GNU_SOURCE $(CFLAGS) -fPIC -fvisibility=hidden $(T4_CFLAGS) -shared \
+	$(CC) -D_GNU_SOURCE $(CFLAGS) -fPIC -fvisibility=hidden $(T4_CFLAGS) -shared \
 		-o $@ hello_auth.c -lcrypt
 
 check: hello_auth.so

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Builds the container image from Debian's packages, without a daemon and without root.
 
 Writes t4-image-VERSION-ARCH.tar to the current folder, and works in ./packaging/image-ARCH.

@@ -15,7 +15,7 @@ T4_CFLAGS = $(shell $(PKG_CONFIG) --cflags t4)
 SOURCES = openid.c keys.c rules.c token.c
 
 $(NAME).so: $(SOURCES) openid.h
-	$(CC) -std=c11 -D_GNU_SOURCE -DNAME='"$(NAME)"' $(CFLAGS) -fPIC -fvisibility=hidden \
+	$(CC) -D_GNU_SOURCE -DNAME='"$(NAME)"' $(CFLAGS) -fPIC -fvisibility=hidden \
 		$(T4_CFLAGS) -shared -o $@ $(SOURCES) $(shell $(PKG_CONFIG) --cflags --libs libcrypto jansson)
 
 clean:

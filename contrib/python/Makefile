@@ -6,7 +6,7 @@
 # Then put this folder on PYTHONPATH, or copy t4/ to where Python finds it.
 #
 # SPDX-License-Identifier: Apache-2.0
-PYTHON = /usr/bin/python3
+PYTHON = python3
 export PKG_CONFIG_PATH
 
 t4/_t4.py: build_t4.py $(wildcard $(shell pkg-config --variable=includedir t4)/t4*.h)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """build_t4.py - generates t4/_t4.py, the cffi declarations, from the installed t4.h.
 
     python3 build_t4.py [INCLUDEDIR [LIBDIR]]     default: what pkg-config says of t4

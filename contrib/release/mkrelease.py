@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Builds and signs the files of a release from the last commit.
 
 Replaces ./release once everything has worked, and works in ./packaging.

@@ -15,7 +15,7 @@ T4 = $(shell $(PKG_CONFIG) --variable=prefix t4)/bin/t4
 plugindir = $(shell $(PKG_CONFIG) --variable=plugindir t4)
 
 rocksdb.so: rocksdb_engine.c
-	$(CC) -std=c11 -D_GNU_SOURCE $(CFLAGS) -fPIC -fvisibility=hidden $(T4_CFLAGS) -shared \
+	$(CC) -D_GNU_SOURCE $(CFLAGS) -fPIC -fvisibility=hidden $(T4_CFLAGS) -shared \
 		-o $@ rocksdb_engine.c -lrocksdb -lpthread
 
 check: rocksdb.so

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """generate.py - writes messages.tbl and resources.tbl from Kubernetes' published Go modules.
 
 Run `make kubernetes-tables`. It needs Go 1.27 only to download the modules, and compiles nothing.

@@ -19,7 +19,7 @@
 #define HASH_BYTES ((size_t)32)
 #define WRAPPED_BYTES ((size_t)40)
 
-static const char digits[16] = "0123456789abcdef";
+static const char digits[] = "0123456789abcdef";
 
 size_t
 name_hashed_folder(struct t4_slice name)
@@ -41,7 +41,7 @@ has_hash(struct t4_slice name, size_t n)
     if (at == 0 || name.len <= at + 2 * n || name.len > 1024)
         return false;
     for (size_t i = at; i < at + 2 * n; i++)
-        if (memchr(digits, name.data[i], sizeof digits) == NULL)
+        if (memchr(digits, name.data[i], sizeof digits - 1) == NULL)
             return false;
     return name.data[at + 2 * n] == '-';
 }

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """stories.py - a real fault for each alert, which must fire, and clear when the fault is gone.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """standby.t - a large fleet on three servers switches to its standby and back, which is then promoted.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """stores.t - backups across providers, beside a busy leader, and with lost responses.
 
 SPDX-License-Identifier: Apache-2.0

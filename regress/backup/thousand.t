@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """thousand.t - a large fleet is backed up under load, destroyed and restored.
 
 SPDX-License-Identifier: Apache-2.0

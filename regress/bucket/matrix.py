@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """matrix.py - deletes, damages or sets back each kind of object in turn. See README.md.
 
 SPDX-License-Identifier: Apache-2.0

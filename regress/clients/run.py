@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """run.py - runs every scenario with every client against every target, and prints TAP.
 
 T4_CLIENTS and T4_TARGETS select some, as comma-separated patterns: T4_CLIENTS='go-*,ruby'.

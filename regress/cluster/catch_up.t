@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """catch_up.t - a long outage of the bucket at full size.  Run make check-catch-up, or add MB=1000.
 
 First, small disks fill up. Then an empty disk copies 10 GB from a peer, the log grows by a tenth

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """comparison.t - those cells of the README's comparison with etcd that no other test shows.
 
 t4 runs with its default timings. etcd's full disk is a tmpfs, which needs root.

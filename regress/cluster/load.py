@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """load.py - a cluster with default timeouts, under loads that are too heavy for CI.
 
 SPDX-License-Identifier: Apache-2.0

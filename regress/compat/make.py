@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """make.py - freezes a release's programs, clients and files for run.py.
 
   make.py PREFIX SOURCE [PART]...     creates the folder for the version installed under PREFIX

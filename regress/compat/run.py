@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """run.py - programs, binaries and data of earlier releases against an installed t4.
 
   run.py PREFIX [PART]...     the prefix of `make install`; by default all parts run

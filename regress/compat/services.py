@@ -70,8 +70,7 @@ class Client(contextlib.AbstractContextManager):
             pool.Add(file)
             self.methods.update({service.name + "/" + method.name: (file.package, method)
                                  for service in file.service for method in service.method})
-        factory = message_factory.MessageFactory(pool)
-        self.message = lambda name: factory.GetPrototype(pool.FindMessageTypeByName(name[1:]))
+        self.message = lambda name: message_factory.GetMessageClass(pool.FindMessageTypeByName(name[1:]))
         self.channel = grpc.insecure_channel(server.address, options=CHANNEL_OPTIONS)
 
     def __exit__(self, *exception):

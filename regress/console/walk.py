@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """walk.py - uses the whole console as a person does, against real servers: `make check-console`.
 
 Arguments select parts by name. Screenshots go to console-shots in the build directory.

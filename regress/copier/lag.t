@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """lag.t - a standby's lag with 80 ms per request and 5,000 writes a second, and its requests.
 
 Arguments: the size of the database in MB, and the seconds of each load.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """stores.t - standbys across providers and seals, of fleets and clusters, and with lost responses. Arguments select parts.
 
 SPDX-License-Identifier: Apache-2.0

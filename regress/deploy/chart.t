@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """chart.t - a real API server accepts the chart and the manifests.  Run make check-chart.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """cluster.t - the chart runs on any Kubernetes cluster, in a temporary namespace.  Run make check-helm.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """docker.t - the Compose files on the node's Docker.  Run make check-compose.
 
 SPDX-License-Identifier: Apache-2.0

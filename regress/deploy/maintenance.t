@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """maintenance.t - the guide's procedures work on the chart's pods, run as processes.  Run make check-chart.
 
 SPDX-License-Identifier: Apache-2.0

@@ -92,7 +92,7 @@ def _rewrite(message, leases, identity, members):
         if _is_map(field):
             continue    # Health/List has no ids
         if field.type == field.TYPE_MESSAGE:
-            for part in value if field.label == field.LABEL_REPEATED else [value]:
+            for part in value if field.is_repeated else [value]:
                 _rewrite(part, leases, identity, members)
         elif field.name == "lease" or (field.name == "ID" and of_lease):
             if value in leases:
@@ -192,7 +192,7 @@ def _compare(path, reference, subject, found):
             one, other = ({key: str(entries[key]) for key in entries} for entries in (one, other))
             if one != other:
                 found.append((here, one, other))
-        elif field.label == field.LABEL_REPEATED:
+        elif field.is_repeated:
             if len(one) != len(other):
                 found.append((here + ".length", len(one), len(other)))
             for index, (left, right) in enumerate(zip(one, other)):

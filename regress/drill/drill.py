@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """drill.py - plays a tired operator against real t4 programs. README.md explains it.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """run.py - runs etcd's own tests against t4, and compares the results with exceptions.txt.
 
 SPDX-License-Identifier: Apache-2.0

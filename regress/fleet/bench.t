@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """bench.t - every part of contrib/bench/fleet runs, at a small scale.
 
 SPDX-License-Identifier: Apache-2.0

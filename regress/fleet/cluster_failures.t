@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """cluster_failures.t - many awake databases on three servers, and what can go wrong with them.
 
     cluster_failures.t [DATABASES [STORY...]]

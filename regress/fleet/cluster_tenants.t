@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """cluster_tenants.t - tenants on a cluster: isolation and limits through followers, and five servers.
 
 Arguments select parts.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """damage.t - damage, a read error or crashes fail one tenant, which heals if its writes are elsewhere.
 
 Arguments select parts.

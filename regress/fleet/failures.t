@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """failures.t - a fleet with a crash in create or in a deletion, a full disk, a restored catalog, a cut-off server, or no bucket.
 
 Arguments select parts.

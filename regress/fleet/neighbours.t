@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """neighbours.t - one tenant takes all that it can get of a server, and its neighbour is still served.
 
 Arguments select parts.

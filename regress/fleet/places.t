@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """places.t - where databases come from and where they lie: older formats, seal keys, copies, etcd, and real object stores.
 
 Arguments select parts.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """sleepers.t - 10,000 sleeping databases can be listed, and take almost nothing.
 
 The records are written directly, because a sleeper's prefix is never read.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """stores.t - the commands that work on a store, given a fleet or one of its databases.
 
 SPDX-License-Identifier: Apache-2.0

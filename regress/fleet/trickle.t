@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """trickle.t - what a quiet server does late to save CPU time still gets done.
 
 SPDX-License-Identifier: Apache-2.0

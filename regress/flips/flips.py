@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """flips.py - flips one bit after another in the live bytes of an engine, and looks for wrong answers.
 
 README.md describes a round and the variables.
@@ -10,6 +10,7 @@ import collections
 import concurrent.futures
 import contextlib
 import functools
+import multiprocessing
 import os
 import pathlib
 import random
@@ -269,7 +270,7 @@ def run(role, flips):
 def main():
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     roles = os.environ.get("ROLES", "single,follower,tenant").split(",")
-    with concurrent.futures.ProcessPoolExecutor(len(roles)) as pool:
+    with concurrent.futures.ProcessPoolExecutor(len(roles), multiprocessing.get_context("fork")) as pool:
         results = list(pool.map(run, roles, [len(range(i, FLIPS, len(roles))) for i in range(len(roles))]))
     total = sum(results, collections.Counter())
     TAP.diag(" " * 18 + "".join("%10s" % outcome for outcome in OUTCOMES))

@@ -77,6 +77,7 @@ count(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
     *last = index;
     for (size_t i = 0; i < entry.len; i++)
         sum ^= entry.data[i];
+    (void)sum; /* it only makes the sanitizer see each byte read */
     return T4_OK;
 }
 

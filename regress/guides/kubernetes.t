@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """kubernetes.t - runs guide/kubernetes.md with kubeadm and the control plane.  Run make check-guides.
 
 SPDX-License-Identifier: Apache-2.0

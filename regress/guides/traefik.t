@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """traefik.t - runs guide/integrations.md with Traefik.  Run make check-guides.
 
 SPDX-License-Identifier: Apache-2.0

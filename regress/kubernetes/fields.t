@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """fields.t - t4 decodes and encodes every field as Kubernetes does.  Run make check-kubernetes.
 
 Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs Go to

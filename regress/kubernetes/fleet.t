@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """fleet.t - three kube-apiservers share a fleet of three servers, and one of them is restored.  Run make check-kubernetes.
 
 An API server hides a broken watch from its clients, so the neighbours' databases are also watched directly.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """kinds.t - t4 decodes every kind as a real API server returns it.  Run make check-kubernetes.
 
 It needs kubectl and kube-controller-manager beside kube-apiserver. With --record it also rewrites

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """mirror.t - a running kube-apiserver moves from etcd to t4 under load.  Run make check-kubernetes.
 
 The API server reaches its storage through a load balancer, so it needs no restart.

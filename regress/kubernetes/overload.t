@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """overload.t - real controllers repeat the writes that an overloaded server has refused.
 
 SPDX-License-Identifier: Apache-2.0

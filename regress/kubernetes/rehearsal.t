@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """rehearsal.t - the guide's upgrade rehearsal, with real API servers.  Run make check-kubernetes.
 
 T4_KUBE_APISERVER_NEXT names the newer kube-apiserver.  Without it, both run the same version.

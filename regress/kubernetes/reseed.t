@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """reseed.t - under a kube-apiserver, three servers lose their whole bucket and fill it again.  Run make check-kubernetes.
 
 SPDX-License-Identifier: Apache-2.0

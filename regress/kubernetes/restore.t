@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """restore.t - a running kube-apiserver follows a restore in place.  Run make check-kubernetes.
 
 The API server's watch cache is a real client-go reflector. A list with resourceVersion=0 shows it.

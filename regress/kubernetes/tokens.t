@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """tokens.t - t4 accepts service-account tokens of a real API server.  Run make check-kubernetes.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """triggers.t - what the users of a real kube-apiserver see when a trigger refuses their write.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """undelete.t - real controllers accept a namespace and objects that t4 restore brings back.
 
 Run make check-kubernetes. It needs kubectl and kube-controller-manager beside kube-apiserver.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """undo.t - t4 undo agrees with Kubernetes' own libraries on random edits.  Run make check-kubernetes.
 
     undo.t [SEED [CASES]]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """undo_many.t - undoing 5,000 Deployments among a million objects takes under a minute.  Run make check-kubernetes.
 
     undo_many.t [OBJECTS]

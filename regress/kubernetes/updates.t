@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """updates.t - a real API server refuses the updates that t4 calls dangerous, and no others.  Run make check-kubernetes.
 
 SPDX-License-Identifier: Apache-2.0

@@ -233,5 +233,5 @@ def build_key():
     flags = [word for word in words if re.match(r"-(O|m|f(?!\w+-prefix-map)|DT4_ASSERTIONS|D_FORTIFY)", word)]
     libraries = ["%s-%s" % (name, *output("pkg-config", "--modversion", name)) for name in ("libnghttp2", "libprotobuf-c")]
     features = set(Path("/proc/cpuinfo").read_text().split()) & {"avx2"}
-    return " ".join([platform.machine(), *features, "%s-%s" % (os.path.basename(compiler[-1]), *output(*compiler, "-dumpversion")),
+    return " ".join([platform.machine(), *features, "%s-%s" % (os.path.basename(compiler[-1]), output(*compiler, "-dumpversion")[0].split(".")[0]),
                      "-".join(platform.libc_ver()), *libraries, *flags])

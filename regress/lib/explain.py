@@ -104,7 +104,7 @@ def explain(frame, results):
     if frame.f_code.co_name == "ok":  # a test's own wrapper
         frame = frame.f_back
     place = "%s:%d" % (os.path.basename(frame.f_code.co_filename), frame.f_lineno)
-    if sys.version_info < (3, 11) or not os.path.exists(frame.f_code.co_filename):
+    if not os.path.exists(frame.f_code.co_filename):
         return [place]
     with open(frame.f_code.co_filename, encoding="utf-8") as file:
         source = file.read()

@@ -17,11 +17,11 @@ TAKE_A_FORMAT = "Debugf,Errorf,Fatalf,Infof,Newf,Warnf,Warningf"
 
 
 def has_go():
-    """Whether this Go can build our modules. From 1.23 on, it fetches the toolchain that they ask for."""
+    """Whether this Go can build our modules."""
     if not shutil.which("go"):
         return False
     found = re.search(r"go1\.(\d+)", subprocess.getoutput("go version"))
-    return found is not None and int(found[1]) >= 23
+    return found is not None and int(found[1]) >= 27
 
 
 def vet(folder):

@@ -73,7 +73,8 @@ class Response(io.BufferedReader):
         super().__init__(stream)
         self.status, self.headers = stream.statuses[-1], http.client.HTTPMessage()
         for name, value in stream.fields:
-            self.headers[name] = value
+            if not name.startswith(":"):
+                self.headers[name] = value
         self.getheader = self.headers.get
 
     def close(self):

@@ -43,7 +43,7 @@ def facts(header, structs, *compiler_flags):
             out.write('#include <stdio.h>\n#include "header.h"\n'
                       '#define P(name, n) printf("%%s %%lld\\n", name, (long long)(n));\n'
                       "int main(void) { %s return 0; }\n" % "\n".join(lines))
-        subprocess.run(["cc", "-std=gnu11", *compiler_flags, "-o", program, source], check=True)
+        subprocess.run(["cc", *compiler_flags, "-o", program, source], check=True)
         text = subprocess.run([program], stdout=subprocess.PIPE, text=True, check=True).stdout
     found = {}
     for line in text.splitlines():

@@ -11,14 +11,16 @@ import re
 
 import t4test
 
-SYS_PROCESS_MADVISE, MADV_PAGEOUT, STEP = 440, 21, 1 << 30
+SYS_PIDFD_OPEN, SYS_PROCESS_MADVISE, MADV_PAGEOUT, STEP = 434, 440, 21, 1 << 30
 
 
 def evict(server: t4test.Server) -> float:
     """Returns the share that stays.  Pages that the server has touched go only with CAP_SYS_NICE."""
     maps = pathlib.Path("/proc/%d/maps" % server.process.pid).read_text()
     begin, path = re.search(r"^(\w+)-.* (/\S+/(?:data\.mdb|snap/db))$", maps, re.MULTILINE).groups()
-    size, process = os.path.getsize(path), os.pidfd_open(server.process.pid)
+    # A Python that was built for old kernels has no os.pidfd_open.
+    size, process = os.path.getsize(path), ctypes.CDLL(None).syscall(SYS_PIDFD_OPEN, server.process.pid, 0)
+    assert process >= 0, "pidfd_open failed"
     for at in range(0, size, STEP):
         extent = (ctypes.c_size_t * 2)(int(begin, 16) + at, min(STEP, size - at))
         ctypes.CDLL(None).syscall(SYS_PROCESS_MADVISE, process, extent, ctypes.c_size_t(1), MADV_PAGEOUT, 0)

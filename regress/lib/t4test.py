@@ -1,8 +1,7 @@
 """t4test.py - test servers and TAP output for the Python end-to-end tests.
 
 It starts, watches, kills and stops `t4 run` and a real etcd, each on free loopback ports with its
-own data directory, and it writes TAP.  The gRPC client is etcdclient.py.  Only Debian's
-python3-grpcio and python3-protobuf are needed.
+own data directory, and it writes TAP.  The gRPC client is etcdclient.py.
 
 Entry points: Tap, T4, Etcd, reference(), subject().
 Environment:  T4_BUILD_DIR  where t4 was built (default: the current folder, build/ or the source
@@ -57,6 +56,7 @@ if os.path.isdir(BUILD_DIR + "/go/bin"):
 SPARSE_RESERVE = os.path.join(BUILD_DIR, "regress", "preload", "sparse_reserve.so")
 # A test that builds an environment from nothing adds these, or a sanitizer's report would be lost.
 SANITIZER_OPTIONS = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
+C_STANDARD = "-std=" + os.environ.get("T4_C_STANDARD", "gnu23")
 START_SECONDS = 120
 STOP_SECONDS = 60
 
@@ -264,7 +264,7 @@ CHANNEL_OPTIONS = [
 def answers(channel, seconds):
     """Whether a linearizable read is answered within that time.
 
-    The request is written out in bytes (key 0x00, count_only): python3-etcd3 brings stubs of its
+    The request is written out in bytes (key 0x00, count_only): python-etcd3 brings stubs of its
     own, and one process can hold only one set.
     """
     try:

@@ -11,7 +11,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 import tarfile
 import types
 from pathlib import Path
@@ -64,8 +63,7 @@ def everything(client):
 def unpack(archive, server):
     """Unpacks the archive as the server's data directory.  Returns what its clients saw."""
     with tarfile.open(archive) as content:
-        content.extractall(server.directory, filter="data") if sys.version_info >= (3, 12) \
-            else content.extractall(server.directory)
+        content.extractall(server.directory)
     with open(os.path.join(server.directory, "expected.json")) as expected:
         return json.load(expected)
 

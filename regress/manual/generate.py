@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """generate.py - rewrites the generated parts of the manual. `make manual` runs it.
 
 A page asks for a section with a comment that names a function of SECTIONS and its arguments:

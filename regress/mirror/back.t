@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """back.t - the slow cases of the way back: expired leases, and snapshots.  Run make check-mirror.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """crash.t - kills a mirror after each write to its store, under load.  Run make check-mirror.
 
 It sweeps the first copy, a second snapshot and the promotion, with and without a lost disk.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Makes random small wrong changes, and finds out which ones the tests catch. See README.md.
 
 SPDX-License-Identifier: Apache-2.0

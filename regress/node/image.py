@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Writes an image of programs from the PATH and their libraries to standard output.
 
     image.py NAME ENTRYPOINT [PROGRAM...]

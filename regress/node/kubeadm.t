@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """kubeadm.t - runs guide/kubernetes.md with kubeadm on three machines.  Run make check-kubeadm.
 
     [MEGABYTES=2000] kubeadm.t IMAGE.tar [STORY | STEP]...

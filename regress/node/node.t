@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """node.t - the node runs a container within its limits, and leaves the machine as it was.  Run make check-node.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """undo.t - a bad apply and a bad Helm upgrade are undone under running pods.  Run make check-undo.
 
 SPDX-License-Identifier: Apache-2.0

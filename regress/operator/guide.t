@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """guide.t - the operator's guide on a real node.  Run make check-operator.
 
 SPDX-License-Identifier: Apache-2.0

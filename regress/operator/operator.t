@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """operator.t - the operator with real API servers and two real fleets.  Run make check-operator.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """arm64_test.py - runs the quick tests, or those that T names, on the release's arm64 code under QEMU.
 
 Only our own programs are emulated: the compiler, Perl and Python are this machine's kind. The tests' output goes
@@ -12,7 +12,7 @@ import shlex
 import tempfile
 from pathlib import Path
 
-from packagetest import APT, BUILD, HOST, TAP, Shell, fresh_debian, isolated, need
+from packagetest import APT, BUILD, HOST, TAP, Shell, add_python, fresh_debian, isolated, need
 
 # isort: split
 import bare_debian
@@ -23,7 +23,7 @@ LOG = WORK / "arm64-tests.log"
 TARGET = "check T=" + shlex.quote(os.environ["T"]) if os.environ.get("T") else "check-quick"
 # Since Linux 6.7 a user namespace has its own table of interpreters, so the machine's stays as it is.
 TESTS = f"""mount -t binfmt_misc none /mnt; cat /opt/binfmt >/mnt/register
-    cd /srv/out/packaging/deb/t4; cp -an /srv/t4/. .; make -C build -j$(nproc) {TARGET}"""
+    cd /srv/out/packaging/deb/t4; make -C build -j$(nproc) {TARGET}"""
 # Tests give files to other users, but unshare maps only one by itself.
 USER_NAMESPACE = """(while [ /proc/$$/ns/user -ef /proc/self/ns/user ]; do sleep 0.1; done
      echo 0 0 65536 | tee /proc/$$/{gid,uid}_map >/dev/null) &
@@ -42,7 +42,9 @@ with tempfile.TemporaryDirectory(dir=WORK) as root:
         HOST.run(f"""cd {newer}/srv; cp usr/bin/qemu-aarch64 {root}/opt
             sed 's|:/usr/[^:]*:|:/opt/qemu-aarch64:|' $(find . -name qemu-aarch64.conf) >{root}/opt/binfmt""")
     debian = Shell(*bare_debian.enter(Path(root)), *builder.variables)
-    debian.run(APT + "install python3-grpcio python3-hpack python3-protobuf libasan8:arm64 libubsan1:arm64")
+    add_python(root)
+    debian.run(APT + """install libasan8:arm64 libubsan1:arm64
+        cd /srv/out/packaging/deb/t4; cp -an /srv/t4/. .; make -C build python-libraries""")
     worked, output = isolated(debian).attempt(USER_NAMESPACE + "bash -ec " + shlex.quote(TESTS))
     HOST.run(f"cp -au {root}/var/cache/ccache {builder.root}/var/cache")
 LOG.write_text(output)

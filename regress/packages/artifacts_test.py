@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """artifacts_test.py - uses the files of `make release`, and nothing else, on bare Debian 12 and 13.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """deb_test.py - installs, runs, upgrades, purges and rebuilds the packages in a fresh Debian.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """docker_test.py - runs the image archive and the Dockerfile's image in Docker.
 
 It runs on the node of regress/node, unless DOCKER=docker or DOCKER=podman names this machine's engine.

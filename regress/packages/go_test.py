@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """go_test.py - the Go binding with the race detector and S3, and its API tests on the Go implementation.
 
 SPDX-License-Identifier: Apache-2.0

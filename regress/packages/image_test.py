@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """image_test.py - unpacks the image, and runs it as its user on a read-only root.
 
 SPDX-License-Identifier: Apache-2.0

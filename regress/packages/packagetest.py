@@ -83,6 +83,14 @@ def fresh_debian(suite=None, packages=("systemd", "systemd-sysv", "dbus")):
         yield root, shell
 
 
+def add_python(root):
+    """Gives a Debian a copy of this Python, which the tests need and Debian does not have."""
+    prefix, name = Path(sys.base_prefix).resolve(), "python%d.%d" % sys.version_info[:2]
+    assert prefix != Path("/usr"), "this needs a Python in a folder of its own, such as one from pyenv"
+    shutil.copytree(prefix, Path(root, "opt", name), symlinks=True)
+    Path(root, "usr/bin", name).symlink_to(f"/opt/{name}/bin/{name}")
+
+
 @contextlib.contextmanager
 def own_cgroups():
     """Yields new cgroups below ours, so that a container's systemd manages nothing of this machine."""

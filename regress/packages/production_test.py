@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """production_test.py - follows guide/production.md and its drill as printed, from the packages alone.
 
 Four containers run systemd and sshd: the reader's machine and three servers. They share a private network with an S3 server and

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """reproducible_test.py - builds the release again, as another person would, and compares the bytes.
 
 The second build has its own clone, builders, umask, time zone and key. It shares Go's cache. If the two differ,

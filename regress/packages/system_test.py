@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """system_test.py - follows the README on a bare Debian: its commands, then `make deb`.
 
 T4_SUITE names the release. The packages of any other than the newest must also survive the upgrade
@@ -12,7 +12,7 @@ import contextlib
 import os
 import re
 
-from packagetest import APT, BUILD, HOST, SRC, TAP, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, add_python, fresh_debian, need
 
 SUITE, NEWEST = os.environ["T4_SUITE"], "trixie"
 
@@ -42,6 +42,7 @@ def run_tests(debian, command):
 def fresh_checkout():
     with fresh_debian(SUITE, packages=()) as (root, debian):
         HOST.run(f"mkdir {root}/srv/t4; cd {SRC}; git ls-files -co --exclude-standard | tar -cT- | tar -xC {root}/srv/t4")
+        add_python(root)
         yield root, debian
 
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """wheel_test.py - each way of `pip install` gives a package that passes the binding's tests.
 
 SPDX-License-Identifier: Apache-2.0
@@ -16,7 +16,7 @@ TEST = "venv/bin/python -m unittest test_t4"
 need("debootstrap", "git")
 with tempfile.TemporaryDirectory(dir=BUILD + "/packaging") as scratch:
     shell = Shell("env", "-C", scratch, "CFLAGS=-O0")
-    shell.run(f"/usr/bin/python3 -m venv venv; cp {FOLDER}/test_t4.py .; cp -r {FOLDER} copy")
+    shell.run(f"python3 -m venv venv; cp {FOLDER}/test_t4.py .; cp -r {FOLDER} copy")
     libdir = installed.environment(installed.install(scratch + "/stage"))["LD_LIBRARY_PATH"]
     for name, variables, source in (
             ("the folder", "", FOLDER),
@@ -27,10 +27,10 @@ with tempfile.TemporaryDirectory(dir=BUILD + "/packaging") as scratch:
         shell.run("venv/bin/pip uninstall -y t4")
 
     with fresh_debian() as (root, debian):
-        HOST.run(f"cd {root}/srv; cp {FOLDER}/test_t4.py .; {scratch}/venv/bin/pip download {BUILD}/t4-{VERSION}-*.whl")
-        debian.run(APT + "install python3-venv")
+        HOST.run(f"cd {root}/srv; cp {FOLDER}/test_t4.py {BUILD}/t4-{VERSION}-*.whl .")
+        debian.run(APT + "install python3-venv ca-certificates")
         debian.check("the wheel works on a machine that has only Python",
-                     f"cd /srv; python3 -m venv venv; venv/bin/pip install --no-index *.whl; {TEST}")
+                     f"cd /srv; python3 -m venv venv; venv/bin/pip install *.whl; {TEST}")
         debian.check("every plugin finds its libraries there", """
             for plugin in /srv/venv/lib/*/site-packages/t4/lib/t4/*.so; do
                 python3 -c "import ctypes; print(ctypes.CDLL('$plugin'))"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """large.t - re-seeding 10 GB (T4_RESEED_MB) takes little memory, and shows progress.  Run make check-reseed.
 
 SPDX-License-Identifier: Apache-2.0

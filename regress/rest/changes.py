@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """changes.py - finds the changes between two OpenAPI documents that would break a client.
 
   changes.py --freeze     makes this build's document the one that later builds must keep

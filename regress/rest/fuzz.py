@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """fuzz.py - runs schemathesis against a server of its own. Arguments go to schemathesis.
 
 SPDX-License-Identifier: Apache-2.0

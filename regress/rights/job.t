@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """job.t - the guide's CI job with a real API server, on an S3 server that enforces its policy.  Run make check-rights.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """run.py - runs etcd's robustness tests against t4, and counts the runs by fault and kind of elections.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """unreached.py SOURCE_DIR OUTPUT [MESSAGES] - lists the error paths that no seed has reached.
 
 `make simulation-report` runs it in a build with coverage, after some seeds. An error path is a line that

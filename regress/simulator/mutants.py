@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """mutants.py [--check | NAME...] - the simulators must catch each wrong variant.
 
 A mutant replaces pieces of text in a copy of the sources. The protocol's simulator gets a minute of CPU time

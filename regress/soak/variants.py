@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """variants.py [NAME...] - the soak must catch each wrong variant of elections by majority.
 
 `make check-soak-variants` runs this in the build folder, and tells it how t4 was built. The variants are

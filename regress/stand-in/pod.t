@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """pod.t - the recorded commands on etcd's own ports, and what runbooks call beside them.
 
 It runs in a network namespace of its own.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """record.py - records etcd's flags, and the commands that kubeadm gives etcd.
 
     record.py KUBEADM...

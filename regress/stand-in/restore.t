@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """restore.t - runs the Kubernetes guide's steps that restore a snapshot.
 
 Each machine is a folder.  A thread stands in for its kubelet, and a key for the ConfigMap.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """faults.py - t4 on self-hosted S3 servers, through kills, lost disks and power cuts. See README.md.
 
 SPDX-License-Identifier: Apache-2.0

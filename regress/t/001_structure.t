@@ -42,6 +42,7 @@ my $SYSTEM_CALLS = qr/^(?:time|clock_gettime|gettimeofday|nanosleep|usleep|sleep
 my $src_dir = $ENV{T4_SRC_DIR};
 my $build_dir = $ENV{T4_BUILD_DIR};
 my $cc = $ENV{CC} // 'cc';
+my $c_standard = $ENV{T4_C_STANDARD} // 'gnu23';
 my $cxx = $ENV{CXX} // 'c++';
 
 sub slurp_lines {
@@ -318,7 +319,7 @@ sub exported {
 sub compile_problem {
     my ($root, $header, $compiler, $language, $standard) = @_;
     my @pb = defined $build_dir ? ("-I$build_dir/src", '-iquote', "$build_dir/src/pb") : ();
-    my @command = (split(' ', $compiler), '-x', $language, "-std=$standard", '-fsyntax-only', '-Wall', ($standard eq 'gnu11' ? () : ('-pedantic', '-Werror')),
+    my @command = (split(' ', $compiler), '-x', $language, "-std=$standard", '-fsyntax-only', '-Wall', ($standard =~ /^gnu/ ? () : ('-pedantic', '-Werror')),
         '-Wno-pragma-once-outside-header', '-D_GNU_SOURCE', "-I$root/src", @pb, $header);
     my $pid = open my $out, '-|';
     if (!$pid) {
@@ -445,7 +446,7 @@ subtest 'broken rules are detected' => sub {
     is_deeply([ order_problems('low', \%files, 'b', 'a') ],
         ['low/b.c calls a_f of a.c, which does not stand above it'], 'one that calls one below it is not');
     my $root = toy_tree('src/low/bad.h' => "size_t low_size(void);\n");
-    like(join('', compile_problem($root, "$root/src/low/bad.h", $cc, 'c', 'gnu11')),
+    like(join('', compile_problem($root, "$root/src/low/bad.h", $cc, 'c', $c_standard)),
         qr/size_t/, 'a header that needs another one before it');
     like(join('', miscompiled_lines(toy_tree('src/low/low.c' => "n = $_;\n"))), qr/low\.c/, "gcc 14 gets $_ wrong")
         for 'there ? old->n + 1 : 1', '(s->there ? old->n : 0) + 1';
@@ -493,7 +494,7 @@ $built{"$src_dir/src/$_"} = 1
     for map { join('', slurp_lines($_)) =~ m{\A$blank#ifndef \w+\n#define \w+\n$blank#include "(.*?)"} } @headers;
 @headers = grep { !$built{$_} } @headers;
 note(@headers . ' headers are compiled here');
-none('every header compiles alone', map { compile_problem($src_dir, $_, $cc, 'c', 'gnu11') } @headers);
+none('every header compiles alone', map { compile_problem($src_dir, $_, $cc, 'c', $c_standard) } @headers);
 my @public = map { "$src_dir/src/include/$_" } qw(t4_plugin.h t4.h);
 none('the public ones also as C99', map { compile_problem($src_dir, $_, $cc, 'c', 'c99') } @public);
 SKIP: {

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """002_harness.t - the ways into the tests work, and a failed check shows its values.
 
 SPDX-License-Identifier: Apache-2.0
@@ -47,9 +47,8 @@ def failed_check(scratch):
                  T4_SANITIZER="address")[1]
     TAP.equal(re.findall(r"^(?:not )?ok \d(?: # SKIP)?", output, re.M), ["ok 1", "not ok 2", "ok 3", "ok 4 # SKIP"],
               "explaining repeats no call, and a sanitizer skips a check of memory")
-    if sys.version_info >= (3, 11):
-        for line in "take() = 2", """reply["keys"] = [b'a']""", 'len(reply["keys"]) = 1':
-            TAP.ok("#   %s\n" % line in output, "a failed check shows " + line)
+    for line in "take() = 2", """reply["keys"] = [b'a']""", 'len(reply["keys"]) = 1':
+        TAP.ok("#   %s\n" % line in output, "a failed check shows " + line)
     TAP.ok("# %s\n" % os.path.realpath(t4test.BUILD_DIR) in output, "a test finds its build without variables")
 
 
@@ -93,7 +92,7 @@ def all_targets(scratch):
 
     (scratch / "Makefile").write_text("check-crash: ; echo the reason; false\ncheck-http: ; true\n"
                                       "check-mirror: ; @echo 'skipped: back.t: no etcd'; echo 'Result: NOTESTS'\n")
-    for program in ("make", "true"):
+    for program in ("make", "python3", "true"):
         (scratch / program).symlink_to(shutil.which(program))
     status, output = run(CHECK_ALL, "check-crash", "check-helm", "check-mirror", "check-http", folder=scratch, PATH=str(scratch))
     TAP.equal((status, re.findall(r"^check-(\w+) +(\w+)", output, re.M)),

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """003_error_text.t - no code decides by the wording of an error.
 
 It finds searches in an error's text, and searches for English words in any text. Give the error a cause instead

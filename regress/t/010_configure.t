@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """010_configure.t - configure and quickstart say what a system lacks; without --enable-cassert the
 expensive checks are not compiled.
 
@@ -46,7 +46,7 @@ def calls(folder, *flags):
     """The external functions that log/wal/append.c calls."""
     built = os.path.join(folder, "append.o")
     source = os.path.join(t4test.SRC_DIR, "src")
-    subprocess.run([*os.environ.get("CC", "cc").split(), "-std=gnu11", "-O2", "-D_GNU_SOURCE",
+    subprocess.run([*os.environ.get("CC", "cc").split(), t4test.C_STANDARD, "-O2", "-D_GNU_SOURCE",
                     *flags, "-I" + source, "-c", "-o", built, source + "/log/wal/append.c"], check=True)
     said = subprocess.run(["nm", "-u", built], check=True, stdout=subprocess.PIPE, text=True).stdout
     return set(said.split())

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """020_docs.t - the documentation says what the server does.
 
 The generated text must be current, and the site must build. The examples in the guide and the reference
@@ -138,7 +138,7 @@ def one_line():
             out.write(ONE_LINE)
         source = os.path.join(t4test.SRC_DIR, "src")
         done = subprocess.run(
-            [*os.environ.get("CC", "cc").split(), "-std=gnu11", "-D_GNU_SOURCE", "-I", root, "-I", source,
+            [*os.environ.get("CC", "cc").split(), t4test.C_STANDARD, "-D_GNU_SOURCE", "-I", root, "-I", source,
              "-o", root + "/main", root + "/main.c", folder + "/settings.c",
              source + "/server/option_help.c", source + "/base/parse.c",
              source + "/base/distance.c"],

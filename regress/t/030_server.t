@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """030_server.t - `t4 run` as an operator sees it, and the small commands.
 
 Covers invalid options and their messages, the startup order as seen over HTTP, metrics,

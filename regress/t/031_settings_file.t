@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """031_settings_file.t - t4 run --config and --check.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """100_differential.t - the same requests to the server under test and to a real etcd.
 
 Every answer is compared field by field; the first difference ends the run and is shown whole.

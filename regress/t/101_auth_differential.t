@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """101_auth_differential.t - the same requests to t4 and to etcd, with authentication on.
 
 It runs once with simple tokens and once with JWT.  Older versions than etcd 3.7 have other rules, so

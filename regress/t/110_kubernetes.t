@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """110_kubernetes.t - what kube-apiserver relies on, request by request.
 
 The same assertions run against a real etcd first, which shows that the expectation is right, and

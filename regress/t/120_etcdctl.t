@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """120_etcdctl.t - real etcdctl programs against the server under test and a real etcd.
 
 Each command line runs against both; standard output, the error line and the exit status must be

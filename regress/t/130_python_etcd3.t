@@ -1,5 +1,5 @@
-#!/usr/bin/python3
-"""130_python_etcd3.t - the unmodified python3-etcd3 client works against the server.
+#!/usr/bin/env python3
+"""130_python_etcd3.t - the unmodified python-etcd3 client works against the server.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -14,6 +14,10 @@ sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+# Its stubs are too old for protobuf's faster implementation.
+os.environ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
+
+import etcd3  # noqa: E402
 import grpc  # noqa: E402
 import t4test  # noqa: E402
 
@@ -228,10 +232,6 @@ def quiet_at_close(failure):
 
 def main():
     threading.excepthook = quiet_at_close
-    try:
-        import etcd3
-    except ImportError:
-        TAP.skip_all("no python3-etcd3")
     server = t4test.subject()
     if server is None:
         TAP.skip_all("no t4 in " + t4test.BUILD_DIR)

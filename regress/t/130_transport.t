@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """130_transport.t - what the gRPC layer itself does: limits, refusals, streams, shutdown.
 
 Where etcd defines the behavior, the assertions first run against a real etcd, to show that they

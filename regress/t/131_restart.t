@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """131_restart.t - what clients see during a graceful restart.
 
 First a put with a blocked sync holds a shutdown open, and we check what each kind of request

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """133_requests.t - requests that no ordinary gRPC client would send.
 
 curl sends them, so each header goes out exactly as written here.  A real etcd gets the same

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """134_http2.t - the duties of a gRPC server, checked frame by frame on t4's own transport.
 
 src/api/h2/README.md maps each duty to its test.  The checks that wait for one of the server's

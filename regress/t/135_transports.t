@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """135_transports.t - clients notice no difference between the two transports.
 
 We rerun the tests that depend most on the transport, using the one that is not the default.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """140_watch_load.t - watchers that stop reading use bounded memory and miss no event.
 
 Many streams stop reading. We then write 50 MB to five families of keys, each stream

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """145_watch_below_log.t - watches that start before the oldest entry of the local log.
 
 We write puts, deletes and transactions over several log segments, and record what watches from

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """150_node_edges.t - unusable data directories. Each refusal names the problem and the remedy,
 and leaves the data unharmed.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """200_crash.t - kill -9 in a loop, under load by several clients.
 
 In each round four clients write: small and large puts, three-key transactions, deletes and lease

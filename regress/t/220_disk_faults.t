@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """220_disk_faults.t - a full disk and a failing disk, end to end.
 
 On a full disk, puts and grants get etcd's error while reads, deletes and compaction still work.

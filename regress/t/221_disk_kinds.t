@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """221_disk_kinds.t - disk failures beyond those of 220_disk_faults.t, end to end.
 
 - A sync fails once and then claims success, as on Linux. The server must not retry it.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """222_volumes.t - a data directory's volume: a changed device number, copies, and file systems
 that the storage engine does not support, or that lack inodes.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """223_small_disk.t - a server with default settings on a small volume.
 
 It accepts writes, keeps accepting them while history is compacted, explains a full disk, and

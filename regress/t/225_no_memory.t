@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """225_no_memory.t - memory runs out in the middle of a request.
 
 For n = 1, 2, 3, ... we fail the n-th allocation of a request, until n exceeds their number. The

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """226_shortages.t - the system refuses threads, descriptors or memory.
 
 A wake or a request may fail with an error that clients retry. The server must not exit, lose a

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """230_held_sync.t - nothing shows before it is durable (invariant I1), through the API.
 
 A test hook holds the sync thread, so writes are evaluated but not durable. A failed compare, an

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """300_object_stores.t - t4 plugin check: bundled stores pass, faulty ones do not.
 
 1. file:// and fault+file:// honor the contract, with and without latency.

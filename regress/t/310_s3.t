@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """310_s3.t - s3://: the object store on Amazon S3 and compatible services.
 
 Against versitygw (or moto): `t4 plugin check`, a listing of 10,000 keys, multipart uploads,

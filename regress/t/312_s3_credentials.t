@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """312_s3_credentials.t - s3://: where credentials come from.
 
 Runs only against a local mock of Amazon. It covers keys from settings, environment and profiles,

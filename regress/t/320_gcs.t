@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """320_gcs.t - gs://: the object store on Google Cloud Storage.
 
 Against fake-gcs-server: `t4 plugin check`, a listing of several pages, resumable uploads, a

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """322_azure.t - az://: the object store on Azure Blob Storage.
 
 Against Azurite: `t4 plugin check`, keys and signatures, blocks, leases, and a sealed cluster with a

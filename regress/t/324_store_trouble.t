@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """324_store_trouble.t - a proxy's limit or cache, a slow link, a sick address, throttling and a full bucket
 pass, or explain themselves.
 

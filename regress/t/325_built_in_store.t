@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """325_built_in_store.t - the store inside the data directory, used without --object-store.
 
 An idle server writes nothing to it. It restores a deleted log and engine. Revisions that a lost

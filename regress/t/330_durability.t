@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """330_durability.t - with an object store, acknowledged writes survive the loss of the disk.
 
 Several clients write. We kill the server, delete its data directory and start with

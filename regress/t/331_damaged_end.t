@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """331_damaged_end.t - a power cut has damaged the newest objects of the store's log.
 
 Names of cases on the command line select them.

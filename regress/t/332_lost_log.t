@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """332_lost_log.t - startup detects that a disk or a store has lost part of the log.
 
 If a disk is rolled back in place under asynchronous upload, no revision may be reused. A store

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """333_second_server.t - how a second server on a store affects the first, and what happens when
 it leaves. Also one server on a store that misses objects, refuses some, or allows one write per
 second to an object.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """334_lost_lock.t - the lock or the manifest is deleted, damaged or set back under running servers.
 
 The cases mostly wait for the leader's next check, so they run side by side.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """335_store_model.t - process, disk and store fail in turn; every acknowledged write must be there.
 
 A seeded random walk. The store fails requests before or after they take effect, loses responses,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """336_old_disk.t - a killed server returns after the store has dropped its part of the log.
 
 Its writes can no longer be compared with the store's. With synchronous upload that is no reason

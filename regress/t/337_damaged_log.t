@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """337_damaged_log.t - a damaged log is saved and reported, and heals wherever the store has its entries.
 
 A single server goes on without a damaged or torn last entry, and never uses its revision again. A member of a

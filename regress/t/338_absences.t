@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """338_absences.t - nothing is lost to a short listing, a wrong 404, or a store that has changed since its probe.
 
 Arguments select parts.

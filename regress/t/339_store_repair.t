@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """339_store_repair.t - servers put back what the store has lost, or give up only history.
 
 SPDX-License-Identifier: Apache-2.0

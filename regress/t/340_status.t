@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """340_status.t - t4 status for a store and a live server, in both modes, as text and JSON.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """341_scrub.t - running servers find lost objects, say so, and keep their own copies meanwhile.
 
 The store refuses the writes of a repair, so that a loss lasts. The cases mostly wait, so they run side by side.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """342_histories.t - no directory, standby or backup is trusted because its numbers look right.
 
 Each case combines two recovery tools. Those that need no stored history also run in data format 5.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """343_histories_elsewhere.t - peers, backups, switchovers and re-seeds compare histories too.
 
 342_histories.t has the starts of single servers. Arguments choose cases by name.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """344_start_without_store.t - --start-without-store: who may restart in an outage, and what the store's return does.
 
 Arguments select cases by name.  346_switchover.t has a switchover with the flag.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """345_wal_export.t - t4 wal export shows what was written, names damage, and touches nothing.
 
 We write with etcdctl and compare the export with those writes, while the server runs and after

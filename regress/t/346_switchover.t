@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """346_switchover.t - t4 standby: planned switches, their interruption, forced promotions and the way back.
 
 Arguments select cases by name.

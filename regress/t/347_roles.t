@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """347_roles.t - no command and no server writes to a store in the wrong role, or makes a second primary.
 
 Arguments select cases by name.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """348_recover.t - t4 recover shows what is left, and its plans are safe to follow.
 
 It ends with a few sequences of the drill; `make check-drill` plays them all.

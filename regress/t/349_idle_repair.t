@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """349_idle_repair.t - what the scrub finds is repaired without any request.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """350_disk_faults_store.t - local disks that are full or fail, under a server with an object store.
 
 A full local disk refuses writes before evaluation, acknowledged writes survive its loss, and the

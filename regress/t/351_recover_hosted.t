@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """351_recover_hosted.t - t4 recover brings back the branches and the tenants of a server.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """352_recover_standby.t - t4 recover brings back a database that has a standby.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """353_recover_old_store.t - servers and t4 recover meet a store that was set back, as a whole or in part.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """354_recover_tenant.t - t4 recover meets one lost database of a fleet, with its backups and branches.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """355_recover_built_in.t - t4 recover for a server without a bucket, whose store is in its data directory.
 
 Each kind of damage meets each state of the store. The operator does what the plan says, and may lose

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """400_checkpoints.t - checkpoints, folds, archives and removal under load, and kill -9 in each.
 
 At each step of the checkpointer we hold a request, kill the server and restart it. Acknowledged

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """402_checkpoint_lag.t - the log that no checkpoint holds: it shows, and nothing lets it grow freely.
 
 Checkpoints go on during a long fold. If they are slow, writers are paced, also through a follower.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """403_clocks.t - a wrong clock deletes nothing and is reported; time that really passes still does.
 
 Arguments name the parts to run.

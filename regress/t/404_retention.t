@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """404_retention.t - history that is older than --history-retention goes, also if nobody writes.
 
 Arguments name the parts to run.

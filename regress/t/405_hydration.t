@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """405_hydration.t - an empty disk answers at once: checkpoints, lazy hydration, lost engines.
 
 While the store withholds every checkpoint file, the server must start, lead, read the log's

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """407_engine_damage.t - a bit that flips in the storage engine's file never reaches a client.
 
 We damage keys and values in a stopped server's file. A read of such a record gets an error or no

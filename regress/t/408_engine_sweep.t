@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """408_engine_sweep.t - a server finds damage that nobody reads, and keeps the engine until it has a new one.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """409_counts.t - a page has its list's count without a scan: after a restart, on an empty disk, in a fork.
 
 A metric tells how many keys the counts have visited. On the empty disk, the store withholds a file

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """410_store_move.t - t4 store move transfers a complete store.
 
 After a write load we move a built-in store to a directory and to S3, and from S3 to Google Cloud

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """411_store_reseed.t - the disks of running or stopped servers fill a lost store.
 
 Arguments select cases by name. T4_RESEED=more runs the other variants.

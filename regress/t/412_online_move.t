@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """412_online_move.t - t4 store move --online changes the bucket of running servers.
 
 Arguments select cases by name. `faults` and `pause` run only then, as in `make check-online-move`.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """415_repair_command.t - t4 store repair. Arguments select cases by name.
 
 `make check-bucket` tries every kind of object; these cases are about the command's promises.

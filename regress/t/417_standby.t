@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """417_standby.t - a standby copies its primary's store, and serves it. Arguments select cases by name.
 
 SPDX-License-Identifier: Apache-2.0

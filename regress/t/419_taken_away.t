@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """419_taken_away.t - what the primary takes away stays away at its standby. Arguments select cases by name.
 
 SPDX-License-Identifier: Apache-2.0

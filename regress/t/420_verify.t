@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """420_verify.t - t4 verify on real stores: intact, in use and damaged.
 
 A server makes checkpoints, folds, archives and garbage as fast as it can while clients write,

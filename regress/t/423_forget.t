@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """423_forget.t - after t4 forget, no request returns a deleted value, and no file holds it.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """430_hash_kv.t - HashKV and Hash, compared with a real etcd that has the same history.
 
 t4 and etcd get the same seeded puts, deletes, transactions, lease revocations and compactions.

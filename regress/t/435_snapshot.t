@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """435_snapshot.t - snapshots: t4's to a real etcd, a real etcd's to t4, and back.
 
   To etcd: etcdctl saves a snapshot of t4, and etcdutl inspects and restores it.  etcd must then have

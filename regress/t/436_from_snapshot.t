@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """436_from_snapshot.t - t4 run --from-snapshot: what it refuses, and kill -9 at every step.
 
 It must refuse these with a remedy, leaving nothing behind: a non-empty directory or store,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """437_snapshot_users.t - users, roles and passwords move from real etcd to t4, and back.
 
 SPDX-License-Identifier: Apache-2.0

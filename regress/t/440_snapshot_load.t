@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """440_snapshot_load.t - snapshots and hashes under load.
 
 Each snapshot shows one revision despite writes and compactions. A client that stops reading

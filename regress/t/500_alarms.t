@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """500_alarms.t - alarms and the quota.
 
 First t4 and a real etcd get the same requests with each alarm raised or cleared, and must

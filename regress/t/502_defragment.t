@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """502_defragment.t - Defragment shrinks the engine's file, and clients do not notice.
 
 It runs alongside writers, physical compactions (which flush), readers and a watch. We also kill

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """510_upgrade.t - data directories of earlier versions, and of later ones.
 
 regress/upgrade holds a data directory of each data format and a bucket of each released one, with

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """512_origins.t - history says when, how and by whom a key was changed.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """520_locks.t - the services Lock and Election: the same assertions on a real etcd and on t4.
 
 Covers the order of waiters, the keys of disconnected clients, expiring leases, shutdown and a

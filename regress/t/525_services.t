@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """525_services.t - health, RangeStream, and what the small services do when the lead changes.
 
 The health tests run on a real etcd first.  RangeStream is compared with Range on the same server:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """530_watch_sessions.t - watch sessions on the server under test and on a real etcd.
 
 Every response of every stream is compared, as sessions.py describes. We run scripted scenarios of

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """531_slow_watchers.t - clients that stop reading their sockets while much is written.
 
 Each reader has its own connection and watches one family of keys. Two thirds stop reading at the

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """532_overload.t - a server refuses the writes that would wait too long, and paces them for watchers.
 
 pacing_test and watch_hub_test have the rates.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """540_http.t - HTTP/1.1 on the clients' port: etcd's /health, /version, /livez and /readyz.
 
 A real etcd and the server get the same requests, while healthy and with alarms.  The status, the

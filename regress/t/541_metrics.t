@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """541_metrics.t - etcd's metrics have the same names, types and labels as in a real etcd.
 
 We compare t4's metrics with a real etcd's after the same requests. A shared name must have the

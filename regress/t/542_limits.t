@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """542_limits.t - limits of requests and of connections, and what breaks them.
 
 We compare t4 with a real etcd under the same flags: both request size limits to the byte,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """543_connections.t - thousands of idle connections cost little and disturb nobody.
 
 T4_CONNECTIONS sets their number (default 2,000; `make check-connections`: 10,000), if the open file

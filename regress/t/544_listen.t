@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """544_listen.t - listening on several addresses, IPv6, unix sockets and systemd's sockets;
 notifying systemd.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """545_garbage.t - under a flood of garbage the server survives, answers valid requests, leaks
 nothing and does not fill its log.
 

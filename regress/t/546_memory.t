@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """546_memory.t - a server with little memory, and clients that try to use all of it.
 
 The server must accept many concurrent large puts within its memory limit. Clients that request

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """547_neighbours.t - whatever one user sends, the others are served.
 
 Each abuse of regress/lib/abuses.py runs against a server with 256 MiB. Meanwhile bob uses every

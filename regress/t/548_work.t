@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """548_work.t - what one user makes the server do leaves room for the others.
 
 ann asks for huge responses, costly transactions, and more threads than there are. She is refused,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """549_shares.t - a user who has used up a pool is refused, and others still get room.
 
 547_neighbours.t floods the server.  This test fills one pool at a time, and checks who is

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """550_client.t - the client commands: endpoints, exit statuses and failures.
 
 Covers the choice of endpoint, exit statuses and error messages, a watch whose server is killed,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """551_etcdctl_alike.t - t4 put, get, del, txn, watch, lease, ... print what etcdctl 3.7 prints.
 
 The same command lines run three times, each on its own server: etcdctl on t4, t4's commands on

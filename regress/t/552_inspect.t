@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """552_inspect.t - t4 inspect on a directory, with or without a server, and over the network.
 
 A model records puts, deletes and transactions on binary keys. list, get, count, history and diff

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """553_man.t - the manual page formats without a warning, and is installed.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """554_output.t - output errors, progress and interruption of commands.
 
 If standard output is a full disk or a closed pipe, every command must fail and say why on

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """555_completion.t - shells complete t4's commands, flags and values.
 
 Completion must offer exactly the flags and subcommands in the help, wherever they are valid. We

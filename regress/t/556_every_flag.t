@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """556_every_flag.t - no command drops a flag in silence.
 
 The commands and their flags come from t4 help. Each command runs once as it is, and then with each

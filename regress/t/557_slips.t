@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """557_slips.t - after a slip, a command does what was meant or says what is wrong.
 
 It covers repeated flags, variables, the choice of database and branch, and words from other tools.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """558_help.t - on a terminal the help fits a screen, and leads to the rest.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """559_contexts.t - a context names a server once, and its credentials go nowhere else.
 
 SPDX-License-Identifier: Apache-2.0

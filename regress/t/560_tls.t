@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """560_tls.t - TLS on the server: who is served, who is refused and why, reloading; t4 cert.
 
 The clients here are not ours.  561_tls_client.t covers t4's commands and the file formats.

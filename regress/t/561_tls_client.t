@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """561_tls_client.t - t4's commands and the load client over TLS, against t4 and etcd.
 
 The server reads its files with the same code, so the formats are tested here for both.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """562_auth_commands.t - t4 user, role and auth; --user on every command; passwords stay secret.
 
 The output is compared with etcdctl's.  Logging in is tested against etcd and against t4.

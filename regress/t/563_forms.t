@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """563_forms.t - every command prints JSON, people get one style, and pipes keep theirs.
 
 The commands come from t4 help, so a new one needs a line here.

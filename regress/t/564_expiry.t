@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """564_expiry.t - t4 doctor announces the end of certificates and credentials, and a cluster of one.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """570_permissions.t - every method, with every right, on every kind of range.
 
 RULES says what each method needs.  A method of proto/ without a row fails the test.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """571_users.t - permissions while they change, after failures, and at every entry point.
 
 "Hole N" marks the ten ways around authentication that the Go implementation of t4 has had.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """572_credentials.t - expiry, JWT exchanged with a real etcd, and certificates as user names.
 
 SPDX-License-Identifier: Apache-2.0

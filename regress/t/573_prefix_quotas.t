@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """573_prefix_quotas.t - the bytes under a prefix: every way to write, and every way to get a state.
 
 SPDX-License-Identifier: Apache-2.0

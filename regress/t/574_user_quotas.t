@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """574_user_quotas.t - the quotas of users and roles in a cluster, mostly through a follower.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """575_reset_root.t - t4 auth reset-root replaces a lost password, and harms nothing else.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """576_predefined_roles.t - what monitors, backups and deployers can do, and what they cannot reach.
 
 All requests go to a follower. 871_rest_access.t tries each role on every REST route.

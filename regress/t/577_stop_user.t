@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """577_stop_user.t - root sees who uses what, ends a client's connections, and revokes tokens.
 
 572_credentials.t and 850_openid.t revoke the other kinds of tokens.

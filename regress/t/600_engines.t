@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """600_engines.t - t4 plugin check passes the bundled storage engines and fails faulty ones.
 
 1. lmdb, the built-in memory engine and contrib/hello_engine keep the contract.

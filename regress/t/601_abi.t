@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """601_abi.t - the plugin ABI matches regress/abi, and changes that break it are detected.
 
 1. regress/abi/1.N.txt holds the sizes and offsets of every table and the value of every constant

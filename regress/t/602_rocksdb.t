@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """602_rocksdb.t - an engine on RocksDB, built out of tree: contract, server, kill -9.
 
 1. We install t4 in a scratch folder.  contrib/rocksdb_engine is built with its own Makefile,

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """603_auth_plugins.t - t4 plugin check catches broken auth plugins, and the example serves.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """605_compat.t - programs, binaries and data from earlier releases work with this one.
 
 The build is installed into a folder; regress/compat/run.py does the rest.  Arguments select its parts.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """610_libt4.t - the installed library: programs built against it, run for real.
 
 1. We run `make install` into a folder and build contrib/embed there with pkg-config: shared, static
@@ -33,10 +33,6 @@ SECONDS = 120
 SRC, BUILD = t4test.SRC_DIR, t4test.BUILD_DIR
 if not os.path.exists(os.path.join(BUILD, "libt4.so")):
     TAP.skip_all("libt4 was not built")
-try:
-    import cffi  # noqa: F401
-except ImportError:
-    TAP.skip_all("python's cffi is missing; Debian package python3-cffi")
 
 ROOT = tempfile.mkdtemp(prefix="t4-610-")
 CC = os.environ.get("CC") or "cc"

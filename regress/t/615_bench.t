@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """615_bench.t - the load client (contrib/bench/t4-bench) reports truthfully and detects errors.
 
 Each mode runs a few operations, and its report must match the server's keys, versions and

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """640_value_formats.t - the role "value format": the example, its conformance checks, and Lua.
 
 SPDX-License-Identifier: Apache-2.0

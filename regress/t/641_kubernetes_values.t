@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """641_kubernetes_values.t - what the kubernetes plugin makes of recorded, odd and damaged values.
 
 regress/kubernetes/kinds.t recorded the values, and what a real API server returned for them.

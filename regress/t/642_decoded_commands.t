@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """642_decoded_commands.t - get, watch, inspect and branch select objects and decode them.
 
 The values were recorded from a real API server. Each source must give the same answers: a server, its

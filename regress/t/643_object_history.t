@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """643_object_history.t - the past by object: selections, field managers and routine writes.
 
 SPDX-License-Identifier: Apache-2.0

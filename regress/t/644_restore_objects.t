@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """644_restore_objects.t - bringing back Kubernetes objects and namespaces, and the warnings.
 
 regress/kubernetes/undelete.t does the same under real controllers.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """645_rest_decode.t - REST decodes and selects objects, and shows a secret only on request.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """646_contents.t - t4 usage keys: what fills the database, and who writes it.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """647_undo_fields.t - t4 undo: periods, filters, and the fields of Kubernetes objects.
 
 regress/kubernetes/undo.t compares it with Kubernetes' libraries, and regress/node/undo.t runs it under real pods.

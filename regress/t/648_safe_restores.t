@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """648_safe_restores.t - dependents, dangers, one object per revision, crashes, manifests and prefixes.
 
 regress/kubernetes/undelete.t gives the results to a real API server.

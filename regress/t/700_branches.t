@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """700_branches.t - branches are independent databases that share files.
 
 Arguments name the parts to run.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """705_branch_walk.t - every branch equals its reference model at every revision.
 
 A seeded random walk of writes, forks, merges, restores, resets, promotions and removals.  The

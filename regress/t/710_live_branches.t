@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """710_live_branches.t - a fork is live at once, and the recipes for branches work on live ones.
 
 711_selectors.t has the ways to select a branch, and 713_branch_cluster.t failures in a cluster.

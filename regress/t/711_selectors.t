@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """711_selectors.t - unmodified gRPC clients choose a branch, and never reach main by mistake.
 
 SPDX-License-Identifier: Apache-2.0

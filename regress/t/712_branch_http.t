@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """712_branch_http.t - REST, etcd's gateway, the pages and the console of live branches.
 
 SPDX-License-Identifier: Apache-2.0

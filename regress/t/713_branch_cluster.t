@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """713_branch_cluster.t - any server of a cluster answers for a branch, and no failure loses its writes.
 
 SPDX-License-Identifier: Apache-2.0

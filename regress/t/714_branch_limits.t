@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """714_branch_limits.t - a branch stays within its parent's quota and expiry, and a name passes nothing on.
 
 With T4_RELEASE, that program forks the older branches. Otherwise the test rewrites their registries.

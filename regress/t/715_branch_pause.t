@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """715_branch_pause.t - no branch lengthens its parent's pause in a restore, a move, a switchover or a stop.
 
 Arguments select cases by name.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """716_outside_branch.t - a branch in a store of its own only reads its parent.
 
 Arguments name the parts to run.

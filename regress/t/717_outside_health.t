@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """717_outside_health.t - the server and the tools of an outside branch know what it is, and what threatens it.
 
 Arguments name the parts to run.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """718_outside_copies.t - standbys, moves, backups, repairs, seals and t4 forget know outside branches.
 
 Arguments name the parts to run.

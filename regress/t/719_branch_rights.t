@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """719_branch_rights.t - the manual's S3 policies let a branch work, and keep it from changing production.
 
 The policies come from the manual's text. regress/rights has the same job on a real S3 server.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """720_restore.t - t4 restore in place and to new places, and what clients notice.
 
 SPDX-License-Identifier: Apache-2.0

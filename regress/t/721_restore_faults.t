@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """721_restore_faults.t - restores with crashes, lost responses, stale servers and damage.
 
 SPDX-License-Identifier: Apache-2.0

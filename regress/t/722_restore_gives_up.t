@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """722_restore_gives_up.t - a slow change whose client gives up, and a restore whose leader loses the store.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """740_past.t - reads in the past, and restores of some keys.
 
 A client records the state after each revision.  Reads, histories and diffs from the store must

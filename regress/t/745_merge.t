@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """745_merge.t - t4 branch diff and t4 branch merge, through a server and on the store.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """746_second_merge.t - a merge moves the base, as in git, and never undoes the target's work.
 
 T4_MERGE_STEPS and T4_MERGE_SEED make the random walks longer, or different.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """747_merge_outside.t - a merge or a diff reads an outside branch, and does not trust it.
 
 Arguments name the parts to run.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """750_travel_edges.t - restores and branches on cloud stores, with long logs, and in unusual places.
 
 Arguments name the parts to run.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """760_calls.t - a call is one transaction, whatever conflicts with it, stops it or repeats it.
 
 SPDX-License-Identifier: Apache-2.0

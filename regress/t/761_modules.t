@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """761_modules.t - modules are versioned records that go wherever the data goes.
 
 SPDX-License-Identifier: Apache-2.0

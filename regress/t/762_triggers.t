@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """762_triggers.t - triggers check, change, refuse and extend writes, in one revision.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """763_scripts_cluster.t - modules, triggers and idempotency keys follow a change of leader.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """764_script_versions.t - a server that was frozen never runs an older version of a module.
 
 It may run an older source: a load that waited in its socket is carried out when it wakes up, and gets the next

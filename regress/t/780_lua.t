@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """780_lua.t - t4 script test and lint; with them, the library and the examples of the Lua reference.
 
 SPDX-License-Identifier: Apache-2.0

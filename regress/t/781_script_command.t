@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """781_script_command.t - t4 script against a server, and the library under concurrent clients.
 
 SPDX-License-Identifier: Apache-2.0

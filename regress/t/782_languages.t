@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """782_languages.t - a second language that is built out of tree, and a t4 without LuaJIT.
 
 SPDX-License-Identifier: Apache-2.0

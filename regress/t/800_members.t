@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """800_members.t - a database grows into a cluster, loses all its members, and shrinks again.
 
 The election timeout is a minute, so the lead moves only when the test moves it.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """801_new_leader.t - a new leader acts on no entry of its log until its members confirm it.
 
 The election timeout is a minute, so the lead moves only when the test moves it.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """802_sync_set.t - which servers sync a write: five servers, replicas, wait modes and a full disk.
 
 The election timeout is a minute, so the lead moves only when the test moves it.

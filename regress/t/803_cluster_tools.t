@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """803_cluster_tools.t - commands that change a store refuse to drop writes that only members have.
 
 The election timeout is a minute, so the lead moves only when the test moves it.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """804_short_log.t - a follower rejoins after its log has lost its end.
 
 Its directory then remembers a place in the store that its log no longer reaches. The store has

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """805_cluster_lock.t - the members of a cluster obey the data format and the marks of the lock.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """806_compaction.t - a compaction makes room on every server, before any of them raises NOSPACE.
 
 SPDX-License-Identifier: Apache-2.0

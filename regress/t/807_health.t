@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """807_health.t - every probe, page and metric tells the same story, and a server without a leader denies nothing.
 
 SPDX-License-Identifier: Apache-2.0

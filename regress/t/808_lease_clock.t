@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """808_lease_clock.t - a lease loses time only while a leader works, and gains no other time.
 
 The checks compare a lease's remaining time with the time that has passed here.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """809_member_add.t - tools that announce a member before they start its server.
 
 The election timeout is a minute, so the lead moves only when the test moves it.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """810_bad_disks.t - a cluster does not believe a disk that is old, damaged or moved.
 
 Nothing is uploaded by age, so the newest writes are on the members' disks only.

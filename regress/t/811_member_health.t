@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """811_member_health.t - every member tells how the others are doing, and t4 member works like etcdctl member.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """812_majority.t - with --elections=majority, most servers go on without the object store.
 
 The store never answers during an outage here, as if its packets were dropped. A loaded machine

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """813_majority_features.t - recovery, restores, repairs and fleets with --elections=majority.
 
 Arguments select cases by name.

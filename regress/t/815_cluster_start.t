@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """815_cluster_start.t - a new cluster starts on a store that throttles its first writes, or is slow to show them.
 
 Google Cloud Storage and Cloudflare R2 take one write a second to each object, and answer the

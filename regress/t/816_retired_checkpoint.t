@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """816_retired_checkpoint.t - the leader retires the checkpoint that a follower is still loading.
 
 The store withholds the checkpoint's files from that follower, which stands for a large database.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """817_start_without_azure.t - the checks of 819_start_in_outage.t for Azure, which need Azurite.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """818_peer_copy.t - with --elections=majority, servers catch up from each other while the bucket is down.
 
 Arguments select parts.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """819_start_in_outage.t - a voter starts and stops although the store, its name or its credentials hang.
 
 A request to the store may take ten minutes here, so a step that waits for one fails the test.

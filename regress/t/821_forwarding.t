@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """821_forwarding.t - every server of a cluster serves every request, also during planned changes.
 
 The election timeout is a minute, so a loaded machine causes no elections. No request may fail.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """822_failover.t - a cluster survives frozen and killed servers, lost disks and store outages.
 
 A loaded machine may cause extra elections, so requests are retried, and no check depends on

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """823_peer_tls.t - a server accepts only peers with a listed key, or with a certificate of its CA.
 
 SPDX-License-Identifier: Apache-2.0

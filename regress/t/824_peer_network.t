@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """824_peer_network.t - the names and addresses of peers, their list, their metrics, and what must not delay a stop.
 
 regress/preload/hosts.c stands in for the name server.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """825_twins.t - of two processes on copies of one data directory, one stops and names the other.
 
 Peers reach each server through a relay of the test, which can refuse them or go silent.

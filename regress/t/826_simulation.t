@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """826_simulation.t - whole servers survive a minute of seeds, with losses in the bucket and both kinds of elections.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """827_handover.t - what writes wait for during a planned change of leader.
 
 The election timeout is a minute, so no timer moves a handover on.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """828_sick.t - a half-broken server leaves the sync set, or gives up the lead.
 
 The simulator has the timing, and the cases in which nothing may move.  In play() the election timeout is

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """829_simulation_traces.t [--record] - a seed of the simulation always gives the same trace.
 
 --record writes regress/simulation/traces, so that other machines can compare theirs with this one's.

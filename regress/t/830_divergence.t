@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """830_divergence.t - servers find the one among them whose data is wrong, and it rebuilds itself.
 
 Every fault here keeps all checksums intact. The last part has no fault, and must raise no alarm.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """831_erasure.t - no server's disk keeps what the store has given up, by the retention or by t4 forget.
 
 SPDX-License-Identifier: Apache-2.0

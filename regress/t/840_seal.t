@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """840_seal.t - a sealed store reveals nothing, and everything works through it.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """841_sealed_copies.t - every copy of a sealed fleet is sealed, and a rotation reaches them all.
 
 SPDX-License-Identifier: Apache-2.0

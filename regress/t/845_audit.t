@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """845_audit.t - the audit log says who asked for what, and survives rotation and a bad disk.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """850_openid.t - stacked auth plugins, and foreign identities from contrib/openid.
 
 PyJWT makes the tokens and key sets, so they come from an independent implementation.

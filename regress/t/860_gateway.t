@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """860_gateway.t - every path of the JSON gateway answers as in etcd 3.7.
 
 Both servers get the same requests. The status, the content type and the JSON must match. Of IDs,

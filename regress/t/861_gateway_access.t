@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """861_gateway_access.t - who may use the gateway, and how it behaves in a cluster and at shutdown.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """862_http_hostile.t - slow, greedy and malformed HTTP clients hurt nobody else.
 
 T4_HTTP_STREAMS sets the number of streams. `make check-http` opens 10,000.

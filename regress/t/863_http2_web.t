@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """863_http2_web.t - pages, REST and the gateway share an HTTP/2 connection with gRPC calls.
 
 861_gateway_access.t checks the guards and certificates over both protocols, and 891_console.t

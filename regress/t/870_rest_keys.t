@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """870_rest_keys.t - keys, lists, transactions, watches and leases over REST.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """871_rest_access.t - users, permissions and the audit log over REST, all on a follower.
 
 SPDX-License-Identifier: Apache-2.0

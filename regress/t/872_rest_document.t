@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """872_rest_document.t - the OpenAPI document has every route, and the API has lost nothing.
 
 SPDX-License-Identifier: Apache-2.0

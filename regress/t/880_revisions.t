@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """880_revisions.t - who changed what, activity, marks, undo, and merges with choices.
 
 SPDX-License-Identifier: Apache-2.0

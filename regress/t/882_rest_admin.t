@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """882_rest_admin.t - the REST routes for history, branches, scripts and maintenance.
 
 Everything goes to a follower, so it also passes through forwarding.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """885_undo.t - moments, undo, marks, and what destructive commands say.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """890_rest_server.t - the REST routes that describe a server report what really happens to it.
 
 SPDX-License-Identifier: Apache-2.0

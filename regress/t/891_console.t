@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """891_console.t - the server delivers the console safely, and each page shows real data in a browser.
 
 `make check-console` runs the long walk, regress/console/walk.py.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """900_mirror.t - a live move from a real etcd to t4, and the way back.
 
 SPDX-License-Identifier: Apache-2.0

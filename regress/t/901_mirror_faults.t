@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """901_mirror_faults.t - a mirror through crashes, lost disks, and the loss or replacement of etcd.
 
 SPDX-License-Identifier: Apache-2.0

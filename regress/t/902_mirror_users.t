@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """902_mirror_users.t - a mirror of an etcd with TLS and authentication, 3.7 and Debian's 3.4.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """910_import_go.t - t4 import reads buckets that the Go implementation wrote.
 
 regress/go-buckets/README.md describes them.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """911_export.t - t4 export, and t4 import of what it wrote.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """915_etcd_flags.t - t4 etcd reads etcd's flags, variables and configuration file.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """916_stacked.t - t4 etcd under kubeadm's commands: first starts, joins, resets and the loss of all machines.
 
 SPDX-License-Identifier: Apache-2.0

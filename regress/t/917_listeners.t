@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """917_listeners.t - with the same flags, t4 etcd opens no more than a real etcd.
 
 Both start in turn on the same loopback addresses.  Each caller tries each way in at each socket, with

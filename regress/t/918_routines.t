@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """918_routines.t - the routines of etcd's manual, Kubespray and Talos, under the names etcd, etcdctl and etcdutl.
 
 `make check-stand-in` adds the longer ones.

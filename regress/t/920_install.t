@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """920_install.t - a moved installation works, and `make uninstall` removes it.
 
 The tests of the packages, the image, the wheel and the Go binding are in regress/packages.

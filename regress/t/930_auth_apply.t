@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """930_auth_apply.t - t4 auth apply makes users and roles match a file.
 
 SPDX-License-Identifier: Apache-2.0

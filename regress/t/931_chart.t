@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """931_chart.t - the Helm chart renders, refuses unsafe values, and its pods work as processes.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """932_compose.t - the Compose files are valid, and their commands work as processes on loopback.
 
 SPDX-License-Identifier: Apache-2.0

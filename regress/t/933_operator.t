@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """933_operator.t - the operator builds, go vet finds nothing, and its unit tests pass.
 
 SPDX-License-Identifier: Apache-2.0
@@ -20,7 +20,7 @@ TAP = t4test.Tap()
 SOURCE = CONTRIB / "operator"
 GO = SOURCE / "go"
 if not gotest.has_go():
-    TAP.skip_all("Go 1.23 or later is missing; contrib/quickstart check-more installs it")
+    TAP.skip_all("Go 1.27 is missing; contrib/quickstart check-more installs it")
 
 
 def passes(what, *argv):

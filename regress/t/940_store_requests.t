@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """940_store_requests.t - t4_store_requests_total equals what the object store has seen.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """941_tracing.t - traces by OTLP, decoded with OpenTelemetry's own definitions.
 
 SPDX-License-Identifier: Apache-2.0
@@ -15,6 +15,7 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import grpc
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as otlp
 
 import authtest
 import calltest
@@ -29,11 +30,6 @@ from gatewaytest import Gateway, b64
 from resttest import ROOT, Rest
 
 tap = t4test.Tap()
-sys.path.insert(0, os.path.join(t4test.BUILD_DIR, "otlp"))
-try:
-    from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as otlp
-except ImportError:
-    tap.skip_all("run regress/otlp/build build/otlp")
 
 SECRET = "confidential"
 KEY = SECRET.encode()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """942_monitoring.t - the alerts and the dashboard of contrib/monitoring, with promtool and a running server.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """943_doctor.t - t4 doctor finds real problems of a server, a cluster and a fleet, and its commands help.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """944_doctor_endpoints.t - t4 doctor asks and compares all endpoints, and says what the next failure costs.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """946_self_test.t - servers prove that they could stand a failure, and every page shows it if one cannot.
 
 SPDX-License-Identifier: Apache-2.0

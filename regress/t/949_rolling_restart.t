@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """949_rolling_restart.t - a cluster's first start and a rolling restart raise no false alarm.
 
 SPDX-License-Identifier: Apache-2.0

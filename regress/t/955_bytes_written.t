@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """955_bytes_written.t - the log and the built-in store avoid writing data twice.
 
 SPDX-License-Identifier: Apache-2.0

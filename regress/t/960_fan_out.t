@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """960_fan_out.t - writes that have many watchers, on many connections and on one stream.
 
 The server then sends to a few connections per turn, and lets later writes share messages.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """961_deputy.t - the disk hangs while the thread that has read a lone write syncs it itself.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """962_idle.t - when writes pause, the server returns spare memory, and an idle database is light.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """963_zeros.t - the disk hangs while the log writes zeros ahead of small groups.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """964_cold_disk.t - requests for keys that are only on the disk stand aside, and get the right answers.
 
 overtaking_test shows that others pass them meanwhile.

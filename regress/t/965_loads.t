@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """965_loads.t - the loads of contrib/bench/compare run, count deferred work, and notice errors.
 
 The loads are tiny, and no figure is compared with a goal.

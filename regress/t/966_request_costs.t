@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """966_request_costs.t [--record] - no request takes 5% more instructions or system calls than regress/request-costs says.
 
 --record rewrites that file, as `make request-costs` does. regress/lib/counting.py says what is counted.

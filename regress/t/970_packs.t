@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """970_packs.t - LMDB's packs in a server: size, stored files of both formats, and damage.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """979_fleet_catalog.t - no slip, restart, drop or restore of the catalog exposes or destroys a fleet's data.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """980_fleet.t - t4 run --fleet and t4 database. regress/fleet has the failures and the figures.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """981_fleet_isolation.t - a tenant's or a branch's root on every route, page and gRPC method.
 
 A new route or method fails this test until it is listed here. Before you list one, check that it

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """982_fleet_certificates.t - in a fleet, a certificate names a user in one database only.
 
 SPDX-License-Identifier: Apache-2.0

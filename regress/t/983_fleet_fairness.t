@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """983_fleet_fairness.t - the databases of one server have their own accounts, tokens and crashes.
 
 unit/guests_test.c has the rule between databases, and unit/guest_store_test.c their turns at the store.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """984_fleet_cluster.t - a fleet of three servers. regress/fleet/cluster_failures.t has more failures.
 
 SPDX-License-Identifier: Apache-2.0

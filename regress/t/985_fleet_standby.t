@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """985_fleet_standby.t - a standby of a whole fleet. regress/backup/standby.t has clusters and many databases.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """986_fleet_limits.t - a tenant's limits, scripts and seal key, and what its neighbours notice of them.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """987_fleet_errors.t - whom a failed sync stops, and how a server's error reaches commands and programs.
 
 SPDX-License-Identifier: Apache-2.0

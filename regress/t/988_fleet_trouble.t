@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """988_fleet_trouble.t - the administrator sees and ends tenants' trouble, and sleep changes nothing for clients.
 
 Arguments select parts.

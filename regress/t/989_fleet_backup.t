@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """989_fleet_backup.t - t4 backup, and snapshots and copies in a fleet. regress/backup has the long runs.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """databases.py - a single server with a branch, and fleets, upgrade under load and go back.
 
   make check-release [RELEASE=/path/to/t4]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """make.py - writes a data directory with a given t4, for the upgrade test to start from.
 
   make.py T4 FORMAT     makes format<FORMAT>.tar.xz (a data directory) and

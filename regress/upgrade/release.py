@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """release.py - tries sql-like-docs/guide/upgrade.md with single servers of a real earlier release.
 
   make check-release [RELEASE=/path/to/t4]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """rolling.py - a cluster of an earlier release upgrades server by server under load, and goes back.
 
   make check-release [RELEASE=/path/to/t4]

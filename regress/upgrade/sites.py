@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """sites.py - a cluster of an earlier release and its standby upgrade server by server under load, and go back.
 
   make check-release [RELEASE=/path/to/t4]

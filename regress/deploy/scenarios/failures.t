@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """failures.t - a killed leader, failing probes, and a crash of all servers.
 
 SPDX-License-Identifier: Apache-2.0

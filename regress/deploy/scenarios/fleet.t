@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """fleet.t - a fleet's host names lead to their databases and branches.
 
 SPDX-License-Identifier: Apache-2.0

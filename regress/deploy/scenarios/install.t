@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """install.t - the guide's first commands, its values for the clouds, and the plain manifests.
 
 SPDX-License-Identifier: Apache-2.0

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """maintenance.t - the guide's table of maintenance, with a sealed bucket.
 
 SPDX-License-Identifier: Apache-2.0

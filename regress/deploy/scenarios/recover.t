@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """recover.t - a cluster loses all its volumes at once.
 
 SPDX-License-Identifier: Apache-2.0

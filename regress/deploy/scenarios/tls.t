@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """tls.t - client and peer TLS from cert-manager, renewed while the servers run.
 
 SPDX-License-Identifier: Apache-2.0

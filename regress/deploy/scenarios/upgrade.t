@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """upgrade.t - from the chart and image of 0.4.0 to these and back, at data format 4.
 
 SPDX-License-Identifier: Apache-2.0

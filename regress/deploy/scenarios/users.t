@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """users.t - the guide's sections on users and monitoring.
 
 SPDX-License-Identifier: Apache-2.0
