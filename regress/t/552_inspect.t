@@ -11,6 +11,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import base64
 import concurrent.futures
+import contextlib
 import fcntl
 import json
 import os
@@ -298,6 +299,9 @@ def sources():
 
 def real_etcd():
     import etcdclient
+    if t4test.reference().version == "3.4.23":
+        TAP.skip("there is no current etcd to compare with")
+        return
     model = Model(forgets=True)
     with t4test.reference().start() as etcd:
         client = etcdclient.Client(etcd.address)
@@ -310,6 +314,22 @@ def real_etcd():
             status, _, err = run(*words, "--endpoint=" + etcd.address)
             TAP.ok(status == 1 and "is compacted" in err, "etcd: %s is refused" % " ".join(words), err)
         client.close()
+
+
+def old_etcd():
+    """Debian 12's etcd reports progress before the changes, which would look like an empty history."""
+    import etcdclient
+    with t4test.Etcd(debian=True).start() as etcd, contextlib.closing(etcdclient.Client(etcd.address)) as client:
+        source = "--endpoint=" + etcd.address
+        TAP.equal(run("count", source)[:2], (0, b"0\n"), "an empty old etcd is counted")
+        for value in b"1", b"2", b"3":
+            client.put(b"a", value)
+        client.compact(3, physical=True)
+        TAP.equal(json.loads(run("meta", "--json", source)[1])["compacted_revision"], 3, "its compacted revision is found")
+        for words in ["history", "a"], ["diff"]:
+            status, out, err = run(*words, source)
+            TAP.ok((status, out) == (1, b"") and "upgrade it" in err if etcd.version == "3.4.23" else status == 0 and b"4" in out,
+                   "its %s is whole, or refused" % words[0])
 
 
 def tables(source, model):
@@ -483,6 +503,7 @@ def main():
     if t4test.subject() is None or t4test.reference() is None:
         TAP.skip_all("no t4, or no etcd to compare with")
     sources()
+    old_etcd()
     real_etcd()
     beside_a_writer()
     hydrating()

@@ -12,6 +12,7 @@
  */
 #include "cli/inspect_remote.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -252,6 +253,7 @@ struct reading {
     int64_t to;
     event_fn *take;
     void *arg;
+    bool awaits_event; /* one must come, so no progress is requested */
     int64_t compacted; /* out: set if a compaction cancelled the watch */
     bool created, done;
 };
@@ -315,13 +317,13 @@ follow(struct reading *w, struct client_stream *stream, uint64_t timeout_ns,
             silent_ns = 0;
             status = take_answer(w, a, error);
             client_free_answer(a);
-            if (status == T4_OK && !before && w->created)
+            if (status == T4_OK && !before && w->created && !w->awaits_event)
                 status = ask_for_progress(stream, error);
         } else if (code == CLIENT_TIMEOUT && !client_stream_ended(stream)) {
             silent_ns += ASK_AGAIN_NS;
             if (silent_ns >= timeout_ns)
                 return error->status; /* nothing came in time */
-            if (w->created)
+            if (w->created && !w->awaits_event)
                 status = ask_for_progress(stream, error);
         } else {
             if (code == 0)
@@ -330,6 +332,16 @@ follow(struct reading *w, struct client_stream *stream, uint64_t timeout_ns,
         }
     }
     return status;
+}
+
+/* etcd before 3.4.25 and 3.5.8 reports progress ahead of events that it has yet to send. */
+static bool
+has_false_progress(const struct remote *r)
+{
+    unsigned minor, patch;
+
+    return sscanf(r->status->version, "3.%4u.%4u", &minor, &patch) == 2 &&
+           (minor < 4 || (minor == 4 && patch < 25) || (minor == 5 && patch < 8));
 }
 
 /*
@@ -346,6 +358,11 @@ read_events(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t fr
 
     if (from >= w->to)
         return T4_OK;
+    if (!w->awaits_event && has_false_progress(r)) {
+        error_set(error, T4_E_UNSUPPORTED,
+                  "etcd %s cannot tell when it has sent all changes", r->status->version);
+        return error_hint(error, "upgrade it to 3.4.31, or to 3.5.13 or later");
+    }
     set_range(lo, hi, &create.key, &create.range_end);
     if (hi.data == NULL)
         create.range_end = (ProtobufCBinaryData){0, NULL};
@@ -383,12 +400,21 @@ enough(void *arg, const Mvccpb__Event *e)
 static t4_status
 find_compacted(struct remote *r, struct error *error)
 {
-    struct reading w = {.to = r->revision, .take = enough};
-    t4_status status = read_events(r, slice_of(NULL, 0), slice_of("", 0), 0, &w, error);
+    struct reading w = {
+        .to = r->revision, .take = enough, .awaits_event = has_false_progress(r)};
+    t4_status status;
 
-    if (status == T4_E_DENIED && r->subject.len > 0)
-        status = read_events(r, r->subject, slice_of(NULL, 0), 0, &w, error);
     r->compacted = -1;
+    if (w.awaits_event && r->revision <= 1)
+        return T4_OK;
+    status = read_events(r, slice_of(NULL, 0), slice_of("", 0), 0, &w, error);
+    if (status == T4_E_DENIED && r->subject.len > 0) {
+        if (w.awaits_event) { /* the subject may never have had an event */
+            *error = (struct error){0};
+            return T4_OK;
+        }
+        status = read_events(r, r->subject, slice_of(NULL, 0), 0, &w, error);
+    }
     if (status == T4_E_INVALID && w.compacted > 0) {
         r->compacted = w.compacted;
         *error = (struct error){0};
