@@ -49,6 +49,7 @@ on_item(void *arg, struct t4_slice key, const struct t4_object_info *info)
     MUST(key.len > 0);
     for (size_t i = 0; i < key.len; i++)
         sum ^= key.data[i];
+    (void)sum; /* it only makes the sanitizer see each byte read */
     must_be_info(info);
     return --*(int *)arg > 0 ? T4_OK : T4_E_CANCELLED;
 }
