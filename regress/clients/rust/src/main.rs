@@ -4,12 +4,12 @@
 use std::{error::Error, time::Duration};
 
 use bytes::{Buf, BufMut};
-use tokio::sync::mpsc::{unbounded_channel, UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::codec::{Codec, CompressionEncoding::Gzip, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
-use tonic::{client::Grpc, Request, Status};
+use tonic::{Request, Status, client::Grpc};
 
 /// Sends bytes unchanged, and turns a response into its output line.
 struct Raw;
