@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import concurrent.futures
+import functools
 import os
 import sys
 
@@ -49,7 +50,13 @@ def nested(**fields):
 def refuses(client, text, name, **txn):
     """The transaction is refused, also together with a put, which then does not happen."""
     reads = txn.pop("success")
-    got = [outcome(client, "KV/Txn", success=[*more, *reads], **txn) for more in ([], [put(b"ann/x")])]
+
+    def lasting_outcome(more):
+        """The request before it returns its memory only after its response, and may still crowd this one out."""
+        said = outcome(client, "KV/Txn", success=[*more, *reads], **txn)
+        return [said] if text in said or "try again later" not in said else None
+
+    got = [wait_for("the memory", functools.partial(lasting_outcome, more))[0] for more in ([], [put(b"ann/x")])]
     TAP.ok(all(text in each for each in got) and not client.range(b"ann/x").kvs, name, got)
 
 
