@@ -63,7 +63,7 @@ def pem(key, kind=form.PublicFormat.SubjectPublicKeyInfo):
 
 def token(algorithm="ES256", key=None, header=None, **changes):
     claims = {name: value for name, value in {**CLAIMS, **changes}.items() if value is not None}
-    return jwt.encode(claims, key or KEYS[algorithm], algorithm, {"kid": algorithm, **(header or {})})
+    return jwt.encode(claims, jwt.Key.load(key or KEYS[algorithm], algorithm), algorithm, {"kid": algorithm, **(header or {})})
 
 
 def token_of_length(n):
@@ -146,7 +146,7 @@ def bad_tokens():
         "changed claims": f"{head}.{token(sub='bob').split('.')[1]}.{signature}",
         "zero signature": f"{head}.{body}.{base64url(bytes(64))}",
         "short signature": f"{head}.{body}.{signature[:40]}", "two parts": f"{head}.{body}",
-        "duplicate claim": jwt.api_jws.encode(twice.encode(), RSA, "RS256"),
+        "duplicate claim": jwt.api_jws.encode(twice.encode(), jwt.Key.load(RSA, "RS256"), "RS256"),
         "deep nesting": f"{head}.{base64url(b'[' * 4000)}.{signature}", "dots": "." * 20,
     }.items():
         TAP.equal(send(text), BAD_TOKEN, "refused: " + what)
