@@ -13,6 +13,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -52,6 +53,16 @@ def calls(folder, *flags):
     return set(said.split())
 
 
+def server_headers_in_library(folder):
+    """pip builds with --disable-server, and so has no generated messages. Our own build shows what each object includes."""
+    os.mkdir(folder)
+    subprocess.run([t4test.SRC_DIR + "/configure", "-q", "--disable-server"], cwd=folder, check=True)
+    plan = subprocess.check_output(["make", "-n"], cwd=folder, text=True, env={"PATH": os.environ["PATH"]})
+    objects = set(re.findall(r"-o (src/\S+)\.o ", plan))
+    assert len(objects) > 100
+    return sorted(name for name in objects if ".pb-c.h" in Path(t4test.BUILD_DIR, name + ".d").read_text())
+
+
 with tempfile.TemporaryDirectory() as scratch:
     with open(os.path.join(scratch, "libcurl.pc"), "w") as old:
         old.write("Name: libcurl\nDescription: an old one\nVersion: 7.86.0\nLibs: -lcurl\n")
@@ -62,6 +73,8 @@ with tempfile.TemporaryDirectory() as scratch:
     TAP.equal(missing.count("Debian package"), 1, "nothing else is missing")
     status, said = configure(scratch, CPPFLAGS="-U__SIZEOF_POINTER__ -D__SIZEOF_POINTER__=4")
     TAP.ok(status != 0 and "needs a 64-bit processor, because" in said, "32 bits are refused", said[-2000:])
+
+    TAP.equal(server_headers_in_library(scratch + "/library"), [], "the library builds without the server")
 
     status, said = quickstart(scratch, "dnf")
     TAP.ok(status != 0 and re.search(r"^ +dnf install .* gcc .* grpc-devel .* luajit-devel ", said, re.M)
