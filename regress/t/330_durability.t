@@ -352,7 +352,7 @@ def invalid_keys():
                 gateway.keys = keys
                 gateway.start()
             # First the gateway is down, then it rejects the keys.  The newest reason must be shown.
-            withdrawn(store, "withdrawn keys", "XAdminUserNotFound", gateway.kill,
+            withdrawn(store, "withdrawn keys", "InvalidAccessKeyId", gateway.kill,
                       lambda: restart(("somebody", "else/0123456789")), lambda: restart(good))
             withdrawn(store, "a new secret", "SignatureDoesNotMatch",
                       lambda: restart((good[0], "other/0123456789")), lambda: None,
