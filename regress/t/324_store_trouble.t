@@ -181,7 +181,11 @@ def free_full_bucket(kind, retention, *options):
         main.kill()
         TAP.ok(history <= checkpoints(), kind + ": a full bucket keeps the history within the retention")
         main.options.append("--history-retention=" + retention)
-        retry(put, start(main), b"after")
+        try:
+            retry(put, start(main), b"after")
+        except TimeoutError as error:
+            error.add_note(f"{used()} of {quota} bytes are used\n{main.log()}")
+            raise
         main.stop()
         amazon.clear()
         must(family.run("verify", "--deep"))
