@@ -209,7 +209,8 @@ start_damaged_directory(struct recovery_plan *p, struct start *start, const char
                          "Start the server on %s, which it repairs from its built-in "
                          "store. If it says that the file identity or the log is "
                          "damaged, move only that file, or the folder wal, out of that "
-                         "directory, and start it again.",
+                         "directory and keep it, and start the server again. For other "
+                         "damage, follow the server's hint.",
                          c->name),
                 start, false, url);
             return true;
