@@ -91,6 +91,14 @@ def add_python(root):
     Path(root, "usr/bin", name).symlink_to(f"/opt/{name}/bin/{name}")
 
 
+def add_node(root, debian):
+    """Likewise for Node.js and npm, because Debian's are too old for Azurite."""
+    debian.run(APT + "install libatomic1")
+    shutil.copy(shutil.which("node"), Path(root, "usr/bin"))
+    shutil.copytree(Path(shutil.which("npm")).resolve().parents[1], Path(root, "opt/npm"), symlinks=True)
+    Path(root, "usr/bin/npm").symlink_to("/opt/npm/bin/npm-cli.js")
+
+
 @contextlib.contextmanager
 def own_cgroups():
     """Yields new cgroups below ours, so that a container's systemd manages nothing of this machine."""

@@ -12,7 +12,7 @@ import contextlib
 import os
 import re
 
-from packagetest import APT, BUILD, HOST, SRC, TAP, add_python, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, add_node, add_python, fresh_debian, need
 
 SUITE, NEWEST = os.environ["T4_SUITE"], "trixie"
 
@@ -87,6 +87,7 @@ with fresh_checkout() as (_, bare):
     run_tests(bare, "check")
 if not os.environ.get("QUICK"):
     with fresh_checkout() as (builder, bare), fresh_debian(SUITE, packages=()) as (server, other):
+        add_node(builder, bare)
         follow_the_readme(bare)
         make_packages(builder, bare, server)
         use_packages(other)
