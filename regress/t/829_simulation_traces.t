@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import hashlib
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -59,7 +60,9 @@ def fingerprint():
         for path in sorted((TOP / folder).rglob("*")):
             if path.suffix in (".c", ".h", ".tbl", ".lua", ".proto"):
                 digest.update(path.read_bytes())
-    versions = subprocess.run(["pkg-config", "--modversion", "libzstd", "lmdb", "libnghttp2", "libmicrohttpd", "luajit"],
+    options = shlex.split(subprocess.check_output([t4test.BUILD_DIR + "/config.status", "--config"], text=True))
+    path = [option for option in options if option.startswith("PKG_CONFIG_PATH=")]  # as in make check-newest
+    versions = subprocess.run(["env", *path, "pkg-config", "--modversion", "libzstd", "lmdb", "libnghttp2", "libmicrohttpd", "luajit"],
                               capture_output=True, text=True, check=False).stdout.split()
     asserts = "T4_ASSERTIONS" in Path(t4test.BUILD_DIR, "build.flags").read_text()
     return " ".join(["sources", digest.hexdigest()[:16], "libraries", *versions, "assertions", str(asserts)])
