@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CLEAN_ENV = ["env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive",
-             "PIP_CERT=/etc/ssl/certs/ca-certificates.crt"]
+             "PIP_CERT=/etc/ssl/certs/ca-certificates.crt", "NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt"]
 APT = "apt-get -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "
 
 # Makes the folder $0 the root of a new mount namespace. Below a mere chroot, tests could not mount.
