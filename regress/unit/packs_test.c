@@ -552,14 +552,28 @@ maps_what_it_writes(size_t *key)
     return true;
 }
 
+/* QEMU accepts this advice and ignores it, even for a page that nobody may read. */
+static bool
+can_populate(void)
+{
+    const int populate_read = 22; /* older C libraries lack the name */
+    void *page = mmap(NULL, 1, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    bool can;
+
+    assert_ptr_not_equal(page, MAP_FAILED);
+    can = madvise(NULL, 0, populate_read) == 0 && madvise(page, 1, populate_read) != 0;
+    munmap(page, 1);
+    return can;
+}
+
 static void
 test_written_pages_are_mapped_while_memory_lasts(void **unused)
 {
-    const int populate_read = 22, page_out = 21; /* older C libraries lack the names */
+    const int page_out = 21; /* older C libraries lack the name */
     size_t key = 0;
     struct mapping m;
 
-    if (madvise(NULL, 0, populate_read) != 0) {
+    if (!can_populate()) {
         begin(NULL); /* for the teardown */
         skip();
     }
