@@ -19,6 +19,14 @@ my $reaped = 0;    # CPU seconds of the tests that have ended
 # Some container images set this. Each test would then compile regress/lib and the stubs again.
 delete $ENV{PYTHONDONTWRITEBYTECODE};
 
+# cmocka 1.1.5 prints "not ok" for a test that it skips.
+{
+    require TAP::Parser::Result::Test;
+    no warnings 'redefine';
+    my $is_ok = \&TAP::Parser::Result::Test::is_ok;
+    *TAP::Parser::Result::Test::is_ok = sub { ($_[0]->has_skip && !$_[0]->is_unplanned) || $is_ok->(@_) };
+}
+
 # Tests end one at a time, so all that our children's times have grown belongs to this one.
 # prove's own --timer also counts the tests that ended while it ran.
 sub note_cost {
