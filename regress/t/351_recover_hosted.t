@@ -912,13 +912,15 @@ def checkpoint_hides_fork(d):
     yield "blue" in named, "a plan that clears the standby names the writes that only it may have", plan
 
 
-def return_given_up_voters(d, database):
+def return_given_up_voters(d, database, one_lags=False):
     """They meet the survivor while the store is empty."""
     east = d.world.primary
     survivor, *others = east.machines
     d.must("the voters", lambda: all("INFO a majority of the voters elects the leader\n" in m.last_log() for m in east.machines))
-    for machine in others:
-        machine.kill()
+    others[0].kill()
+    if one_lags:
+        d.must("a write", lambda: d.ledger.write(others[1], database))
+    others[1].kill()
     d.await_no_leader(east)
     d.world.t4("recover", "--object-store=" + store_of_own_database(d, east), "--alone", "--take-over-now")
     d.ledger.excuse("--alone", lambda write: not write.is_stored)
@@ -944,7 +946,7 @@ def given_up_voters_return(d):
 @case("majority")
 def survivor_is_lost_too(d):
     east = d.world.primary
-    yield from return_given_up_voters(d, "")
+    yield from return_given_up_voters(d, "", one_lags=True)
     set_store_back(d)
     d.ledger.excuse("the loss of its disk and its store")
     d.ledger.revisions_may_recur = True  # no copy remembers its jump (I10)

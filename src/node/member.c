@@ -29,7 +29,9 @@ explain_no_leader(const struct member *m, char *out, size_t size)
 {
     const struct lock_object *l = &m->known.body;
 
-    if (cluster_awaits_voters(&m->machine) && m->machine.o.is_superseded)
+    /* A voter with the shorter log awaits nobody, but has the same problem. */
+    if ((cluster_awaits_voters(&m->machine) || cluster_has_votes(&m->machine)) &&
+        m->machine.o.is_superseded)
         snprintf(out, size,
                  "another server has gone on without this one after a recovery or a "
                  "restore, so an election could lose its writes; " RECOVER_HINT);
