@@ -164,14 +164,55 @@ def recover_from(state, name, damage, is_harmless):
         found = set(ask(server, "get", "", "--prefix", "--keys-only").stdout.split())
         TAP.ok(due <= found and ALL_IS_WELL in ask(server, "recover").stdout, f"{name} {state}: only named writes are lost",
                steps, server.log_tail())
-        revision = json.loads(ask(server, "put", "next", "value", "--json").stdout)["header"]["revision"]
+        revision = put(server, "next")
         TAP.ok(revision > max(revisions.values()), "... and no revision is used again (I10)", revision, revisions, steps)
         # Nothing shows that a copy has all writes of a server that still held the lock.
-        if is_harmless and (name, state) != ("a copy", "after a crash"):
+        if is_harmless and (name != "a copy" or end == "stop" or not uploaded):
             TAP.ok([step["action"] for step in steps] == ["start"] and not limits, "... and a start is enough", steps)
 
 
+# --- those who see only the store ---
+
+def put(server, key):
+    return json.loads(ask(server, "put", key, "value", "--json").stdout)["header"]["revision"]
+
+
+def restart(server):
+    """A clean stop releases the lock, which tells others that the store has every write."""
+    put(server, "uploaded")
+    server.stop()
+    server.start()
+
+
+def only_the_store_is_left():
+    with t4test.T4([NO_UPLOAD]).start() as server:
+        restart(server)
+        newest = put(server, "not uploaded")
+        server.kill()
+        data = Path(server.data_dir)
+        old = data.rename(data.with_name("old"))
+        data.mkdir()
+        (old / "store").rename(data / "store")
+        server.start()
+        TAP.ok(put(server, "next") > newest, "a directory with nothing but its store uses no revision again (I10)")
+
+
+def switchover():
+    with t4test.T4([NO_UPLOAD]).start() as primary, t4test.T4() as standby:
+        restart(primary)
+        sites = [f"--object-store=file://{standby.directory}/west", f"--standby-of=file://{primary.data_dir}/store"]
+        standby.options = sites
+        standby.start(wait=False)
+        assert until(lambda: "role=standby" in standby.log())
+        put(primary, "not uploaded")
+        primary.kill()
+        done = t4("standby", "switchover", *sites, "--timeout=4s")
+        TAP.ok(done.returncode != 0, "a switchover waits for a killed server whose writes are not in its store", done.stdout)
+
+
 healthy_servers()
+only_the_store_is_left()
+switchover()
 recover_from("before the first upload", "a full disk", interrupt_first_upload, True)
 for each_state in STATES:
     for each in (HARMLESS | HARMFUL).items():

@@ -337,7 +337,7 @@ test_the_built_in_store_may_be_full(void **unused)
     start();
     pass(300 * SECOND);
     stop();
-    assert_int_equal(requests("put"), 0); /* an idle server writes nothing */
+    assert_int_equal(requests("put"), 0); /* a new, idle server writes nothing */
     store_control("full");
     start();
     write_key(1, 10);
@@ -358,11 +358,18 @@ test_the_built_in_store_may_be_full(void **unused)
     stop();
     assert_true(recollection().all_in_store && stored_lock().released);
     assert_int_equal(stored_lock().released_index, 2);
-    tries = requests("put");
     start();
+    assert_false(stored_lock().released); /* before the first write */
     stop();
-    assert_true(recollection().all_in_store);
-    assert_int_equal(requests("put"), tries);
+    assert_true(recollection().all_in_store && stored_lock().released);
+    store_control("full");
+    start();
+    assert_true(status_now().leadership.degraded && stored_lock().released);
+    store_control("");
+    clock_ahead += 11 * SECOND;
+    AWAIT(!status_now().leadership.degraded); /* without a write */
+    assert_false(stored_lock().released);
+    stop();
     store_control("full");
     start();
     write_key(3, 10);

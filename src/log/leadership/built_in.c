@@ -2,9 +2,9 @@
  * built_in.c - the store inside the data directory.
  *
  * No other server can use it while we hold the directory's lock, so that lock proves
- * leadership. A start only reads the store and joins the logs. We take the term (lock,
- * manifest and fence, as in any store) just before our first upload. An idle server
- * therefore writes nothing, and a full disk does not prevent a start.
+ * leadership. We need the term (lock, manifest and fence, as in any store) only for our
+ * first upload, so a full disk does not prevent a start. But a released lock tells
+ * everyone else that the store has all writes, so we try to take such a lock before we serve.
  *
  * store-memory proves that the local log is complete. It records the log's last term and
  * the incarnation of the directory that wrote it.
@@ -54,7 +54,7 @@ look_at_past(const struct leadership *l, struct previous_lock *j)
     j->was_ours = m->incarnation == l->options.incarnation ||
                   (m->incarnation == 0 && lock->holder == l->options.incarnation &&
                    l->recovered_term >= lock->term); /* the memory was deleted */
-    /* A server can lead without taking the lock, so ask the memory as well. */
+    /* On a full disk, a server leads without the lock, so ask the memory as well. */
     j->released = lock->released && m->led_term == 0;
     j->released_index = lock->released_index;
     if (m->joining) /* an interrupted start had found a gap in the log */
@@ -79,6 +79,10 @@ acquire_built_in(struct leadership *l, struct leadership_acquired *out,
     look_at_past(l, &j);
     l->built_in_term = next_term(l);
     status = join_logs(l, &j, l->built_in_term, out, error);
+    if (status == T4_OK && l->found == OBJECTLOG_COMPLETE &&
+        objectlog_lock(l->chain)->released &&
+        (status = built_in_take(l, error)) == T4_E_BUSY)
+        status = T4_OK; /* again at l->retry_ns */
     /* a local disk error: do not retry */
     return status == T4_E_IO ? T4_E_INTERNAL : status;
 }
@@ -146,7 +150,7 @@ built_in_take(struct leadership *l, struct error *error)
     l->taken = status == T4_OK;
     if (status == T4_E_NOSPACE || acquire_is_passing(status) ||
         built_in_is_away(l, status, &why)) {
-        /* Its disk is full, failing or moved. Only the next start's speed depends on it. */
+        /* Its disk is full, failing or moved. The local log has the writes meanwhile. */
         leadership_note_degraded(l, &why);
         l->retry_ns = l->options.env->boot_ns(l->options.env->state) + RETRY_NS;
         return T4_E_BUSY;

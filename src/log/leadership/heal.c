@@ -129,7 +129,7 @@ has_every_write(const struct reading *chain, const struct wal_remains *r,
     if (!r->has_end && r->proven_term != 0 && r->proven_term == l->memory.led_term &&
         r->proven_last <= chain->own_end)
         return true;
-    if (l->options.built_in) /* it can lead without taking the lock */
+    if (l->options.built_in) /* on a full disk, it leads without the lock */
         return lock->released && l->memory.lock_counter > 0 && l->memory.led_term == 0;
     return l->memory.rule == RULE_OBJECT || (lock->released && turn_is_ours(l));
 }

@@ -412,7 +412,7 @@ store_check(struct leadership *l, struct error *error)
     uint64_t now = env_now_ns(l->options.env);
     bool reads_lock;
 
-    if (l->options.built_in) { /* it takes its term with the first upload */
+    if (l->options.built_in) { /* it may not have taken its term yet */
         newest_manifest_note(&k->manifest, objectlog_manifest(l->chain));
         k->term = newest_manifest_version(&k->manifest).term;
     }

@@ -140,6 +140,9 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
         else if (at < next)
             next = at;
     }
+    if (uploads && l->options.built_in && !l->taken && l->retry_ns != 0 &&
+        l->retry_ns <= now)
+        work |= WORK_UPLOAD; /* even with nothing to send, it takes the lock */
     if (look_at(l) <= now)
         work |= WORK_LOOK;
     if (next > now + LOCK_LOOK_NS) /* the built-in store needs no look */
@@ -548,7 +551,9 @@ upload(struct leadership *l, struct error *error)
 {
     t4_status status = l->options.built_in ? built_in_take(l, error) : T4_OK;
 
-    return status == T4_OK ? send(l, synced_now(l), error) : status;
+    if (status != T4_OK || (l->options.built_in && l->sent == synced_now(l)))
+        return status;
+    return send(l, synced_now(l), error);
 }
 
 /* Uploads everything, and sends the events. */
