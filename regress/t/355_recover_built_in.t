@@ -197,6 +197,20 @@ def only_the_store_is_left():
         TAP.ok(put(server, "next") > newest, "a directory with nothing but its store uses no revision again (I10)")
 
 
+def store_is_named_by_url():
+    with t4test.T4([NO_UPLOAD]).start() as server:
+        restart(server)
+        put(server, "not uploaded")
+        server.kill()
+        for words in (f"file://{server.data_dir}/store",), (f"--object-store=file://{server.data_dir}/store/",):
+            steps = json.loads(t4("recover", *words, "--json").stdout)["steps"]
+            TAP.equal([(step["words"], step["gives_up"]) for step in steps], [(["--data-dir=" + server.data_dir], [])],
+                      "t4 recover finds the directory around a built-in store, which has every write")
+        done = t4("recover", *words, "--accept-loss", "--above-revision=100", "--take-over-now")
+        TAP.ok("revisions continue" in done.stdout and server.data_dir + "\n" in done.stdout and "empty" not in done.stdout,
+               "... and after an accepted loss, it does not advise emptying that directory", done.stdout, done.stderr)
+
+
 def switchover():
     with t4test.T4([NO_UPLOAD]).start() as primary, t4test.T4() as standby:
         restart(primary)
@@ -212,6 +226,7 @@ def switchover():
 
 healthy_servers()
 only_the_store_is_left()
+store_is_named_by_url()
 switchover()
 recover_from("before the first upload", "a full disk", interrupt_first_upload, True)
 for each_state in STATES:

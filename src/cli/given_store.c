@@ -26,6 +26,29 @@ directory_has_own_store(const char *data_dir)
     return status == T4_OK ? directory.memory.built_in : travel_is_unstarted(data_dir);
 }
 
+const char *
+directory_around_store(const struct invocation *v, const char *url,
+                       struct node_directory_view *view)
+{
+    char *path;
+
+    if (url == NULL || !name_matches("file://*", url))
+        return NULL;
+    url += strlen("file://");
+    path = strcpy(pool_alloc(v->pool, strlen(url) + 1), url);
+    for (size_t n = strlen(path); n > 0 && path[n - 1] == '/';)
+        path[--n] = '\0';
+    if (!name_matches("*/store", path))
+        return NULL;
+    *strrchr(path, '/') = '\0';
+    return path[0] != '\0' &&
+                   node_directory_look(env_posix(), path, view, &(struct error){0}) ==
+                       T4_OK &&
+                   (view->memory.built_in || view->memory.url[0] == '\0')
+               ? path
+               : NULL;
+}
+
 static t4_status
 read_settings(const struct invocation *v, const char *other_store,
               struct run_options *out, struct error *error)

@@ -9,6 +9,7 @@
 #define CLI_GIVEN_STORE_H
 
 #include "cli/command.h"
+#include "node/node.h"
 #include "plugin/object/object.h"
 #include "server/options.h"
 
@@ -59,6 +60,9 @@ void warn_of_catalog_copy(const struct invocation *v, const char *source);
 
 /* Does the directory hold a database with a built-in store? */
 bool directory_has_own_store(const char *data_dir);
+/* Returns DIR if the URL is file://DIR/store, and DIR is a data directory with no other store. */
+const char *directory_around_store(const struct invocation *v, const char *url,
+                                   struct node_directory_view *view);
 /* Warns if a sealed store is copied to a store that is not, or to files (`target` is NULL). */
 void warn_of_clear_copy(const struct invocation *v, const char *source,
                         const char *target);

@@ -63,17 +63,20 @@ print_alone(const struct target *t, const struct recovery *r)
          "if no data directory survives, run t4 recover --accept-loss");
 }
 
+/* `data_dir` is the directory around a built-in store, or NULL. */
 static void
-print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
+print_loss(const struct target *t, const struct recovery *r, const char *data_dir,
+           bool is_accepted)
 {
     print_store(t, r);
     printf("%s: all later writes, if there were any\n",
            is_accepted ? "lost" : "would be lost");
     if (is_accepted)
-        printf("revisions continue at %" PRId64
-               "; start the servers with empty data directories\n"
+        printf("revisions continue at %" PRId64 "; start the %s%s\n"
                "this cannot be undone\n",
-               r->new_revision);
+               r->new_revision,
+               data_dir != NULL ? "server on " : "servers with empty data directories",
+               data_dir != NULL ? data_dir : "");
     else if (lock_has_votes(&r->lock))
         puts("nothing was changed; start most members to keep all writes, add --alone to "
              "keep those that the survivors have, or add --accept-loss if none survives");
@@ -112,6 +115,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
                                        .wait_second =
                                            set->take_over_now ? NULL : wait_second};
     struct error error = {0};
+    struct node_directory_view view;
     struct target target;
     struct recovery r = {0};
     t4_status status;
@@ -133,7 +137,8 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (flags->alone && r.lock.n_members > 0)
         print_alone(&target, &r);
     else if (r.is_needed)
-        print_loss(&target, &r, set->accept_loss);
+        print_loss(&target, &r, directory_around_store(v, report.url, &view),
+                   set->accept_loss);
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "
              "--take-over-now");

@@ -203,7 +203,9 @@ add_word(struct gathering *g, const char *word, enum copy_kind kind_of_url,
          struct error *error)
 {
     struct inventory *i = &g->inventory;
+    struct node_directory_view view;
     struct found_copy *c;
+    const char *dir;
     struct stat st;
 
     if (is_url(word)) {
@@ -211,6 +213,10 @@ add_word(struct gathering *g, const char *word, enum copy_kind kind_of_url,
             return error_set(
                 error, T4_E_INVALID,
                 "a store's URL must have at most 1000 bytes, and no user or password");
+        /* The directory around a built-in store may have later writes. */
+        if (kind_of_url == KIND_STORE &&
+            (dir = directory_around_store(g->v, word, &view)) != NULL)
+            g->is_full |= !inventory_add_directory(i, dir);
         g->is_full |= inventory_add_store(i, kind_of_url, word) == NULL;
     } else if (stat(word, &st) == 0 && S_ISREG(st.st_mode)) {
         g->is_full |= (c = inventory_add(i, KIND_SNAPSHOT, word)) == NULL;

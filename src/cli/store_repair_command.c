@@ -56,28 +56,19 @@ wait_second(unsigned seconds_left)
 
 /* A built-in store's server never reads the lock, so only the directory's lock excludes it. */
 static t4_status
-hold_owner(struct repair_options *o, struct node_directory *held, struct error *error)
+hold_owner(const struct invocation *v, struct repair_options *o,
+           struct node_directory *held, struct error *error)
 {
     struct node_directory_view view;
+    const char *dir = directory_around_store(v, o->url, &view);
     t4_status status = T4_OK;
-    char *dir;
 
-    if (strncmp(o->url, "file://", strlen("file://")) != 0)
+    if (dir == NULL || !view.memory.built_in)
         return T4_OK;
-    dir = mem_strdup(o->url + strlen("file://"));
-    for (size_t n = strlen(dir); n > 0 && dir[n - 1] == '/';)
-        dir[--n] = '\0';
-    if (name_matches("*/store", dir)) {
-        *strrchr(dir, '/') = '\0';
-        if (node_directory_look(o->env, dir, &view, error) == T4_OK &&
-            view.memory.built_in) {
-            o->own_incarnation = view.incarnation;
-            o->own_format = view.data_format;
-            if (!o->dry_run && !view.copied)
-                status = node_directory_hold(o->env, dir, held, error);
-        }
-    }
-    mem_free(dir);
+    o->own_incarnation = view.incarnation;
+    o->own_format = view.data_format;
+    if (!o->dry_run && !view.copied)
+        status = node_directory_hold(o->env, dir, held, error);
     return status == T4_E_BUSY ? error_hint(error, "stop its server first") : status;
 }
 
@@ -120,7 +111,7 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
     struct object_store *store = NULL;
     struct repair_result result = {0};
     struct error error = {0};
-    t4_status status = hold_owner(&options, &held, &error);
+    t4_status status = hold_owner(v, &options, &held, &error);
 
     if (status == T4_OK)
         status = object_open(url, &objects, &store, &error);

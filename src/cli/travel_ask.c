@@ -165,21 +165,9 @@ static void
 recognize_built_in(struct travel_link *l, struct place_settings *place)
 {
     struct node_directory_view directory;
-    char *path;
-    size_t n;
+    const char *path = directory_around_store(l->v, place->object_store, &directory);
 
-    if (place->object_store == NULL || place->branch_checkpoint != NULL ||
-        strncmp(place->object_store, "file://", 7) != 0)
-        return;
-    n = strlen(place->object_store) - 7;
-    path = memcpy(pool_alloc(l->v->pool, n + 1), place->object_store + 7, n + 1);
-    while (n > 0 && path[n - 1] == '/')
-        path[--n] = '\0';
-    if (n <= 6 || strcmp(path + n - 6, "/store") != 0)
-        return;
-    path[n - 6] = '\0';
-    if (node_directory_look(env_posix(), path, &directory, &(struct error){0}) != T4_OK ||
-        (!directory.memory.built_in && directory.memory.url[0] != '\0'))
+    if (path == NULL || place->branch_checkpoint != NULL)
         return;
     place->object_store = NULL;
     place->data_dir = path;
