@@ -222,12 +222,27 @@ def switchover():
         primary.kill()
         done = t4("standby", "switchover", *sites, "--timeout=4s")
         TAP.ok(done.returncode != 0, "a switchover waits for a killed server whose writes are not in its store", done.stdout)
+        TAP.ok(done.stderr.count("t4 recover") == 1, "... and points to t4 recover once", done.stderr)
+
+
+def moved_to_sealed_bucket():
+    with t4test.T4().start() as server:
+        put(server, "key")
+        server.stop()
+        bucket, key = f"seal+file://{server.directory}/bucket", "--object-store-encryption-key-command=echo a:" + "1a" * 32
+        assert t4("store", "move", "--data-dir=" + server.data_dir, "--to=" + bucket, key).returncode == 0
+        Path(server.data_dir, "identity").write_text("x")
+        plan = t4("recover", server.data_dir, key).stdout
+        TAP.ok(f"Add {bucket} to this command" in plan, "a plan asks for the URL of a store that only the old one names", plan)
+        plan = t4("recover", server.data_dir, bucket, key).stdout
+        TAP.ok("--object-store=" + bucket in plan, "... and then uses the key to read it", plan)
 
 
 healthy_servers()
 only_the_store_is_left()
 store_is_named_by_url()
 switchover()
+moved_to_sealed_bucket()
 recover_from("before the first upload", "a full disk", interrupt_first_upload, True)
 for each_state in STATES:
     for each in (HARMLESS | HARMFUL).items():

@@ -220,17 +220,6 @@ print_site(struct site_job *j)
 
 /* --- switchover --------------------------------------------------------------------- */
 
-static t4_status
-mention_recovery(struct error *error)
-{
-    const struct error before = *error;
-
-    if (before.status == T4_E_CORRUPT && before.hint[0] != '\0') /* it leads there too */
-        return before.status;
-    return error_hint(error, "%s%sif the primary is lost, " RECOVER_HINT, before.hint,
-                      before.hint[0] != '\0' ? "; " : "");
-}
-
 /* The commands change only the stores, and the servers notice that a little later. */
 static void
 advise_clients(const struct site_job *j)
@@ -251,7 +240,7 @@ switch_over(struct site_job *j)
 
     if (status == T4_OK && site_follows(&j->site) && (status = need_other(j)) != T4_OK) {
         error_wrap(&j->error, "a switchover needs the primary's store");
-        return mention_recovery(&j->error);
+        return switchover_mention_recovery(&j->error);
     }
     if (status != T4_OK)
         return status;
@@ -266,7 +255,7 @@ switch_over(struct site_job *j)
     else if (status != T4_OK && !j->flags->abort && site_follows(&j->site) &&
              (status == T4_E_TIMEOUT || status == T4_E_CORRUPT ||
               j->error.cause == CAUSE_STORE))
-        return mention_recovery(&j->error);
+        return switchover_mention_recovery(&j->error);
     else if (status != T4_OK)
         return status;
     else if (j->flags->abort)

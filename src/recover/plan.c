@@ -122,7 +122,12 @@ is_blocked(struct recovery_plan *p, const struct found_copy *keep)
     EACH_COPY (c, p->inventory)
         has_refusal |= c->blocks && c->endpoint != NULL;
     EACH_COPY (c, p->inventory)
-        if (c->blocks)
+        if (c->blocks &&
+            c->is_linked) /* settings reach only the stores that were named */
+            step_add(p, ACTION_OTHER, c,
+                     "Add %s to this command, and make it readable: %s.", c->name,
+                     c->problem);
+        else if (c->blocks)
             step_add(p, ACTION_OTHER, c, "Make %s readable, or leave it out: %s.",
                      c->name, c->problem);
         else if (c->is_denied && !c->is_linked && keep == NULL)

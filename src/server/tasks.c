@@ -147,6 +147,8 @@ change_roles(struct server_tasks *t, enum task_kind kind, const struct sites *si
                        : switchover_run(sites, s->patience_ns, error);
     error->status = status;
     s->has_changed = status == T4_OK;
+    if (status == T4_E_TIMEOUT && !s->aborts && site_follows(site))
+        switchover_mention_recovery(error);
     if (status == (s->aborts ? T4_E_NOTFOUND : T4_E_EXISTS))
         status = T4_OK;
     else if (status != T4_OK && status != T4_E_EXISTS)

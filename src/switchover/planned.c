@@ -384,6 +384,17 @@ switchover_abort(const struct sites *s, struct error *error)
     return with_both(&(struct switchover){.sites = s}, abort_switchover, error);
 }
 
+t4_status
+switchover_mention_recovery(struct error *error)
+{
+    const struct error before = *error;
+
+    if (before.status == T4_E_CORRUPT && before.hint[0] != '\0') /* it leads there too */
+        return before.status;
+    return error_hint(error, "%s%sif the primary is lost, " RECOVER_HINT, before.hint,
+                      before.hint[0] != '\0' ? "; " : "");
+}
+
 /* --- the servers' part -------------------------------------------------------------- */
 
 static t4_status

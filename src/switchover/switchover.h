@@ -50,6 +50,8 @@ t4_status switchover_run(const struct sites *s, uint64_t patience_ns,
                          struct error *error);
 /* Undoes that.  NOTFOUND: there is nothing to undo.  EXISTS: it is already decided. */
 t4_status switchover_abort(const struct sites *s, struct error *error);
+/* Extends the hint of a switchover that may have failed because the primary is lost. */
+t4_status switchover_mention_recovery(struct error *error);
 
 /* Gets a database's store, and the last revision that a promotion would keep.  Any thread. */
 typedef void gap_fn(void *arg, const char *url, int64_t revision);

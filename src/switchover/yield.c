@@ -219,8 +219,9 @@ ask_holder(struct visit *v, struct error *error)
     error_set(error, T4_E_BUSY, "%s has not released the lock of %s",
               lock.address[0] != '\0' ? lock.address : "the last leader",
               url_of_log(v->other));
-    return error_hint(error,
-                      "start the primary's servers; if they are lost, " RECOVER_HINT);
+    return error_hint(
+        error,
+        "start the primary's servers; if it has no bucket, stop its server cleanly");
 }
 
 static t4_status
