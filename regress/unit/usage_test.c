@@ -15,10 +15,12 @@
 #include "base/env/peer.h"
 #include "base/log.h"
 #include "base/units.h"
+#include "base/usage/budget.h"
 #include "base/usage/usage.h"
 
 #define POOL USAGE_WATCHERS
 #define CAPACITY 100000u
+#define MIB (UINT64_C(1) << 20)
 
 static struct usage *table;
 static struct usage_account *server;
@@ -104,6 +106,28 @@ the_largest_is_refused_and_a_smaller_one_fits(void **state)
     assert_null(usage_charge(ann, POOL, 1));
     leave(ann);
     assert_int_equal(usage_held(server, POOL), 0);
+}
+
+static void
+only_one_of_two_refused_reads_starts_again(void **state)
+{
+    struct usage_account *ann = user(0);
+    struct budget first = {.account = ann}, second = {.account = ann};
+    uint64_t patience = MILLISECOND;
+
+    (void)state;
+    usage_set_limit(server, USAGE_WORK_MEMORY, 16 * MIB);
+    budget_reserve_room(&first, 14 * MIB, &patience);
+    assert_int_equal(patience, MILLISECOND);
+    budget_reserve_room(&second, 14 * MIB, &patience);
+    assert_int_equal(patience, 0);
+    for (int i = 0; i < 12; i++)
+        assert_true(budget_hold(&first, MIB));
+    assert_int_equal(usage_held(ann, USAGE_WORK_MEMORY), 14 * MIB);
+    budget_release_room(&first, UINT64_MAX);
+    budget_reset(&first);
+    assert_int_equal(usage_held(server, USAGE_WORK_MEMORY), 0);
+    leave(ann);
 }
 
 static void
@@ -283,6 +307,7 @@ main(void)
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(the_largest_is_refused_and_a_smaller_one_fits),
+        TEST(only_one_of_two_refused_reads_starts_again),
         TEST(many_greedy_accounts_leave_room_and_stay_bounded),
         TEST(an_overdraft_leaves_the_reserve_to_others),
         TEST(a_database_with_many_users_counts_as_one),

@@ -282,7 +282,8 @@ read_now(struct service_request *r, uint32_t max_keys, bool *too_long)
 
 /*
  * Two large reads may each fit, but not together.  The one that is refused lets go of its
- * memory, and starts again when it can get further.
+ * memory, and starts again when it can get further.  It reserves that room, or two that
+ * were both refused would start together and be refused again.
  */
 static enum etcd_error
 read_long(struct service_request *r)
@@ -295,11 +296,14 @@ read_long(struct service_request *r)
         enum etcd_error error = read_now(r, 0, &too_long);
         uint64_t reached = r->node.budget.bytes;
 
+        if (attempts > 1)
+            budget_release_room(&r->node.budget, UINT64_MAX);
         if (error != ETCD_OVER_LIMIT || reached > capacity / 8 * 7 || patience == 0 ||
             attempts == MEMORY_ATTEMPTS_MAX)
             return error;
         budget_reset(&r->node.budget);
-        budget_await(r->node.account, reached + (capacity - reached) / 2, &patience);
+        budget_reserve_room(&r->node.budget, reached + (capacity - reached) / 2,
+                            &patience);
     }
 }
 

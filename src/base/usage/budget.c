@@ -5,6 +5,7 @@
  */
 #include "base/usage/budget.h"
 
+#include "base/assert.h"
 #include "base/env/thread.h"
 #include "base/shortage.h"
 #include "base/units.h"
@@ -79,6 +80,8 @@ budget_extend(struct budget *b)
             b->refusal = usage_refusal_of(USAGE_WORK_MEMORY, true);
         return b->refusal == NULL;
     }
+    if (b->reserved != 0)
+        budget_release_room(b, more);
     b->refusal = charge(b, more);
     if (b->refusal == NULL)
         b->charged += more;
@@ -102,6 +105,24 @@ budget_await(struct usage_account *a, uint64_t bytes, uint64_t *patience_ns)
     mutex_unlock(&lock);
     condition_destroy(&never);
     mutex_destroy(&lock);
+}
+
+void
+budget_reserve_room(struct budget *b, uint64_t bytes, uint64_t *patience_ns)
+{
+    ASSERT(b->charged == 0 && b->reserved == 0);
+    budget_await(b->account, bytes, patience_ns);
+    if (*patience_ns > 0 && usage_charge(b->account, USAGE_WORK_MEMORY, bytes) == NULL)
+        b->reserved = bytes;
+}
+
+void
+budget_release_room(struct budget *b, uint64_t at_most)
+{
+    uint64_t bytes = b->reserved < at_most ? b->reserved : at_most;
+
+    usage_release(b->account, USAGE_WORK_MEMORY, bytes);
+    b->reserved -= bytes;
 }
 
 void

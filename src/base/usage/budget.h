@@ -41,6 +41,7 @@ struct budget {
 
     const struct usage_refusal *refusal; /* why it got no more memory, or NULL */
     uint64_t bytes, charged;
+    uint64_t reserved;           /* held besides `charged`, which takes from it first */
     uint64_t responded, deleted; /* parts of `bytes` */
     uint64_t steps, longest;     /* in all, and of one operation */
 };
@@ -103,6 +104,9 @@ budget_drop(struct budget *b, uint64_t bytes)
 
 /* Blocks until the account has room for that much, but not beyond *patience_ns, which it reduces. */
 void budget_await(struct usage_account *a, uint64_t bytes, uint64_t *patience_ns);
+/* Also takes that room if it can, so that no other waiter counts on it.  Call budget_release_room() afterwards. */
+void budget_reserve_room(struct budget *b, uint64_t bytes, uint64_t *patience_ns);
+void budget_release_room(struct budget *b, uint64_t at_most);
 
 /* Releases the charge and forgets what was counted, at the end or for another attempt. */
 void budget_reset(struct budget *b);
