@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """325_built_in_store.t - the store inside the data directory, used without --object-store.
 
-An idle server writes nothing to it. It restores a deleted log and engine. Revisions that a lost
+It stays empty until the first write. It restores a deleted log and engine. Revisions that a lost
 log had acknowledged are never reused. Copies, emptied stores and foreign stores are refused with
 a remedy. It survives kill -9 under load.
 
@@ -96,8 +96,9 @@ def ordinary_life():
                   (3, True, "local"), "after a stop the store has everything")
         before = objects(instance.data_dir)
         instance.start()
+        TAP.equal(status_of(instance.data_dir)["released"], False, "a start takes the lock before any write")
         instance.stop()
-        TAP.equal(objects(instance.data_dir), before, "an idle start puts nothing")
+        TAP.equal(len(objects(instance.data_dir)), len(before) + 1, "and an idle one adds only its fence")
         lose_log(instance)
         instance.start()
         TAP.equal(state(instance), (3, {b"a": 2, b"b": 3}),
@@ -130,10 +131,9 @@ def stopped_in_order():
         instance.stop()
         TAP.ok(status_of(instance.data_dir)["released"],
                "killed, started, not written to, stopped: it counts as a clean stop")
-        before = objects(instance.data_dir)
         instance.start()
         instance.stop()
-        TAP.equal(objects(instance.data_dir), before, "which is recorded only once")
+        TAP.ok(status_of(instance.data_dir)["released"], "and so does the next idle run")
         lose_log(instance)
         instance.start()
         TAP.equal(state(instance), (3, {b"a": 2, b"b": 3}), "and its revisions go on without a gap")
