@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import etcdclient  # noqa: E402
 import t4test  # noqa: E402
-from diskfault import Disk, error_of, lost  # noqa: E402
+from diskfault import Disk, error_of, lost, wait_for_reserve  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -112,6 +112,42 @@ def room_for_checkpoint():
                "an object store needs none", server.log_tail())
 
 
+@contextlib.contextmanager
+def stopped_server():
+    """Yields a server without a bucket, its disk, and a function that tries to move it to one."""
+    def move():
+        words = ["store", "move", "--data-dir=" + server.data_dir, f"--to=file://{server.directory}/bucket"]
+        return subprocess.run([server.binary, *words], capture_output=True, text=True, timeout=60, check=False)
+
+    with t4test.T4() as server:
+        disk = Disk(server)
+        with contextlib.closing(etcdclient.Client(server.start().address)) as client:
+            client.put(b"key")
+        server.stop()
+        yield server, disk, move
+
+
+def stops_on_full_disk():
+    with stopped_server() as (server, disk, move):
+        wait_for_reserve(server.start())
+        disk.says("free 0")
+        server.stop()
+        done = move()
+        TAP.ok(done.returncode == 0 and "not released" not in server.log(), "an idle server stops cleanly on a full disk",
+               done.stderr, server.log_tail())
+    with stopped_server() as (server, disk, move):
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(server.data_dir + "/wal/reserve")
+        disk.says("free 0")
+        with contextlib.closing(etcdclient.Client(server.start().address)) as client:
+            client.delete(b"key")
+        server.kill()
+        done = move()
+        TAP.ok(done.returncode == 1 and "not shut down properly" in done.stderr,
+               "a delete on a disk without a free byte is not left behind by a move", done.stdout, done.stderr)
+
+
+stops_on_full_disk()
 room_for_checkpoint()
 small_volume("built-in store", 80 * MB, [])
 with DirStore() as STORE:

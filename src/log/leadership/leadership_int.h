@@ -263,6 +263,7 @@ void leadership_check_locked(const struct leadership *l);
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);
 t4_status store_memory_write(struct leadership *l, struct error *error);
+t4_status store_memory_remove(struct leadership *l, struct error *error);
 bool store_memory_was_standby(const struct store_memory *m);
 /* Records whether a join with the chain has refused a voter's writes. */
 void store_memory_note_verdict(struct leadership *l, t4_status status,
@@ -397,7 +398,7 @@ t4_status check_tail(struct leadership *l, struct error *error);
 t4_status join_logs(struct leadership *l, const struct previous_lock *j, uint64_t term,
                     struct leadership_acquired *out, struct error *error);
 
-/* built_in.c: one attempt, which only reads the store. */
+/* built_in.c: one attempt, which needs no room in the store. */
 t4_status acquire_built_in(struct leadership *l, struct leadership_acquired *out,
                            struct error *error);
 /*

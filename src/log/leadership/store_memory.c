@@ -161,6 +161,19 @@ store_memory_write(struct leadership *l, struct error *error)
     return status;
 }
 
+t4_status
+store_memory_remove(struct leadership *l, struct error *error)
+{
+    struct env *env = l->options.env;
+    char *path = env_path(l->data_dir, NAME);
+    t4_status status = env->unlink(env->state, path, error);
+
+    mem_free(path);
+    return status == T4_OK || status == T4_E_NOTFOUND
+               ? env->sync_dir(env->state, l->data_dir, error)
+               : status;
+}
+
 static void
 refusal_text(void *arg, const struct env_stat *st, struct buffer *out)
 {

@@ -730,6 +730,9 @@ upload_finish(struct leadership *l, struct error *error)
         return l->memory.led_term == 0 ? remember(l, error) : T4_OK;
     if (status == T4_OK)
         status = settle(l, error);
+    /* On a full disk this gives up the log's reserve, whose room the release needs too. */
+    if (status == T4_OK && l->options.built_in)
+        status = remember(l, error);
     if (status == T4_OK && kept_lock_is_valid(l) && !atomic_load(&l->must_release)) {
         LOG_INFO("keeping the store's lock for the next start", "hint",
                  "to release it, start and stop the server without --start-without-store",
