@@ -32,7 +32,7 @@ def t4(*words, **variables):
 
 
 def ask(server, *words):
-    return t4(*words, "--endpoints=" + server.address)
+    return t4(*words, "--endpoints=" + server.address, "--dial-timeout=30s")
 
 
 def healthy_servers():
@@ -122,7 +122,7 @@ def follow_plans(server):
     """Returns the steps that were taken."""
     taken = []
     for _ in range(3):
-        words = ["--endpoints=" + server.address] if server.running() else []
+        words = ["--endpoints=" + server.address, "--dial-timeout=30s"] if server.running() else []
         steps = json.loads(t4("recover", server.data_dir, *words, f"--to=file://{server.directory}/new", "--json").stdout)["steps"]
         taken += steps
         for step in steps:
@@ -201,6 +201,10 @@ def store_is_named_by_url():
     with t4test.T4([NO_UPLOAD]).start() as server:
         restart(server)
         put(server, "not uploaded")
+        os.symlink(server.data_dir, link := server.directory + "/link")
+        for name in link, server.data_dir + "/":
+            plan = ask(server, "recover", name, f"file://{server.data_dir}/store").stdout
+            TAP.ok(ALL_IS_WELL in plan, "a directory and its store count once, however they are spelled", plan)
         server.kill()
         for words in (f"file://{server.data_dir}/store",), (f"--object-store=file://{server.data_dir}/store/",):
             steps = json.loads(t4("recover", *words, "--json").stdout)["steps"]

@@ -213,10 +213,12 @@ add_word(struct gathering *g, const char *word, enum copy_kind kind_of_url,
             return error_set(
                 error, T4_E_INVALID,
                 "a store's URL must have at most 1000 bytes, and no user or password");
-        /* The directory around a built-in store may have later writes. */
+        /* The directory around a built-in store may have later writes, and leads back to it. */
         if (kind_of_url == KIND_STORE &&
-            (dir = directory_around_store(g->v, word, &view)) != NULL)
+            (dir = directory_around_store(g->v, word, &view)) != NULL) {
             g->is_full |= !inventory_add_directory(i, dir);
+            return T4_OK;
+        }
         g->is_full |= inventory_add_store(i, kind_of_url, word) == NULL;
     } else if (stat(word, &st) == 0 && S_ISREG(st.st_mode)) {
         g->is_full |= (c = inventory_add(i, KIND_SNAPSHOT, word)) == NULL;

@@ -4,6 +4,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
 
 #include "base/env/file.h"
 #include "base/memory.h"
@@ -169,6 +171,16 @@ is_read_only(struct env *env, const char *own_dir)
     return why.number == EROFS || why.number == EACCES;
 }
 
+/* Not by inode, because the snapshot of a volume has the same ones and the same id. */
+static bool
+is_same_directory(const char *a, const char *b)
+{
+    char x[PATH_MAX], y[PATH_MAX];
+
+    return strcmp(a, b) == 0 ||
+           (realpath(a, x) != NULL && realpath(b, y) != NULL && strcmp(x, y) == 0);
+}
+
 /* The same directory may have been named twice, or through its server. */
 static struct found_copy *
 find_known(const struct inventory *i, const struct node_directory_view *view,
@@ -179,7 +191,7 @@ find_known(const struct inventory *i, const struct node_directory_view *view,
 
         if (c->kind == KIND_DIRECTORY &&
             (c->path != NULL
-                 ? strcmp(c->path, path) == 0
+                 ? is_same_directory(c->path, path)
                  : is_running && own != NULL && own->incarnation == view->incarnation))
             return c;
     }
