@@ -144,8 +144,8 @@ settle_rule(struct leadership *l, const struct previous_lock *j, struct error *e
 
 /*
  * The built-in store is no safer than the synced log, so we upload nothing now. A full
- * disk must not prevent a start. But a memory that still tells of a clean stop would hide
- * our writes from a move, so it is removed first if there is no room beside it.
+ * disk must not prevent a start. If store-memory still recorded a clean stop, t4 store move
+ * would miss our writes. So if the new file does not fit, we delete the old one first.
  */
 static t4_status
 settle_built_in(struct leadership *l, struct error *error)
