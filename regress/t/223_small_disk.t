@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import etcdclient  # noqa: E402
 import t4test  # noqa: E402
-from diskfault import Disk, error_of, lost, wait_for_reserve  # noqa: E402
+from diskfault import FULL, Disk, error_of, lost, wait_for_reserve  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -140,11 +140,15 @@ def stops_on_full_disk():
             os.unlink(server.data_dir + "/wal/reserve")
         disk.says("free 0")
         with contextlib.closing(etcdclient.Client(server.start().address)) as client:
-            client.delete(b"key")
+            error = error_of(lambda: client.delete(b"key"))
+            TAP.ok(error is not None and error.details() == FULL and client.range(b"key").count == 1,
+                   "without a byte for the store's lock, it serves reads and refuses a delete", error)
+            disk.good()
+            is_deleted = until(lambda: error_of(lambda: client.delete(b"key")) is None)
         server.kill()
         done = move()
-        TAP.ok(done.returncode == 1 and "not shut down properly" in done.stderr,
-               "a delete on a disk without a free byte is not left behind by a move", done.stdout, done.stderr)
+        TAP.ok(is_deleted and done.returncode == 1 and "not shut down properly" in done.stderr,
+               "with room it accepts the delete, and a move does not leave that behind", done.stdout, done.stderr)
 
 
 stops_on_full_disk()

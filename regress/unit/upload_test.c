@@ -372,9 +372,10 @@ test_the_built_in_store_may_be_full(void **unused)
     stop();
     store_control("full");
     start();
-    write_key(3, 10);
+    put_begin(&durable, 3, false);
+    assert_int_equal(call_end(&durable), ETCD_NO_SPACE); /* the store looks complete */
     stop();
-    assert_false(recollection().all_in_store);
+    assert_true(recollection().all_in_store && stored_lock().released);
     clean_up(0);
 }
 

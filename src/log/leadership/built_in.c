@@ -4,7 +4,7 @@
  * No other server can use it while we hold the directory's lock, so that lock proves
  * leadership. We need the term (lock, manifest and fence, as in any store) only for our
  * first upload, so a full disk does not prevent a start. But a released lock tells
- * everyone else that the store has all writes, so we try to take such a lock before we serve.
+ * everyone else that the store has all writes, so we accept none until we have taken it.
  *
  * store-memory proves that the local log is complete. It records the log's last term and
  * the incarnation of the directory that wrote it.
@@ -54,11 +54,17 @@ look_at_past(const struct leadership *l, struct previous_lock *j)
     j->was_ours = m->incarnation == l->options.incarnation ||
                   (m->incarnation == 0 && lock->holder == l->options.incarnation &&
                    l->recovered_term >= lock->term); /* the memory was deleted */
-    /* On a full disk, a server leads without the lock, so ask the memory as well. */
+    /* Older releases wrote to their log without the lock, so ask the memory as well. */
     j->released = lock->released && m->led_term == 0;
     j->released_index = lock->released_index;
     if (m->joining) /* an interrupted start had found a gap in the log */
         j->was_ours = m->taken.was_ours;
+}
+
+static bool
+is_released(const struct leadership *l)
+{
+    return l->found == OBJECTLOG_COMPLETE && objectlog_lock(l->chain)->released;
 }
 
 t4_status
@@ -79,8 +85,7 @@ acquire_built_in(struct leadership *l, struct leadership_acquired *out,
     look_at_past(l, &j);
     l->built_in_term = next_term(l);
     status = join_logs(l, &j, l->built_in_term, out, error);
-    if (status == T4_OK && l->found == OBJECTLOG_COMPLETE &&
-        objectlog_lock(l->chain)->released &&
+    if (status == T4_OK && is_released(l) &&
         (status = built_in_take(l, error)) == T4_E_BUSY)
         status = T4_OK; /* again at l->retry_ns */
     /* a local disk error: do not retry */
@@ -138,16 +143,41 @@ built_in_is_away(const struct leadership *l, t4_status status, const struct erro
            error_is_in(why, l->data_dir);
 }
 
+static void
+note_refusal(struct leadership *l, t4_status refusal)
+{
+    if (atomic_exchange(&l->write_refusal, refusal) == T4_OK && refusal != T4_OK)
+        LOG_WARN("refusing writes, because the built-in store cannot be written to",
+                 "data_dir", l->data_dir, "hint",
+                 refusal == T4_E_NOSPACE ? "free some space on that disk"
+                                         : "check that disk, and the folder's permissions",
+                 NULL);
+}
+
+t4_status
+leadership_write_refusal(struct leadership *l)
+{
+    return atomic_load(&l->write_refusal);
+}
+
 t4_status
 built_in_take(struct leadership *l, struct error *error)
 {
     struct error why = {0};
     t4_status status;
+    bool writes_wait;
 
     if (l->taken)
         return T4_OK;
+    writes_wait = is_released(l) || leadership_write_refusal(l) != T4_OK;
     status = take(l, &why);
+    if (status == T4_E_NOSPACE && writes_wait) { /* deletes too */
+        wal_give_up_reserve(l->wal);
+        status = take(l, &why);
+    }
     l->taken = status == T4_OK;
+    if (writes_wait)
+        note_refusal(l, status);
     if (status == T4_E_NOSPACE || acquire_is_passing(status) ||
         built_in_is_away(l, status, &why)) {
         /* Its disk is full, failing or moved. The local log has the writes meanwhile. */

@@ -183,6 +183,7 @@ struct leadership {
     bool must_reopen;     /* we were deposed, but not by another server */
     bool has_said_obstacle;
     _Atomic bool must_release; /* [any thread] see leadership_release_at_stop() */
+    _Atomic t4_status write_refusal; /* [any thread] see leadership_write_refusal() */
 
     /* [store thread] the built-in store */
     uint64_t built_in_term; /* our term, even before it is taken */
