@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import etcdclient  # noqa: E402
 import t4test  # noqa: E402
-from diskfault import FULL, Disk, error_of, lost, wait_for_reserve  # noqa: E402
+from diskfault import Disk, error_of, lost, wait_for_reserve  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -135,14 +135,34 @@ def stops_on_full_disk():
         done = move()
         TAP.ok(done.returncode == 0 and "not released" not in server.log(), "an idle server stops cleanly on a full disk",
                done.stderr, server.log_tail())
+
+
+def start_without_a_byte(server):
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(server.data_dir + "/wal/reserve")
+    Disk(server).says("free 0")
+    return contextlib.closing(etcdclient.Client(server.start().address))
+
+
+def refuses_delete(client):
+    error = error_of(lambda: client.delete(b"key"))
+    return error is not None and "built-in store is full" in error.details() and client.range(b"key").count == 1
+
+
+def starts_on_full_disk():
     with stopped_server() as (server, disk, move):
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(server.data_dir + "/wal/reserve")
-        disk.says("free 0")
-        with contextlib.closing(etcdclient.Client(server.start().address)) as client:
-            error = error_of(lambda: client.delete(b"key"))
-            TAP.ok(error is not None and error.details() == FULL and client.range(b"key").count == 1,
-                   "without a byte for the store's lock, it serves reads and refuses a delete", error)
+        with start_without_a_byte(server) as client:
+            TAP.ok(refuses_delete(client), "without a byte for the store's lock, it serves reads and refuses a delete")
+        server.stop()
+        done = move()
+        TAP.ok(done.returncode == 0, "and its store can still move", done.stderr)
+    with stopped_server() as (server, disk, move):
+        store = Disk(server, server.data_dir + "/store/")
+        server.start()
+        store.says("readonly")
+        server.stop()
+        with start_without_a_byte(server) as client:
+            TAP.ok(refuses_delete(client), "it also refuses after a stop that could not release the lock", server.log_tail())
             disk.good()
             is_deleted = until(lambda: error_of(lambda: client.delete(b"key")) is None)
         server.kill()
@@ -152,6 +172,7 @@ def stops_on_full_disk():
 
 
 stops_on_full_disk()
+starts_on_full_disk()
 room_for_checkpoint()
 small_volume("built-in store", 80 * MB, [])
 with DirStore() as STORE:

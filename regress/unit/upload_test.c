@@ -373,9 +373,20 @@ test_the_built_in_store_may_be_full(void **unused)
     store_control("full");
     start();
     put_begin(&durable, 3, false);
-    assert_int_equal(call_end(&durable), ETCD_NO_SPACE); /* the store looks complete */
+    assert_int_equal(call_end(&durable), ETCD_STORE_IS_UNWRITABLE);
     stop();
     assert_true(recollection().all_in_store && stored_lock().released);
+    for (int step = 0; step < 2; step++) { /* it gets the lock, and fails at a later step */
+        store_control(step == 0 ? "fail put " MANIFEST_KEY " 1000000 denied"
+                                : "fail put wal/ 1000000 denied");
+        start();
+        assert_true(status_now().leadership.degraded && !stored_lock().released);
+        store_control("");
+        clock_ahead += 11 * SECOND;
+        AWAIT(put(&here, 3, 10, 0) == ETCD_OK);
+        assert_int_equal(stored_lock().term, here.node->core.term);
+        stop();
+    }
     clean_up(0);
 }
 

@@ -79,13 +79,10 @@ insert_versions(struct evaluation *e, const struct entry *head, const struct mut
 static enum etcd_error
 reserve(struct evaluation *e, bool urgent)
 {
-    struct leadership *leadership = e->core->leadership;
-    t4_status refusal = leadership != NULL ? leadership_write_refusal(leadership) : T4_OK;
-
     if (atomic_load_explicit(&e->limits->log_is_gone, memory_order_relaxed))
         return ETCD_LOG_IS_GONE;
-    if (refusal != T4_OK)
-        return refusal == T4_E_NOSPACE ? ETCD_NO_SPACE : ETCD_BACKLOG_FULL;
+    if (e->core->leadership != NULL && leadership_refuses_writes(e->core->leadership))
+        return ETCD_STORE_IS_UNWRITABLE;
     switch (wal_reserve(e->core->wal, wal_frame_size(e->entry.len), urgent)) {
     case T4_OK: return ETCD_OK;
     case T4_E_NOSPACE:

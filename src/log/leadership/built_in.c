@@ -61,10 +61,12 @@ look_at_past(const struct leadership *l, struct previous_lock *j)
         j->was_ours = m->taken.was_ours;
 }
 
+/* A switchover trusts the lock, and t4 store move trusts the file store-memory. */
 static bool
-is_released(const struct leadership *l)
+looks_complete(const struct leadership *l)
 {
-    return l->found == OBJECTLOG_COMPLETE && objectlog_lock(l->chain)->released;
+    return l->found == OBJECTLOG_COMPLETE &&
+           (objectlog_lock(l->chain)->released || l->stored.led_term == 0);
 }
 
 t4_status
@@ -84,8 +86,9 @@ acquire_built_in(struct leadership *l, struct leadership_acquired *out,
         acquire_log_creation(l); /* the store stays empty until the first upload */
     look_at_past(l, &j);
     l->built_in_term = next_term(l);
+    l->is_fenced = false;
     status = join_logs(l, &j, l->built_in_term, out, error);
-    if (status == T4_OK && is_released(l) &&
+    if (status == T4_OK && looks_complete(l) &&
         (status = built_in_take(l, error)) == T4_E_BUSY)
         status = T4_OK; /* again at l->retry_ns */
     /* a local disk error: do not retry */
@@ -107,11 +110,27 @@ no_more(void *arg, uint64_t index, struct t4_slice entry, const struct segment *
                              "store, use --object-store");
 }
 
+/* Our log has the term already, so this continues a failed attempt and takes no new one. */
+static t4_status
+take_term(struct leadership *l, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(l->chain);
+    uint64_t term = l->built_in_term;
+    t4_status status;
+
+    if (l->is_fenced)
+        return T4_OK;
+    status = lock->term == term && lock->holder == l->options.incarnation
+                 ? objectlog_fence(l->chain, term, error)
+                 : objectlog_take_over(l->chain, &term, error);
+    l->is_fenced = status == T4_OK;
+    return status;
+}
+
 static t4_status
 take(struct leadership *l, struct error *error)
 {
     struct objectlog_tail tail;
-    uint64_t term = l->built_in_term;
     t4_status status = T4_OK;
 
     objectlog_want_format(l->chain, l->ids.data_format);
@@ -120,11 +139,11 @@ take(struct leadership *l, struct error *error)
                                      RULE_LOCAL, error);
     if (status == T4_OK)
         l->found = OBJECTLOG_COMPLETE;
-    l->memory.term = term;
+    l->memory.term = l->built_in_term;
     if (status == T4_OK)
         status = acquire_note_counters(l, error);
     if (status == T4_OK)
-        status = objectlog_take_over(l->chain, &term, error);
+        status = take_term(l, error);
     if (status == T4_OK)
         status = acquire_note_counters(l, error);
     if (status != T4_OK)
@@ -144,20 +163,24 @@ built_in_is_away(const struct leadership *l, t4_status status, const struct erro
 }
 
 static void
-note_refusal(struct leadership *l, t4_status refusal)
+note_refusal(struct leadership *l, bool refuses, const struct error *why)
 {
-    if (atomic_exchange(&l->write_refusal, refusal) == T4_OK && refusal != T4_OK)
-        LOG_WARN("refusing writes, because the built-in store cannot be written to",
-                 "data_dir", l->data_dir, "hint",
-                 refusal == T4_E_NOSPACE ? "free some space on that disk"
-                                         : "check that disk, and the folder's permissions",
+    if (atomic_exchange(&l->refuses_writes, refuses) == refuses)
+        return;
+    if (refuses)
+        LOG_WARN("cannot write to the built-in store; refusing all writes, even deletes",
+                 "reason", why->message, "hint",
+                 why->status == T4_E_NOSPACE ? "free some space on that disk"
+                                             : "check that disk and the folder's owner",
                  NULL);
+    else
+        LOG_INFO("the built-in store works again; accepting writes", NULL);
 }
 
-t4_status
-leadership_write_refusal(struct leadership *l)
+bool
+leadership_refuses_writes(struct leadership *l)
 {
-    return atomic_load(&l->write_refusal);
+    return atomic_load(&l->refuses_writes);
 }
 
 t4_status
@@ -169,15 +192,14 @@ built_in_take(struct leadership *l, struct error *error)
 
     if (l->taken)
         return T4_OK;
-    writes_wait = is_released(l) || leadership_write_refusal(l) != T4_OK;
+    writes_wait = looks_complete(l) || leadership_refuses_writes(l);
     status = take(l, &why);
     if (status == T4_E_NOSPACE && writes_wait) { /* deletes too */
         wal_give_up_reserve(l->wal);
         status = take(l, &why);
     }
     l->taken = status == T4_OK;
-    if (writes_wait)
-        note_refusal(l, status);
+    note_refusal(l, writes_wait && !l->taken, &why);
     if (status == T4_E_NOSPACE || acquire_is_passing(status) ||
         built_in_is_away(l, status, &why)) {
         /* Its disk is full, failing or moved. The local log has the writes meanwhile. */

@@ -144,8 +144,8 @@ settle_rule(struct leadership *l, const struct previous_lock *j, struct error *e
 
 /*
  * The built-in store is no safer than the synced log, so we upload nothing now. A full
- * disk must not prevent a start. If store-memory still recorded a clean stop, t4 store move
- * would miss our writes. So if the new file does not fit, we delete the old one first.
+ * disk must not prevent a start. If store-memory then still records a clean stop, writes
+ * are refused until built_in_take() has replaced it.
  */
 static t4_status
 settle_built_in(struct leadership *l, struct error *error)
@@ -155,9 +155,6 @@ settle_built_in(struct leadership *l, struct error *error)
     l->memory.rule = RULE_LOCAL;
     l->memory.incarnation = l->options.incarnation;
     status = store_memory_write(l, error);
-    if (status == T4_E_NOSPACE && l->stored.led_term == 0 &&
-        (status = store_memory_remove(l, error)) == T4_OK)
-        status = store_memory_write(l, error);
     return status == T4_E_NOSPACE ? T4_OK : status;
 }
 

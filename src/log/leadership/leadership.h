@@ -296,8 +296,8 @@ void leadership_stop(struct leadership *l, uint64_t timeout_ns);
 void leadership_release_at_stop(struct leadership *l);
 /* True while the store refuses a write for lack of space; never for the built-in one. */
 bool leadership_store_is_full(struct leadership *l);
-/* Why a built-in store's released lock is not ours yet, which forbids writes; or OK.  Any thread. */
-t4_status leadership_write_refusal(struct leadership *l);
+/* True while a built-in store looks complete, and we cannot take its lock.  Any thread. */
+bool leadership_refuses_writes(struct leadership *l);
 
 /* For status and metrics.  Any thread. */
 struct leadership_view {

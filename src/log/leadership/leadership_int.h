@@ -183,11 +183,12 @@ struct leadership {
     bool must_reopen;     /* we were deposed, but not by another server */
     bool has_said_obstacle;
     _Atomic bool must_release; /* [any thread] see leadership_release_at_stop() */
-    _Atomic t4_status write_refusal; /* [any thread] see leadership_write_refusal() */
+    _Atomic bool refuses_writes; /* [any thread] see leadership_refuses_writes() */
 
     /* [store thread] the built-in store */
     uint64_t built_in_term; /* our term, even before it is taken */
-    bool taken;             /* the lock has that term */
+    bool is_fenced;         /* lock, manifest and fence have that term */
+    bool taken;             /* ... and the chain is ready for our segments */
     uint64_t retry_ns;      /* when to retry that, or a stuck upload; else 0 */
 
     struct mutex lock;
@@ -264,7 +265,6 @@ void leadership_check_locked(const struct leadership *l);
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);
 t4_status store_memory_write(struct leadership *l, struct error *error);
-t4_status store_memory_remove(struct leadership *l, struct error *error);
 bool store_memory_was_standby(const struct store_memory *m);
 /* Records whether a join with the chain has refused a voter's writes. */
 void store_memory_note_verdict(struct leadership *l, t4_status status,

@@ -151,7 +151,7 @@ store_memory_write(struct leadership *l, struct error *error)
         wal_give_up_reserve(l->wal);
         status = env_replace_file(env, l->data_dir, NAME, memory_text, &l->memory, error);
     }
-    if (status == T4_E_NOSPACE)
+    if (status == T4_E_NOSPACE && !l->options.built_in) /* that one tries again */
         error_hint(error, "free some space on that disk, and start the server again");
     if (status == T4_OK) {
         l->stored = l->memory;
@@ -159,19 +159,6 @@ store_memory_write(struct leadership *l, struct error *error)
     }
     l->stored_ns = env->boot_ns(env->state);
     return status;
-}
-
-t4_status
-store_memory_remove(struct leadership *l, struct error *error)
-{
-    struct env *env = l->options.env;
-    char *path = env_path(l->data_dir, NAME);
-    t4_status status = env->unlink(env->state, path, error);
-
-    mem_free(path);
-    return status == T4_OK || status == T4_E_NOTFOUND
-               ? env->sync_dir(env->state, l->data_dir, error)
-               : status;
 }
 
 static void
