@@ -339,6 +339,28 @@ def recovered(site):
     site.put()
 
 
+def archived(site):
+    """archived slots after the newest checkpoint are no part of a damaged end"""
+    site.launch("--checkpoint-interval=1s")
+    site.checkpoint()
+    site.stop()
+    site.start("--checkpoint-interval=1h")
+    wait_for("an archive", lambda: site.put(8) or site.manifest("floor-slot") > 60)
+    site.put(2)
+    kept, revision = dict(site.written[None]), site.revision
+    site.put()
+    site.kill()
+    assert site.t4("gc", "--object-store=" + site.url) == 0
+    site.lose_disks()
+    [key] = damage(site, 1)
+    site.t4("recover", "--object-store=" + site.url)
+    assert f"kept: everything up to revision {revision} " in site.said, site.said
+    site.written[None] = kept
+    site.start("--accept-loss")
+    site.check_bucket()
+    assert f"objects={key}\n" in site.servers[0].log()
+
+
 def full_disk():
     with t4test.T4() as server:
         disk = Disk(server)
@@ -352,7 +374,7 @@ def full_disk():
 
 
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
-                           unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk)
+                           unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk, archived)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):

@@ -376,7 +376,8 @@ test_the_built_in_store_may_be_full(void **unused)
     assert_int_equal(call_end(&durable), ETCD_STORE_IS_UNWRITABLE);
     stop();
     assert_true(recollection().all_in_store && stored_lock().released);
-    for (int step = 0; step < 2; step++) { /* it gets the lock, and fails at a later step */
+    for (int step = 0; step < 2;
+         step++) { /* it gets the lock, and fails at a later step */
         store_control(step == 0 ? "fail put " MANIFEST_KEY " 1000000 denied"
                                 : "fail put wal/ 1000000 denied");
         start();

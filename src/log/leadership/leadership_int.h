@@ -182,7 +182,7 @@ struct leadership {
     bool expects_restore; /* see leadership_expect_restore() */
     bool must_reopen;     /* we were deposed, but not by another server */
     bool has_said_obstacle;
-    _Atomic bool must_release; /* [any thread] see leadership_release_at_stop() */
+    _Atomic bool must_release;   /* [any thread] see leadership_release_at_stop() */
     _Atomic bool refuses_writes; /* [any thread] see leadership_refuses_writes() */
 
     /* [store thread] the built-in store */
