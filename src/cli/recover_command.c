@@ -175,11 +175,12 @@ names_one_store(const struct invocation *v)
 }
 
 static int
-use_one_store(const struct invocation *given)
+use_one_store(const struct invocation *given, bool with_directory)
 {
     const struct recover_flags *f = given->flags;
     struct invocation v = given_with_setting(
-        given, "data-dir", f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
+        given, "data-dir",
+        with_directory && f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
 
     v = given_with_setting(&v, "branch",
                            client_flag_typed(given, "branch") ? v.client.branch : NULL);
@@ -195,7 +196,7 @@ free_lock(struct invocation *v)
     if (!names_one_store(v))
         return misused(v, "name it with --object-store, and nothing else",
                        "--alone and --accept-loss work on one store");
-    status = use_one_store(v);
+    status = use_one_store(v, true);
     if (status == EXIT_OK && output_is_json()) {
         jw_object(&json, NULL);
         write_report(v, !((const struct recover_flags *)v->flags)->alone, &json);
@@ -305,6 +306,9 @@ apply(struct invocation *v, const struct recovery_plan *p, const char *id)
 static int
 report_one_store(const struct invocation *v, const struct recovery_plan *p)
 {
+    bool is_named = setting_word(v, "object-store") != NULL ||
+                    setting_word(v, "s3-bucket") != NULL ||
+                    setting_word(v, "gcs-bucket") != NULL;
     const struct inventory *i = p->inventory;
     const struct found_copy *store = NULL;
     const struct found_database *own;
@@ -316,8 +320,7 @@ report_one_store(const struct invocation *v, const struct recovery_plan *p)
             store = c;
     if (store == NULL || !names_one_store(v) || i->has_unnamed_directory)
         return EXIT_OK;
-    if (setting_word(v, "object-store") == NULL && setting_word(v, "s3-bucket") == NULL &&
-        setting_word(v, "gcs-bucket") == NULL && !store->is_built_in)
+    if (!is_named && !store->is_built_in)
         return EXIT_OK;
     own = copy_find(store, "");
     if (own->state != STATE_SOUND) /* a built-in one is empty until the first upload */
@@ -327,7 +330,8 @@ report_one_store(const struct invocation *v, const struct recovery_plan *p)
     if (store->is_fleet && !store->was_named_within)
         return EXIT_OK;
     looking = given_with_setting(v, "accept-loss", accepts_loss(v) ? "false" : NULL);
-    status = use_one_store(&looking);
+    looking.typed = 0; /* the plan has used --data-dir, so do not warn of it */
+    status = use_one_store(&looking, !is_named);
     if (for_pipes() && status == EXIT_OK)
         putchar('\n');
     return status;

@@ -258,34 +258,6 @@ newest_valid(const struct manifest_object *m, const struct buffer *surveyed)
     return newest;
 }
 
-/* Each jump takes a slot, and a term has one at most. */
-static uint64_t
-most_jumps(uint64_t slots, uint64_t first_term, uint64_t last_term)
-{
-    uint64_t terms = last_term - first_term + 1;
-
-    return slots < terms ? slots : terms;
-}
-
-/* Archived slots may be deleted or damaged, and nothing is lost by that. */
-static struct chain_end
-end_before_survey(const struct manifest_object *m)
-{
-    struct chain_end e = {.revision = 1};
-
-    if (m->n_checkpoints > 0) {
-        e.intact = m->newest.place;
-        e.revision = m->newest.revision;
-    }
-    if (m->n_checkpoints == 0 || m->floor.next_slot > e.intact.next_slot) {
-        e.archived_jumps = most_jumps(m->floor.next_slot - e.intact.next_slot,
-                                      e.intact.term, m->floor.term);
-        e.intact = m->floor;
-    }
-    e.first = e.intact.next_slot;
-    return e;
-}
-
 t4_status
 objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                      struct error *error)
@@ -298,7 +270,12 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     uint64_t marked_term = 0, fenced_term = 0, resumes_at = UINT64_MAX;
     t4_status status;
 
-    *e = end_before_survey(m);
+    *e = (struct chain_end){.intact = m->floor, .revision = 1};
+    if (m->n_checkpoints > 0) {
+        e->intact = m->newest.place;
+        e->revision = m->newest.revision;
+    }
+    e->first = e->intact.next_slot;
     if (e->first > 0)
         slot_key(after, e->first - 1);
     status = objectlog_walk(c, "wal/", after, note_listed, &listed, error);
@@ -330,7 +307,6 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
             e->intact = (struct chain_floor){
                 .next_slot = slot + 1, .term = s.term, .last_index = s.last_index};
             e->revision = objectlog_last_revision(&s);
-            e->archived_jumps = 0;
         }
         if (status != T4_OK || (state != SLOT_DAMAGED && state != SLOT_MARKED))
             continue;
@@ -400,16 +376,16 @@ objectlog_failed_slot(const struct objectlog *c)
     return c->failed_slot;
 }
 
-/* The end may hide jumps. */
+/* The end may hide jumps.  Each takes a slot, and a term has one at most. */
 struct jump
 objectlog_end_jump(const struct objectlog *c, const struct chain_end *e)
 {
-    uint64_t hidden =
-        most_jumps(e->last + 1 - e->first, e->intact.term, c->manifest.term);
+    uint64_t slots = e->last + 1 - e->first,
+             terms = c->manifest.term - e->intact.term + 1;
 
     return (struct jump){.cause = JUMP_LOST_TAIL,
                          .known = e->known_revision > e->revision ? e->known_revision
                                                                   : e->revision,
                          .above = c->leader.released_revision,
-                         .hidden = hidden + e->archived_jumps};
+                         .hidden = slots < terms ? slots : terms};
 }

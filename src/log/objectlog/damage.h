@@ -37,7 +37,7 @@ t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
 t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
                                    struct error *error);
 
-/* The slots after the last intact segment, the newest checkpoint and the archives. */
+/* The slots after the last intact segment, or after the newest checkpoint. */
 struct chain_end {
     uint64_t first; /* the lowest that is damaged, marked or free */
     uint64_t last;  /* the highest that is filled */
@@ -47,9 +47,8 @@ struct chain_end {
     /* The chain before them.  Its hash is not set. */
     struct chain_floor intact;
     int64_t revision;
-    uint64_t archived_jumps; /* at most so many followed `revision` in unread archives */
-    uint64_t known_index;    /* the newest entry of any intact segment */
-    int64_t known_revision;  /* after that entry; the gap before it may hide jumps */
+    uint64_t known_index;   /* the newest entry of any intact segment */
+    int64_t known_revision; /* after that entry; the gap before it may hide jumps */
     /* The newest segment, without those that entries of a later term have replaced. */
     uint64_t valid_slot;
     uint64_t valid_term;
