@@ -361,6 +361,55 @@ def archived(site):
     assert f"objects={key}\n" in site.servers[0].log()
 
 
+def fill_archive(site):
+    """Writes until an archive ends with the last slot."""
+    def is_archived():
+        return site.manifest("floor-slot") > int(site.objects.list("wal/")[-1].removeprefix("wal/"))
+
+    site.put()
+    site.put(64 - len(site.objects.list("wal/")))
+    wait_for("an archive", is_archived)
+
+
+def archived_jump(site):
+    """the jump after a lost end also passes one that only an archive knows"""
+    site.launch("--checkpoint-interval=1s", *ASYNC)
+    site.checkpoint()
+    site.stop()
+    site.lose_disks()
+    assert site.t4("recover", "--object-store=" + site.url, "--accept-loss", f"--above-revision={2**50}") == 0, site.said
+    site.start("--checkpoint-interval=1h")
+    fill_archive(site)
+    site.kill()
+    site.lose_disks()
+    site.start("--take-over-now")
+    site.put(2)
+    site.kill()
+    site.lose_disks()
+    damage(site, sum(key >= f"wal/{site.manifest('floor-slot'):020}" for key in site.objects.list("wal/")))
+    site.start("--accept-loss")
+    site.put()  # fails if a revision is used twice
+
+
+def damaged_archive(site):
+    """t4 recover knows that an old disk lacks the writes of a damaged archive"""
+    site.launch("--checkpoint-interval=1s")
+    site.checkpoint()
+    site.stop()
+    site.start("--checkpoint-interval=1h")
+    site.put(4)
+    server = site.servers[0]
+    server.pause()
+    put_back = set_aside(server)
+    server.resume()
+    fill_archive(site)
+    site.kill()
+    put_back()
+    site.flip(site.objects.list("log/")[-1])
+    site.t4("recover", "--object-store=" + site.url, "--data-dir=" + server.data_dir)
+    assert "t4 store reseed" in site.said and "gives up" in site.said and "no effect" not in site.said, site.said
+
+
 def full_disk():
     with t4test.T4() as server:
         disk = Disk(server)
@@ -374,7 +423,8 @@ def full_disk():
 
 
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
-                           unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk, archived)
+                           unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk, archived,
+                           archived_jump, damaged_archive)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):

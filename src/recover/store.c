@@ -442,6 +442,8 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
 
     d->damaged_entries = end->n_damaged > fences ? end->n_damaged - fences : 0;
     d->stored_index = has_gap || is_broken ? end->known_index : index;
+    if (is_broken && end->intact.last_index > d->stored_index) /* an archive has them */
+        d->stored_index = end->intact.last_index;
     if (d->lock.released_index > d->stored_index &&
         d->lock.released_revision >= d->revision)
         d->stored_index = d->lock.released_index;

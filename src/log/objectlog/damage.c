@@ -258,6 +258,37 @@ newest_valid(const struct manifest_object *m, const struct buffer *surveyed)
     return newest;
 }
 
+static t4_status
+note_revision(void *revision, uint64_t index, struct t4_slice entry,
+              const struct segment *segment, struct error *error)
+{
+    struct byte_reader r = reader_of(entry);
+    struct entry e;
+
+    (void)index, (void)segment, (void)error;
+    if (entry_decode_head(&r, &e))
+        *(int64_t *)revision = e.revision;
+    return T4_OK;
+}
+
+/* The manifest does not say which revision the floor has, and the archives may hold any jump. */
+static t4_status
+read_floor_revision(struct objectlog *c, int64_t *revision, struct error *error)
+{
+    const struct manifest_object *m = &c->manifest;
+    const struct chain_floor *from =
+        m->n_checkpoints > 0 ? &m->newest.place : &m->archive;
+    struct objectlog_tail t = {
+        .next_slot = from->next_slot, .last_index = from->last_index, .term = from->term};
+    t4_status status = T4_OK;
+
+    memcpy(t.hash, from->hash, HASH_BYTES);
+    if (t.next_slot < m->floor.next_slot)
+        status = objectlog_read_archives(c, note_revision, revision, &t, error);
+    buffer_free(&c->raw);
+    return status == T4_E_CORRUPT ? T4_OK : status; /* whoever reads the log meets that */
+}
+
 t4_status
 objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                      struct error *error)
@@ -271,10 +302,11 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     t4_status status;
 
     *e = (struct chain_end){.intact = m->floor, .revision = 1};
-    if (m->n_checkpoints > 0) {
-        e->intact = m->newest.place;
+    if (m->n_checkpoints > 0)
         e->revision = m->newest.revision;
-    }
+    /* Slots below the floor are archived, so it is no loss if they are gone or damaged. */
+    if (m->n_checkpoints > 0 && m->newest.place.next_slot >= m->floor.next_slot)
+        e->intact = m->newest.place;
     e->first = e->intact.next_slot;
     if (e->first > 0)
         slot_key(after, e->first - 1);
@@ -329,6 +361,9 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
             &newest.segment, fenced_term > e->intact.term ? fenced_term : e->intact.term,
             e->intact.last_index);
     e->has_empty_gap = resumes_at == e->intact.last_index + 1;
+    if (status == T4_OK && chain_end_is_lost(e) &&
+        e->intact.next_slot == m->floor.next_slot)
+        status = read_floor_revision(c, &e->revision, error);
     buffer_free(&surveyed);
     buffer_free(&listed.numbers);
     buffer_free(&c->object);

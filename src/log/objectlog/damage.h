@@ -37,7 +37,7 @@ t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
 t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
                                    struct error *error);
 
-/* The slots after the last intact segment, or after the newest checkpoint. */
+/* The slots after the last intact segment, the newest checkpoint and the archives. */
 struct chain_end {
     uint64_t first; /* the lowest that is damaged, marked or free */
     uint64_t last;  /* the highest that is filled */
