@@ -304,7 +304,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     *e = (struct chain_end){.intact = m->floor, .revision = 1};
     if (m->n_checkpoints > 0)
         e->revision = m->newest.revision;
-    /* Slots below the floor are archived, so it is no loss if they are gone or damaged. */
+    /* Slots below the floor are archived, so a missing or damaged one loses no data. */
     if (m->n_checkpoints > 0 && m->newest.place.next_slot >= m->floor.next_slot)
         e->intact = m->newest.place;
     e->first = e->intact.next_slot;
