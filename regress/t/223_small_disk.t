@@ -149,10 +149,22 @@ def refuses_delete(client):
     return error is not None and "built-in store is full" in error.details() and client.range(b"key").count == 1
 
 
+def output_of(server, *words):
+    done = subprocess.run([server.binary, *words, "--endpoints=" + server.address], capture_output=True, text=True, timeout=60, check=False)
+    return done.stdout + done.stderr
+
+
 def starts_on_full_disk():
     with stopped_server() as (server, disk, move):
         with start_without_a_byte(server) as client:
             TAP.ok(refuses_delete(client), "without a byte for the store's lock, it serves reads and refuses a delete")
+        assert until(lambda: metric(server, "t4_nospace") == 1)
+        said = output_of(server, "doctor")
+        TAP.ok("Only reads work" in said and "all writes are refused" in said and "credentials" not in said,
+               "t4 doctor advises neither deletes nor a look at a bucket", said)
+        for words in (["put", "key", "value"], ["del", "key"]):
+            said = output_of(server, *words)
+            TAP.ok("free some space" in said, f"t4 {words[0]} names the remedy", said)
         server.stop()
         done = move()
         TAP.ok(done.returncode == 0, "and its store can still move", done.stderr)

@@ -13,7 +13,8 @@ static const struct {
     const char *remedy;
 } remedies[] = {
     {ETCD_NO_SPACE, "t4 usage keys shows what fills it; raise its quota, or delete keys "
-                    "and run t4 compact; then run t4 alarm disarm"},
+                    "and run t4 compact; then run t4 alarm disarm. If t4 status says "
+                    "that the disk is full, free some space instead"},
     {ETCD_COMPACTED, "t4 get --at=REVISION reads older revisions from the store"},
     {ETCD_FUTURE_REVISION, "t4 status shows the current revision"},
     {ETCD_REQUEST_TOO_LARGE, "send less, or raise the server's --max-request-bytes"},

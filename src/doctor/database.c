@@ -68,20 +68,21 @@ examine_space(struct exam *e)
 {
     const struct node_status *s = &e->status;
     struct t4_slice dir = slice_str(node_options_of(service_node(e->service))->data_dir);
+    const char *working = s->leadership.refuses_writes ? "reads" : "reads and deletes";
     json_t *f;
 
     if (s->disk_full && inodes_are_used_up((const char *)dir.data)) {
         f = finding_add(e, FOUND_DISK_FULL, "",
-                        "The disk has too many files: no inodes are free. Only reads and "
-                        "deletes work.");
+                        "The disk has too many files: no inodes are free. Only %s work.",
+                        working);
         finding_host_command(f, "df -i ", dir);
     } else if (s->disk_full) {
-        f = finding_add(e, FOUND_DISK_FULL, "",
-                        "The disk is full. Only reads and deletes work.");
+        f = finding_add(e, FOUND_DISK_FULL, "", "The disk is full. Only %s work.",
+                        working);
         finding_host_command(f, "df -h ", dir);
     } else if (s->nospace) {
         f = finding_add(e, FOUND_QUOTA_FULL, "",
-                        "The quota alarm is active. Only reads and deletes work.");
+                        "The quota alarm is active. Only %s work.", working);
         finding_command(f, "t4 usage keys");
     }
     if (s->disk_lasts_s > 0 &&
@@ -141,6 +142,24 @@ examine_self_test(struct exam *e, bool uses_store)
 }
 
 static void
+report_failing_store(struct exam *e)
+{
+    const struct node_status *s = &e->status;
+    json_t *f = finding_add(
+        e, FOUND_STORE_FAILING, s->leadership.why, "The %s store is failing or slow%s.",
+        s->store_is_built_in ? "built-in" : "object",
+        s->leadership.refuses_writes ? ", so all writes are refused" : "");
+
+    /* The usual advice is about credentials and a bucket. */
+    if (f != NULL && s->store_is_built_in && !service_limits(e->service)->is_guest)
+        member_set_text(
+            f, "advice",
+            "Check that the server can write to its data directory and to the "
+            "folder store in it. The server keeps retrying.");
+    finding_command(f, "t4 status");
+}
+
+static void
 examine_store(struct exam *e, bool uses_store)
 {
     const struct node_status *s = &e->status;
@@ -164,9 +183,7 @@ examine_store(struct exam *e, bool uses_store)
         advise_on_unreadable(e, f);
         finding_command(f, "t4 recover");
     } else if (uses_store && s->leadership.degraded) {
-        f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,
-                        "The object store is failing or slow.");
-        finding_command(f, "t4 status");
+        report_failing_store(e);
     } else {
         examine_self_test(e, uses_store);
     }

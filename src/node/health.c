@@ -53,7 +53,7 @@ look_at_single_server(struct node *n, struct node_health *h)
     else if (n->core.leadership != NULL && leadership_is_stuck(n->core.leadership))
         explain(h, "the log is damaged, and the object store lacks that part: ",
                 "writes are refused; run t4 snapshot save before you stop this server");
-    else if (n->core.leadership != NULL && leadership_refuses_writes(n->core.leadership))
+    else if (store.refuses_writes)
         explain(h, "all writes are refused until the built-in store works: ", store.why);
     else if (store.degraded)
         explain(h, "object store: ", store.why);

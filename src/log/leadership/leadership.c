@@ -505,6 +505,7 @@ leadership_look(struct leadership *l, struct leadership_view *out)
                           : 0;
     out->is_lost = l->state == LEADERSHIP_LEADING && leadership_store_is_lost(l);
     out->is_detached = l->state == LEADERSHIP_LEADING && l->is_detached;
+    out->refuses_writes = leadership_refuses_writes(l);
     out->degraded = l->degraded || out->is_lost || out->is_detached;
     snprintf(out->why, sizeof out->why, "%s%s%.450s",
              out->is_detached ? "this server has run without its store since it started"

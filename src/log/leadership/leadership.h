@@ -307,8 +307,9 @@ struct leadership_view {
     int64_t object_revision;
     uint64_t waiting_ns; /* age of the oldest entry that is not in the store; 0: none */
     bool degraded;
-    bool is_detached; /* it leads, and has not reached its store; implies degraded */
-    bool is_lost;     /* see leadership_store_is_lost(); implies degraded */
+    bool is_detached;    /* it leads, and has not reached its store; implies degraded */
+    bool is_lost;        /* see leadership_store_is_lost(); implies degraded */
+    bool refuses_writes; /* see leadership_refuses_writes() */
     char url[1024], why[512]; /* why: of degraded, seeking or deposed */
 };
 void leadership_look(struct leadership *l, struct leadership_view *out);
