@@ -283,6 +283,44 @@ def cut_power_of_bucket(d: "Drill") -> None:
     perhaps_restart(d, site)
 
 
+def fill_archive(d: "Drill", site: Site, database: str) -> str | None:
+    """Writes until that site's store has another archive, and returns its path."""
+    pattern = path_of(site.store) + {"": "", "preview": "/branches+/*"}.get(database, f"/db/{database}.*") + "/log+/*"
+    before = set(glob.glob(pattern))
+    for n in range(120):
+        if not any(d.ledger.write(machine, database, durable=True) for machine in d.world.primary.running()):
+            break
+        for _ in t4test.polls(2 if n % 70 == 69 else 0.01):  # a standby copies it a little later
+            if new := set(glob.glob(pattern)) - before:
+                return max(new)
+    return None
+
+
+def ruin_archive(d: "Drill", site: Site, path: str, keeps_slots: bool = False) -> None:
+    site.kill()
+    slots = {slot: os.path.getsize(slot) for slot in glob.glob(os.path.dirname(path) + "/../wal+/*")}
+    for slot, size in slots.items():  # as a leader does after a while; fences are the smallest, and stay (I6)
+        if not keeps_slots and os.path.basename(slot) <= path.rpartition("-")[2] and size > min(slots.values()):
+            os.unlink(slot)
+    d.world.say(f"{path} turns into zeros")
+    with open(path, "r+b") as archive:
+        archive.write(bytes(os.path.getsize(path) - 32))
+    note_hurt_store(d, site)
+
+
+@operation
+def damage_archive(d: "Drill") -> None:
+    """No checkpoint follows it, so a start on an empty disk needs it."""
+    site, database = a_site(d, d.world.primary), d.rng.choice(d.world.setup.databases)
+    if d.rng.random() < 0.6:
+        fill_archive(d, site, database)  # an intact one comes first
+    if path := fill_archive(d, site, database):
+        for _ in range(d.rng.choice((0, 3))):
+            any(d.ledger.write(machine, database, durable=True) for machine in d.world.primary.running())
+        ruin_archive(d, site, path, keeps_slots=d.rng.random() < 0.3)
+        perhaps_restart(d, site)
+
+
 @operation
 def lose_site(d: "Drill") -> None:
     """It comes back with the next one."""

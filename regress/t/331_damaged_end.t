@@ -371,8 +371,7 @@ def fill_archive(site):
     wait_for("an archive", is_archived)
 
 
-def archived_jump(site):
-    """the jump after a lost end also passes one that only an archive knows"""
+def lose_end_after_archived_jump(site):
     site.launch("--checkpoint-interval=1s", *ASYNC)
     site.checkpoint()
     site.stop()
@@ -387,7 +386,29 @@ def archived_jump(site):
     site.kill()
     site.lose_disks()
     damage(site, sum(key >= f"wal/{site.manifest('floor-slot'):020}" for key in site.objects.list("wal/")))
+
+
+def archived_jump(site):
+    """the jump after a lost end also passes one that only an archive knows"""
+    lose_end_after_archived_jump(site)
     site.start("--accept-loss")
+    site.put()  # fails if a revision is used twice
+
+
+def hidden_archive(site):
+    """a start that misses that archive at first does not guess the revision"""
+    lose_end_after_archived_jump(site)
+    key, control = site.objects.list("log/")[-1], Path(site.top, "control")
+    body = site.objects.get(key)
+    site.objects.delete(key)
+    control.write_text("hold put leader-lock\n")
+    site.start("--accept-loss", "--object-store=fault+" + site.url, f"--plugin-option=fault.control={control}")
+    server = site.servers[0]
+    wait_for("its decision", lambda: not server.running() or "continuing without it" in server.log_tail(5))
+    site.objects.put(key, body)
+    control.unlink()
+    if not server.running():
+        site.start("--accept-loss")
     site.put()  # fails if a revision is used twice
 
 
@@ -407,7 +428,7 @@ def damaged_archive(site):
     put_back()
     site.flip(site.objects.list("log/")[-1])
     site.t4("recover", "--object-store=" + site.url, "--data-dir=" + server.data_dir)
-    assert "t4 store reseed" in site.said and "gives up" in site.said and "no effect" not in site.said, site.said
+    assert "t4 store reseed" in site.said and "log has lost" in site.said and "no effect" not in site.said, site.said
 
 
 def full_disk():
@@ -424,7 +445,7 @@ def full_disk():
 
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
                            unproven, remembered, whole_files, old_disk, deposed, amid_damage, lost_jump, no_disk, archived,
-                           archived_jump, damaged_archive)
+                           archived_jump, hidden_archive, damaged_archive)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):

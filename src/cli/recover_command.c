@@ -26,6 +26,7 @@
 static struct store_report {
     const char *url; /* NULL: there is none */
     struct recovery found;
+    bool has_damaged_branch; /* the plan has seen one */
 } report;
 
 /* --- one store ---------------------------------------------------------------------- */
@@ -131,7 +132,8 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
-    report = (struct store_report){pool_printf(v->pool, "%s", object_url(store)), r};
+    report.url = pool_printf(v->pool, "%s", object_url(store));
+    report.found = r;
     if (!flags->alone && !set->accept_loss && !for_pipes())
         return EXIT_OK;
     if (flags->alone && r.lock.n_members > 0)
@@ -142,7 +144,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "
              "--take-over-now");
-    else if (!doubts_parent(store))
+    else if (!report.has_damaged_branch && !doubts_parent(store))
         puts("nothing to recover: the store shows no sign of a lost write");
     return EXIT_OK;
 }
@@ -329,6 +331,8 @@ report_one_store(const struct invocation *v, const struct recovery_plan *p)
                    : EXIT_FAILED;
     if (store->is_fleet && !store->was_named_within)
         return EXIT_OK;
+    EACH_DATABASE (d, store)
+        report.has_damaged_branch |= d != own && d->problem != NULL;
     looking = given_with_setting(v, "accept-loss", accepts_loss(v) ? "false" : NULL);
     looking.typed = 0; /* the plan has used --data-dir, so do not warn of it */
     status = use_one_store(&looking, !is_named);
@@ -390,7 +394,7 @@ run(struct invocation *v)
     const struct recover_flags *f = v->flags;
     bool is_meant = flag_typed(v, "accept-loss") || flag_typed(v, "object-store");
 
-    report.url = NULL;
+    report = (struct store_report){0};
     if (f->alone || (accepts_loss(v) && is_meant))
         return free_lock(v);
     if (accepts_loss(v))

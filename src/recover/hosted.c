@@ -24,6 +24,13 @@ primary_endpoints(struct recovery_plan *p)
 static const char *
 older_checkpoint(struct recovery_plan *p, const struct found_database *d, int64_t above)
 {
+    if (d->archived_index != 0 && d->revision > above)
+        return inventory_text(p->inventory,
+                              " It can be read up to revision %" PRId64
+                              ". To keep that, first run t4 restore --from=%.*s "
+                              "--to-revision=%" PRId64 " --with-users --into=URL.",
+                              d->revision, (int)strcspn(d->place, "?"), d->place,
+                              d->revision);
     return d->older_revision <= above
                ? ""
                : inventory_text(p->inventory,
@@ -146,10 +153,10 @@ is_gone(const struct found_database *d)
 }
 
 static bool
-has_gone_hosted(const struct found_copy *store)
+has_gone_hosted(const struct recovery_plan *p)
 {
-    EACH_DATABASE (d, store)
-        if (is_gone(d))
+    EACH_DATABASE (d, p->primary)
+        if (is_gone(d) || refill_is_cut_short(p, d))
             return true;
     return false;
 }
@@ -171,7 +178,7 @@ clear_standby_locks(struct recovery_plan *p)
     size_t before = p->steps.len;
 
     EACH_DATABASE (d, p->primary)
-        if (is_gone(d) && d->lock.move == MOVE_STANDBY)
+        if ((is_gone(d) || d->has_archived_slots) && d->lock.move == MOVE_STANDBY)
             step_clear_object(p, d, LOCK_KEY,
                               "The promotion has skipped that damaged database, so its "
                               "lock still keeps a repair out.");
@@ -184,7 +191,8 @@ is_left_closed(const struct found_database *d)
 {
     const struct site_object *site = &d->copy->site;
 
-    return site->counter > 0 && d->state == STATE_SOUND && d->lock.move == MOVE_STANDBY &&
+    return site->counter > 0 && d->state == STATE_SOUND && d->archived_index == 0 &&
+           d->lock.move == MOVE_STANDBY &&
            (site->role == SITE_PRIMARY ||
             (site->role == SITE_OPENING && site->jump > 0 && d->has_lost_end));
 }
@@ -269,7 +277,8 @@ refill_hosted(struct recovery_plan *p)
         const struct found_database *best = best_directory(p, d->name);
 
         if (d->name[0] != '\0' && d->state == STATE_SOUND &&
-            (refill_end_from_standby(p, d) || refill_set_back(p, d)))
+            (refill_end_from_standby(p, d) || refill_archive(p, d) ||
+             refill_set_back(p, d)))
             return true;
         needs_repair |=
             d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
@@ -299,14 +308,16 @@ refill_given_up(struct recovery_plan *p)
     return false;
 }
 
-/* Its server has tried, and neither a repair nor a directory has the objects that it lacks. */
+/* No server can open it, and neither a repair nor a directory has the objects that it lacks. */
 static bool
 is_unreadable(const struct recovery_plan *p, const struct found_database *d)
 {
     const struct store_check *check = &p->primary->check;
 
-    return d->name[0] != '\0' && d->lacks_checkpoint && check->problems > 0 &&
-           check->repairs == 0 && best_directory(p, d->name) == NULL;
+    return d->name[0] != '\0' &&
+           (refill_is_cut_short(p, d) ||
+            (d->lacks_checkpoint && check->problems > 0 && check->repairs == 0 &&
+             best_directory(p, d->name) == NULL));
 }
 
 static bool
@@ -537,7 +548,7 @@ refill_objects(struct recovery_plan *p)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
     else if (check->problems > 0 && lead_is_vacant(p, own_database(p->primary)) &&
-             needs_checkpoint(p) && !has_gone_hosted(p->primary))
+             needs_checkpoint(p) && !has_gone_hosted(p))
         step_loses(
             refill_repair(p, p->primary, NULL, !own_database(p->primary)->lock.released,
                           "Rebuild the lost objects from the rest of the store. If a "

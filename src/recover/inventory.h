@@ -85,6 +85,10 @@ struct found_database {
     struct lock_object lock; /* zeros if it is lost */
     uint64_t manifest_term, checkpoint_index;
     uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
+    /* If a lost archive breaks the log: the last archived entry.  Otherwise 0. */
+    uint64_t archived_index;
+    bool has_archived_slots; /* so a repair can rebuild the lost archive */
+    int64_t later_revision;  /* the highest that the store shows beyond a lost end */
     bool has_lost_end, has_damaged_end,
         is_mixed;          /* mixed: its lock or manifest is older than the rest */
     bool looks_complete;   /* only a directory remembers its lost end */

@@ -346,6 +346,13 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
         (best->is_uncertain || (stored->has_damaged_end &&
                                 best->summary.last_index <= stored->summary.last_index)))
         return false;
+    /*
+     * A member passes a lost archive only if it knows that those entries were committed.  One that
+     * runs without a leader has already tried.
+     */
+    if (best->copy->peer_address[0] != '\0' && stored->archived_index != 0 &&
+        (best->copy->is_running || best->summary.committed < stored->archived_index))
+        return false;
     /* No disk has the fence of a repair, and no server starts on a damaged log. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&
            !best->is_damaged && best->oldest_index <= stored->summary.last_index + 1 &&
@@ -560,13 +567,18 @@ is_held_in_vain(const struct recovery_plan *p, const struct found_database *stor
     return false;
 }
 
-/* A leader that has not fenced the log yet can mend it only from its own. */
+/*
+ * A leader that has not fenced the log yet can mend it only from its own.  One that cannot read
+ * past a lost archive never uploads.
+ */
 static bool
 leads_beyond_lost_end(const struct found_database *best,
                       const struct found_database *stored)
 {
-    return best != NULL && stored->manifest_term < best->summary.term &&
-           best->oldest_index > stored->summary.last_index + 1;
+    return best != NULL &&
+           ((stored->manifest_term < best->summary.term &&
+             best->oldest_index > stored->summary.last_index + 1) ||
+            (stored->archived_index != 0 && best->leads && !best->reaches_store));
 }
 
 /* Returns false if the plan must re-seed instead. */
@@ -595,7 +607,10 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
                             d->lock.rule == RULE_LOCAL && !d->lock.released;
     bool must_pass = !v.has_leader && revision_to_pass(p, d) > 0;
 
+    if (refill_is_cut_short(p, d))
+        return true; /* refill_lost_hosted() deals with it */
     if (is_refused || (would_not_jump && database_contains(best, d)) ||
+        (loses_end && d->archived_index != 0 && best_directory(p, "") != NULL) ||
         ((loses_end || must_pass || v.need == NEEDS_NEW_MEMBERS || takes_over ||
           (best != NULL && is_replaced(p, best)) ||
           (v.has_leader ? d->has_lost_end && (leads_damaged_voters(p, d) ||

@@ -199,6 +199,7 @@ finish_switchover(struct recovery_plan *p)
             changing = c;
     other = changing != NULL ? changing->other_site : NULL;
     if (changing == NULL || own_database(changing)->state != STATE_SOUND ||
+        own_database(changing)->archived_index != 0 ||
         (site_follows(&changing->site) &&
          (other == NULL || !copy_is_kept(other) ||
           own_database(other)->state != STATE_SOUND || other->site.role == SITE_PRIMARY)))

@@ -132,6 +132,7 @@ void lead_note_unseen_servers(struct recovery_plan *p);
 /* refill.c: those that return a bool return true if they have added steps. */
 bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);
 bool refill_set_back(struct recovery_plan *p, struct found_database *stored);
+bool refill_archive(struct recovery_plan *p, const struct found_database *stored);
 bool refill_end_from_standby(struct recovery_plan *p,
                              const struct found_database *stored);
 void refill_by_reseed(struct recovery_plan *p, bool is_in_place);
@@ -146,6 +147,9 @@ void refill_clear_stray_slot(struct recovery_plan *p,
 struct plan_step *refill_repair(struct recovery_plan *p, const struct found_copy *store,
                                 const struct found_copy *from, bool force,
                                 const char *text);
+/* A lost archive breaks its log, and no directory has even the part before that. */
+bool refill_is_cut_short(const struct recovery_plan *p,
+                         const struct found_database *stored);
 /* This one adds no step.  `standby` may be NULL. */
 bool refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby);
 /* A branch of the best directory that the store does not list, or NULL. */

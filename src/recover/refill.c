@@ -212,7 +212,9 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
     must_accept |= is_in_place && stored == NULL && database_is_tenant(best);
     if (!best->leads)
         step_loses_after(p, s, best,
-                         best->is_damaged
+                         stored != NULL && stored->stored_index > best->summary.last_index
+                             ? "that the store's log has lost"
+                         : best->is_damaged
                              ? "that its damaged directory or another disk had"
                              : "that a disk which is not named here has");
     EACH_COPY (c, p->inventory) {
@@ -534,7 +536,7 @@ refill_from_directories(struct recovery_plan *p, const struct found_database *st
 
 /* --- from a backup ------------------------------------------------------------------ */
 
-/* A store that a promotion or a move has replaced is the last resort too. */
+/* The last resort may also be a store that was replaced, or the part of one before a lost archive. */
 static const struct found_copy *
 newest_backup(const struct inventory *i)
 {
@@ -544,8 +546,10 @@ newest_backup(const struct inventory *i)
         const struct found_database *d = own_database(c);
 
         if (d != NULL && d->has_state &&
-            (!copy_is_live(c) || (c->kind == KIND_STORE && !c->is_fleet &&
-                                  d->standing == STANDING_REPLACED)) &&
+            (!copy_is_live(c) ||
+             (c->kind == KIND_STORE && !c->is_fleet &&
+              (d->standing == STANDING_REPLACED ||
+               (database_counts(d) && d->archived_index != 0 && d->revision > 1)))) &&
             (newest == NULL ||
              (c->kind == KIND_SNAPSHOT && newest->kind == KIND_SNAPSHOT
                   ? d->revision > own_database(newest)
@@ -606,14 +610,20 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         if (highest > 0)
             step_word(p, s, "--above-revision=%" PRId64, highest);
     } else {
-        s = step_command(p, ACTION_RUN, p->primary, "restore",
-                         "Restore the backup into an empty store.");
+        s = step_command(
+            p, ACTION_RUN, p->primary, "restore",
+            own->archived_index != 0
+                ? "Copy the part before the lost archive into an empty store. If the "
+                  "bucket has an older version of that object, put it back instead."
+                : "Restore the backup into an empty store.");
         step_word(p, s, "--from=%s", backup->url);
         step_word(p, s, "--into=%s", p->store_url);
         if (own->has_lost_end && own->revision > 1) {
             step_word(p, s, "--to-revision=%" PRId64, own->revision);
             step_word(p, s, "--with-users");
         }
+        if (own->archived_index != 0 && own->later_revision > 0)
+            step_word(p, s, "--above-revision=%" PRId64, own->later_revision);
     }
     EACH_DATABASE (d, backup)
         /* A restored copy's revisions have jumped, so they do not show what it lacks. */
@@ -675,6 +685,12 @@ promote(struct recovery_plan *p)
                      "Make the standby the primary. Start its servers if they are "
                      "stopped, and keep clients away from the old site.");
     p->replacing = s;
+    /* No repair touches a standby that has lost its primary. */
+    if (own_database(p->standby)->has_archived_slots)
+        s->text = inventory_text(p->inventory,
+                                 "%s The command will stop at the damaged archive. Then "
+                                 "run t4 recover again, which can have it rebuilt.",
+                                 s->text);
     step_word(p, s, "--object-store=%s", p->standby->url);
     step_word(p, s, "--force");
     if (has_gap)
@@ -812,7 +828,9 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         (old->state == STATE_EMPTY || old->state == STATE_ROOTLESS) &&
         !old->has_two_owners && !old->has_lost_names &&
         (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
-    bool has_standby = database_counts(copied) && copied->state == STATE_SOUND;
+    bool can_promote = database_counts(copied) &&
+                       (copied->archived_index == 0 || copied->has_archived_slots);
+    bool has_standby = can_promote && copied->state == STATE_SOUND;
     /* Until a running cluster has put its list back, a repair would make a single server's lock. */
     bool hides_cluster = is_empty && directory != NULL && directory->copy->is_running &&
                          directory->copy->n_servers > 0 && p->primary->n_servers == 0;
@@ -834,7 +852,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         refill_by_reseed(p, true);
     else if (database_contains(directory, p->best))
         reseed_own_database(p);
-    else if (database_counts(copied) && p->best == copied)
+    else if (can_promote && p->best == copied)
         promote(p);
     else if ((p->best != NULL || backup == NULL) && free_last_directory(p))
         return;
@@ -1037,6 +1055,31 @@ refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standb
 }
 
 bool
+refill_is_cut_short(const struct recovery_plan *p, const struct found_database *stored)
+{
+    return stored->archived_index != 0 &&
+           !database_contains(best_directory(p, stored->name), stored);
+}
+
+/* A leader rebuilds it by itself, and so does a single server that has the whole log. */
+bool
+refill_archive(struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name);
+
+    if (!stored->has_archived_slots ||
+        (database_contains(best, stored) &&
+         best->summary.last_index >= stored->stored_index &&
+         (best->leads || best->follows || best->copy->peer_address[0] == '\0')))
+        return false;
+    if (best == NULL && !stored->lock.released)
+        plan_note_unseen(p, "the primary's servers and their data directories");
+    refill_repair(p, p->primary, NULL, !stored->lock.released,
+                  "Replace the lost archive with the segments that it was made of.");
+    return true;
+}
+
+bool
 refill_end_from_standby(struct recovery_plan *p, const struct found_database *stored)
 {
     const struct found_database *copied =
@@ -1051,6 +1094,18 @@ refill_end_from_standby(struct recovery_plan *p, const struct found_database *st
     refill_repair(p, p->primary, p->standby, lacks_restore(stored, copied),
                   "Copy the end of the log back from the standby.");
     return true;
+}
+
+/* Its promotion cannot pass a lost archive, but its servers have copied more. */
+static void
+reseed_unopened_site(struct recovery_plan *p)
+{
+    if (!stop_donors(p, true))
+        return;
+    step_clear_object(p, own_database(p->primary), LOCK_KEY,
+                      "A change of roles cannot open that damaged database, and its lock "
+                      "keeps a re-seed out.");
+    reseed_own_database(p);
 }
 
 bool
@@ -1075,7 +1130,9 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     if (is_ours && own->has_lost_names &&
         (best_directory(p, "") == NULL || !best_directory(p, "")->leads))
         replace_store(p, keep);
-    else if (is_ours && own->state == STATE_DAMAGED && !own->has_state &&
+    else if (is_ours &&
+             ((own->state == STATE_DAMAGED && !own->has_state) ||
+              own->has_archived_slots) &&
              own->lock.move == MOVE_STANDBY && p->primary->site.counter > 0 &&
              !site_follows(&p->primary->site))
         step_clear_object(p, own, LOCK_KEY,
@@ -1090,7 +1147,13 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
                       "Copy the lost objects from the standby.");
     else if (!is_ours || own->state != STATE_SOUND)
         replace_store(p, keep);
-    else if (!refill_end_from_standby(p, own) && !refill_set_back(p, own)) {
+    else if (refill_end_from_standby(p, own) || refill_archive(p, own))
+        return true;
+    else if (refill_is_cut_short(p, own))
+        replace_store(p, keep);
+    else if (own->archived_index != 0 && own->lock.move == MOVE_STANDBY)
+        reseed_unopened_site(p);
+    else if (!refill_set_back(p, own)) {
         if (remembered_end(p, own) > own->stored_index) {
             own->stored_index = remembered_end(p, own);
             own->looks_complete = !own->has_lost_end;

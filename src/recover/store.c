@@ -447,12 +447,16 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
     if (d->lock.released_index > d->stored_index &&
         d->lock.released_revision >= d->revision)
         d->stored_index = d->lock.released_index;
+    d->later_revision = end->known_revision > d->lock.released_revision
+                            ? end->known_revision
+                            : d->lock.released_revision;
     d->has_damaged_end = chain_end_is_lost(end);
     d->has_lost_end = d->has_damaged_end || is_broken || d->stored_index > index;
     d->has_free_slot = end->known_index > index;
     d->has_lost_fence = d->has_lost_end && end->has_empty_gap;
     if (d->has_lost_end && d->problem == NULL)
-        d->problem = "the end of its log is lost or damaged";
+        d->problem = d->archived_index != 0 ? "an archive of its log is lost or damaged"
+                                            : "the end of its log is lost or damaged";
 }
 
 /* A term enters the lock first.  A new leader may have come since we read it, so we look again. */
@@ -544,6 +548,10 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
                                      end.valid_term, d->summary.last_term)
                     ? d->summary.last_index
                     : end.valid_index;
+        if (status == T4_E_CORRUPT &&
+            r->index < objectlog_manifest(log)->floor.last_index &&
+            objectlog_failed_slot(log) == 0)
+            d->archived_index = objectlog_manifest(log)->floor.last_index;
         judge_end(&end, status != T4_OK, d);
         d->stray_slot = objectlog_stray_slot(log);
         d->lacks_checkpoint = lacks_checkpoint(i, log, d);
@@ -552,7 +560,9 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
         compare_with_earlier(i, log, d);
         if (d->copy->kind == KIND_STORE)
             compare_entries(i, log, d);
-        status = T4_OK;
+        status = d->archived_index != 0
+                     ? objectlog_find_archived_slots(log, &d->has_archived_slots, error)
+                     : T4_OK;
     }
     objectlog_close(log);
     mem_free(r);

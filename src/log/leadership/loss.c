@@ -800,6 +800,13 @@ give_up_end(struct leadership *l, const struct chain_end *e, struct error *error
     may_have = may_have_end(l, e, known);
     if (!may_have && !is_accepted)
         return refuse_end(l, slots, error);
+    /* If that archive came back, we would start with too small a jump (I10). */
+    if (e->lacks_archive && wal_last_index(l->wal) < e->intact.last_index) {
+        error_set(error, T4_E_CORRUPT,
+                  "the end of the log in %s is damaged, and so is an archive below log/",
+                  object_url(l->options.store));
+        return error_hint(error, RECOVER_HINT);
+    }
     l->loss = (struct objectlog_loss){
         .gap_end = l->gap_end,
         .last_slot = e->last,

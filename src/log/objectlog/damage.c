@@ -271,22 +271,59 @@ note_revision(void *revision, uint64_t index, struct t4_slice entry,
     return T4_OK;
 }
 
-/* The manifest does not say which revision the floor has, and the archives may hold any jump. */
+/* Reads the archives after the newest checkpoint.  *t is where it has stopped. */
 static t4_status
-read_floor_revision(struct objectlog *c, int64_t *revision, struct error *error)
+read_last_archives(struct objectlog *c, int64_t *revision, struct objectlog_tail *t,
+                   struct error *error)
 {
     const struct manifest_object *m = &c->manifest;
     const struct chain_floor *from =
         m->n_checkpoints > 0 ? &m->newest.place : &m->archive;
-    struct objectlog_tail t = {
-        .next_slot = from->next_slot, .last_index = from->last_index, .term = from->term};
     t4_status status = T4_OK;
 
-    memcpy(t.hash, from->hash, HASH_BYTES);
-    if (t.next_slot < m->floor.next_slot)
-        status = objectlog_read_archives(c, note_revision, revision, &t, error);
+    *t = (struct objectlog_tail){
+        .next_slot = from->next_slot, .last_index = from->last_index, .term = from->term};
+    memcpy(t->hash, from->hash, HASH_BYTES);
+    if (t->next_slot < m->floor.next_slot)
+        status = objectlog_read_archives(c, note_revision, revision, t, error);
     buffer_free(&c->raw);
-    return status == T4_E_CORRUPT ? T4_OK : status; /* whoever reads the log meets that */
+    return status;
+}
+
+/* The manifest does not say which revision the floor has, and the archives may hold any jump. */
+static t4_status
+read_floor_revision(struct objectlog *c, struct chain_end *e, struct error *error)
+{
+    struct objectlog_tail t;
+    t4_status status = read_last_archives(c, &e->revision, &t, error);
+
+    /* A server that has those entries can still go on. */
+    e->lacks_archive = status == T4_E_CORRUPT;
+    return e->lacks_archive ? T4_OK : status;
+}
+
+t4_status
+objectlog_find_archived_slots(struct objectlog *c, bool *are_left, struct error *error)
+{
+    struct objectlog_tail t;
+    int64_t revision;
+    t4_status status = read_last_archives(c, &revision, &t, error);
+
+    if (status == T4_E_CORRUPT)
+        status = T4_OK;
+    for (; status == T4_OK && t.next_slot < c->manifest.floor.next_slot; t.next_slot++) {
+        char key[SLOT_KEY_BYTES];
+
+        slot_key(key, t.next_slot);
+        status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
+        if (status == T4_OK)
+            status = objectlog_accept(c, key, buffer_slice(&c->object), note_revision,
+                                      &revision, &t, error);
+    }
+    buffer_free(&c->object);
+    buffer_free(&c->raw);
+    *are_left = status == T4_OK;
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 t4_status
@@ -363,7 +400,7 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     e->has_empty_gap = resumes_at == e->intact.last_index + 1;
     if (status == T4_OK && chain_end_is_lost(e) &&
         e->intact.next_slot == m->floor.next_slot)
-        status = read_floor_revision(c, &e->revision, error);
+        status = read_floor_revision(c, e, error);
     buffer_free(&surveyed);
     buffer_free(&listed.numbers);
     buffer_free(&c->object);

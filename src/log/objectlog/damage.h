@@ -47,6 +47,7 @@ struct chain_end {
     /* The chain before them.  Its hash is not set. */
     struct chain_floor intact;
     int64_t revision;
+    bool lacks_archive;     /* so that revision may be too low */
     uint64_t known_index;   /* the newest entry of any intact segment */
     int64_t known_revision; /* after that entry; the gap before it may hide jumps */
     /* The newest segment, without those that entries of a later term have replaced. */
@@ -70,6 +71,9 @@ int64_t objectlog_last_revision(const struct segment *s);
 /* Intact segments above the slot `down_to` count as a part of the end.  UINT64_MAX: none do. */
 t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
                                struct error *error);
+/* Can the slots still replace the lost archives after the newest checkpoint? */
+t4_status objectlog_find_archived_slots(struct objectlog *c, bool *are_left,
+                                        struct error *error);
 /* Reads all of the chain that is kept.  CORRUPT: a part is lost or damaged. */
 t4_status objectlog_check_chain(struct objectlog *c, struct error *error);
 /* The slot at which the last objectlog_read() has met an intact segment of another chain, or 0. */

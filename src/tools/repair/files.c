@@ -5,6 +5,8 @@
  */
 #include "data/checkpoint/checkpoint.h"
 #include "data/verify/verify.h"
+#include "format/archive.h"
+#include "log/objectlog/damage.h"
 #include "tools/repair/repair_int.h"
 
 #define FAULTS_MAX 10000u
@@ -95,6 +97,45 @@ repair_chain(struct repair *r, struct error *error)
     return status == T4_OK ? repair_read_roots(r, error) : status;
 }
 
+/* True if the whole log can be read, up to this slot at least. */
+static bool
+log_passes(struct repair *r, uint64_t slot)
+{
+    struct chain_floor end = {0};
+    enum objectlog_found found;
+    struct error ignored = {0};
+    struct objectlog *log;
+
+    if (objectlog_open(objectlog_options(r->log), &log, &found, &ignored) != T4_OK)
+        return false;
+    if (found == OBJECTLOG_COMPLETE && objectlog_check_chain(log, &ignored) == T4_OK)
+        objectlog_place(log, &end);
+    objectlog_close(log);
+    return end.next_slot > slot;
+}
+
+/*
+ * Segments or a longer archive may stand in for a damaged archive.  It must go then, or readers
+ * would prefer it to a shorter one that a leader makes.
+ */
+static t4_status
+note_replaced_archive(struct repair *r, struct fault *f, struct error *error)
+{
+    struct archive a = {0};
+    uint64_t first, last;
+    struct stored at;
+    t4_status status;
+
+    if (!archive_key_parse(slice_str(f->key), &first, &last) || !log_passes(r, last))
+        return T4_OK;
+    status = repair_read(r, f->key, ARCHIVE_OBJECT_MAX, &at, error);
+    if (status == T4_OK)
+        status = repair_judge(r, &at, archive_decode(buffer_slice(&r->text), &a), error);
+    f->is_unused = status == T4_OK && at.state == STORED_DAMAGED;
+    archive_free(&a);
+    return status;
+}
+
 static t4_status
 rebuild(struct repair *r, struct error *error)
 {
@@ -115,6 +156,9 @@ rebuild(struct repair *r, struct error *error)
         if (status == T4_OK && repair_fault(r, f->key) == NULL)
             repair_tell(r, REPAIR_CHANGE, "%s %s: rebuilt, or no longer needed", f->key,
                         f->what);
+    EACH (f, r->faults)
+        if (status == T4_OK)
+            status = note_replaced_archive(r, f, error);
     EACH (f, r->faults)
         if (status == T4_OK && f->is_unused) {
             status = repair_remove(r, f->key, "nothing needs it", error);

@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""356_recover_archive.t - t4 recover when an archive after the newest checkpoint is damaged.
+
+No command gives up such an archive in place, so a plan must not advise --accept-loss for it.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import re
+import sys
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "drill"))
+
+from cases import advice_keeps, case, commands, first_command_works, look, run_cases, serves  # noqa: E402
+from operations import fill_archive, ruin_archive  # noqa: E402
+
+
+def lose_second_archive(d, site, database="", keeps_slots=False):
+    """Returns the revision of the last write. The site has no disk left."""
+    assert fill_archive(d, site, database)
+    archive = fill_archive(d, site, database)
+    state = d.ledger.write(d.world.primary.machines[0], database, durable=True)
+    d.must("the copy", lambda: (d.ledger.read(site.machines[0], database) or set()) >= state)
+    d.world.primary.kill()
+    ruin_archive(d, site, archive, keeps_slots)
+    for machine in d.world.machines():
+        machine.swap_disk()
+    d.world.shelf.clear()
+    d.ledger.revisions_may_recur = False
+    return max(d.ledger.books[database].meaning)
+
+
+def has_write(d, revision):
+    return d.ledger.books[""].meaning[revision] in d.ledger.read(d.world.primary.running()[0], "")
+
+
+def goes_on_after_first_archive(d, last, *stores):
+    words = *stores, "--to=" + (new := d.world.url(d.world.new_name("new")))
+    plan = look(d, *words)
+    kept = next(loss["after_revision"] for step in plan["steps"] for loss in step["gives_up"])
+    yield commands(plan)[0][1] == "restore" and 40 < kept < last, "the plan copies the part before the damage", plan
+    yield first_command_works(d, *words), "that command works"
+    d.ledger.excuse("the plan", lambda write: write.revision > kept)
+    d.world.primary.store, d.world.primary.standby_of = new, None
+    d.world.primary.start()
+    yield serves(d, d.world.primary.machines[0]), "a server has that part, and uses no revision again"
+
+
+@case("single")
+def no_disk(d):
+    yield from goes_on_after_first_archive(d, lose_second_archive(d, d.world.primary), d.world.primary.store)
+
+
+@case("single", standby=True)
+def standby_alone(d):
+    west = d.world.other
+    last = lose_second_archive(d, west)
+    d.world.primary.cut_off()
+    d.world.primary = west
+    yield from goes_on_after_first_archive(d, last, west.store)
+
+
+@case("single")
+def segments_are_left(d):
+    east = d.world.primary
+    last = lose_second_archive(d, east, keeps_slots=True)
+    yield advice_keeps(d, "") and has_write(d, last), "the advice keeps every write"
+
+
+@case("single", standby=True)
+def segments_are_left_at_standby(d):
+    last = lose_second_archive(d, d.world.other, keeps_slots=True)
+    d.world.primary.cut_off()
+    for _ in range(3):
+        first_command_works(d, d.world.other.store)
+    store, = look(d, d.world.other.store)["copies"][:1]
+    yield store.get("revision", 0) >= last, "the advice makes the whole log readable again", store
+
+
+@case("single", hosted="branch")
+def branch(d):
+    east = d.world.primary
+    last = lose_second_archive(d, east, "preview")
+    said = d.world.t4("recover", "--object-store=" + east.store).stdout
+    yield "nothing to recover" not in said and "--accept-loss" not in said, "the report does not call the store sound", said
+    words = re.search(r"t4 (restore --from=.*) --into=URL", said)[1].split()
+    done = d.world.t4(*words, "--into=" + d.world.url(d.world.new_name("new")))
+    yield done.returncode == 0 and 40 < int(re.search(r"revision (\d+)", done.stdout)[1]) < last, "its command saves the part before the damage", done
+
+
+run_cases("1063:damage-archive,restore-in-place,lose-small-objects",  # members with all writes cannot pass it
+          "1045:damage-archive,lose-site,promote")  # it interrupts a promotion
