@@ -426,6 +426,7 @@ def damaged_archive(site):
     fill_archive(site)
     site.kill()
     put_back()
+    assert site.t4("gc", "--object-store=" + site.url) == 0  # or its segments could replace the archive
     site.flip(site.objects.list("log/")[-1])
     site.t4("recover", "--object-store=" + site.url, "--data-dir=" + server.data_dir)
     assert "t4 store reseed" in site.said and "log has lost" in site.said and "no effect" not in site.said, site.said

@@ -6,6 +6,7 @@ No command gives up such an archive in place, so a plan must not advise --accept
 SPDX-License-Identifier: Apache-2.0
 """
 
+import glob
 import os
 import re
 import sys
@@ -16,6 +17,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 from cases import advice_keeps, case, commands, first_command_works, look, run_cases, serves  # noqa: E402
 from operations import fill_archive, ruin_archive  # noqa: E402
+from sites import path_of  # noqa: E402
 
 
 def lose_second_archive(d, site, database="", keeps_slots=False):
@@ -55,6 +57,30 @@ def no_disk(d):
 
 
 @case("single", standby=True)
+def older_copies(d):
+    east, west = d.world.sites
+    assert d.save_snapshot(snapshot := d.world.new_name("snapshot"))
+    west.kill()
+    last = lose_second_archive(d, east)
+    os.utime(snapshot)  # as a download does
+    yield from goes_on_after_first_archive(d, last, east.store, west.store, snapshot)
+
+
+@case("single", hosted="fleet")
+def catalog(d):
+    east = d.world.primary
+    archives = path_of(east.store) + "/catalog/log+/*"
+    d.must("an archive", lambda: d.admin("put", "key", "value", "--database=catalog") and glob.glob(archives))
+    d.ledger.write(east.machines[0], "blue", durable=True)
+    ruin_archive(d, east, max(glob.glob(archives)))
+    said = d.world.t4("recover", east.store).stdout
+    folder, = glob.glob("blue.*", root_dir=path_of(east.store) + "/db")
+    words = re.search(r"t4 (restore --from=.*) --into=URL", said)[1].replace("FOLDER", folder).split()
+    done = d.world.t4(*words, "--into=" + d.world.url(d.world.new_name("new")))
+    yield f"revision {max(d.ledger.books['blue'].meaning)} " in done.stdout, "the plan says how to save an intact database", said, done
+
+
+@case("single", standby=True)
 def standby_alone(d):
     west = d.world.other
     last = lose_second_archive(d, west)
@@ -67,6 +93,8 @@ def standby_alone(d):
 def segments_are_left(d):
     east = d.world.primary
     last = lose_second_archive(d, east, keeps_slots=True)
+    step, = look(d, east.store)["steps"]
+    yield "--force" in step["words"] and bool(step["gives_up"]), "the repair warns of a server that may still run", step
     yield advice_keeps(d, "") and has_write(d, last), "the advice keeps every write"
 
 

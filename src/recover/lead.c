@@ -319,6 +319,19 @@ lead_judge(struct recovery_plan *p, const struct found_database *stored)
     return v;
 }
 
+/*
+ * A server that runs without a leader has already tried to pass it, unless the database is asleep.
+ * A member exits at its start if it does not know that the archived entries were committed.
+ */
+static bool
+stops_at_archive(const struct found_database *held, const struct found_database *stored)
+{
+    if (stored->name[0] != '\0')
+        return held->failure != NULL;
+    return held->copy->is_running || (held->copy->peer_address[0] != '\0' &&
+                                      held->summary.committed < stored->archived_index);
+}
+
 /* Can the directories upload the lost end of this log again? */
 static bool
 lead_can_restore_end(const struct recovery_plan *p, const struct found_database *stored)
@@ -346,12 +359,7 @@ lead_can_restore_end(const struct recovery_plan *p, const struct found_database 
         (best->is_uncertain || (stored->has_damaged_end &&
                                 best->summary.last_index <= stored->summary.last_index)))
         return false;
-    /*
-     * A member passes a lost archive only if it knows that those entries were committed.  One that
-     * runs without a leader has already tried.
-     */
-    if (best->copy->peer_address[0] != '\0' && stored->archived_index != 0 &&
-        (best->copy->is_running || best->summary.committed < stored->archived_index))
+    if (stored->archived_index != 0 && stops_at_archive(best, stored))
         return false;
     /* No disk has the fence of a repair, and no server starts on a damaged log. */
     return !lock_is_repaired(lock) && database_contains(best, stored) &&

@@ -536,6 +536,27 @@ refill_from_directories(struct recovery_plan *p, const struct found_database *st
 
 /* --- from a backup ------------------------------------------------------------------ */
 
+/* t4 restore can copy its log up to a lost archive.  Accepts NULL. */
+static bool
+has_readable_part(const struct found_database *d)
+{
+    return database_counts(d) && !d->copy->is_fleet && d->archived_index != 0 &&
+           d->revision > 1;
+}
+
+/* Copying a snapshot's file changes its time. */
+static bool
+is_newer_backup(const struct found_database *d, const struct found_database *other)
+{
+    bool is_file = d->copy->kind == KIND_SNAPSHOT,
+         other_is_file = other->copy->kind == KIND_SNAPSHOT;
+
+    if ((is_file && (other_is_file || has_readable_part(other))) ||
+        (other_is_file && has_readable_part(d)))
+        return d->revision > other->revision;
+    return d->time_ms > other->time_ms;
+}
+
 /* The last resort may also be a store that was replaced, or the part of one before a lost archive. */
 static const struct found_copy *
 newest_backup(const struct inventory *i)
@@ -546,15 +567,10 @@ newest_backup(const struct inventory *i)
         const struct found_database *d = own_database(c);
 
         if (d != NULL && d->has_state &&
-            (!copy_is_live(c) ||
+            (!copy_is_live(c) || has_readable_part(d) ||
              (c->kind == KIND_STORE && !c->is_fleet &&
-              (d->standing == STANDING_REPLACED ||
-               (database_counts(d) && d->archived_index != 0 && d->revision > 1)))) &&
-            (newest == NULL ||
-             (c->kind == KIND_SNAPSHOT && newest->kind == KIND_SNAPSHOT
-                  ? d->revision > own_database(newest)
-                                      ->revision /* copying a file changes its time */
-                  : d->time_ms > own_database(newest)->time_ms)))
+              d->standing == STANDING_REPLACED)) &&
+            (newest == NULL || is_newer_backup(d, own_database(newest))))
             newest = c;
     }
     return newest;
@@ -812,6 +828,27 @@ needs_standby(const struct recovery_plan *p)
     return false;
 }
 
+/* `backup` may be NULL. */
+static void
+fall_back_on(struct recovery_plan *p, const struct found_copy *backup)
+{
+    const struct found_database *old = own_database(p->primary);
+
+    /* Only the catalog lists them, so the plan has not seen them all. */
+    if (old != NULL && old->archived_index != 0 && p->primary->is_fleet)
+        step_add(p, ACTION_OTHER, NULL,
+                 "The fleet's catalog is damaged, but its databases may be intact. To "
+                 "keep one, run t4 restore --from=%s/db/FOLDER --with-users --into=URL "
+                 "with its folder.",
+                 p->primary->name);
+    if (backup != NULL && backup->kind != KIND_DIRECTORY)
+        restore_backup(p, backup);
+    else
+        step_add(p, ACTION_OTHER, NULL,
+                 "No usable copy was found. Name more data directories, the standby's "
+                 "store, or a backup.");
+}
+
 /* The store's own database cannot be used. */
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
@@ -820,7 +857,8 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
                                 *directory = best_directory(p, ""),
                                 *copied = own_database(p->standby);
     const struct found_copy *backup =
-        keep != NULL && !copy_is_kept(keep) && !keep->is_branch_server
+        keep != NULL && (!copy_is_kept(keep) || has_readable_part(own_database(keep))) &&
+                !keep->is_branch_server
             ? keep
             : newest_backup(p->inventory);
     bool is_empty =
@@ -830,7 +868,8 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         (old->lineage == 0 || (p->best != NULL && old->lineage == p->best->lineage));
     bool can_promote = database_counts(copied) &&
                        (copied->archived_index == 0 || copied->has_archived_slots);
-    bool has_standby = can_promote && copied->state == STATE_SOUND;
+    bool has_standby = can_promote && copied->state == STATE_SOUND &&
+                       !(has_readable_part(old) && is_behind(copied, old));
     /* Until a running cluster has put its list back, a repair would make a single server's lock. */
     bool hides_cluster = is_empty && directory != NULL && directory->copy->is_running &&
                          directory->copy->n_servers > 0 && p->primary->n_servers == 0;
@@ -858,12 +897,8 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         return;
     else if (keep == NULL && reseed_branch_servers(p, is_empty ? p->primary->url : NULL))
         return;
-    else if (backup != NULL && backup->kind != KIND_DIRECTORY)
-        restore_backup(p, backup);
     else
-        step_add(p, ACTION_OTHER, NULL,
-                 "No usable copy was found. Name more data directories, the standby's "
-                 "store, or a backup.");
+        fall_back_on(p, backup);
 }
 
 /* A follower notes no counters.  But without votes, each term of its log has come from the lock. */
@@ -1066,16 +1101,20 @@ bool
 refill_archive(struct recovery_plan *p, const struct found_database *stored)
 {
     const struct found_database *best = best_directory(p, stored->name);
+    struct plan_step *s;
 
     if (!stored->has_archived_slots ||
         (database_contains(best, stored) &&
          best->summary.last_index >= stored->stored_index &&
          (best->leads || best->follows || best->copy->peer_address[0] == '\0')))
         return false;
-    if (best == NULL && !stored->lock.released)
+    s = refill_repair(p, p->primary, NULL, !stored->lock.released,
+                      "Replace the lost archive with the segments that it was made of.");
+    if (best == NULL && !stored->lock.released) {
         plan_note_unseen(p, "the primary's servers and their data directories");
-    refill_repair(p, p->primary, NULL, !stored->lock.released,
-                  "Replace the lost archive with the segments that it was made of.");
+        step_loses(s, NULL,
+                   "any writes that a server which is not named here has not uploaded");
+    }
     return true;
 }
 
