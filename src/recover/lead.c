@@ -320,14 +320,17 @@ lead_judge(struct recovery_plan *p, const struct found_database *stored)
 }
 
 /*
- * A server that runs without a leader has already tried to pass it, unless the database is asleep.
+ * A server that runs without a leader has already tried to pass the lost archive.  For a branch or
+ * a tenant, which may be asleep, its lock or a failure must show that.
  * A member exits at its start if it does not know that the archived entries were committed.
  */
 static bool
 stops_at_archive(const struct found_database *held, const struct found_database *stored)
 {
     if (stored->name[0] != '\0')
-        return held->failure != NULL;
+        return held->failure != NULL ||
+               (held->copy->is_running && stored->lock.n_members > 0 &&
+                !stored->lock.released);
     return held->copy->is_running || (held->copy->peer_address[0] != '\0' &&
                                       held->summary.committed < stored->archived_index);
 }
