@@ -156,7 +156,7 @@ static bool
 has_gone_hosted(const struct recovery_plan *p)
 {
     EACH_DATABASE (d, p->primary)
-        if (is_gone(d) || refill_is_cut_short(p, d))
+        if (is_gone(d) || database_is_cut_short(p, d))
             return true;
     return false;
 }
@@ -315,7 +315,7 @@ is_unreadable(const struct recovery_plan *p, const struct found_database *d)
     const struct store_check *check = &p->primary->check;
 
     return d->name[0] != '\0' &&
-           (refill_is_cut_short(p, d) ||
+           (database_is_cut_short(p, d) ||
             (d->lacks_checkpoint && check->problems > 0 && check->repairs == 0 &&
              best_directory(p, d->name) == NULL));
 }

@@ -618,7 +618,7 @@ plan_lock(struct recovery_plan *p, const struct found_database *d, struct start 
                             d->lock.rule == RULE_LOCAL && !d->lock.released;
     bool must_pass = !v.has_leader && revision_to_pass(p, d) > 0;
 
-    if (refill_is_cut_short(p, d))
+    if (database_is_cut_short(p, d))
         return true; /* refill_lost_hosted() deals with it */
     if (is_refused || (would_not_jump && database_contains(best, d)) ||
         (loses_end && d->archived_index != 0 && best_directory(p, "") != NULL) ||

@@ -71,6 +71,9 @@ const struct found_database *best_directory(const struct recovery_plan *p,
 bool standby_has_best_directory(const struct recovery_plan *p);
 /* False if that store has a tenant, or writes, that the directories lack. */
 bool directories_contain(const struct recovery_plan *p, const struct found_copy *store);
+/* A lost archive breaks its log, and no directory has even the part before that. */
+bool database_is_cut_short(const struct recovery_plan *p,
+                           const struct found_database *stored);
 
 /* steps.c */
 /* Its name, or words for the own database. */
@@ -147,9 +150,6 @@ void refill_clear_stray_slot(struct recovery_plan *p,
 struct plan_step *refill_repair(struct recovery_plan *p, const struct found_copy *store,
                                 const struct found_copy *from, bool force,
                                 const char *text);
-/* A lost archive breaks its log, and no directory has even the part before that. */
-bool refill_is_cut_short(const struct recovery_plan *p,
-                         const struct found_database *stored);
 /* This one adds no step.  `standby` may be NULL. */
 bool refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standby);
 /* A branch of the best directory that the store does not list, or NULL. */

@@ -1089,13 +1089,6 @@ refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standb
     return !check->has_failed && check->repairs == 0 && check->problems > 0;
 }
 
-bool
-refill_is_cut_short(const struct recovery_plan *p, const struct found_database *stored)
-{
-    return stored->archived_index != 0 &&
-           !database_contains(best_directory(p, stored->name), stored);
-}
-
 /* A leader rebuilds it by itself, and so does a single server that has the whole log. */
 bool
 refill_archive(struct recovery_plan *p, const struct found_database *stored)
@@ -1188,7 +1181,7 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
         replace_store(p, keep);
     else if (refill_end_from_standby(p, own) || refill_archive(p, own))
         return true;
-    else if (refill_is_cut_short(p, own))
+    else if (database_is_cut_short(p, own))
         replace_store(p, keep);
     else if (own->archived_index != 0 && own->lock.move == MOVE_STANDBY)
         reseed_unopened_site(p);

@@ -673,3 +673,10 @@ plan_own_entries(const struct recovery_plan *p, const struct found_database *cho
         }
     return choice->summary.last_index > common ? choice->summary.last_index - common : 0;
 }
+
+bool
+database_is_cut_short(const struct recovery_plan *p, const struct found_database *stored)
+{
+    return stored->archived_index != 0 &&
+           !database_contains(best_directory(p, stored->name), stored);
+}
