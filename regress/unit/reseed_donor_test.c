@@ -484,6 +484,21 @@ a_description_names_its_servers_and_branches(void **state)
     assert_int_equal(ASK(old, LIST, .term = 0), T4_E_CORRUPT);
 }
 
+/* A close need not write the engine's file, but a defragmentation does. */
+static void
+flush_engine(void)
+{
+    t4_options *o = t4_options_new();
+    t4_db *db;
+
+    t4_options_set(o, "object_store", old);
+    t4_options_set(o, "reserve_size", "0");
+    assert_int_equal(t4_open(data, o, &db, NULL), T4_OK);
+    assert_int_equal(t4_defragment(db, NULL), T4_OK);
+    assert_int_equal(t4_close(db), T4_OK);
+    t4_options_free(o);
+}
+
 /* `early` is the directory before the writes that `late` has. */
 static void
 a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
@@ -493,6 +508,7 @@ a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
     struct era_list eras;
 
     (void)state;
+    flush_engine(); /* the log may lose its first entry later */
     shell("cp -r data early");
     serve(data, old, "6", 2, 1);
     shell("cp -r data late");
