@@ -4,7 +4,7 @@ dnl The generated configure is committed, so run `make autoconf` after a change 
 dnl config.status and Makefile. One message lists every missing dependency with its Debian package.
 dnl
 dnl SPDX-License-Identifier: Apache-2.0
-AC_INIT([t4],[0.6.0])
+AC_INIT([t4],[0.7.0])
 AC_PREREQ([2.71])
 AC_CONFIG_SRCDIR([src/include/t4_plugin.h])
 

@@ -2,6 +2,6 @@ apiVersion: v2
 name: t4
 description: An etcd-compatible key-value server that keeps its data in object storage
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.30.0-0" # for the preStop action "sleep"

@@ -79,7 +79,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: t4
-          image: "t4:0.6.0"
+          image: "t4:0.7.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

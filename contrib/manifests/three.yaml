@@ -116,7 +116,7 @@ spec:
                     app.kubernetes.io/component: server
       containers:
         - name: t4
-          image: "t4:0.6.0"
+          image: "t4:0.7.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

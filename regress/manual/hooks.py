@@ -78,7 +78,7 @@ def widen_list(found: re.Match[str]) -> str:
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     name = page.file.src_uri
     path = origins.get(name, DOCS / name)
-    if name in origins:
+    if name in origins and path.name != "CHANGELOG.md":
         page.meta["search"] = {"exclude": True}
     if path.suffix != ".md":
         return markdown

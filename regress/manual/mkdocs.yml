@@ -78,6 +78,7 @@ nav:
       - Lua: [ref/lua/README.md, ref/lua/kv.md, ref/lua/data.md, ref/lua/modules.md, ref/lua/library.md, ref/lua/testing.md]
       - ref/libt4.md
       - ref/kubernetes.md
+  - Changelog: source/CHANGELOG.md
   - Internals:
       - internals/glossary.md
       - internals/invariants.md
