@@ -184,10 +184,10 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
     }
     if (out->news.lacks_history || out->news.lacks_recovery)
         out->news.lost = reader_counted(&r);
-    if (out->news.paces)
-        out->news.watch_rate = reader_varint(&r);
     if (out->msg.yields)
         out->news.stored_revision = reader_varint(&r);
+    if (out->news.paces)
+        out->news.watch_rate = reader_varint(&r);
     if (out->news.data_format >= DATA_FORMAT_ERAS) {
         out->news.era_tag = reader_varint(&r);
         out->news.eras = reader_counted(&r);

@@ -1,0 +1,196 @@
+/*
+ * round_trip.h - makes seeded values of any struct, and compares them with what a decoder returns.
+ *
+ * SOME() fills every byte of a struct, and SAME() compares every byte but the padding.  So a
+ * member that is added later fails the test until its codec carries it, or UNSENT() excuses it.
+ * A case sets only the members that cannot take any bytes: flags, enums, counts and pointers.
+ * SAME() follows each pointer that came from here.
+ *
+ * A case runs once for every combination of the results of its calls to one_of().
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef UNIT_ROUND_TRIP_H
+#define UNIT_ROUND_TRIP_H
+
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "base/buffer.h"
+#include "engine_bed.h"
+
+#define RUNS_AT_LEAST 300u /* so that two flags do not always agree by chance */
+
+static struct chance dice;
+static struct buffer wire; /* empty at the start of each run */
+
+/* --- combinations ------------------------------------------------------------------- */
+
+static struct {
+    unsigned value, limit;
+} choice[32];
+static unsigned n_choices, n_fixed;
+
+static unsigned
+one_of(unsigned n)
+{
+    assert_true(n_choices < sizeof choice / sizeof *choice);
+    if (n_choices >= n_fixed)
+        choice[n_choices].value = 0;
+    choice[n_choices].limit = n;
+    return choice[n_choices++].value;
+}
+
+/* Counts on like an odometer.  False: that was the last one. */
+static bool
+next_combination(void)
+{
+    for (n_fixed = n_choices; n_fixed > 0; n_fixed--)
+        if (++choice[n_fixed - 1].value < choice[n_fixed - 1].limit)
+            return true;
+    return false;
+}
+
+#define OPTION() (one_of(2) == 1)
+#define EACH_OF(first, last) ((first) + one_of((last) - (first) + 1))
+#define NONE_FEW_OR(most) ((uint32_t[]){0, 2, most}[one_of(3)])
+
+/* For what does not change the layout. */
+#define ANY_OF(first, last) ((first) + chance_below(&dice, (last) - (first) + 1))
+#define FLAGS(...) set_flags((bool *[]){__VA_ARGS__, NULL})
+
+static void
+set_flags(bool **flag)
+{
+    for (; *flag != NULL; flag++)
+        **flag = chance_below(&dice, 2);
+}
+
+/* --- values ------------------------------------------------------------------------- */
+
+struct block {
+    const char *type;
+    size_t size; /* of the bytes that follow */
+};
+
+/* A bit in `compared` says whether the same bit of `pool` is. */
+static alignas(struct block) uint8_t pool[1 << 19], compared[sizeof pool];
+static size_t pool_used;
+
+static uint8_t *
+mask_of(const void *p)
+{
+    return compared + ((const uint8_t *)p - pool);
+}
+
+/* Each word is below 2^62, as indexes and revisions must be. */
+static void *
+new_block(const char *type, size_t size)
+{
+    struct block *b = (struct block *)(pool + pool_used);
+    uint8_t *bytes = (uint8_t *)(b + 1);
+
+    pool_used += sizeof *b + (size + 15) / 16 * 16;
+    assert_true(pool_used < sizeof pool);
+    *b = (struct block){type, size};
+    for (size_t at = 0; at < size; at += 8)
+        put_u64le(bytes + at, chance_next(&dice) >> 2);
+    memset(mask_of(bytes), 0xff, size);
+    return bytes;
+}
+
+#define MANY(type, n)                                                                    \
+    __extension__({                                                                      \
+        size_t n_ = (n);                                                                 \
+        typeof(type) *all_ = new_block(#type, n_ * sizeof(type));                        \
+                                                                                         \
+        while (n_-- > 0)                                                                 \
+            __builtin_clear_padding((typeof(type) *)mask_of(all_ + n_));                 \
+        all_;                                                                            \
+    })
+#define SOME(type) MANY(type, 1)
+
+/* The format does not carry this member. */
+#define UNSENT(member) memset(mask_of((const void *)&(member)), 0, sizeof(member))
+/* It is left out this time, so the decoder must return zeros. */
+#define ABSENT(member) memset(&(member), 0, sizeof(member))
+#define ONLY_IF(is_there, member) ((is_there) ? (void)0 : (void)ABSENT(member))
+/* Only the first n elements of the array count. */
+#define USED(array, n) memset(mask_of((array) + (n)), 0, sizeof(array) - (n) * sizeof *(array))
+
+static struct t4_slice
+bytes_if(bool is_there)
+{
+    size_t n = is_there ? ANY_OF(1, 200) : 0;
+
+    return slice_of(new_block("bytes", n), n);
+}
+#define BYTES() bytes_if(true)
+
+/* Often it fills all its room. */
+static inline char *
+write_sentence(char *out, size_t size, size_t least)
+{
+    size_t n = chance_below(&dice, 3) == 0 ? size - 1 : ANY_OF(least, size - 1);
+
+    for (size_t i = 0; i < n; i++)
+        out[i] = (char)ANY_OF(' ', '~');
+    memset(out + n, 0, size - n);
+    memset(mask_of(out + n + 1), 0, size - n - 1);
+    return out;
+}
+#define SENTENCE(array) write_sentence(array, sizeof(array), 0)
+#define WORDS(array) write_sentence(array, sizeof(array), 1) /* never empty */
+#define TEXT() write_sentence(new_block("text", 30), 30, 1)
+
+/* --- comparing ---------------------------------------------------------------------- */
+
+static void
+compare(const void *sent, const void *got)
+{
+    const struct block *b = (const struct block *)sent - 1;
+    const uint8_t *x = sent, *y = got;
+
+    for (size_t at = 0; at < b->size; at++) {
+        uintptr_t inner = 0, theirs;
+
+        if (y != NULL && at % 8 == 0 && at + 8 <= b->size && *mask_of(x + at) != 0)
+            memcpy(&inner, x + at, sizeof inner);
+        if (inner - (uintptr_t)pool <= pool_used) {
+            memcpy(&theirs, y + at, sizeof theirs);
+            compare((const void *)inner, (const void *)theirs);
+            at += 7;
+        } else if (y == NULL || (*mask_of(x + at) != 0 && x[at] != y[at])) {
+            print_error("byte %zu of %s differs (gdb: ptype /o); choices:", at, b->type);
+            for (unsigned i = 0; i < n_choices; i++)
+                print_error(" %u", choice[i].value);
+            print_error("\n");
+            fail();
+        }
+    }
+}
+#define SAME(sent, got) compare(sent, true ? (got) : (sent))
+
+static void
+run_combinations(void **state)
+{
+    void (*const *run)(void) = *state;
+
+    dice.state = test_seed();
+    n_fixed = 0;
+    for (unsigned runs = 0; runs++ == 0 || next_combination() || runs <= RUNS_AT_LEAST;) {
+        n_choices = 0;
+        pool_used = 0;
+        buffer_clear(&wire);
+        (*run)();
+    }
+    buffer_free(&wire);
+}
+#define CASE(run)                                                                        \
+    {#run, run_combinations, .initial_state = &(void (*)(void)){run}}
+
+#endif
