@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -209,6 +210,36 @@ def built_in():
                "they go with --with-unapplied")
 
 
+def early_time():
+    def refuses(at, name):
+        client = Client(at.address)
+        had = client.put(b"password", SECRET.encode()).header.revision
+        checkpoint(at)
+        client.put(b"password", b"new")
+        before = ways_back(at, had), forget(at, "--status")["revision"]
+        done = t4(at, "forget", "--before=30 days ago", "--yes")
+        TAP.ok(done.returncode != 0 and "get" in before[0] and (ways_back(at, had), forget(at, "--status")["revision"]) == before,
+               f"a time before {name} is refused, and nothing is forgotten", done.stdout)
+        return [int(revision) for revision in re.findall(r"--before=(\d+)", done.stdout)]
+
+    with DirStore() as store, DirStore() as copy, server(store, "--history-retention=1s", "--checkpoint-interval=1s") as one:
+        def is_trimmed():
+            Client(one.address).put(b"counter")
+            return forget(one, "--before=now")["oldest_revision"] > 3
+
+        one.start()
+        wait_for("the retention", is_trimmed)
+        one.stop()
+        one.options = [word for word in one.options if not word.startswith(("--history-retention", "--checkpoint-interval"))]
+        oldest = forget(one.start(), "--before=now")["oldest_revision"]
+        TAP.equal(refuses(one, "a trimmed history"), [oldest], "the error names the oldest kept revision")
+        assert forget(one, f"--before={oldest}", "--yes")["gone"]
+        TAP.equal(refuses(one, "an earlier t4 forget")[:1], [oldest], "the error says how to repeat that one")
+        subprocess.run([t4test.T4.binary, "restore", "--from=" + store.plain_url, "--into=" + copy.plain_url], capture_output=True, check=True)
+        with server(copy) as restored:
+            refuses(restored.start(), "a restore into a new store")
+
+
 def tenant():
     with FleetSite() as east, FleetSite("--standby-interval=100ms") as west:
         east.launch(1)
@@ -226,7 +257,7 @@ def tenant():
         TAP.ok(OTHER in t4(primary, "get", "a", f"--at={had}", "--database=green").stdout, "its neighbour keeps its history")
 
 
-for part in (built_in, interrupted, incomplete, tenant, two_sites):
+for part in (built_in, interrupted, incomplete, early_time, tenant, two_sites):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

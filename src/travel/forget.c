@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/when.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "data/checkpoint/forget.h"
@@ -241,7 +242,32 @@ travel_forgotten(const struct travel_context *c, const struct travel_request *q,
 
 /* --- the request -------------------------------------------------------------------- */
 
-/* A moment below the window still matters, because the checkpoints may have older versions. */
+/* The versions below the window have no times, and may be only just older than its beginning. */
+static t4_status
+refuse_early_time(const struct manifest_object *m, const struct history_point *oldest,
+                  struct error *error)
+{
+    char time[WHEN_BYTES];
+
+    if (m->archive.last_index == 0 && m->forgetting.number == 0)
+        return error_set(error, T4_E_INVALID, "there is no history before that time");
+    error_set(error, T4_E_INVALID,
+              "cannot tell which revisions are older than that time, because the kept "
+              "history begins later, at revision %" PRId64 " (%s)",
+              oldest->revision, when_format(oldest->time_ms, time));
+    if (m->forgetting.number > 0)
+        return error_hint(error,
+                          "give a revision: --before=%" PRId64 " repeats the last t4 "
+                          "forget, and --before=%" PRId64 " covers all that is older "
+                          "than the kept history",
+                          m->forgetting.revision, oldest->revision);
+    return error_hint(error,
+                      "give a revision: --before=%" PRId64
+                      " covers all that is older than the kept history",
+                      oldest->revision);
+}
+
+/* A revision below the window still matters, because the checkpoints may have older versions. */
 static t4_status
 find_moment(const struct travel_context *c, const struct past_database *d, t4_moment at,
             const struct history_window *w, struct forgetting *f, struct error *error)
@@ -254,10 +280,10 @@ find_moment(const struct travel_context *c, const struct past_database *d, t4_mo
 
     if (is_below)
         point.revision = at.revision;
-    else if (at.time_ms == 0 || (uint64_t)at.time_ms > point.time_ms)
+    else if (at.time_ms == 0 || (uint64_t)at.time_ms >= point.time_ms)
         status = history_find(&o, &moment, &point, error);
-    else if (objectlog_manifest(d->log)->archive.last_index == 0)
-        status = error_set(error, T4_E_INVALID, "there is no history before that time");
+    else
+        status = refuse_early_time(objectlog_manifest(d->log), &point, error);
     *f = (struct forgetting){.index = point.index,
                              .revision = point.revision,
                              .time_ms = point.time_ms,
