@@ -168,38 +168,6 @@ make_entry(struct buffer *out, struct entry *e, struct mutation *m, struct buffe
     }
 }
 
-static void
-entry_round_trip(void **state)
-{
-    struct buffer out = {0}, keys[6] = {0}, values[6] = {0};
-
-    (void)state;
-    for (unsigned round = 0; round < 500; round++) {
-        struct mutation m[6], n;
-        struct byte_reader r;
-        struct entry e, f;
-
-        buffer_clear(&out);
-        make_entry(&out, &e, m, keys, values);
-        r = reader_of(buffer_slice(&out));
-        assert_true(entry_decode_head(&r, &f));
-        assert_memory_equal(&e, &f, sizeof e);
-        for (uint32_t i = 0; i < e.mutations; i++) {
-            assert_true(entry_next(&r, &n));
-            assert_true(n.space == m[i].space && n.flags == m[i].flags);
-            assert_true(slice_equal(n.key, m[i].key) && slice_equal(n.value, m[i].value));
-            assert_true(n.create_revision == m[i].create_revision &&
-                        n.version == m[i].version && n.lease == m[i].lease);
-        }
-        assert_true(entry_end(&r));
-    }
-    for (unsigned i = 0; i < 6; i++) {
-        buffer_free(&keys[i]);
-        buffer_free(&values[i]);
-    }
-    buffer_free(&out);
-}
-
 /* Decodes everything; true: accepted.  The copy has no byte to spare behind it. */
 static bool
 decodes(const uint8_t *data, size_t n)
@@ -348,7 +316,7 @@ damaged_record_keys(void **state)
 }
 
 static void
-record_value_round_trip(void **state)
+damaged_record_values(void **state)
 {
     struct buffer key = {0}, other = {0}, value = {0}, bytes = {0};
 
@@ -372,10 +340,6 @@ record_value_round_trip(void **state)
         buffer_clear(&value);
         record_value_encode(&value, buffer_slice(&key), &v);
         assert_true(record_verify(buffer_slice(&key), buffer_slice(&value)));
-        assert_true(record_value_decode(buffer_slice(&value), &d));
-        assert_true(d.sub == v.sub && d.flags == v.flags && d.version == v.version &&
-                    d.create_revision == v.create_revision && d.lease == v.lease);
-        assert_true(slice_equal(d.value, v.value));
 
         /* One bit anywhere, also in the key, is noticed. */
         at = chance() % (value.len + key.len);
@@ -502,11 +466,10 @@ main(void)
         cmocka_unit_test(crc_forms_agree_and_continue),
         cmocka_unit_test(buffer_numbers_round_trip),
         cmocka_unit_test(reader_stays_bad),
-        cmocka_unit_test(entry_round_trip),
         cmocka_unit_test(damaged_entries),
         cmocka_unit_test(record_key_order),
         cmocka_unit_test(damaged_record_keys),
-        cmocka_unit_test(record_value_round_trip),
+        cmocka_unit_test(damaged_record_values),
         cmocka_unit_test(base64_vectors_of_rfc_4648),
         cmocka_unit_test(utf8_is_told_from_other_bytes),
         cmocka_unit_test(regions_share_blocks_until_they_lie_idle),

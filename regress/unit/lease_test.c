@@ -278,13 +278,11 @@ test_longest_lease(void **unused)
 /* --- records ------------------------------------------------------------------------ */
 
 static void
-test_records_go_round(void **unused)
+test_keys_of_records(void **unused)
 {
     static const int64_t ids[] = {0, 1, -1, 127, 128, INT64_MAX, INT64_MIN};
-    static const int64_t ttls[] = {1, 2, 127, 128, 300, LEASE_TTL_MAX};
     uint8_t key[LEASE_KEY_BYTES];
-    struct buffer value = {0};
-    int64_t id, ttl, remaining;
+    int64_t id;
 
     (void)unused;
     for (unsigned i = 0; i < sizeof ids / sizeof ids[0]; i++) {
@@ -296,18 +294,6 @@ test_records_go_round(void **unused)
         assert_false(lease_key_decode(slice_of(key, sizeof key), &id));
     }
     assert_false(lease_key_decode(slice_str("compacted"), &id));
-    for (unsigned i = 0; i < sizeof ttls / sizeof ttls[0]; i++)
-        for (int64_t r = 0; r <= 2; r++) {
-            int64_t want = r == 2 ? ttls[i] : r;
-            struct t4_slice owner = r == 1 ? slice_str("ann") : NOBODY;
-
-            buffer_clear(&value);
-            lease_value_encode(&value, ttls[i], want, owner);
-            assert_true(slice_equal(lease_value_owner(buffer_slice(&value)), owner));
-            assert_true(lease_value_decode(buffer_slice(&value), &ttl, &remaining));
-            assert_true(ttl == ttls[i] && remaining == want);
-        }
-    buffer_free(&value);
 }
 
 static void
@@ -354,7 +340,7 @@ main(void)
         cmocka_unit_test(test_table_against_an_array),
         cmocka_unit_test(test_order_after_removals),
         cmocka_unit_test(test_longest_lease),
-        cmocka_unit_test(test_records_go_round),
+        cmocka_unit_test(test_keys_of_records),
         cmocka_unit_test(test_damaged_records_are_refused),
     };
 

@@ -57,7 +57,13 @@ next_combination(void)
 
 #define OPTION() (one_of(2) == 1)
 #define EACH_OF(first, last) ((first) + one_of((last) - (first) + 1))
-#define NONE_FEW_OR(most) ((uint32_t[]){0, 2, most}[one_of(3)])
+#define ONE_OF(first, ...)                                                               \
+    __extension__({                                                                      \
+        typeof(first) all_[] = {first, __VA_ARGS__};                                     \
+                                                                                         \
+        all_[one_of(sizeof all_ / sizeof *all_)];                                        \
+    })
+#define NONE_FEW_OR(most) ONE_OF(0u, 2, most)
 
 /* For what does not change the layout. */
 #define ANY_OF(first, last) ((first) + chance_below(&dice, (last) - (first) + 1))
@@ -72,13 +78,13 @@ set_flags(bool **flag)
 
 /* --- values ------------------------------------------------------------------------- */
 
-struct block {
+struct label {
     const char *type;
     size_t size; /* of the bytes that follow */
 };
 
 /* A bit in `compared` says whether the same bit of `pool` is. */
-static alignas(struct block) uint8_t pool[1 << 19], compared[sizeof pool];
+static alignas(struct label) uint8_t pool[1 << 19], compared[sizeof pool];
 static size_t pool_used;
 
 static uint8_t *
@@ -91,12 +97,12 @@ mask_of(const void *p)
 static void *
 new_block(const char *type, size_t size)
 {
-    struct block *b = (struct block *)(pool + pool_used);
+    struct label *b = (struct label *)(pool + pool_used);
     uint8_t *bytes = (uint8_t *)(b + 1);
 
     pool_used += sizeof *b + (size + 15) / 16 * 16;
     assert_true(pool_used < sizeof pool);
-    *b = (struct block){type, size};
+    *b = (struct label){type, size};
     for (size_t at = 0; at < size; at += 8)
         put_u64le(bytes + at, chance_next(&dice) >> 2);
     memset(mask_of(bytes), 0xff, size);
@@ -120,19 +126,34 @@ new_block(const char *type, size_t size)
 #define ABSENT(member) memset(&(member), 0, sizeof(member))
 #define ONLY_IF(is_there, member) ((is_there) ? (void)0 : (void)ABSENT(member))
 /* Only the first n elements of the array count. */
-#define USED(array, n) memset(mask_of((array) + (n)), 0, sizeof(array) - (n) * sizeof *(array))
+#define USED(array, n)                                                                   \
+    memset(mask_of((array) + (n)), 0, sizeof(array) - (n) * sizeof *(array))
+
+static struct t4_slice
+some_bytes(size_t n)
+{
+    return slice_of(new_block("bytes", n), n);
+}
 
 static struct t4_slice
 bytes_if(bool is_there)
 {
-    size_t n = is_there ? ANY_OF(1, 200) : 0;
-
-    return slice_of(new_block("bytes", n), n);
+    return some_bytes(is_there ? ANY_OF(1, 200) : 0);
 }
 #define BYTES() bytes_if(true)
 
+/* A NUL follows, but is not compared. */
+static struct t4_slice
+copy_of(const char *text)
+{
+    char *copy = strcpy(new_block("text", strlen(text) + 1), text);
+
+    UNSENT(copy[strlen(text)]);
+    return slice_str(copy);
+}
+
 /* Often it fills all its room. */
-static inline char *
+static char *
 write_sentence(char *out, size_t size, size_t least)
 {
     size_t n = chance_below(&dice, 3) == 0 ? size - 1 : ANY_OF(least, size - 1);
@@ -152,9 +173,14 @@ write_sentence(char *out, size_t size, size_t least)
 static void
 compare(const void *sent, const void *got)
 {
-    const struct block *b = (const struct block *)sent - 1;
     const uint8_t *x = sent, *y = got;
+    const struct label *b;
 
+    if (sent == NULL) {
+        assert_null(got);
+        return;
+    }
+    b = (const struct label *)sent - 1;
     for (size_t at = 0; at < b->size; at++) {
         uintptr_t inner = 0, theirs;
 
@@ -191,6 +217,11 @@ run_combinations(void **state)
     buffer_free(&wire);
 }
 #define CASE(run)                                                                        \
-    {#run, run_combinations, .initial_state = &(void (*)(void)){run}}
+    {                                                                                    \
+#run, run_combinations, .initial_state = &(void (*)(void))                       \
+        {                                                                                \
+            run                                                                          \
+        }                                                                                \
+    }
 
 #endif

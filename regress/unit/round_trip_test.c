@@ -6,12 +6,86 @@
  */
 #include "round_trip.h"
 
+#include "api/peer/process_int.h"
+#include "base/memory.h"
+#include "base/owned.h"
+#include "base/trace/trace.h"
+#include "base/usage/budget.h"
+#include "data/accounts/quota.h"
+#include "data/copier/image.h"
+#include "data/lease/lease.h"
+#include "data/script/record.h"
+#include "fleet/cluster_message_int.h"
+#include "format/ages.h"
+#include "format/archive.h"
+#include "format/branch_limits.h"
 #include "format/entry.h"
-#include "format/segment.h"
+#include "format/forgotten.h"
+#include "format/mark.h"
+#include "format/merges.h"
+#include "format/mirror_record.h"
+#include "format/scrub_record.h"
+#include "format/servers.h"
+#include "format/site.h"
+#include "format/sst/sst.h"
+#include "format/standby_report.h"
+#include "format/transit.h"
+#include "format/travel/travel.h"
+#include "format/voters.h"
+#include "node/catchup_message_int.h"
+#include "node/check_message_int.h"
 #include "node/peer_message_int.h"
+#include "service/forward_int.h"
+#include "service/member_health.h"
+#include "tools/backup/backup.h"
 
 #define WIRE buffer_slice(&wire)
 #define OK(status) assert_int_equal(status, T4_OK)
+
+/* For a pair that follows the usual pattern.  `good` is what the decoder returns. */
+#define THERE_AND_BACK(name, sent, good, ...)                                            \
+    do {                                                                                 \
+        typeof(*(sent)) got = {0};                                                       \
+                                                                                         \
+        name##_encode(&wire, sent);                                                      \
+        assert_int_equal(name##_decode(WIRE, &got), good);                               \
+        SAME(sent, &got);                                                                \
+        __VA_ARGS__; /* frees `got` */                                                   \
+    } while (0)
+
+/* --- parts of several formats ------------------------------------------------------- */
+
+static void
+fill_buffer(struct buffer *b, struct t4_slice bytes)
+{
+    *b = (struct buffer){.data = (uint8_t *)bytes.data, .len = bytes.len};
+    UNSENT(b->capacity);
+}
+
+static void
+fill_eras(struct era_list *l, uint32_t n, bool is_text)
+{
+    l->n = n;
+    USED(l->era, n);
+    ONLY_IF(n > 0 && !is_text, l->term);
+    ONLY_IF(n > 0 && !is_text, l->writer);
+    ONLY_IF(n > 0 && !is_text, l->epoch);
+    for (uint32_t i = 0; i < n; i++) {
+        l->era[i].cause = ANY_OF(ERA_FOUNDING, ERA_BACKUP);
+        l->era[i].after = l->era[i].after / 256 + (i > 0 ? l->era[i - 1].after : 0);
+        l->era[i].committed %= l->era[i].after;
+    }
+}
+
+static void
+fill_checkpoint(struct checkpoint_object *c)
+{
+    c->compacted = chance_below(&dice, 2) ? c->compacted : -1;
+    c->n_runs = NONE_FEW_OR(CHECKPOINT_RUNS_MAX);
+    USED(c->run, c->n_runs);
+    for (uint32_t i = 0; i < c->n_runs; i++)
+        c->run[i].is_base = i + 1 == c->n_runs && chance_below(&dice, 2);
+}
 
 /* --- between servers ---------------------------------------------------------------- */
 
@@ -71,8 +145,18 @@ peer_message(void)
 static void
 handover_of_earlier_release(void **state)
 {
-    static const uint8_t bytes[] = {54, 0, 0, 0, MSG_ACK, 0x80, 0x80, 0xc0, 0x01,
-                                    [9 + HASH_BYTES] = 1, [24 + HASH_BYTES] = 77, 5};
+    static const uint8_t bytes[] = {54,
+                                    0,
+                                    0,
+                                    0,
+                                    MSG_ACK,
+                                    0x80,
+                                    0x80,
+                                    0xc0,
+                                    0x01,
+                                    [9 + HASH_BYTES] = 1,
+                                    [24 + HASH_BYTES] = 77,
+                                    5};
     struct peer_message m;
 
     (void)state;
@@ -82,13 +166,988 @@ handover_of_earlier_release(void **state)
     assert_int_equal(m.news.watch_rate, 5);
 }
 
+static void
+catchup_message(void)
+{
+    struct catchup_message *m = SOME(struct catchup_message);
+
+    m->kind = EACH_OF(CATCHUP_ASK, CATCHUP_END);
+    m->body = bytes_if(OPTION());
+    THERE_AND_BACK(catchup_message, m, true);
+}
+
+static void
+copy_description(void)
+{
+    struct copy_description *d = SOME(struct copy_description), got;
+
+    d->data_format = ANY_OF(DATA_FORMAT_OLDEST, DATA_FORMAT_NEWEST);
+    d->place.last_index %= d->last;
+    d->flushed %= d->last;
+    d->base %= d->flushed;
+    fill_eras(&d->eras, NONE_FEW_OR(ERAS_MAX), true);
+    FLAGS(&d->saves_log, &d->is_switching);
+    copy_description_append(&wire, d);
+    assert_true(copy_description_decode(WIRE, &got));
+    SAME(d, &got);
+}
+
+static struct t4_slice
+record_key(const char *ikey)
+{
+    struct t4_slice key;
+
+    record_key_encode(&wire, slice_str(ikey), chance_next(&dice));
+    key = slice_of(memcpy(new_block("key", wire.len), wire.data, wire.len), wire.len);
+    buffer_clear(&wire);
+    return key;
+}
+
+static void
+check_message(void)
+{
+    struct check_message *m = SOME(struct check_message);
+    bool is_of_slice = OPTION();
+
+    m->kind = EACH_OF(CHECK_WISH, CHECK_TALLY);
+    FLAGS(&m->is_urgent, &m->is_overtaken);
+    m->after %= m->slice.index;
+    m->slice.compacted %= m->slice.revision;
+    m->slice.lo = is_of_slice ? record_key("ka") : bytes_if(false);
+    m->slice.hi = is_of_slice ? record_key("kb") : bytes_if(false);
+    m->n_votes = m->kind == CHECK_TALLY ? ANY_OF(2, CHECK_VOTES_MAX)
+                                        : m->kind == CHECK_QUESTION || OPTION();
+    USED(m->vote, m->n_votes);
+    THERE_AND_BACK(check_message, m, T4_OK);
+}
+
+static void
+process_of_hello(void)
+{
+    struct process_info *p = SOME(struct process_info), got;
+    struct byte_reader r;
+
+    FLAGS(&p->is_starting);
+    SENTENCE(p->name), SENTENCE(p->host), SENTENCE(p->port);
+    process_encode(&wire, p);
+    r = reader_of(WIRE);
+    assert_true(process_decode(&r, &got) && reader_left(&r) == 0);
+    SAME(p, &got);
+}
+
+static void
+health_report(void)
+{
+    struct member_health *m = SOME(struct member_health), got = {0};
+    struct node_progress *p = SOME(struct node_progress), got_progress;
+
+    /* The receiver has these from the list of servers, or from the leader's rows. */
+    UNSENT(m->id), UNSENT(m->name), UNSENT(m->role), UNSENT(m->is_replica);
+    UNSENT(m->is_syncing), UNSENT(m->lag);
+    m->state = EACH_OF(MEMBER_HEALTHY, MEMBER_NOT_READY);
+    SENTENCE(m->reason);
+    FLAGS(&m->holds_writes, &m->has_all_keys, &m->blames_clock, &m->is_leaderless);
+    p->is_leaderless = m->is_leaderless;
+    p->n = NONE_FEW_OR(NODE_PROGRESS_MAX);
+    USED(p->server, p->n);
+    p->server[0].lag = -1;
+    for (uint32_t i = 0; i < p->n; i++)
+        FLAGS(&p->server[i].is_syncing);
+    member_report_encode(&wire, m, p);
+    member_report_decode(WIRE, &got, &got_progress);
+    SAME(m, &got);
+    SAME(p, &got_progress);
+}
+
+static void
+fleet_message(void)
+{
+    struct said *s = SOME(struct said), got;
+    bool has_name;
+
+    s->kind = (uint8_t)EACH_OF(SAY_DATA, SAY_SUSPECT);
+    has_name = s->kind == SAY_OPEN || s->kind == SAY_WAKE || s->kind == SAY_CLOSE ||
+               s->kind == SAY_HOLD || s->kind == SAY_RETRY || s->kind == SAY_SUSPECT;
+    ONLY_IF(s->kind == SAY_OPEN, s->session);
+    said_encode_head(buffer_reserve(&wire, SAY_HEAD_BYTES), s->kind, s->number);
+    wire.len = SAY_HEAD_BYTES;
+    if (has_name) {
+        said_encode_name(&wire, s->session, WORDS(s->name));
+        UNSENT(s->body);
+    } else {
+        write_sentence(s->name, 1, 0);
+        USED(s->name, 1);
+        buffer_append_slice(&wire, s->body = bytes_if(OPTION()));
+    }
+    assert_true(said_decode(WIRE, &got));
+    SAME(s, &got);
+}
+
+/* --- forwarded requests ------------------------------------------------------------- */
+
+static struct caller *
+some_caller(void)
+{
+    struct caller *c = SOME(struct caller);
+    struct peer *p = SOME(struct peer);
+
+    /* These belong to the connection, or to the server that has it. */
+    UNSENT(c->trace), UNSENT(c->has_gone), UNSENT(c->foreign), UNSENT(c->account);
+    UNSENT(c->address), UNSENT(c->disconnects), UNSENT(c->is_counted);
+    UNSENT(p->references), UNSENT(p->closed), UNSENT(p->origin), UNSENT(p->was_bound);
+    UNSENT(p->is_stale), UNSENT(p->fd), UNSENT(p->inode), UNSENT(p->address_account);
+    UNSENT(p->user_account), UNSENT(p->guest_account), UNSENT(p->database);
+    UNSENT(p->on_free), UNSENT(p->assured);
+    c->peer = p;
+    c->token = bytes_if(OPTION());
+    ONLY_IF(c->token.len > 0 || OPTION(), c->token);
+    c->form = EACH_OF(FORM_PROTOBUF, FORM_REST);
+    FLAGS(&c->is_gateway, &p->tls, &p->names_user);
+    SENTENCE(p->host), SENTENCE(p->port);
+    p->common_name = TEXT();
+    ONLY_IF(p->has_uid = OPTION(), p->uid);
+    return c;
+}
+
+static const char *
+message_of(struct service_request *r, struct chain *out)
+{
+    chain_append(out, r->range.key.data, r->range.key.len);
+    return "/a.B/C";
+}
+
+static void
+forwarded_request(void)
+{
+    struct service_request r = {.encode = message_of, .range.key = BYTES()}, got = {0};
+    struct trace trace = {.parent = {.trace_high = 1}, .span = 2, .n_steps = 1};
+    struct origin *origin = SOME(struct origin);
+    struct idempotency *idempotency = SOME(struct idempotency);
+    char traceparent[TRACEPARENT_LENGTH + 1] = "";
+    uint64_t timeout_ns = chance_next(&dice);
+    struct forwarded *f;
+
+    r.route.id = chance_next(&dice);
+    r.caller = OPTION() ? some_caller() : NULL;
+    FLAGS(&r.object_durable, &r.node.no_triggers, &r.node.dry_run);
+    ABSENT(origin->user),
+        ABSENT(origin->certified); /* the leader finds them out itself */
+    origin->request_id = bytes_if(OPTION());
+    origin->name = bytes_if(r.caller == NULL && OPTION());
+    r.node.origin = *origin;
+    idempotency->key = BYTES();
+    idempotency->digest = BYTES();
+    r.node.idempotency = OPTION() ? idempotency : NULL;
+    if (OPTION())
+        trace_propagate(r.node.trace = &trace, traceparent);
+    envelope_write_request(&wire, &r, timeout_ns);
+
+    f = envelope_read_request(slice_of(wire.data + 1, wire.len - 1));
+    assert_true(f != NULL && f->id == r.route.id && f->timeout_ns == timeout_ns);
+    assert_true(slice_equal(f->method, slice_str("/a.B/C")) &&
+                slice_equal(f->message, r.range.key) &&
+                slice_equal(f->traceparent, slice_str(traceparent)));
+    f->timeout_ns = 0; /* that would need a clock */
+    service_forwarded_prepare(f, &got);
+    assert_true(got.object_durable == r.object_durable &&
+                got.node.no_triggers == r.node.no_triggers &&
+                got.node.dry_run == r.node.dry_run);
+    SAME(origin, &got.node.origin);
+    SAME(r.caller, got.caller);
+    SAME(r.node.idempotency, got.node.idempotency);
+    peer_unref(f->peer);
+    mem_free(f);
+}
+
+static void
+forwarded_response(void)
+{
+    struct envelope_response *e = SOME(struct envelope_response), got;
+    struct failure_report failure = {CODE_NOT_FOUND, CAUSE_OTHER, "t4: no such thing"};
+    struct node_request r = {.failure = &failure};
+
+    e->error = r.error = ONE_OF(ETCD_OK, ETCD_OVER_LIMIT, ETCD_FAILURE);
+    e->code = r.error == ETCD_FAILURE ? (int)failure.code : (int)etcd_error_code(r.error);
+    if (r.error == ETCD_FAILURE)
+        failure.cause = ANY_OF(CAUSE_OTHER, CAUSE_PUBLIC_COUNT - 1);
+    if (r.error != ETCD_OK)
+        r.refusal = ONE_OF(&budget_too_large, NULL,
+                           usage_refusal_of(ANY_OF(0, USAGE_POOL_COUNT - 1), OPTION()));
+    e->cause = failure.cause;
+    e->refusal = r.refusal;
+    e->body = r.error == ETCD_OK ? bytes_if(OPTION()) : copy_of(node_error_text(&r));
+    chain_init(&r.response);
+    chain_append(&r.response, e->body.data, e->body.len);
+    envelope_write_response(&wire, e->id, &r);
+    chain_free(&r.response);
+    assert_true(envelope_read_response(slice_of(wire.data + 1, wire.len - 1), &got));
+    SAME(e, &got);
+}
+
+/* --- requests about the past -------------------------------------------------------- */
+
+/* Protocol buffers tag each field, so one's absence cannot disturb another. */
+#define SLICES(...) set_slices((struct t4_slice *[]){__VA_ARGS__, NULL})
+#define TEXTS(...) set_texts((const char **[]){__VA_ARGS__, NULL})
+#define NUMBERS(s, list) ((s)->list = MANY(int64_t, (s)->n_##list = ANY_OF(0, 3)))
+#define SLICE_LIST(s, list) ((s)->list = some_slices((s)->n_##list = ANY_OF(0, 3)))
+#define LIST(s, list, make)                                                              \
+    (s)->list = MANY(typeof(*(s)->list), (s)->n_##list = ANY_OF(0, 3));                  \
+    for (size_t i = 0; i < (s)->n_##list; i++)                                           \
+    (s)->list[i] = make()
+
+static void
+set_slices(struct t4_slice **slice)
+{
+    for (; *slice != NULL; slice++)
+        **slice = bytes_if(chance_below(&dice, 4) > 0);
+}
+
+static void
+set_texts(const char ***text)
+{
+    for (; *text != NULL; text++)
+        **text = TEXT();
+}
+
+static struct t4_slice *
+some_slices(size_t n)
+{
+    struct t4_slice *list = MANY(struct t4_slice, n);
+
+    while (n-- > 0)
+        SLICES(&list[n]);
+    return list;
+}
+
+static void
+travel_request(void)
+{
+    struct travel_request *q = SOME(struct travel_request), *got;
+
+    q->op = ANY_OF(TRAVEL_READ, TRAVEL_SET);
+    UNSENT(q->selection);
+    TEXTS(&q->branch, &q->other, &q->at_mark, &q->before_mark, &q->from_store,
+          &q->change.accept, &q->text);
+    SLICES(&q->key, &q->range_end, &q->object, &q->name_space, &q->etcd_prefix,
+           &q->manager, &q->labels, &q->root_password, &q->source_proof, &q->user);
+    FLAGS(&q->keys_only, &q->count_only, &q->count_writes, &q->skip_same, &q->dry_run,
+          &q->with_users, &q->keep_scripts, &q->force, &q->abort, &q->keep_files,
+          &q->deleted_only, &q->change.one_revision, &q->change.no_dependents,
+          &q->oldest_first, &q->with_changes, &q->skip_routine, &q->with_managers,
+          &q->with_origins, &q->with_sizes, &q->moment_only, &q->deep, &q->needs_endpoint,
+          &q->is_outside, &q->is_two_step, &q->never_expires);
+    SLICE_LIST(q, keys), SLICE_LIST(q, ours), SLICE_LIST(q, theirs);
+    SLICE_LIST(q, listen), SLICE_LIST(q, certificate_names);
+    NUMBERS(q, revisions), NUMBERS(q, ranges);
+    travel_request_encode(&wire, q);
+    SAME(q, got = travel_request_decode(q->op, WIRE));
+    owned_free(got);
+}
+
+/* Defines some_NAME(), whose statements complete `x`. */
+#define MAKER(name, type, ...)                                                           \
+    static void *some_##name(void)                                                       \
+    {                                                                                    \
+        type *x = SOME(type);                                                            \
+                                                                                         \
+        __VA_ARGS__;                                                                     \
+        return x;                                                                        \
+    }
+#define PERHAPS(make) (chance_below(&dice, 2) ? make() : NULL)
+
+/* clang-format off */
+MAKER(kv, t4_kv, SLICES(&x->key, &x->value); x->lease = -x->lease)
+MAKER(difference, t4_difference, SLICES(&x->key);
+      x->before = PERHAPS(some_kv); x->after = PERHAPS(some_kv); x->base = PERHAPS(some_kv))
+MAKER(branch, struct travel_branch, UNSENT(x->parent_id);
+      TEXTS(&x->common.name, &x->common.parent, &x->common.state, &x->common.server,
+            &x->common.checkpoint, &x->parent_store);
+      SLICE_LIST(x, endpoints); SLICE_LIST(x, certificate_names))
+MAKER(period, t4_period, TEXTS(&x->text); SLICES(&x->user))
+MAKER(transaction, t4_transaction, TEXTS(&x->via); SLICE_LIST(x, keys);
+      SLICES(&x->user, &x->request_id, &x->name, &x->manager); LIST(x, changes, some_difference))
+MAKER(tally, t4_tally, SLICES(&x->format, &x->kind, &x->group, &x->prefix))
+MAKER(contents, t4_contents, SLICES(&x->kind, &x->group, &x->name_space, &x->prefix, &x->user,
+                                    &x->manager, &x->busiest_key))
+MAKER(warning, t4_warning, SLICES(&x->key); TEXTS(&x->text, &x->danger))
+MAKER(script_change, t4_script_change, TEXTS(&x->kind, &x->name, &x->change, &x->detail))
+/* clang-format on */
+
+static void
+travel_report(void)
+{
+    t4_report *r = SOME(t4_report), *got;
+
+    LIST(r, kvs, some_kv);
+    LIST(r, changes, some_difference);
+    LIST(r, conflicts, some_difference);
+    LIST(r, branches, some_branch);
+    LIST(r, periods, some_period);
+    LIST(r, transactions, some_transaction);
+    LIST(r, scripts, some_script_change);
+    LIST(r, tallies, some_tally);
+    LIST(r, warnings, some_warning);
+    LIST(r, contents, some_contents);
+    r->total = PERHAPS(some_contents);
+    NUMBERS(r, buckets), NUMBERS(r, routine_buckets), NUMBERS(r, deleted_buckets);
+    SLICE_LIST(r, problems), SLICE_LIST(r, dangers);
+    SLICES(&r->etcd_prefix);
+    travel_report_encode(&wire, r);
+    SAME(r, got = travel_report_decode(WIRE));
+    owned_free(got);
+}
+
+/* --- the log and the engine --------------------------------------------------------- */
+
+static void
+log_entry(void)
+{
+    struct entry *e = SOME(struct entry), got;
+    struct mutation *m = SOME(struct mutation), got_mutation;
+    bool is_user, has_value, has_origin = OPTION();
+    struct byte_reader r;
+
+    e->kind = EACH_OF(ENTRY_NORMAL, ENTRY_RESET);
+    ONLY_IF(e->kind != ENTRY_NORMAL, e->compact_revision);
+    ONLY_IF(e->kind == ENTRY_RESET, e->reset);
+    e->origin.via = has_origin ? (uint8_t)ANY_OF(VIA_API, UINT8_MAX) : VIA_NONE;
+    e->origin.user = bytes_if(has_origin && OPTION());
+    e->origin.request_id = bytes_if(has_origin && OPTION());
+    e->origin.name = bytes_if(has_origin && OPTION());
+    ABSENT(e->origin.certified); /* it would come back as the user */
+    e->mutations = 2;
+
+    m->space = ONE_OF(SPACE_KEYS, SPACE_SYSTEM, SPACE_ATTACHMENTS);
+    is_user = m->space == SPACE_KEYS;
+    has_value = OPTION();
+    m->flags = !has_value ? MUTATION_TOMBSTONE
+               : is_user  ? ONE_OF(0u, MUTATION_CREATES, MUTATION_RECREATES)
+                          : 0;
+    m->key = BYTES();
+    m->value = bytes_if(has_value && OPTION());
+    m->lease = -m->lease;
+    ONLY_IF(is_user && has_value, m->create_revision);
+    ONLY_IF(is_user && has_value, m->version);
+    ONLY_IF(is_user && has_value, m->lease);
+
+    entry_encode_head(&wire, e);
+    entry_add(&wire, m);
+    entry_add(&wire, m);
+    r = reader_of(WIRE);
+    assert_true(entry_decode_head(&r, &got));
+    SAME(e, &got);
+    for (uint32_t i = 0; i < got.mutations; i++) {
+        assert_true(entry_next(&r, &got_mutation));
+        SAME(m, &got_mutation);
+    }
+    assert_true(entry_end(&r));
+}
+
+static void
+engine_record(void)
+{
+    struct version *v = SOME(struct version), got;
+    struct t4_slice key = record_key("ka");
+    bool has_value = OPTION();
+
+    UNSENT(v->stamp), UNSENT(v->change); /* in the key; only in the log */
+    v->flags = has_value ? 0 : VERSION_TOMBSTONE;
+    v->value = bytes_if(has_value && OPTION());
+    v->lease = -v->lease;
+    ONLY_IF(has_value, v->create_revision);
+    ONLY_IF(has_value, v->version);
+    ONLY_IF(has_value, v->lease);
+    record_value_encode(&wire, key, v);
+    assert_true(record_verify(key, WIRE) && record_value_decode(WIRE, &got));
+    SAME(v, &got);
+}
+
+/* --- records of space 's' ----------------------------------------------------------- */
+
+static void
+eras(void)
+{
+    struct era_list *l = SOME(struct era_list);
+
+    fill_eras(l, ONE_OF(1u, ERAS_MAX), false);
+    THERE_AND_BACK(eras, l, true);
+}
+
+static void
+voters(void)
+{
+    struct voters_record *v = SOME(struct voters_record);
+
+    FLAGS(&v->is_open);
+    v->n = NONE_FEW_OR(VOTERS_MAX);
+    USED(v->voter, v->n);
+    THERE_AND_BACK(voters, v, true);
+}
+
+static void
+mark(void)
+{
+    struct mark *m = SOME(struct mark);
+
+    m->user = bytes_if(OPTION());
+    m->text = bytes_if(OPTION());
+    THERE_AND_BACK(mark_record, m, true);
+}
+
+static void
+merges(void)
+{
+    struct merge_record *r = SOME(struct merge_record);
+
+    r->state = MANY(struct merged_state, r->n = NONE_FEW_OR(9));
+    for (struct merged_state *s = r->state; s < r->state + r->n; s++) {
+        s->how = ANY_OF(MERGED_CONTINUED, MERGED_OTHER);
+        SLICES(&s->lo, &s->hi);
+    }
+    THERE_AND_BACK(merge_record, r, true, merge_record_free(&got));
+}
+
+static void
+mirror(void)
+{
+    struct mirror_record *r = SOME(struct mirror_record);
+
+    r->phase = EACH_OF(MIRROR_COPYING, MIRROR_FORCED);
+    FLAGS(&r->has_diverged);
+    THERE_AND_BACK(mirror_record, r, true);
+}
+
+static void
+lease(void)
+{
+    int64_t ttl = ONE_OF(LEASE_TTL_MAX, 1, (int64_t)ANY_OF(2, 9999)), got_ttl, got_left;
+    bool rests = OPTION();
+    int64_t left = rests ? ttl : ONE_OF(ttl, ttl / 2, 0);
+    struct t4_slice owner = bytes_if(OPTION());
+
+    if (rests)
+        lease_value_encode_resting(&wire, ttl, owner);
+    else
+        lease_value_encode(&wire, ttl, left, owner);
+    assert_true(lease_value_decode(WIRE, &got_ttl, &got_left));
+    assert_true(got_ttl == ttl && got_left == left && lease_value_rests(WIRE) == rests &&
+                slice_equal(lease_value_owner(WIRE), owner));
+}
+
+static void
+accounts(void)
+{
+    struct auth_state *state = SOME(struct auth_state), got_state;
+    struct auth_user *user = SOME(struct auth_user), got_user;
+    struct auth_role *role = SOME(struct auth_role), got_role;
+    uint64_t *revoked_ms = SOME(uint64_t), got_ms;
+    struct auth_records list = {0};
+
+    FLAGS(&state->enabled, &user->no_password);
+    SLICES(&user->name, &user->password_hash, &role->name);
+    SLICE_LIST(user, roles);
+    role->permissions = MANY(struct auth_permission, role->n_permissions = ANY_OF(0, 3));
+    for (size_t i = 0; i < role->n_permissions; i++)
+        SLICES(&role->permissions[i].key, &role->permissions[i].range_end);
+    auth_records_put_state(&list, state);
+    auth_records_put_user(&list, user);
+    auth_records_put_role(&list, role);
+    auth_records_put_revocation(&list, user->name, *revoked_ms);
+    assert_true(auth_state_decode(list.at[0].value, &got_state) &&
+                auth_user_decode(user->name, list.at[1].value, &got_user) &&
+                auth_role_decode(role->name, list.at[2].value, &got_role) &&
+                auth_revocation_decode(list.at[3].value, &got_ms));
+    SAME(state, &got_state), SAME(user, &got_user), SAME(role, &got_role);
+    SAME(revoked_ms, &got_ms);
+    mem_free(got_user.roles);
+    mem_free(got_role.permissions);
+    auth_records_free(&list);
+}
+
+static void
+quota(void)
+{
+    struct quota *q = SOME(struct quota), got;
+    struct auth_records list = {0};
+
+    q->subject = EACH_OF(0, QUOTA_SUBJECTS - 1);
+    q->name = BYTES();
+    for (unsigned i = 0; i < QUOTA_LIMITS; i++)
+        q->limit[i] = quota_limit_applies(q->subject, i) && OPTION()
+                          ? q->limit[i] % QUOTA_VALUE_MAX
+                          : QUOTA_NONE;
+    auth_records_put_quota(&list, q);
+    assert_true(
+        quota_decode(list.at->key, list.at->flags ? NULL : &list.at->value, &got));
+    SAME(q, &got);
+    auth_records_free(&list);
+}
+
+static void
+module_version(void)
+{
+    struct module_version *v = SOME(struct module_version), got;
+    struct buffer key = {0};
+
+    v->author = bytes_if(OPTION());
+    v->source = bytes_if(OPTION());
+    v->by_deployer = OPTION();
+    assert_true(module_version_decode(module_version_key(&key, slice_str("m"), v->number),
+                                      module_version_encode(&wire, v), &got));
+    SAME(v, &got);
+    buffer_free(&key);
+}
+
+static void
+module_declaration(void)
+{
+    struct declaration *d = SOME(struct declaration), got;
+    uint64_t version = chance_next(&dice), got_version;
+    struct byte_reader r;
+    bool is_trigger;
+
+    d->kind = ONE_OF(DECLARES_DEPENDENCY, DECLARES_FUNCTION, DECLARES_TRIGGER);
+    is_trigger = d->kind == DECLARES_TRIGGER;
+    d->name = copy_of(TEXT());
+    ONLY_IF(d->kind != DECLARES_DEPENDENCY, d->flags);
+    d->mode = is_trigger ? EACH_OF(TRIGGER_ON, TRIGGER_LOG_ONLY) : 0;
+    d->events = is_trigger ? ANY_OF(1, 2 * T4_ON_EXPIRE - 1) : 0;
+    d->key = bytes_if(is_trigger && OPTION());
+    d->range_end = bytes_if(is_trigger && OPTION());
+    module_begin(&wire, version);
+    module_declare(&wire, d);
+    r = reader_of(WIRE);
+    assert_true(module_read_begin(&r, &got_version) && module_read_next(&r, &got));
+    assert_true(got_version == version && reader_left(&r) == 0);
+    SAME(d, &got);
+}
+
+/* --- the chain and the checkpoints -------------------------------------------------- */
+
+static void
+segment(void)
+{
+    struct segment *s = SOME(struct segment);
+    bool is_data = OPTION();
+
+    s->fence = !is_data;
+    s->rule = is_data ? EACH_OF(RULE_OBJECT, RULE_LOCAL) : 0;
+    s->first_index %= s->last_index;
+    s->raw_bytes %= SEGMENT_RAW_MAX;
+    s->payload = bytes_if(is_data);
+    ONLY_IF(is_data, s->first_index), ONLY_IF(is_data, s->last_index);
+    ONLY_IF(is_data, s->committed), ONLY_IF(is_data, s->previous);
+    ONLY_IF(is_data, s->raw_bytes);
+    THERE_AND_BACK(segment, s, T4_OK);
+}
+
+static void
+archive(void)
+{
+    struct archive *a = SOME(struct archive), made, got;
+
+    UNSENT(a->capacity);
+    a->slot = MANY(struct archive_slot, a->n = EACH_OF(1, 4));
+    a->end.next_slot = a->begin.next_slot + a->n;
+    memcpy(a->end.hash, a->slot[a->n - 1].hash, HASH_BYTES);
+    made = (struct archive){a->cluster_id, a->lineage, a->begin, .end = a->end};
+    archive_begin(&wire, &made);
+    for (size_t i = 0; i < a->n; i++) {
+        struct archive_slot *s = &a->slot[i];
+
+        s->slot = a->begin.next_slot + i;
+        s->skipped = i + 1 < a->n && OPTION();
+        if (s->skipped) {
+            s->offset = s->length = s->first_index = s->first_revision = 0;
+            archive_add_skipped(&made, s);
+        } else {
+            archive_add_segment(&wire, &made, s, BYTES());
+        }
+    }
+    archive_end(&wire, &made);
+    OK(archive_decode(WIRE, &got));
+    SAME(a, &got);
+    archive_free(&made);
+    archive_free(&got);
+}
+
+static void
+run_index(void)
+{
+    struct run_index *run = SOME(struct run_index), got;
+    struct sst_filter_builder builder = {0};
+    struct sst_filter filter = {0};
+    size_t key_bytes = ONE_OF(2u, KEY_BYTES_MAX), keys = 0; /* long ones are compressed */
+
+    UNSENT(run->capacity), UNSENT(run->known_keys);
+    run->first_index %= run->last_index;
+    run->is_base = OPTION();
+    run->counted = OPTION();
+    run->sst = MANY(struct run_sst, run->n = NONE_FEW_OR(5));
+    for (size_t i = 0; i < run->n; i++) {
+        struct sst_info *f = &run->sst[i].info;
+        uint8_t *first = memset(new_block("key", key_bytes), SPACE_KEYS, key_bytes),
+                *last = memset(new_block("key", key_bytes), SPACE_KEYS, key_bytes);
+
+        first[1] = (uint8_t)(2 * i);
+        last[1] = (uint8_t)(2 * i + chance_below(&dice, 2));
+        f->first = slice_of(first, key_bytes);
+        f->last = slice_of(last, key_bytes);
+        f->records %= f->raw_bytes / 100;
+        f->min_stamp %= f->max_stamp;
+        keys += f->keys = run->counted ? ANY_OF(100, 200) : 0;
+        f->live = run->counted ? ANY_OF(0, 99) : 0;
+        sst_filter_add(&builder, sst_hash(f->first));
+    }
+    if (OPTION())
+        sst_filter_build(&builder, &filter);
+    run->filter.keys = filter.keys;
+    fill_buffer(&run->filter.bits, some_bytes(filter.bits.len));
+    fill_buffer(&run->system, bytes_if(OPTION()));
+    fill_buffer(&run->existed, some_bytes(run->is_base ? 0 : (keys + 7) / 8));
+    run_index_encode(&wire, run);
+    OK(run_index_decode(WIRE, &got, NULL));
+    SAME(run, &got);
+    run_index_free(&got);
+    sst_filter_builder_free(&builder);
+    buffer_free(&filter.bits);
+}
+
+static void
+checkpoint(void)
+{
+    struct checkpoint_object *c = SOME(struct checkpoint_object);
+
+    fill_checkpoint(c);
+    THERE_AND_BACK(checkpoint, c, T4_OK);
+}
+
+static void
+manifest(void)
+{
+    struct manifest_object *m = SOME(struct manifest_object);
+    struct checkpoint_object *newest = &m->newest;
+
+    fill_checkpoint(newest);
+    newest->cluster_id = m->cluster_id;
+    newest->lineage = m->lineage;
+    newest->generation = m->generation;
+    newest->term = m->checkpoint[0].term;
+    newest->index = m->checkpoint[0].index;
+    m->n_checkpoints = NONE_FEW_OR(MANIFEST_CHECKPOINTS_MAX);
+    ONLY_IF(m->n_checkpoints > 0, *newest);
+    USED(m->checkpoint, m->n_checkpoints);
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        ONLY_IF(i < 2 ? OPTION() : chance_below(&dice, 2) == 0, m->checkpoint[i].restore);
+    fill_eras(&m->eras, NONE_FEW_OR(ERAS_MAX), true);
+    FLAGS(&m->forgetting.with_unapplied, &m->forgetting.is_unlisted);
+    ONLY_IF(OPTION(), m->forgetting);
+    THERE_AND_BACK(manifest, m, T4_OK);
+}
+
+/* --- the other objects of a store --------------------------------------------------- */
+
+static void
+lock(void)
+{
+    struct lock_object *l = SOME(struct lock_object);
+    uint32_t format = l->data_format = EACH_OF(DATA_FORMAT_OLDEST, DATA_FORMAT_NEWEST);
+
+    SENTENCE(l->address), WORDS(l->moved);
+    l->move = EACH_OF(MOVE_NONE, MOVE_FENCED);
+    ONLY_IF(l->move != MOVE_NONE, l->moved);
+    l->is_watched = format >= DATA_FORMAT_CLAIMS && OPTION();
+    ONLY_IF(format >= DATA_FORMAT_CLAIMS, l->claimant);
+    l->n_members = format >= DATA_FORMAT_MEMBERS ? NONE_FEW_OR(LOCK_MEMBERS_MAX) : 0;
+    USED(l->member, l->n_members);
+    l->rule = l->n_members > 0 ? RULE_OBJECT : EACH_OF(RULE_OBJECT, RULE_LOCAL);
+    l->released = l->n_members == 0 && OPTION();
+    ONLY_IF(format >= DATA_FORMAT_VOTES && l->n_members > 0 && OPTION(), l->epoch);
+    ONLY_IF(format >= DATA_FORMAT_STANDBY && OPTION(), l->promoted_index);
+    THERE_AND_BACK(lock, l, T4_OK);
+}
+
+static void
+cluster(void)
+{
+    struct cluster_object *c = SOME(struct cluster_object);
+
+    c->window_max = ANY_OF(1, WINDOW_MAX);
+    THERE_AND_BACK(cluster, c, T4_OK);
+}
+
+static void
+moving(void)
+{
+    struct moving_object *m = SOME(struct moving_object);
+
+    SENTENCE(m->source);
+    THERE_AND_BACK(moving, m, T4_OK);
+}
+
+static void
+restoring(void)
+{
+    struct restoring_object *r = SOME(struct restoring_object);
+
+    SENTENCE(r->source);
+    ONLY_IF(r->has_token_key = OPTION(), r->token_key);
+    THERE_AND_BACK(restoring, r, T4_OK);
+}
+
+static void
+servers(void)
+{
+    struct server_list *l = SOME(struct server_list);
+    bool has_joined = OPTION(), has_urls = OPTION();
+
+    l->n = NONE_FEW_OR(SERVERS_MAX);
+    l->n_removed = NONE_FEW_OR(SERVERS_REMOVED_MAX);
+    l->n_announced = NONE_FEW_OR(SERVERS_MAX);
+    USED(l->server, l->n), USED(l->removed, l->n_removed);
+    USED(l->announced, l->n_announced);
+    for (struct listed_server *s = l->server; s < l->server + l->n; s++) {
+        SENTENCE(s->name), SENTENCE(s->host), SENTENCE(s->port);
+        SENTENCE(s->client_urls), SENTENCE(s->peer_urls);
+        FLAGS(&s->is_replica, &s->was_promoted, &s->was_learner);
+        ABSENT(s->numeric); /* that is in `addresses` */
+        ONLY_IF(has_joined, s->was_learner);
+        ONLY_IF(has_joined && chance_below(&dice, 2), s->announced_id);
+        ONLY_IF(has_urls && chance_below(&dice, 2), s->peer_urls);
+    }
+    for (uint32_t i = 0; i < l->n_announced; i++) {
+        SENTENCE(l->announced[i].peer_urls);
+        FLAGS(&l->announced[i].is_learner);
+    }
+    THERE_AND_BACK(servers, l, T4_OK);
+}
+
+static void
+addresses(void)
+{
+    struct server_list *l = SOME(struct server_list);
+
+    ABSENT(*l);
+    l->n = NONE_FEW_OR(SERVERS_MAX);
+    for (struct listed_server *s = l->server; s < l->server + l->n; s++) {
+        s->id = chance_next(&dice);
+        s->numeric = *SOME(struct numeric_address);
+        WORDS(s->numeric.ip), SENTENCE(s->numeric.port);
+    }
+    THERE_AND_BACK(addresses, l, T4_OK);
+}
+
+static void
+site(void)
+{
+    struct site_object *s = SOME(struct site_object);
+
+    s->role = EACH_OF(SITE_PRIMARY, SITE_FENCED);
+    s->jump >>= 12;
+    WORDS(s->other), SENTENCE(s->replaced);
+    FLAGS(&s->has_parameters, &s->must_fence);
+    THERE_AND_BACK(site, s, T4_OK);
+}
+
+static void
+transit(void)
+{
+    struct transit *t = SOME(struct transit);
+
+    t->phase = EACH_OF(TRANSIT_OPEN, TRANSIT_MOVED);
+    SENTENCE(t->to);
+    FLAGS(&t->is_split);
+    THERE_AND_BACK(transit, t, T4_OK);
+}
+
+static void
+standby_report(void)
+{
+    struct standby_report *r = SOME(struct standby_report);
+
+    SENTENCE(r->name), SENTENCE(r->leader), SENTENCE(r->problem);
+    FLAGS(&r->is_complete, &r->uploads_later);
+    THERE_AND_BACK(standby_report, r, T4_OK);
+}
+
+static void
+forgotten_report(void)
+{
+    struct forgotten_report *r = SOME(struct forgotten_report);
+
+    SENTENCE(r->name), SENTENCE(r->problem), SENTENCE(r->unapplied);
+    FLAGS(&r->is_pinned);
+    THERE_AND_BACK(forgotten, r, T4_OK);
+}
+
+static void
+scrub_records(void)
+{
+    struct scrub_record *r = SOME(struct scrub_record);
+    struct store_loss *l = SOME(struct store_loss);
+
+    r->n = NONE_FEW_OR(SCRUB_SUSPECTS_MAX);
+    USED(r->suspect, r->n);
+    for (uint32_t i = 0; i < r->n; i++)
+        SENTENCE(r->suspect[i]);
+    SENTENCE(r->after), SENTENCE(l->what);
+    l->level = EACH_OF(LOSS_NONE, LOSS_OF_RECOVERY);
+    THERE_AND_BACK(scrub_record, r, T4_OK);
+    THERE_AND_BACK(store_loss, l, T4_OK);
+}
+
+static void
+ages(void)
+{
+    struct age_list *l = SOME(struct age_list);
+
+    l->at = MANY(struct age, l->n = NONE_FEW_OR(9));
+    for (size_t i = 1; i < l->n; i++)
+        l->at[i].id = l->at[i].id / 16 + l->at[i - 1].id;
+    THERE_AND_BACK(age_list, l, T4_OK, mem_free(got.at));
+}
+
+/* --- branches ----------------------------------------------------------------------- */
+
+static void
+registry(void)
+{
+    struct registry *r = SOME(struct registry);
+
+    r->line = MANY(struct branch_line, r->n = EACH_OF(0, 2));
+    for (struct branch_line *l = r->line; l < r->line + r->n; l++) {
+        SENTENCE(l->name);
+        l->state = EACH_OF(BRANCH_MAKING, BRANCH_KEPT);
+        l->is_outside = (l->state == BRANCH_READY || l->state == BRANCH_KEPT) && OPTION();
+        l->may_be_outside = l->state == BRANCH_READY && !l->is_outside && OPTION();
+        /* A line only has to find the checkpoint. */
+        UNSENT(l->checkpoint.time_ms), UNSENT(l->checkpoint.restore);
+    }
+    THERE_AND_BACK(registry, r, T4_OK, registry_free(&got));
+}
+
+static void
+hosted_branches(void)
+{
+    struct hosted_list *l = SOME(struct hosted_list);
+
+    l->line = MANY(struct hosted_branch, l->n = EACH_OF(0, 2));
+    for (struct hosted_branch *b = l->line; b < l->line + l->n; b++) {
+        b->name = TEXT();
+        b->listen = OPTION() ? TEXT() : memset(SOME(char), 0, 1);
+        b->certificate_names = OPTION() ? TEXT() : memset(SOME(char), 0, 1);
+    }
+    THERE_AND_BACK(hosted_list, l, T4_OK, hosted_list_free(&got));
+}
+
+static void
+ancestry(void)
+{
+    struct ancestry *a = SOME(struct ancestry), got;
+
+    UNSENT(a->name); /* the decoder joins those of the steps */
+    a->step = MANY(struct ancestry_step, a->n = EACH_OF(1, 3));
+    for (size_t i = 0; i < a->n; i++) {
+        SENTENCE(a->step[i].name);
+        a->step[i].term += i > 0 ? a->step[i - 1].term : 0;
+    }
+    a->parent_url = OPTION() ? strcpy(MANY(char, 7), "s3://b") : NULL;
+    if (a->parent_url != NULL)
+        ancestry_encode_outside(&wire, a);
+    else
+        ancestry_encode(&wire, &(struct ancestry){a->step, .n = a->n - 1},
+                        &a->step[a->n - 1]);
+    OK(ancestry_decode(WIRE, &got));
+    SAME(a, &got);
+    ancestry_free(&got);
+}
+
+static void
+trail_and_sizes(void)
+{
+    struct buffer *b = SOME(struct buffer);
+    size_t n = NONE_FEW_OR(9);
+
+    fill_buffer(b, slice_of(MANY(struct trail_step, n), n * sizeof(struct trail_step)));
+    THERE_AND_BACK(trail, b, T4_OK, buffer_free(&got));
+    fill_buffer(b, slice_of(MANY(struct branch_size, n), n * sizeof(struct branch_size)));
+    THERE_AND_BACK(branch_sizes, b, T4_OK, buffer_free(&got));
+}
+
+static void
+bound_names(void)
+{
+    struct text_set *s = SOME(struct text_set);
+
+    UNSENT(s->encoded_bytes);
+    s->name = MANY(char *, s->n = NONE_FEW_OR(9));
+    for (size_t i = 0; i < s->n; i++)
+        *(s->name[i] = TEXT()) = (char)('a' + i);
+    THERE_AND_BACK(text_set, s, T4_OK, text_set_free(&got));
+}
+
+/* --- backups ------------------------------------------------------------------------ */
+
+static void
+backup_index(void)
+{
+    struct backup_index *x = SOME(struct backup_index);
+
+    FLAGS(&x->is_full);
+    x->at = MANY(struct backup_entry, x->n = EACH_OF(1, 3));
+    for (struct backup_entry *e = x->at; e < x->at + x->n; e++) {
+        e->id = e > x->at ? e->id + e[-1].id : 0;
+        SENTENCE(e->name), SENTENCE(e->seal_key);
+        FLAGS(&e->is_dropped);
+    }
+    THERE_AND_BACK(backup_index, x, T4_OK, backup_index_free(&got));
+}
+
+static void
+backup_image(void)
+{
+    struct store_image *image = SOME(struct store_image);
+
+    fill_buffer(&image->extras, bytes_if(OPTION()));
+    image->at = MANY(struct database_image *, image->n = EACH_OF(1, 2));
+    for (size_t i = 0; i < image->n; i++) {
+        struct database_image *d = image->at[i] = SOME(struct database_image);
+        bool has_eras = OPTION();
+
+        UNSENT(d->sample), UNSENT(d->sample_term); /* only while it is copied */
+        ABSENT(d->lock), ABSENT(d->manifest);      /* they have their own cases */
+        d->lock.data_format = has_eras ? DATA_FORMAT_ERAS : DATA_FORMAT_ERAS - 1;
+        d->lock.rule = RULE_OBJECT;
+        d->manifest.counter = chance_next(&dice);
+        fill_buffer(&d->registry, bytes_if(OPTION()));
+        fill_buffer(&d->archives, bytes_if(OPTION()));
+        fill_eras(&d->eras, has_eras && OPTION() ? 2 : 0, false);
+    }
+    THERE_AND_BACK(image, image, T4_OK, image_free(&got));
+}
+
 int
 main(void)
 {
+    /* clang-format off */
     const struct CMUnitTest tests[] = {
-        CASE(peer_message),
-        cmocka_unit_test(handover_of_earlier_release),
+        CASE(peer_message), cmocka_unit_test(handover_of_earlier_release),
+        CASE(catchup_message), CASE(copy_description), CASE(check_message),
+        CASE(process_of_hello), CASE(health_report), CASE(fleet_message),
+        CASE(forwarded_request), CASE(forwarded_response),
+        CASE(travel_request), CASE(travel_report),
+        CASE(log_entry), CASE(engine_record),
+        CASE(eras), CASE(voters), CASE(mark), CASE(merges), CASE(mirror), CASE(lease),
+        CASE(accounts), CASE(quota), CASE(module_version), CASE(module_declaration),
+        CASE(segment), CASE(archive), CASE(run_index), CASE(checkpoint), CASE(manifest),
+        CASE(lock), CASE(cluster), CASE(moving), CASE(restoring), CASE(servers),
+        CASE(addresses), CASE(site), CASE(transit), CASE(standby_report),
+        CASE(forgotten_report), CASE(scrub_records), CASE(ages),
+        CASE(registry), CASE(hosted_branches), CASE(ancestry), CASE(trail_and_sizes),
+        CASE(bound_names), CASE(backup_index), CASE(backup_image),
     };
+    /* clang-format on */
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

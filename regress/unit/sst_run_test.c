@@ -16,11 +16,9 @@
 #include "base/memory.h"
 #include "sst_bed.h"
 
-/*
- * Builds a run of n files with short bounds (unless `long_keys`), and a filter over them.
- */
+/* Builds a run of n files, and a filter over them. */
 static void
-make_run(struct run_index *run, size_t n, bool long_keys, struct chance *c)
+make_run(struct run_index *run, size_t n, struct chance *c)
 {
     struct sst_filter_builder filter = {0};
     struct buffer first = {0}, last = {0};
@@ -44,10 +42,6 @@ make_run(struct run_index *run, size_t n, bool long_keys, struct chance *c)
         buffer_clear(&first);
         buffer_append(&first, "k\0", 2);
         buffer_append_u8(&first, (uint8_t)(4 * i));
-        if (long_keys) {
-            memset(buffer_reserve(&first, 16384), 'x', 16384);
-            first.len += 16384;
-        }
         buffer_clear(&last);
         buffer_append_slice(&last, buffer_slice(&first));
         if (chance_below(c, 3) > 0) /* else a file of one key */
@@ -67,59 +61,6 @@ make_run(struct run_index *run, size_t n, bool long_keys, struct chance *c)
     buffer_free(&last);
 }
 
-static void
-assert_same_run(const struct run_index *a, const struct run_index *b)
-{
-    assert_true(slice_equal(buffer_slice(&a->system), buffer_slice(&b->system)));
-    assert_int_equal(a->first_index, b->first_index);
-    assert_int_equal(a->last_index, b->last_index);
-    assert_int_equal(a->last_revision, b->last_revision);
-    assert_int_equal(a->compacted, b->compacted);
-    assert_int_equal(a->is_base, b->is_base);
-    assert_int_equal(a->filter.keys, b->filter.keys);
-    assert_true(
-        slice_equal(buffer_slice(&a->filter.bits), buffer_slice(&b->filter.bits)));
-    assert_int_equal(a->n, b->n);
-    for (size_t i = 0; i < a->n; i++) {
-        const struct sst_info *x = &a->sst[i].info, *y = &b->sst[i].info;
-
-        assert_int_equal(a->sst[i].term, b->sst[i].term);
-        assert_int_equal(a->sst[i].index, b->sst[i].index);
-        assert_memory_equal(x->sha256, y->sha256, SHA256_BYTES);
-        assert_memory_equal(x->content, y->content, SHA256_BYTES);
-        assert_int_equal(x->object_bytes, y->object_bytes);
-        assert_int_equal(x->raw_bytes, y->raw_bytes);
-        assert_int_equal(x->records, y->records);
-        assert_int_equal(x->min_stamp, y->min_stamp);
-        assert_int_equal(x->max_stamp, y->max_stamp);
-        assert_true(slice_equal(x->first, y->first));
-        assert_true(slice_equal(x->last, y->last));
-    }
-}
-
-static void
-test_round_trip(void **unused)
-{
-    struct chance c = {test_seed()};
-
-    (void)unused;
-    for (int round = 0; round < 200; round++) {
-        struct run_index run, got;
-        struct buffer object = {0}, again = {0};
-
-        make_run(&run, (size_t)chance_below(&c, 60), round % 10 == 0, &c);
-        run_index_encode(&object, &run);
-        assert_int_equal(run_index_decode(buffer_slice(&object), &got, NULL), T4_OK);
-        assert_same_run(&run, &got);
-        run_index_encode(&again, &got);
-        assert_true(slice_equal(buffer_slice(&object), buffer_slice(&again)));
-        run_index_free(&got);
-        run_index_free(&run);
-        buffer_free(&object);
-        buffer_free(&again);
-    }
-}
-
 /* An empty run has no file and no filter. */
 static void
 test_empty_run(void **unused)
@@ -132,7 +73,6 @@ test_empty_run(void **unused)
     run_index_encode(&object, &run);
     assert_int_equal(object.len, 100);
     assert_int_equal(run_index_decode(buffer_slice(&object), &got, NULL), T4_OK);
-    assert_same_run(&run, &got);
     run_find(&got, slice_str("k"), slice_str("z"), &from, &to);
     assert_int_equal(from, to);
     assert_false(run_may_hold(&got, slice_str("ka")));
@@ -189,7 +129,7 @@ test_find(void **unused)
     uint8_t a[3], b[3];
 
     (void)unused;
-    make_run(&run, 60, false, &c);
+    make_run(&run, 60, &c);
     for (int round = 0; round < 5000; round++) {
         struct t4_slice lo = short_key(a, &c),
                         hi = chance_below(&c, 4) == 0 ? lo : short_key(b, &c);
@@ -314,7 +254,7 @@ small_run(struct buffer *object)
     struct run_index run;
 
     do
-        make_run(&run, 3, false, &c);
+        make_run(&run, 3, &c);
     while (run.filter.keys == 0);
     run_index_encode(object, &run);
     run_index_free(&run);
@@ -425,7 +365,7 @@ test_packed_bounds_are_bounded(void **unused)
     uint64_t raw;
 
     (void)unused;
-    make_run(&run, 60, false, &c);
+    make_run(&run, 60, &c);
     run_index_encode(&object, &run);
     assert_int_equal(object.data[17], 1);
     raw = get_u64le(object.data + 72);
@@ -515,7 +455,6 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_empty_run),
         cmocka_unit_test(test_add_refuses),
         cmocka_unit_test(test_find),

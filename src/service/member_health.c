@@ -4,9 +4,9 @@
  * Each server sends its report twice a second, so any of them can answer at once, even if
  * another is frozen.  A report has the varints state, index and revision, then the reason
  * with a varint length, then the number of rows of node_cluster_progress().  A row is an id,
- * whether it syncs, and its lag plus one.  Last come three flags: the sender is leaderless,
- * it leads but cannot take all writes, and its disk has all keys.  Readers ignore further
- * bytes.
+ * whether it syncs, and its lag plus one.  Last come four flags: the sender is leaderless,
+ * it leads but cannot take all writes, its disk has all keys, and it blames only the clocks.
+ * Readers ignore further bytes.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -77,6 +77,26 @@ look_at_self(const struct service *s, struct member_health *m)
 
 /* --- reports ------------------------------------------------------------------------ */
 
+void
+member_report_encode(struct buffer *out, const struct member_health *self,
+                     const struct node_progress *progress)
+{
+    buffer_append_varint(out, self->state);
+    buffer_append_varint(out, self->index);
+    buffer_append_varint(out, (uint64_t)self->revision);
+    buffer_append_counted(out, slice_str(self->reason));
+    buffer_append_varint(out, progress->n);
+    for (uint32_t i = 0; i < progress->n; i++) {
+        buffer_append_varint(out, progress->server[i].id);
+        buffer_append_varint(out, progress->server[i].is_syncing);
+        buffer_append_varint(out, (uint64_t)progress->server[i].lag + 1);
+    }
+    buffer_append_varint(out, progress->is_leaderless);
+    buffer_append_varint(out, self->holds_writes);
+    buffer_append_varint(out, self->has_all_keys);
+    buffer_append_varint(out, self->blames_clock);
+}
+
 static void
 broadcast_report(const struct router *t)
 {
@@ -86,28 +106,14 @@ broadcast_report(const struct router *t)
 
     look_at_self(t->service, &self);
     node_cluster_progress(t->service->node, &progress);
-    buffer_append_varint(&report, self.state);
-    buffer_append_varint(&report, self.index);
-    buffer_append_varint(&report, (uint64_t)self.revision);
-    buffer_append_counted(&report, slice_str(self.reason));
-    buffer_append_varint(&report, progress.n);
-    for (uint32_t i = 0; i < progress.n; i++) {
-        buffer_append_varint(&report, progress.server[i].id);
-        buffer_append_varint(&report, progress.server[i].is_syncing);
-        buffer_append_varint(&report, (uint64_t)progress.server[i].lag + 1);
-    }
-    buffer_append_varint(&report, progress.is_leaderless);
-    buffer_append_varint(&report, self.holds_writes);
-    buffer_append_varint(&report, self.has_all_keys);
-    buffer_append_varint(&report, self.blames_clock);
+    member_report_encode(&report, &self, &progress);
     t->peers.broadcast_report(t->peers.arg, buffer_slice(&report));
     buffer_free(&report);
 }
 
-/* Leaves *m and *progress unchanged if the report is malformed. */
-static void
-read_report(struct t4_slice report, struct member_health *m,
-            struct node_progress *progress)
+void
+member_report_decode(struct t4_slice report, struct member_health *m,
+                     struct node_progress *progress)
 {
     struct byte_reader in = reader_of(report);
     uint64_t state = reader_varint(&in), index = reader_varint(&in);
@@ -158,7 +164,7 @@ look_at_peer(const struct router *t, uint64_t leader, struct member_health *m,
         snprintf(m->reason, sizeof m->reason, "it has been silent for %" PRIu64 " s",
                  silence_ms / 1000);
     } else if (report.len > 0) {
-        read_report(buffer_slice(&report), m, m->id == leader ? progress : NULL);
+        member_report_decode(buffer_slice(&report), m, m->id == leader ? progress : NULL);
     }
     buffer_free(&report);
 }

@@ -42,6 +42,14 @@ struct member_health {
     uint64_t index;    /* of that revision */
 };
 
+struct node_progress;
+
+/* What a member broadcasts.  A malformed report changes nothing, and `progress` may be NULL. */
+void member_report_encode(struct buffer *out, const struct member_health *self,
+                          const struct node_progress *progress);
+void member_report_decode(struct t4_slice report, struct member_health *m,
+                          struct node_progress *progress);
+
 struct cluster_health {
     struct member_health member[SERVERS_MAX]; /* those that have started */
     uint32_t n, n_reachable;
