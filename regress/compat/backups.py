@@ -49,7 +49,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("backups.tar.xz", sample=True):
+    for archive in frozen("backups.tar.xz"):
         place = unpack(archive, folder)
         run = Session(place, list(all_commands(["backup"])))
         run.each("backup list " + BACKUPS.split()[0], f"backup verify {BACKUPS} --number=1", f"backup restore {BACKUPS} {STORE}")

@@ -1,6 +1,6 @@
-"""chart.py - the Helm chart accepts the values of a release, and they keep their effect.
+"""chart.py - the Helm chart accepts the baseline's values, and they keep their effect.
 
-A release has the chart's schema and default values.  chart.txt has what the values in sites.yaml render to.
+The archive has the chart's schema and default values.  chart.txt has what the values in sites.yaml render to.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,7 +13,8 @@ import sys
 import deploytest
 import installed_t4
 import yaml
-from installed_t4 import HERE, compare, frozen, pack, unpack
+from baseline import BASELINE, HERE
+from installed_t4 import compare, none_gone, pack, unpack
 
 sys.path.append(str(HERE.parent / "rest"))
 from changes import narrowed
@@ -21,11 +22,11 @@ from changes import narrowed
 SITES = yaml.safe_load((HERE / "sites.yaml").read_text())
 
 
-def freeze(release, folder):
+def freeze(_release, folder):
     (folder / "chart").mkdir()
     for name in ("values.yaml", "values.schema.json"):
         shutil.copy(installed_t4.SOURCE / "contrib/helm" / name, folder / "chart")
-    pack(release, "chart", folder)
+    pack(BASELINE, "chart", folder)
 
 
 def rules(schema):
@@ -74,15 +75,12 @@ def effects(site, values):
 def check(tap, folder):
     deploytest.CHART = installed_t4.SOURCE / "contrib/helm"
     schema = json.loads((deploytest.CHART / "values.schema.json").read_text())
-    places = {archive.parent.name: unpack(archive, folder) for archive in frozen("chart.tar.xz")}
-    for release, place in places.items():
-        tap.equal(list(refused("", json.loads((place / "values.schema.json").read_text()), schema)), [],
-                  release + ": the chart's schema accepts all values")
+    place = unpack(BASELINE / "chart.tar.xz", folder)
+    none_gone(tap, refused("", json.loads((place / "values.schema.json").read_text()), schema), "the chart's schema accepts all values")
     if not shutil.which("helm"):
         tap.skip("helm is missing: see regress/deploy/README.md")
         return
-    for release, place in places.items():
-        done = deploytest.template(yaml.safe_load((place / "values.yaml").read_text()))
-        tap.ok(done.returncode == 0, release + ": a copy of its values.yaml renders", done.stderr)
+    done = deploytest.template(yaml.safe_load((place / "values.yaml").read_text()))
+    tap.ok(done.returncode == 0, "a copy of its values.yaml renders", done.stderr)
     compare(tap, "chart.txt", {line for site, values in SITES.items() for line in effects(site, values)},
             "effects of the chart's values")

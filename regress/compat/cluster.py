@@ -11,6 +11,7 @@ import shutil
 import socket
 
 import upgrade
+from baseline import BASELINE
 from data import first_part, second_part, seen, whole
 from installed_t4 import STORE, Server, compare, frozen, pack, page, read_lines, unpack, write_lines
 from pages import fields
@@ -101,7 +102,7 @@ def new_fields(servers, leader, *lists):
         role = "leader" if server is leader else "follower"
         server.must("put", "new", role)
         found |= {role + " " + line if line.startswith("/status") else line for line in fields(server)}
-    return found - {line for name in lists for path in frozen(name) for line in read_lines(path)}
+    return found - {line for name in lists for line in read_lines(BASELINE / name)}
 
 
 def freeze(release, folder):
@@ -119,7 +120,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("cluster.tar.xz", sample=True):
+    for archive in frozen("cluster.tar.xz"):
         place = unpack(archive, folder)
         with members(place) as servers:
             move_in(servers, place)

@@ -155,7 +155,7 @@ def check_sealed(tap, place, release):
 
 def check(tap, folder):
     os.environ.update(SEAL_KEY)
-    for archive in frozen("features.tar.xz", sample=True):
+    for archive in frozen("features.tar.xz"):
         place, release = unpack(archive, folder), archive.parent.name
         then = read_lines(place / "content.txt")
         with serve("--moved") as server:

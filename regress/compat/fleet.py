@@ -79,7 +79,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("fleet.tar.xz", sample=True):
+    for archive in frozen("fleet.tar.xz"):
         place = unpack(archive, folder)
         with members(place, RETENTION, *OPTIONS) as servers:
             move_in(servers, place)

@@ -87,7 +87,7 @@ def check_begun(tap, place):
 
 
 def check(tap, folder):
-    for archive in frozen("forgotten.tar.xz", sample=True):
+    for archive in frozen("forgotten.tar.xz"):
         place = unpack(archive, folder)
         check_finished(tap, place / "finished", archive.parent.name)
         check_begun(tap, place / "begun")

@@ -63,7 +63,7 @@ def relations(place):
 
 
 def check(tap, folder):
-    for archive in frozen("histories.tar.xz", sample=True):
+    for archive in frozen("histories.tar.xz"):
         place = unpack(archive, folder)
         tap.equal(relations(place), RELATIONS, archive.parent.name + ": t4 recover knows how each directory relates to the store")
         shutil.rmtree(place / "forked/engine")

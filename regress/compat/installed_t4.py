@@ -1,7 +1,7 @@
 """installed_t4.py - what the checks share: commands, servers and lists of an installed t4.
 
 Entry points: t4() runs a command.  Server is t4test.T4 with its own client.  names() lists JSON
-fields, and compare() checks such a list.  frozen() finds the files of the releases.
+fields, and compare() checks such a list against the baseline.  frozen() finds the data of the releases.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -19,16 +19,15 @@ from pathlib import Path
 
 import t4test
 from authtest import auth
+from baseline import BASELINE, HERE, RELEASE, unannounced
 from fleettest import Fleet
 from selecttest import Selecting
 from storetest import metric, until
 from upgrade import settle
 
-HERE = Path(__file__).resolve().parent
 # make.py sets these two.
 SOURCE = Path(t4test.SRC_DIR)  # the tree of the installed t4, for what is not installed
-RECORD = None  # the folder to which compare() writes the lists
-EXHAUSTIVE = False  # run.py sets it
+RECORD = False  # compare() writes the lists
 PATIENT = "1m"
 RETENTION = "--history-retention=3650d"  # frozen history must not expire
 # A server remembers its store's URL. With a link, such a URL is the same wherever an archive is unpacked.
@@ -140,14 +139,12 @@ def names(value, at=""):
 
 def choices(valid):
     """The words that a flag accepts, given the column of `t4 help --table`."""
-    return valid.split("|") if "|" in valid else []
+    return re.split(r"\||, | or ", valid) if "|" in valid or re.fullmatch(r"[A-Za-z][\w.]*(, [\w.]+)* or [\w.]+", valid) else []
 
 
-def frozen(name, sample=False):
-    """This file in each release that has it, oldest first. A sample has only the oldest and the newest."""
-    found = sorted(HERE.glob("[0-9]*/" + name),
-                   key=lambda path: [int(number) for number in path.parent.name.split(".")])
-    return found[:1] + found[1:][-1:] if sample and not EXHAUSTIVE else found
+def frozen(name):
+    """This file in each release that has it, oldest first."""
+    return sorted(HERE.glob("[0-9]*/" + name), key=lambda path: [int(number) for number in path.parent.name.split(".")])
 
 
 def read_lines(path):
@@ -158,25 +155,23 @@ def write_lines(path, lines):
     path.write_text("".join(line + "\n" for line in lines))
 
 
+def none_gone(tap, gone, what):
+    lines = unannounced(gone)
+    tap.ok(not lines, RELEASE + ": " + what, "gone or changed:", *lines,
+           "To remove a name on purpose, write in CHANGELOG.md: - Removed: `NAME`. What to do instead.")
+
+
 def compare(tap, name, found, what):
-    """Checks that every line of each release's list was found. Extra lines are allowed."""
-    if RECORD:
-        found = {line for line in found if not line.endswith(".findings[] str")}  # a server's findings depend on the machine
-        earlier = {line for path in frozen(name) if path.parent != RECORD for line in read_lines(path)}
-        (RECORD / name).unlink(missing_ok=True)
-        if found - earlier:
-            write_lines(RECORD / name, sorted(found - earlier))
-    for path in frozen(name):
-        promised = set(read_lines(path))
-        tap.ok(promised <= found, "%s: %s (%d)" % (path.parent.name, what, len(promised)),
-               "gone or changed:", *sorted(promised - found))
+    """Checks that every line of the baseline's list was found. Extra lines are allowed."""
+    if RECORD:  # a server's findings depend on the machine
+        write_lines(BASELINE / name, sorted(line for line in found if not line.endswith(".findings[] str")))
+    promised = set(read_lines(BASELINE / name))
+    none_gone(tap, promised - found, "%s (%d)" % (what, len(promised)))
 
 
 def to_try(name, source, pattern):
-    """The lines of the releases' lists, or for a new release the matches in a file of its tree."""
-    if RECORD:
-        return re.findall(pattern, (SOURCE / source).read_text(), re.M)
-    return [line for path in frozen(name) for line in read_lines(path)]
+    """The lines of the baseline's list, or for a new release the matches in a file of its tree."""
+    return re.findall(pattern, (SOURCE / source).read_text(), re.M) if RECORD else read_lines(BASELINE / name)
 
 
 def pack(release, name, folder):

@@ -22,7 +22,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("kept_lock.tar.xz", sample=True):
+    for archive in frozen("kept_lock.tar.xz"):
         place = unpack(archive, folder)
         write_lines(place / "faults", ["outage"])
         with Single(place, *OPTIONS, has_faults=True) as server:

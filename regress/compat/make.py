@@ -1,47 +1,57 @@
 #!/usr/bin/env python3
-"""make.py - freezes a release's programs, clients and files for run.py.
+"""make.py - freezes a release for run.py: its interfaces, which become the baseline, and its data.
 
-  make.py PREFIX SOURCE [PART]...     creates the folder for the version installed under PREFIX
+  make.py PREFIX SOURCE [PART]...     writes the folder of the version that is installed under PREFIX
 
-SOURCE is the tree from which that version was built.  Run this once per release.  If t4.h has new
-functions, first write a program.c that calls them.  Rerun it as needed until you commit.
+SOURCE is the tree from which that version was built.  Rerun it as needed until you commit.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import json
+import platform
+import subprocess
 import sys
 from pathlib import Path
 
 import run
+import t4test
+from resttest import Rest
 
 
-def rest_api():
-    from installed_t4 import HERE, Server
-    from resttest import Rest
-    sys.path.append(str(HERE.parent / "rest"))
-    from changes import freeze
-    with Server() as server:
-        freeze(Rest(server.start()).get("/openapi.json"))
+class Complete(t4test.Tap):
+    def skip(self, reason: str) -> None:
+        self.ok(False, "the baseline is incomplete, because " + reason)
 
 
-def main():
+def rest_api(server: t4test.T4, path: Path) -> None:
+    with server:
+        document = json.dumps(Rest(server.start()).get("/openapi.json"), separators=(",", ":"))
+    path.write_text(document.replace('{"operationId"', '\n{"operationId"') + "\n")
+
+
+def main() -> None:
     if len(sys.argv) < 3:
         sys.exit("usage: make.py PREFIX SOURCE [PART]..., with the installed release and its tree")
+    if platform.machine() != "x86_64":
+        sys.exit("the frozen binaries are for x86-64: run this on such a machine")
     run.use(sys.argv[1])
-    import installed_t4
-    version = installed_t4.t4("version", "--short")[1].strip()
-    installed_t4.SOURCE = Path(sys.argv[2]).resolve()
-    if "[%s]" % version not in (installed_t4.SOURCE / "configure.ac").read_text():
+    version = subprocess.check_output([t4test.T4.binary, "version", "--short"], text=True).strip()
+    source, release = Path(sys.argv[2]).resolve(), Path(run.HERE, version)
+    if "[%s]" % version not in (source / "configure.ac").read_text():
         sys.exit("%s is not the tree of t4 %s" % (sys.argv[2], version))
-    installed_t4.RECORD = installed_t4.HERE / version
-    installed_t4.RECORD.mkdir(exist_ok=True)
+    # Only program.c is kept as it is. The move lets git show what the release has changed in the lists.
+    release.mkdir(exist_ok=True)
+    earlier, = Path(run.HERE).glob("*/interfaces")
+    baseline = earlier.rename(release / "interfaces")
+    import installed_t4  # it looks for the baseline
+    installed_t4.SOURCE, installed_t4.RECORD = source, True
     parts = run.parts(sys.argv[3:])
     for part in parts:
         if hasattr(part, "freeze"):
-            run.in_new_folder(part.freeze, installed_t4.RECORD)
-    if not sys.argv[3:]:
-        rest_api()
-    run.check(parts)
+            run.in_new_folder(part.freeze, release)
+    rest_api(installed_t4.Server(), baseline / "openapi.json")
+    run.check(parts, Complete())
 
 
 main()

@@ -1,4 +1,4 @@
-"""modules.py - Lua modules of a release still run, and its tests pass on today's library.
+"""modules.py - the baseline's Lua modules still run, and its tests pass on today's library.
 
 The archive has the release's library with its tests, and each example of the Lua reference as a test.
 
@@ -9,7 +9,8 @@ import re
 import shutil
 
 import installed_t4
-from installed_t4 import compare, frozen, pack, t4, unpack
+from baseline import BASELINE
+from installed_t4 import compare, pack, t4, unpack
 
 EXAMPLE = """
 t.test("%s", function()
@@ -35,7 +36,7 @@ end
 """
 
 
-def freeze(release, folder):
+def freeze(_release, folder):
     place = folder / "modules"
     shutil.copytree(installed_t4.SOURCE / "lua", place, ignore=shutil.ignore_patterns("*.md"))
     tests = ['local t = require "t4test"\n']
@@ -43,7 +44,7 @@ def freeze(release, folder):
         for n, example in enumerate(re.findall(r"```lua\n(?!#!|-- )(.*?)```", page.read_text(), re.S), 1):
             tests.append(EXAMPLE % ("%s %d" % (page.stem, n), example))
     (place / "reference_test.lua").write_text("".join(tests))
-    pack(release, "modules", folder)
+    pack(BASELINE, "modules", folder)
 
 
 def passes(tap, place, what):
@@ -53,23 +54,13 @@ def passes(tap, place, what):
 
 
 def check(tap, folder):
-    """Releases share files. What would run exactly as it did for an earlier release is left out."""
-    libraries, tests = [], set()
-    for archive in frozen("modules.tar.xz", sample=True):
-        place = unpack(archive, folder)
-        files = {path: path.read_bytes() for path in place.iterdir()}
-        library = {path.name: content for path, content in files.items()}
-        if library in libraries:
-            continue
-        libraries.append(library)
-        passes(tap, place, archive.parent.name + ": its modules work")
-        # Without a module beside it, a test gets that of the installed library.
-        for path, content in files.items():
-            if not path.name.endswith("_test.lua") or path.name == "reference_test.lua" or content in tests:
-                path.unlink()
-            tests.add(content)
-        if any(place.iterdir()):
-            passes(tap, place, archive.parent.name + ": today's library does what its library did")
+    place = unpack(BASELINE / "modules.tar.xz", folder)
+    passes(tap, place, "the old modules work")
+    # Without a module beside it, a test gets that of the installed library.
+    for path in list(place.iterdir()):
+        if not path.name.endswith("_test.lua") or path.name == "reference_test.lua":
+            path.unlink()
+    passes(tap, place, "today's library does what the old one did")
     (folder / "globals.lua").write_text(GLOBALS)
     with installed_t4.Server() as server:
         server.start().must("script", "load", str(folder / "globals.lua"))

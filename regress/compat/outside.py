@@ -39,7 +39,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("outside.tar.xz", sample=True):
+    for archive in frozen("outside.tar.xz"):
         place = unpack(archive, folder)
         run = Session(place, [])
         run("branch promote stepped " + STORE, 1)  # its writes would stay behind

@@ -6,11 +6,11 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import shutil
-import subprocess
 
 import installed_t4
-from installed_t4 import Server, frozen, pack, t4, unpack
-from programs import RUNS_BINARIES, compiler, works
+from baseline import BASELINE
+from installed_t4 import Server, pack, t4, unpack
+from programs import RUNS_BINARIES, compiler, freeze_binary, works
 
 SHARED = ("-fPIC", "-fvisibility=hidden", "-shared", "-Wl,--as-needed", "-lpthread", "-lcrypt")
 
@@ -61,47 +61,29 @@ PLUGINS = {
 }
 
 
-def freeze(release, folder):
+def freeze(_release, folder):
     place = folder / "plugins"
     place.mkdir()
     for name in PLUGINS:
         source, = installed_t4.SOURCE.glob("contrib/hello_*/%s.c" % name)
         shutil.copy(source, place)
-        subprocess.run(compiler(source, place / (name + ".so"), "-O2", "-s", *SHARED), check=True)
+        freeze_binary(source, place / (name + ".so"), *SHARED)
     shutil.copy(installed_t4.SOURCE / "contrib/hello_format/samples.json", place)
-    pack(release, "plugins", folder)
-
-
-def each(folder):
-    """Yields (release, name, source, old binary)."""
-    for source in frozen("engine.c"):  # 0.1.0 has only this plugin, and keeps it with its program
-        yield (source.parent.name, "hello_engine", source,
-               unpack(source.with_name("binaries.tar.xz"), folder) / "hello_engine.so")
-    for archive in frozen("plugins.tar.xz", sample=True):
-        for source in sorted(unpack(archive, folder).glob("*.c")):
-            yield archive.parent.name, source.stem, source, source.with_suffix(".so")
+    pack(BASELINE, "plugins", folder)
 
 
 def check(tap, folder):
-    compiled = set()
-    for release, name, source, binary in each(folder):
-        to_check, to_run, does_its_job = PLUGINS[name]
-        now = folder / release / "now"
-        places = {"then": binary.parent} if RUNS_BINARIES else {}
-        is_new = source.read_text() not in compiled
-        if is_new or not places:
-            compiled.add(source.read_text())
-            places["now"] = now
-            now.mkdir(exist_ok=True)
-            works(tap, compiler(source, now / binary.name, *SHARED),
-                  "%s: %s compiles without warnings" % (release, name))
-        # This takes seconds, so it runs on one of the two, and by default on the oldest binary of each source.
-        if is_new or installed_t4.EXHAUSTIVE:
-            status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
-                                    "--plugin-dir=%s" % places.get("then", now), *to_check.split(), cwd=source.parent)
-            tap.ok(status == 0, "%s: %s keeps its contract" % (release, name), out, error)
+    then = unpack(BASELINE / "plugins.tar.xz", folder)
+    now = folder / "now"
+    now.mkdir()
+    places = {"then": then, "now": now} if RUNS_BINARIES else {"now": now}
+    for name, (to_check, to_run, does_its_job) in PLUGINS.items():
+        works(tap, compiler(then / (name + ".c"), now / (name + ".so"), *SHARED), name + " compiles without warnings")
+        # This takes seconds, so it runs on only one of the two.
+        status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
+                                "--plugin-dir=%s" % places.get("then", now), *to_check.split(), cwd=then)
+        tap.ok(status == 0, name + " keeps its contract", out, error)
         for which, place in places.items():
             with Server("--plugin-dir=%s" % place, *to_run.split()) as server:
                 tap.ok(does_its_job(server.start()) and server.stop() == 0,
-                       "%s: %s compiled %s works in a server" % (release, name, which),
-                       server.log_tail())
+                       "%s compiled %s works in a server" % (name, which), server.log_tail())

@@ -1,6 +1,4 @@
-"""programs.py - programs for t4.h, freshly compiled and as old binaries; its structs and options.
-
-Each release's program.c uses the functions and fields that the earlier ones lack.
+"""programs.py - a program that calls all of t4.h, freshly compiled and as its old binary; the header's structs and options.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,9 +11,11 @@ import subprocess
 from pathlib import Path
 
 import layout
-from installed_t4 import compare, frozen, pack, to_try, unpack
+from baseline import BASELINE
+from installed_t4 import compare, pack, to_try, unpack
 
 CC = os.environ.get("CC", "cc").split()
+PROGRAM = BASELINE / "program.c"
 RUNS_BINARIES = platform.machine() == "x86_64"
 # Programs put these in arrays, in other structs, or on their stack without telling the size.
 CANNOT_GROW = ("t4_error", "t4_kv", "t4_result", "t4_event", "t4_module", "t4_moment")
@@ -41,15 +41,20 @@ def header():
     return Path(*pkg_config("--variable=includedir"), "t4.h").read_text()
 
 
-def freeze(release, folder):
-    called = {name for path in frozen("program.c") for name in re.findall(r"\w+", path.read_text())}
-    missing = set(re.findall(r"^T4_API[^;]*?\b(t4_\w+)\(", header(), re.M)) - called
-    assert not missing, "call these in %s/program.c: %s" % (release, missing)
-    if (release / "program.c").exists():
-        (folder / "binaries").mkdir()
-        subprocess.run(compiler(release / "program.c", folder / "binaries/program", "-O2", "-s"),
-                       check=True)
-        pack(release, "binaries", folder)
+def freeze_binary(source: Path, out: Path, *more: str) -> None:
+    """It must run on a plain Debian 12, wherever t4 is installed."""
+    subprocess.run(compiler(source.name, out, "-O2", "-s", *more), cwd=source.parent, check=True)
+    needs = subprocess.check_output(["readelf", "--dynamic", "--version-info", out], text=True)
+    assert not re.search(r"RPATH|RUNPATH|GLIBC_2\.(3[7-9]|[4-9]\d)", needs), \
+        "%s needs a library path or a newer C library: freeze on Debian 12, with a CC that adds no path\n%s" % (out.name, needs)
+
+
+def freeze(_release, folder):
+    missing = set(re.findall(r"^T4_API[^;]*?\b(t4_\w+)\(", header(), re.M)) - set(re.findall(r"\w+", PROGRAM.read_text()))
+    assert not missing, "call these in %s: %s" % (PROGRAM, missing)
+    (folder / "binaries").mkdir()
+    freeze_binary(PROGRAM, folder / "binaries/program")
+    pack(BASELINE, "binaries", folder)
 
 
 def structs():
@@ -79,15 +84,9 @@ def options():
 
 
 def check(tap, folder):
-    for source in frozen("program.c"):
-        release = source.parent.name
-        programs = {"now": folder / ("program-" + release)}
-        works(tap, compiler(source, programs["now"]), release + ": program.c compiles without warnings")
-        if RUNS_BINARIES:
-            programs["then"] = unpack(source.with_name("binaries.tar.xz"), folder) / "program"
-        for which, program in programs.items():
-            works(tap, [program, folder / ("data-%s-%s" % (release, which))],
-                  "%s: the program compiled %s works" % (release, which))
+    works(tap, compiler(PROGRAM, folder / "program"), "program.c compiles without warnings")
+    works(tap, [folder / "program", folder / "now"], "it works")
     if RUNS_BINARIES:
+        works(tap, [unpack(BASELINE / "binaries.tar.xz", folder) / "program", folder / "then"], "and so does its old binary")
         compare(tap, "structs.txt", structs(), "constants, sizes and offsets of t4.h")
     compare(tap, "options.txt", options(), "options of libt4")

@@ -42,7 +42,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("reseeded.tar.xz", sample=True):
+    for archive in frozen("reseeded.tar.xz"):
         place = unpack(archive, folder)
         store = "--object-store=file://%s/store" % place
         whole(tap, store, archive.parent.name + "'s re-seeded store")

@@ -1,6 +1,6 @@
-"""resources.py - the operator accepts the objects of a release, and keeps the names in those that it writes.
+"""resources.py - the operator accepts the baseline's objects, and keeps the names in those that it writes.
 
-A release has its CRDs, and the objects of its guide.  The names are read from the operator's source.
+The archive has the release's CRDs, and the objects of its guide.  The names are read from the operator's source.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -10,8 +10,9 @@ import shutil
 
 import installed_t4
 import yaml
+from baseline import BASELINE
 from chart import leaves, refused
-from installed_t4 import compare, frozen, pack, unpack
+from installed_t4 import compare, none_gone, pack, unpack
 
 CRDS = "contrib/operator/deploy/crds.yaml"
 # What it is, the file, the part of that file, and the names in that part.
@@ -29,13 +30,13 @@ NAMES = (
 )
 
 
-def freeze(release, folder):
+def freeze(_release, folder):
     place = folder / "resources"
     place.mkdir()
     shutil.copy(installed_t4.SOURCE / CRDS, place)
     guide = (installed_t4.SOURCE / "sql-like-docs/guide/operator.md").read_text()
     (place / "objects.yaml").write_text("---\n".join(re.findall(r"```yaml\n(apiVersion: t4\..*?)```", guide, re.S)))
-    pack(release, "resources", folder)
+    pack(BASELINE, "resources", folder)
 
 
 def documents(path):
@@ -74,11 +75,10 @@ def names(crds):
 def check(tap, folder):
     crds = documents(installed_t4.SOURCE / CRDS)
     today = schemas(crds)
-    for archive in frozen("resources.tar.xz"):
-        place, release = unpack(archive, folder), archive.parent.name
-        for kind, then in schemas(documents(place / "crds.yaml")).items():
-            tap.equal(list(refused("", then, today[kind])), [], "%s: a %s keeps its fields, and accepts no less" % (release, kind[1]))
-        objects = documents(place / "objects.yaml")
-        errors = [at for one in objects for at in invalid("spec", one["spec"], today[one["apiVersion"], one["kind"]]["properties"]["spec"])]
-        tap.ok(objects and not errors, "%s: the objects of its guide are valid (%d)" % (release, len(objects)), *errors)
+    place = unpack(BASELINE / "resources.tar.xz", folder)
+    for kind, then in schemas(documents(place / "crds.yaml")).items():
+        none_gone(tap, refused("", then, today[kind]), "a %s keeps its fields, and accepts no less" % kind[1])
+    objects = documents(place / "objects.yaml")
+    errors = [at for one in objects for at in invalid("spec", one["spec"], today[one["apiVersion"], one["kind"]]["properties"]["spec"])]
+    tap.ok(objects and not errors, "the objects of its guide are valid (%d)" % len(objects), *errors)
     compare(tap, "resources.txt", set(names(crds)), "names in the operator's objects")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""run.py - programs, binaries and data of earlier releases against an installed t4.
+"""run.py - the last release's programs and every release's data against an installed t4.
 
   run.py PREFIX [PART]...     the prefix of `make install`; by default all parts run
 
@@ -24,7 +24,7 @@ import installed  # noqa: E402
 import t4test  # noqa: E402
 
 # Each has check(tap, folder). Those with more than lists also have freeze(release, folder).
-PARTS = ("programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "catalog", "pages",
+PARTS = ("baseline", "programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "catalog", "pages",
          "flags", "chart", "resources", "data", "engine", "features", "branches", "outside", "histories", "forgotten",
          "kept_lock", "cluster", "voters", "reseeded", "standby", "fleet", "backups")
 
@@ -50,8 +50,7 @@ def in_new_folder(function, argument):
         function(argument, Path(folder))
 
 
-def check(chosen):
-    tap = t4test.Tap()
+def check(chosen, tap):
     for part in chosen:
         tap.diag(part.__name__)
         try:
@@ -64,7 +63,5 @@ def check(chosen):
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit("usage: run.py PREFIX [PART]..., with the prefix of an installed t4")
-    exhaustive = bool(os.environ.get("T4_EXHAUSTIVE"))  # use() removes the variable
     use(sys.argv[1])
-    importlib.import_module("installed_t4").EXHAUSTIVE = exhaustive
-    check(parts(sys.argv[2:]))
+    check(parts(sys.argv[2:]), t4test.Tap())

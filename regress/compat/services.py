@@ -1,4 +1,4 @@
-"""services.py - a gRPC client built from a release's .proto files calls every method.
+"""services.py - a gRPC client built from the baseline's .proto files calls every method.
 
 services.txt has each call's status and the fields that its response sets.
 
@@ -11,8 +11,9 @@ import subprocess
 
 import grpc
 import installed_t4
+from baseline import BASELINE
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
-from installed_t4 import Server, compare, frozen, names, pack, page, to_try, unpack
+from installed_t4 import Server, compare, names, none_gone, pack, page, to_try, unpack
 from t4test import CHANNEL_OPTIONS
 
 MODULE = b"""#!t4 lua name=m
@@ -35,9 +36,9 @@ def read_protos(path):
     return descriptor_pb2.FileDescriptorSet.FromString(path.read_bytes()).file
 
 
-def freeze(release, folder):
+def freeze(_release, folder):
     compile_protos(folder / "protos")
-    pack(release, "protos", folder)
+    pack(BASELINE, "protos", folder)
 
 
 def declared(scope, messages, enums):
@@ -61,12 +62,12 @@ def contract(files):
 
 
 class Client(contextlib.AbstractContextManager):
-    """Knows only the newest release's messages.  client("KV/Put", key=b"k") notes what comes back."""
+    """Knows only the baseline's messages.  client("KV/Put", key=b"k") notes what comes back."""
 
     def __init__(self, server, folder):
         pool = descriptor_pool.DescriptorPool()
         self.methods, self.found, self.metadata = {}, set(), []
-        for file in read_protos(unpack(frozen("protos.tar.xz")[-1], folder)):
+        for file in read_protos(unpack(BASELINE / "protos.tar.xz", folder)):
             pool.Add(file)
             self.methods.update({service.name + "/" + method.name: (file.package, method)
                                  for service in file.service for method in service.method})
@@ -255,11 +256,8 @@ def gateway(server):
 
 def check(tap, folder):
     compile_protos(folder / "today")
-    today = contract(read_protos(folder / "today"))
-    for archive in frozen("protos.tar.xz"):
-        then = contract(read_protos(unpack(archive, folder)))
-        tap.ok(then <= today, "%s: methods, fields and values in the .proto files (%d)" % (
-            archive.parent.name, len(then)), "gone or changed:", *sorted(then - today))
+    then = contract(read_protos(unpack(BASELINE / "protos.tar.xz", folder)))
+    none_gone(tap, then - contract(read_protos(folder / "today")), "methods, fields and values in the .proto files (%d)" % len(then))
     with Server("--bcrypt-cost=4") as server, Client(server.start(), folder) as call:
         for part in (keys, maintenance, scripts, the_past, objects, forgetting, users):
             part(call)

@@ -85,7 +85,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("standby.tar.xz", sample=True):
+    for archive in frozen("standby.tar.xz"):
         place, release = unpack(archive, folder), archive.parent.name
         run, then = Session(place, list(all_commands(["standby"]))), read_lines(place / "seen.txt")
         with sites(place) as (east, west):

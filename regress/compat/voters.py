@@ -25,7 +25,7 @@ def freeze(release, folder):
 
 
 def check(tap, folder):
-    for archive in frozen("voters.tar.xz", sample=True):
+    for archive in frozen("voters.tar.xz"):
         place = unpack(archive, folder)
         with members(place, MAJORITY) as servers:
             move_in(servers, place)

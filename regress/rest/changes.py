@@ -1,20 +1,14 @@
 #!/usr/bin/env python3
 """changes.py - finds the changes between two OpenAPI documents that would break a client.
 
-  changes.py --freeze     makes this build's document the one that later builds must keep
-
 SPDX-License-Identifier: Apache-2.0
 """
 
-import json
 import math
-import pathlib
-import sys
 from collections.abc import Iterator
 
-from document import SRC_DIR, Json, element, fetch, operations, required, resolve
+from document import Json, element, operations, required, resolve
 
-FROZEN = pathlib.Path(SRC_DIR, "regress", "compat", "openapi.json")
 ACCESS = ["public", "user", "permission", "root"]
 
 
@@ -84,13 +78,3 @@ def breaking(before: Json, after: Json) -> Iterator[str]:
             yield where + " needs more rights"
         yield from compare(where, request(old), request(new), True)
         yield from compare(where, responses(before, old), responses(after, new), False)
-
-
-def freeze(document: Json) -> None:
-    FROZEN.write_text(json.dumps(document, separators=(",", ":")).replace('{"operationId"', '\n{"operationId"') + "\n")
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--freeze"]:
-        sys.exit("usage: changes.py --freeze")
-    freeze(*fetch("/openapi.json"))

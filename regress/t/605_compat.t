@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""605_compat.t - programs, binaries and data from earlier releases work with this one.
+"""605_compat.t - the last release's programs and every release's data work with this one.
 
 The build is installed into a folder; regress/compat/run.py does the rest.  Arguments select its parts.
 

@@ -11,9 +11,11 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 sys.path.insert(0, os.path.join(sys.path[0], "..", "rest"))
+sys.path.append(os.path.join(sys.path[0], "..", "compat"))
 
 import changes
 import t4test
+from baseline import BASELINE, unannounced
 from document import fetch, operations
 
 TAP = t4test.Tap()
@@ -29,7 +31,8 @@ empty = {(method, p["name"]) for method, _, o in routes for p in o["parameters"]
 TAP.ok(("GET", "pretty") in empty and {name for method, name in empty if method != "GET"} == {"dry_run"},
        "and which flags may be empty", empty)
 
-TAP.equal(list(changes.breaking(json.loads(changes.FROZEN.read_text()), document)), [], "nothing was removed or narrowed")
+frozen = json.loads((BASELINE / "openapi.json").read_text())
+TAP.equal(unannounced(changes.breaking(frozen, document)), [], "nothing was removed or narrowed, unless the changelog says so")
 for what, old, new in (("a removed path", '"/t4/v1/txn"', '"/t4/v1/transaction"'),
                        ("a removed parameter", '"name": "delimiter"', '"name": "separator"'),
                        ("a removed nested member", '"keep_lease": {', '"same_lease": {'),
