@@ -27,7 +27,7 @@ REFUSED = """wal-dir peer-cert-allowed-cn peer-cert-allowed-hostname peer-crl-fi
     discovery-srv discovery-endpoints discovery-token enable-v2 experimental-enable-v2v3 proxy""".split()
 VALUES = {"auto-compaction-mode": "revision", "auto-compaction-retention": "77", "log-level": "warn", "log-format": "json",
           "metrics": "extensive", "tls-min-version": "TLS1.2", "tls-max-version": "TLS1.3", "max-learners": "3",
-          "initial-cluster-state": "existing", "max-concurrent-streams": "78"}
+          "initial-cluster-state": "existing", "max-concurrent-streams": "78", "bcrypt-cost": "12"}
 CONFIG = """# As etcd's sample, with empty values.
 name: one
 data-dir: /data
@@ -145,6 +145,30 @@ def rules():
            "t4 etcd is the same command, and t4 run stays strict")
 
 
+def numbers_out_of_range():
+    for flag, given, used in (("max-request-bytes", 104857600, "64MiB"), ("max-request-bytes", 2**64 - 1, "64MiB"), ("max-txn-ops", 100000, "65536"),
+                              ("max-learners", 100, "15"), ("election-timeout", 100, "200"), ("auth-token-ttl", 10**9, "31536000"),
+                              ("watch-progress-notify-interval", "1ms", "100ms"), ("grpc-keepalive-timeout", "2h", "1h"), ("bcrypt-cost", 1, "10")):
+        pki.write("config", f"{flag}: {given}".encode())
+        for way, words, variables in (("flag", [f"--{flag}={given}"], {}), ("file", ["--config-file=config"], {}),
+                                      ("variable", [], {"ETCD_" + flag.upper().replace("-", "_"): str(given)})):
+            done = dry_run(STORE, *words, **variables)
+            tap.ok(done.returncode == 0 and re.search(f"WARN.*--{flag}={used} instead of {given}", done.stdout)
+                   and f"--{flag}={given} " not in done.stdout, f"as a {way}, --{flag}={given} becomes {used}", done.stdout)
+    tap.ok("WARN" not in pki.must(dry_run("--max-request-bytes=67108864", "--max-txn-ops=65536", "--max-learners=0")), "the bounds get no warning")
+    tap.equal([dry_run("--max-txn-ops=-1").returncode, dry_run("--max-txn-ops=many").returncode, dry_run(T4_MAX_TXN_OPS="100000").returncode],
+              [2, 2, 2], "what etcd refuses is still refused, and t4's own variables stay strict")
+    url = "http://127.0.0.1:%d" % t4test.free_port()
+    with subprocess.Popen([ETCD, "--data-dir=high", "--segment-size=1MiB", "--listen-client-urls=" + url, "--max-request-bytes=104857600",
+                           "--max-txn-ops=100000"], cwd=pki.FOLDER, env=dict(pki.ENVIRONMENT, T4_PLUGIN_DIR=os.environ["T4_PLUGIN_DIR"]),
+                          stderr=subprocess.PIPE, text=True) as server:
+        any("ready to serve" in line for line in server.stderr)
+        done = subprocess.run([t4test.T4.binary, "txn", "--endpoints=" + url, "--command-timeout=50s"], capture_output=True, text=True,
+                              input="\n" + "".join(f"put k{i} {'v' * 3000}\n" for i in range(1000)) + "\n\n", env=pki.ENVIRONMENT)
+        server.kill()
+    tap.ok(done.stdout.startswith("SUCCESS"), "a server with such limits takes 3 MB in 1,000 puts", done.stderr)
+
+
 def names_in_messages():
     busy = "http://127.0.0.1:%d" % t4test.free_port()
     start = ["--data-dir=names", "--listen-client-urls=unix://names.sock"]
@@ -245,6 +269,7 @@ def config_file():
 
 each_flag()
 rules()
+numbers_out_of_range()
 names_in_messages()
 auto_tls()
 config_file()

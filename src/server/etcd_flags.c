@@ -353,13 +353,30 @@ means_default(const struct pair *p)
                          p->name));
 }
 
+/* etcd starts with almost any number, so its users give huge ones for "no limit". */
+static const char *
+supported_value(struct translation *t, const struct pair *p)
+{
+    const struct setting *s = options_named(p->name);
+    char bound[32] = "10"; /* etcd's choice for a cost that bcrypt does not have */
+    int64_t cost;
+
+    if (strcmp(p->name, "bcrypt-cost") == 0
+            ? !value_parse_int(p->value, &cost) || (cost >= 4 && cost <= 31)
+            : !setting_passed_bound(s, p->value, bound))
+        return p->value;
+    WARN_LATER(t, "using --%s=%s instead of %.64s; t4 supports %s", p->name, bound,
+               p->value, s->valid);
+    return kept_text(t, "%s", bound);
+}
+
 static t4_status
 translate_pair(struct translation *t, const struct pair *p)
 {
     const struct row *row = row_of(p->name);
 
     if (row == NULL || (row->treatment == IS_SAME && !means_default(p))) {
-        add_setting(t->out, p->name, p->value);
+        add_setting(t->out, p->name, row != NULL ? supported_value(t, p) : p->value);
     } else if (strcmp(p->name, "listen-metrics-urls") == 0) {
         drop_settings(t->out, "metrics-addr"); /* the last flag counts, even if empty */
     } else if (row->treatment == IS_IGNORED) {

@@ -208,22 +208,23 @@ convert_unit(const struct setting *s, const char **text, char count[24])
     return NULL;
 }
 
+static const struct {
+    uint32_t type;
+    int64_t unit;
+} types[] = {
+    [SETTING_NUMBER] = {T4_OPTION_INT, 1},
+    [SETTING_SIGNED] = {T4_OPTION_SIZE, 1},
+    [SETTING_SIZE] = {T4_OPTION_SIZE, 1},
+    [SETTING_MEBIBYTES] = {T4_OPTION_INT, 1 << 20},
+    [SETTING_DURATION] = {T4_OPTION_DURATION, 1},
+    [SETTING_SECONDS] = {T4_OPTION_INT, S},
+    [SETTING_MINUTES] = {T4_OPTION_INT, 60 * S},
+};
+
 /* Parses a number in its type's unit, and checks it against a "MIN to MAX" range. */
 static const char *
 read_number(const struct setting *s, const char *text, int64_t *out)
 {
-    static const struct {
-        uint32_t type;
-        int64_t unit;
-    } types[] = {
-        [SETTING_NUMBER] = {T4_OPTION_INT, 1},
-        [SETTING_SIGNED] = {T4_OPTION_SIZE, 1},
-        [SETTING_SIZE] = {T4_OPTION_SIZE, 1},
-        [SETTING_MEBIBYTES] = {T4_OPTION_INT, 1 << 20},
-        [SETTING_DURATION] = {T4_OPTION_DURATION, 1},
-        [SETTING_SECONDS] = {T4_OPTION_INT, S},
-        [SETTING_MINUTES] = {T4_OPTION_INT, 60 * S},
-    };
     char least[32] = "0", most[32], count[24];
     bool bounded = sscanf(s->valid, "%31s to %31s", least, most) == 2;
     const char *why = convert_unit(s, &text, count);
@@ -242,6 +243,26 @@ read_number(const struct setting *s, const char *text, int64_t *out)
         return "is too small";
     *out *= types[s->type].unit;
     return why;
+}
+
+bool
+setting_passed_bound(const struct setting *s, const char *text, char bound[32])
+{
+    char least[32], most[32];
+    uint32_t type;
+    int64_t n;
+
+    if (s->type < SETTING_NUMBER || s->type > SETTING_MINUTES ||
+        sscanf(s->valid, "%31s to %31s", least, most) != 2)
+        return false;
+    type = types[s->type].type;
+    if (value_read(type, text, "0", NULL, &n) != NULL) {
+        strcpy(bound, most); /* if it overflows */
+        return type != T4_OPTION_DURATION && text[0] != '\0' &&
+               text[strspn(text, "0123456789")] == '\0';
+    }
+    strcpy(bound, value_read(type, text, least, NULL, &n) != NULL ? least : most);
+    return value_read(type, text, least, most, &n) != NULL;
 }
 
 /* As in etcd, a plain number means hours, or revisions in revision mode. */

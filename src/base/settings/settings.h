@@ -166,5 +166,7 @@ void setting_valid(const struct setting *s, char *out, size_t n);
  * before it.
  */
 const char *setting_set(const struct setting *s, const char *text, struct settings *out);
+/* True if `text` is a number outside the setting's range.  `bound` is then the nearer end. */
+bool setting_passed_bound(const struct setting *s, const char *text, char bound[32]);
 
 #endif
