@@ -94,24 +94,27 @@ void
 travel_print_written(const t4_report *r)
 {
     if (r->n_transactions > 1)
-        printf(" in %zu transactions, from revision %" PRId64 " to %" PRId64,
-               r->n_transactions, r->transactions[0]->revision, r->revision);
+        printf(" in %" PRId64 " transactions, from revision %" PRId64 " to %" PRId64,
+               travel_count_written(r), r->transactions[0]->revision, r->revision);
     else if (r->revision > 0)
         printf(" as revision %" PRId64, r->revision);
     puts(r->missing > 0 ? "; the warnings say what is left" : "");
 }
 
-void
+bool
 travel_append_revisions(struct buffer *out, const t4_report *r)
 {
     const t4_transaction **t = r->transactions;
+    size_t ranges = 0;
 
     for (size_t first = 0, last = 0; first < r->n_transactions; first = ++last) {
         while (last + 1 < r->n_transactions &&
-               t[last + 1]->revision == t[last]->revision + 1)
+               travel_first_revision(t[last + 1]) == t[last]->revision + 1)
             last++;
-        buffer_printf(out, " %" PRId64, t[first]->revision);
-        if (last > first)
+        buffer_printf(out, " %" PRId64, travel_first_revision(t[first]));
+        if (t[last]->revision > travel_first_revision(t[first]))
             buffer_printf(out, "-%" PRId64, t[last]->revision);
+        ranges++;
     }
+    return 2 * ranges <= TRAVEL_LIST_MAX;
 }

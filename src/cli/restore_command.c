@@ -284,23 +284,27 @@ append_etcd_prefix(struct buffer *flags, const struct travel_link *l)
                       shell_word(l->v, l->decoding.etcd_prefix));
 }
 
-static void
+/* False: others' writes have split the change into more ranges than an undo takes. */
+static bool
 print_undo_command(FILE *out, const struct travel_link *l, const struct target *t,
                    const char *branch, const t4_report *r)
 {
     struct buffer words = {0};
+    bool fits = true;
 
     if (r->n_transactions > 1) {
         buffer_append_text(&words, "undo");
-        travel_append_revisions(&words, r);
+        fits = travel_append_revisions(&words, r);
     } else {
         buffer_printf(&words, "restore --undo=%" PRId64, r->revision);
     }
     append_etcd_prefix(&words, l);
     buffer_append_u8(&words, 0);
-    fprintf(out, "To undo this: %s\n",
-            target_command(t, branch, (const char *)words.data));
+    if (fits)
+        fprintf(out, "To undo this: %s\n",
+                target_command(t, branch, (const char *)words.data));
     buffer_free(&words);
+    return fits;
 }
 
 /* Unlike an undo, this also removes what controllers have added to a namespace since. */
@@ -343,7 +347,7 @@ travel_print_undo(struct travel_link *l, const struct travel_request *q,
         (q->object.len == 0 || r->dependents == 0))
         print_way_back(l, &t, q, branch, r);
     else if (can_undo)
-        print_undo_command(out, l, &t, branch, r);
+        can_undo = print_undo_command(out, l, &t, branch, r);
     if (is_whole(q, r))
         fprintf(out, "To undo this%s: %s\n", can_undo ? " and all later changes" : "",
                 target_restore_command(&t, branch,
@@ -355,7 +359,8 @@ travel_print_undo(struct travel_link *l, const struct travel_request *q,
         fprintf(out,
                 "To undo this, restore the same keys with --to-revision=%" PRId64
                 " --if-revision=%" PRId64 "\n",
-                r->revision - 1, r->revision);
+                (r->n_transactions > 1 ? r->transactions[0]->revision : r->revision) - 1,
+                r->revision);
 }
 
 /* --- the three forms ---------------------------------------------------------------- */

@@ -193,12 +193,14 @@ write_kinds(struct buffer *out, const t4_report *r)
 void
 travel_objects_json(struct buffer *out, const t4_report *r)
 {
-    if (r->selected || r->n_tallies > 0) {
+    if (r->selected || r->n_tallies > 0 || (r->revision > 0 && r->n_transactions > 1)) {
         travel_moment_json(out, "at", r->at);
         jw_number(out, "previous_revision", r->target_revision);
         jw_array(out, "revisions");
         for (size_t i = 0; i < r->n_transactions; i++)
-            jw_number(out, NULL, r->transactions[i]->revision);
+            for (int64_t each = travel_first_revision(r->transactions[i]);
+                 each <= r->transactions[i]->revision; each++)
+                jw_number(out, NULL, each);
         jw_array_end(out);
         write_kinds(out, r);
     }

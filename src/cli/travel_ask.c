@@ -265,6 +265,15 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
 
 /* --- the server --------------------------------------------------------------------- */
 
+/* Such a change may take several transactions. */
+static bool
+writes_keys(const struct travel_request *q)
+{
+    return q->op == TRAVEL_UNDO || q->op == TRAVEL_MERGE || travel_restores_keys(q);
+}
+
+#define GOES_ON "a server finishes what it has begun, and --dry-run shows what is left"
+
 static t4_status
 ask_server(struct travel_link *l, const struct travel_request *q, t4_report **out,
            struct error *error)
@@ -294,8 +303,9 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
         struct error before = *error;
 
         error_hint(error,
-                   "%s%sif the request reached the server, it may have taken effect",
-                   before.hint, before.hint[0] != '\0' ? "\n  " : "");
+                   "%s%sif the request reached the server, it may have taken effect%s",
+                   before.hint, before.hint[0] != '\0' ? "\n  " : "",
+                   writes_keys(q) ? "; " GOES_ON : "");
     }
     if (code == GRPC_STATUS_UNIMPLEMENTED)
         error_hint(error, "this needs a t4 server newer than %s",
@@ -585,11 +595,13 @@ travel_await(struct travel_link *l, const struct travel_request *q, t4_report **
     t4_status status;
     struct server_task task = {0};
 
-    progress_begin(l->v->name,
-                   travel_op_writes(q->op) && !q->dry_run
-                       ? "the change may still have been made; check before you repeat it"
-                       : "nothing was changed",
-                   NULL);
+    progress_begin(
+        l->v->name,
+        !travel_op_writes(q->op) || q->dry_run ? "nothing was changed"
+        : writes_keys(q)
+            ? "the change may still have been made; " GOES_ON
+            : "the change may still have been made; check before you repeat it",
+        NULL);
     progress_show("waiting for the %s", l->client != NULL ? "server" : "store");
     if (l->client != NULL)
         server_task_follow(&task, l->v, l->client, travel_op_name(q->op));

@@ -78,7 +78,7 @@ struct change_flags {
          "go ahead despite this danger, such as address-taken; may be repeated",         \
          .not_with = "print"),                                                           \
         SWITCH(in, member.one_revision, "one-revision",                                  \
-               "write objects in one transaction, although watchers may miss some",      \
+               "write one transaction or nothing, although watchers may miss objects",   \
                .not_with = "print"),                                                     \
         FLAG(in, member.print, "print", CHOICE, "FORM",                                  \
              "write nothing, and print manifests or a script of kubectl commands",       \
@@ -90,8 +90,8 @@ int travel_ask_change(struct travel_link *l, const struct change_flags *f,
                       struct travel_request *q, t4_report **out);
 /* Ends the line that says what was written: with its revisions, and with what is missing. */
 void travel_print_written(const t4_report *r);
-/* Appends the report's revisions as arguments of t4 undo. */
-void travel_append_revisions(struct buffer *out, const t4_report *r);
+/* Appends the report's revisions as arguments of t4 undo.  False: that takes too many. */
+bool travel_append_revisions(struct buffer *out, const t4_report *r);
 
 /* True for a directory from t4 restore, which has only a store until its first start. */
 bool travel_is_unstarted(const char *data_dir);

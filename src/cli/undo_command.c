@@ -159,7 +159,7 @@ travel_print_undone(const struct travel_request *q, const t4_report *r)
     if (r->conflicting > 0 && q->strategy == T4_MERGE_OURS)
         fputs(", except for the conflicts", stdout);
     if (r->n_transactions > 1)
-        printf(" in %zu transactions", r->n_transactions);
+        printf(" in %" PRId64 " transactions", travel_count_written(r));
     else if (r->revision > 0)
         printf(" as revision %" PRId64, r->revision);
     puts(r->whole         ? ", by restoring the whole database"

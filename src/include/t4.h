@@ -748,6 +748,8 @@ typedef struct t4_transaction {
     /* With T4_WITH_CHANGES: what it did to `keys`, as far as the old values are kept. */
     size_t n_changes;
     const t4_difference **changes;
+    /* Not 0: in a very long restore or undo, it stands for all revisions from this one on. */
+    int64_t first_revision;
 } t4_transaction;
 
 /* Counts the changes of one kind of object or, if `kind` is empty, under one prefix. */
@@ -877,7 +879,7 @@ typedef struct t4_travel_options {
  *   T4_E_COMPACTED  the moment to read is no longer kept
  *   T4_E_NOTFOUND   there is no such branch
  *   T4_E_BUSY       another process has the database that would be changed
- *   T4_E_NOSPACE    the change is too large for one transaction
+ *   T4_E_NOSPACE    a merge, or a change with T4_ONE_REVISION, is too large
  */
 
 /* The keys at a moment, also below the compacted revision: kvs. */

@@ -9,7 +9,9 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "data/sort/sort.h"
 #include "travel/routine.h"
+#include "travel/steps.h"
 
 struct finder {
     struct past_scan scan;
@@ -21,9 +23,11 @@ struct finder {
     struct error *error;
     t4_status status; /* of the callbacks */
 
-    /* The writes between two checkpoints.  `owner` is 1 if a client wrote. */
-    struct buffer writes;
-    void *keys; /* the root of their memory */
+    /* The writes between two checkpoints, as records.  The value is 1 if a client wrote. */
+    struct sort *writes; /* NULL: there are none */
+    struct past_span span;
+    int64_t oldest, newest; /* revisions */
+    struct buffer key;
     size_t held;
     int64_t unfound; /* how many of them lack their values */
 };
@@ -68,12 +72,22 @@ changes_selects_entry(const struct travel_request *q, const struct entry *e)
 static void
 list_write(struct finder *f, const struct entry *e, struct t4_slice key)
 {
-    struct past_write w = {
-        owned_copy(owned_of(f->keys), key), e->revision,
-        travel_is_by_client(origin_via_name(e->origin.via), e->origin.name)};
+    uint8_t is_by_client =
+        travel_is_by_client(origin_via_name(e->origin.via), e->origin.name);
 
-    buffer_append(&f->writes, &w, sizeof w);
-    f->status = past_hold(&f->past, &f->held, f->held + key.len + 2 * sizeof w, f->error);
+    if (f->writes == NULL) {
+        f->writes = steps_new_sort(f->search->context);
+        f->oldest = e->revision;
+    }
+    f->newest = e->revision;
+    f->unfound++;
+    past_span_add(&f->span, key);
+    buffer_clear(&f->key);
+    record_key_encode(&f->key, key, (uint64_t)e->revision);
+    f->status =
+        sort_add(f->writes, buffer_slice(&f->key), slice_of(&is_by_client, 1), f->error);
+    if (f->status == T4_OK)
+        f->status = past_hold(&f->past, &f->held, sort_bytes(f->writes), f->error);
 }
 
 static bool
@@ -160,40 +174,53 @@ refuse_incomplete(struct error *error)
     return error_hint(error, "nothing was written; t4 restore list shows what is kept");
 }
 
+static t4_status
+judge_writes(struct finder *f)
+{
+    struct past_view_options o = past_span_lookups(&f->span, f->search->database);
+    struct past_view *last = f->view; /* it holds runs that we need again */
+    struct t4_slice key, value;
+    t4_status status;
+
+    o.moment.revision = f->newest;
+    o.since = f->oldest - 1;
+    status = past_open(&f->past, &o, &f->view, f->error);
+    past_close(last);
+    while (status == T4_OK && f->status == T4_OK) {
+        struct past_write w;
+        uint64_t revision;
+
+        if ((status = sort_next(f->writes, &key, &value, f->error)) != T4_OK)
+            return status == T4_E_NOTFOUND ? T4_OK : status;
+        CHECK(record_key_decode(key, &f->key, &w.key, &revision));
+        w.revision = (int64_t)revision;
+        w.owner = value.data[0];
+        status = past_find_write(f->view, &w, judge_write, f, f->error);
+    }
+    return status == T4_E_COMPACTED ? T4_OK : status;
+}
+
+static void
+forget_writes(struct finder *f)
+{
+    sort_free(f->writes);
+    f->writes = NULL;
+    f->unfound = 0;
+    past_span_free(&f->span);
+    past_hold(&f->past, &f->held, 0, NULL);
+}
+
 static bool
 look_up_writes(struct past_scan *scan)
 {
     struct finder *f = container_of(scan, struct finder, scan);
-    struct past_write *w = (void *)f->writes.data;
-    size_t n = f->writes.len / sizeof *w;
+    t4_status status = f->writes != NULL && f->status == T4_OK ? judge_writes(f) : T4_OK;
 
-    f->unfound = (int64_t)n;
-    /* A new checkpoint may have split the interval, so the newest must come first. */
-    for (size_t i = 0; i < n / 2; i++) {
-        struct past_write first = w[i];
-
-        w[i] = w[n - 1 - i];
-        w[n - 1 - i] = first;
-    }
-    for (size_t done = 0, batch; done < n && f->status == T4_OK; done += batch) {
-        t4_status status;
-
-        batch = n - done;
-        status = past_find_writes(&f->past, f->search->database, w + done, &batch,
-                                  &f->view, judge_write, f, f->error);
-        if (status != T4_OK)
-            f->status = status;
-    }
-    for (size_t i = 1; i < n;
-         i++) /* they are sorted now; a key counts once in a revision */
-        f->unfound -=
-            w[i].revision == w[i - 1].revision && slice_equal(w[i].key, w[i - 1].key);
+    if (status != T4_OK)
+        f->status = status;
     if (f->status == T4_OK && f->unfound > 0 && f->search->is_exhaustive)
         f->status = refuse_incomplete(f->error);
-    buffer_clear(&f->writes);
-    owned_free(f->keys);
-    f->keys = owned_new(0, NULL);
-    past_hold(&f->past, &f->held, 0, NULL);
+    forget_writes(f);
     return f->status == T4_OK && !f->search->has_enough;
 }
 
@@ -234,8 +261,7 @@ changes_find(struct change_search *s, struct error *error)
                        .formats = s->context->node_options->formats,
                        .filter = {sizeof f.filter, 0, q->manager, q->labels},
                        .past = travel_past(s->context),
-                       .error = error,
-                       .keys = owned_new(0, NULL)};
+                       .error = error};
     struct buffer revisions = {0};
     t4_status status;
 
@@ -248,9 +274,8 @@ changes_find(struct change_search *s, struct error *error)
     status = scan_period(&f);
     s->report->bytes_read += (int64_t)f.past.bytes_read;
     past_close(f.view);
-    past_hold(&f.past, &f.held, 0, NULL);
-    owned_free(f.keys);
-    buffer_free(&f.writes);
+    forget_writes(&f);
+    buffer_free(&f.key);
     buffer_free(&revisions);
     return status;
 }

@@ -20,8 +20,8 @@ struct change_search {
     /* It takes as long as it needs, and fails if the history lacks a change. */
     bool is_exhaustive;
     /*
-     * Gets each change with its T4_MATCH_*.  Those of one key come newest first, unless the
-     * request has oldest_first.  Any status but OK ends the search.
+     * Gets each change with its T4_MATCH_*, in no useful order.  Any status but OK ends the
+     * search.
      */
     t4_status (*take)(struct change_search *s, const t4_difference *d, uint32_t verdict,
                       struct error *error);

@@ -428,6 +428,24 @@ travel_admit_write(struct node_request *r, struct evaluation *e)
     return admit(w->context, w->node, e);
 }
 
+t4_status
+travel_admit_keys(const struct travel_context *c, const struct t4_slice *keys, size_t n,
+                  struct error *error)
+{
+    if (c->admit_keys == NULL ||
+        (*c->refusal = c->admit_keys(c->arg, keys, n)) == ETCD_OK)
+        return T4_OK;
+    return error_set(error, T4_E_DENIED, "%s",
+                     failure_plain(etcd_error_text(*c->refusal)));
+}
+
+void
+travel_forget_keys(const struct travel_context *c)
+{
+    if (c->admit_keys != NULL)
+        c->admit_keys(c->arg, NULL, 0);
+}
+
 struct admission {
     const struct travel_context *context;
     const struct node *node;

@@ -105,15 +105,20 @@ travel_is_same_object(const struct formats *formats, const t4_kv *a, const t4_kv
 /* --- the later deletions ------------------------------------------------------------ */
 
 /* Nobody misses an object whose deletion is routine. */
+bool
+travel_is_missed(const struct formats *formats, struct t4_slice key)
+{
+    struct t4_change change = {.event = T4_ON_DELETE, .cause = "", .key = key};
+    struct t4_write write;
+
+    return formats_examine(formats, &change, T4_WRITE_ROUTINE, &write) &&
+           write.flags == 0;
+}
+
 static bool
 removes_object(const struct cascade *s, const struct mutation *m)
 {
-    struct t4_change change = {.event = T4_ON_DELETE, .cause = "", .key = m->key};
-    struct t4_write write;
-
-    return m->space == SPACE_KEYS &&
-           formats_examine(s->formats, &change, T4_WRITE_ROUTINE, &write) &&
-           write.flags == 0 &&
+    return m->space == SPACE_KEYS && travel_is_missed(s->formats, m->key) &&
            ((m->flags & MUTATION_TOMBSTONE) ||
             travel_is_deleting(s->formats, &(t4_kv){.key = m->key, .value = m->value}));
 }

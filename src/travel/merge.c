@@ -3,8 +3,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
+#include "base/memory.h"
 #include "data/branch/outside.h"
 #include "travel/merge_int.h"
+#include "travel/steps.h"
 
 #define MERGE_ATTEMPTS 16u /* each failure means that another merge has succeeded */
 
@@ -238,44 +242,45 @@ travel_merge(const struct travel_context *c, const struct travel_request *q,
 
 /* --- restores ----------------------------------------------------------------------- */
 
-/* Keys that already have their old value drop out later. */
-t4_status
-travel_plan_keys(struct plan *p, const struct past_database *d,
-                 const struct t4_slice *key, size_t n, struct error *error)
+struct t4_slice *
+travel_named_keys(const struct travel_request *q)
 {
-    struct past_view_options o = {.database = *d,
-                                  .moment = travel_moment(p->request->at)};
-    struct past past = travel_past(p->context);
+    struct t4_slice *key = mem_alloc(q->n_keys * sizeof *key);
+
+    memcpy(key, q->keys, q->n_keys * sizeof *key);
+    qsort(key, q->n_keys, sizeof *key, slice_order);
+    return key;
+}
+
+/* Keys that already have their old value drop out later. */
+static t4_status
+add_named_keys(struct steps *s, struct error *error)
+{
+    size_t n = s->request->n_keys;
+    struct t4_slice *key = travel_named_keys(s->request);
+    struct past past = travel_past(s->context);
+    struct past_span span = {0};
+    struct past_view_options o;
     struct past_view *view;
     t4_status status;
     t4_kv kv;
 
-    plan_look_up(p, key[0], key[n - 1], &o);
+    past_span_add(&span, key[0]);
+    past_span_add(&span, key[n - 1]);
+    o = past_span_lookups(&span, s->database);
+    o.moment = travel_moment(s->request->at);
     status = past_open(&past, &o, &view, error);
     if (status == T4_OK)
-        p->report->at = past_moment(view);
+        s->report->at = past_moment(view);
     for (size_t i = 0; i < n && status == T4_OK; i++)
         if ((i == 0 || !slice_equal(key[i], key[i - 1])) &&
             (status = past_get(view, key[i], &kv, error)) == T4_OK)
-            plan_add(p, &(t4_difference){.key = key[i], .after = past_existing(&kv)});
-    p->report->bytes_read += (int64_t)past.bytes_read;
+            steps_add(s, &(t4_difference){.key = key[i], .after = past_existing(&kv)});
+    s->report->bytes_read += (int64_t)past.bytes_read;
     past_close(view);
+    past_span_free(&span);
+    mem_free(key);
     return status;
-}
-
-static t4_status
-plan_and_apply(struct plan *p, const struct past_database *d, struct error *error)
-{
-    const struct travel_request *q = p->request;
-    struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
-                                     travel_view_options(q, q->at), plan_add, p, false};
-    t4_status status;
-
-    what.before.moment.revision = p->context->progress->present;
-    what.before.database = what.after.database = *d;
-    status = q->n_keys > 0 ? travel_plan_keys(p, d, plan_named_keys(p), q->n_keys, error)
-                           : travel_compare(p->context, &what, p->report, error);
-    return status == T4_OK ? plan_apply(p, q->branch, d, error) : status;
 }
 
 static t4_status
@@ -283,14 +288,21 @@ restore_keys(const struct travel_context *c, const struct travel_request *q,
              t4_report *report, struct error *error)
 {
     struct past_database database;
-    struct plan plan;
+    struct steps steps = {c, q, report, .database = &database};
+    struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
+                                     travel_view_options(q, q->at), steps_add, &steps,
+                                     false};
     t4_status status = travel_open(c, q->branch, &database, error);
 
-    plan_init(&plan, c, q, report);
+    what.before.moment.revision = c->progress->present;
+    what.before.database = what.after.database = database;
     if (status == T4_OK)
-        status = plan_and_apply(&plan, &database, error);
+        status = q->n_keys > 0 ? add_named_keys(&steps, error)
+                               : travel_compare(c, &what, report, error);
+    if (status == T4_OK)
+        status = steps_apply(&steps, error);
+    steps_free(&steps);
     travel_close(&database);
-    plan_free(&plan);
     return status;
 }
 

@@ -20,6 +20,7 @@
 #define KINDS_MAX 100u        /* in a part; bounds the search among them */
 #define PART_BYTES (1u << 20) /* a part or a batch ends once it has this many */
 #define BATCH_MAX 64u
+#define LISTED_SHARE 2048u /* of the backlog, for each transaction that is listed alone */
 
 struct part {
     struct travel_write write;
@@ -48,23 +49,26 @@ travel_turn_of(const struct formats *formats, const t4_difference *d)
     return t;
 }
 
-#define ORDER(a, b) (((a) > (b)) - ((a) < (b)))
-
 /* Without a format's advice, age decides: an object can only refer to an older one. */
-int
-travel_compare_turns(const void *left, const void *right)
+void
+travel_rank_turn(const struct travel_turn *t, uint8_t rank[TURN_RANK_BYTES])
+{
+    put_u64be(rank, (uint64_t)t->order.stage << 2 | (uint64_t)(t->place + 2));
+    put_u64be(rank + 8, t->order.rank);
+    put_u64be(rank + 16, (uint64_t)t->create_revision);
+}
+
+static int
+compare_turns(const void *left, const void *right)
 {
     const struct travel_turn *a = left, *b = right;
+    uint8_t x[TURN_RANK_BYTES], y[TURN_RANK_BYTES];
+    int order;
 
-    if (a->order.stage != b->order.stage)
-        return ORDER(a->order.stage, b->order.stage);
-    if (a->place != b->place)
-        return ORDER(a->place, b->place);
-    if (a->order.rank != b->order.rank)
-        return ORDER(a->order.rank, b->order.rank);
-    if (a->create_revision != b->create_revision)
-        return ORDER(a->create_revision, b->create_revision);
-    return slice_compare(a->key, b->key);
+    travel_rank_turn(a, x);
+    travel_rank_turn(b, y);
+    order = memcmp(x, y, sizeof x);
+    return order != 0 ? order : slice_compare(a->key, b->key);
 }
 
 static struct travel_turn *
@@ -113,7 +117,7 @@ parts_divide(struct plan *p)
     t = turns(p, &n);
     if (n == 0)
         return bytes;
-    qsort(t, n, sizeof *t, travel_compare_turns);
+    qsort(t, n, sizeof *t, compare_turns);
     p->context->progress->stage = t[0].order.stage;
     bytes += take_turns(p, &taken, &p->operations);
     p->turns.len -= taken * sizeof *t;
@@ -165,7 +169,7 @@ decide_again(struct plan *p, struct target *t, struct item *item, t4_kv now,
     if (p->revise != NULL) {
         t4_kv wanted = item->planned;
 
-        status = p->revise(p, &now, &wanted, &conflict, error);
+        status = p->revise(p, item->note, &now, &wanted, &conflict, error);
         item->wanted.value = wanted.value; /* another thread may be reading the key */
         item->wanted.version = wanted.version;
     }
@@ -222,17 +226,34 @@ admit_part(struct node_request *r, struct evaluation *e)
 
 /* --- the report --------------------------------------------------------------------- */
 
+/* Each object may be a transaction, so the report of millions has to join them. */
+static t4_transaction *
+list_transaction(const struct plan *p, int64_t revision)
+{
+    t4_report *r = p->report;
+    t4_transaction *last;
+
+    if (r->n_transactions <= p->context->node_options->backlog_bytes / LISTED_SHARE)
+        return travel_add_transaction(r);
+    last = (t4_transaction *)(uintptr_t)r->transactions[r->n_transactions - 1];
+    if (last->revision + 1 != revision)
+        return travel_add_transaction(r);
+    last->first_revision = travel_first_revision(last);
+    return last;
+}
+
 static void
 note_transaction(struct plan *p, const struct buffer *operations, int64_t revision)
 {
     const struct operation *op = (const void *)operations->data;
-    t4_transaction *t = travel_add_transaction(p->report);
+    int64_t n = (int64_t)(operations->len / sizeof *op);
+    t4_transaction *t = list_transaction(p, revision);
 
     t->revision = revision;
-    t->count = (int64_t)(operations->len / sizeof *op);
-    for (int64_t i = 0; i < t->count; i++)
+    t->count += n;
+    for (int64_t i = 0; i < n; i++)
         t->deleted += op[i].kind == OPERATION_DELETE_RANGE;
-    p->context->progress->written += t->count;
+    p->context->progress->written += n;
     if (revision > p->report->revision)
         p->report->revision = revision;
 }
@@ -242,7 +263,7 @@ static void
 correct_report(struct plan *p)
 {
     t4_report *r = p->report;
-    size_t n, kept = 0;
+    size_t n, kept = p->step != NULL ? p->step->earlier.n_changes : 0;
     const struct travel_turn *t = turns(p, &n);
 
     for (size_t i = 0; i < n; i++) {
@@ -254,7 +275,7 @@ correct_report(struct plan *p)
         r->skipped += item->lacks_lease;
         r->unresolved += item->is_in_conflict;
     }
-    for (size_t i = 0; i < r->n_changes; i++) {
+    for (size_t i = kept; i < r->n_changes; i++) {
         const struct item *item = plan_find(p, r->changes[i]->key);
 
         if (item == NULL || !is_dropped(item))

@@ -1,5 +1,5 @@
 /*
- * plan.c - writes the result of a merge, or of a restore of some keys.
+ * plan.c - writes the result of a merge, or of all or one step of a restore or an undo.
  *
  * A plan lists keys with the values that they should get.  Making it takes long, and
  * clients keep writing meanwhile.  So we compare it with the target only at the
@@ -53,7 +53,6 @@ plan_init(struct plan *p, const struct travel_context *c, const struct travel_re
           t4_report *report)
 {
     *p = (struct plan){.context = c, .request = q, .report = report};
-    p->max_base_bytes = c->node_options->backlog_bytes;
     p->max_bytes = plan_max_bytes(c);
     p->root = owned_new(0, &p->memory);
 }
@@ -68,7 +67,6 @@ plan_free(struct plan *p)
     buffer_free(&p->expiry.keys);
     buffer_free(&p->expiry.due);
     buffer_free(&p->record);
-    buffer_free(&p->ended_leases);
     owned_free(p->root);
     usage_hold(&p->held, NULL, USAGE_WORK_MEMORY, 0);
 }
@@ -84,107 +82,113 @@ plan_hold(struct plan *p, unsigned copies)
 
 /* Objects take several transactions, so only memory limits them. */
 static uint64_t
-size_limit(const struct plan *p)
+size_limit(const struct travel_context *c, uint64_t bytes, uint64_t object_bytes)
 {
-    return p->bytes - p->object_bytes > p->max_bytes ? p->max_bytes
-                                                     : p->max_base_bytes / 2;
+    return bytes - object_bytes > plan_max_bytes(c) ? plan_max_bytes(c)
+                                                    : c->node_options->backlog_bytes / 2;
 }
 
 bool
-plan_add(void *plan, const t4_difference *d)
+plan_fits(const struct travel_context *c, uint64_t bytes, uint64_t object_bytes,
+          uint64_t base_bytes)
 {
-    struct plan *p = plan;
+    return bytes <= size_limit(c, bytes, object_bytes) &&
+           base_bytes <= c->node_options->backlog_bytes;
+}
+
+/* One of many steps is small, unless it has a single large value, which must come back too. */
+static bool
+is_too_large(const struct plan *p)
+{
+    return !plan_is_one_of_many(p) &&
+           !plan_fits(p->context, p->bytes, p->object_bytes, p->base_bytes);
+}
+
+bool
+plan_takes(const struct travel_request *q, const t4_difference *d)
+{
+    return !q->deleted_only || (d->before == NULL && d->after != NULL);
+}
+
+/* The rest of a lease's keys must join those that were written before the interruption. */
+static bool
+is_written_already(const struct plan *p, const t4_kv *wanted)
+{
+    struct ended_lease *ended;
+    int64_t lease;
+
+    if (!travel_has_written(p->context, wanted->key, &lease))
+        return false;
+    if (lease != 0 && (ended = revival_find(p->revival, wanted->lease)) != NULL)
+        ended->granted = lease;
+    return true;
+}
+
+struct item *
+plan_add_item(struct plan *p, const t4_difference *d, struct t4_slice note)
+{
     struct item item = {.wanted = d->after != NULL ? *d->after : (t4_kv){.key = d->key},
                         .seen = -1};
     bool has_base = p->request->op == TRAVEL_MERGE && d->before != NULL;
 
-    if (p->request->deleted_only && (d->before != NULL || d->after == NULL))
-        return true;
-    if (travel_has_written(p->context, d->key))
-        return true;
+    if (!plan_takes(p->request, d) || is_written_already(p, &item.wanted))
+        return NULL;
     item.turn = travel_turn_of(p->context->node_options->formats, d);
     if (item.turn.is_object && !p->request->change.one_revision)
         p->object_bytes += plan_bytes(d);
     p->keys++;
     p->bytes += plan_bytes(d);
-    p->base_bytes += has_base ? d->before->value.len : 0;
-    if (p->bytes > size_limit(p) || p->base_bytes > p->max_base_bytes)
-        return true; /* keep counting, so that the error has the whole size */
+    p->base_bytes += note.len + (has_base ? d->before->value.len : 0);
+    if (is_too_large(p))
+        return NULL; /* keep counting, so that the error has the whole size */
     item.wanted = item.planned = travel_copy_kv(p->memory, &item.wanted, false);
     if (has_base)
         item.base = travel_copy_kv(p->memory, d->before, false);
+    if (note.len > 0)
+        item.note = owned_copy(p->memory, note);
     buffer_append(&p->items, &item, sizeof item);
     plan_hold(p, 1);
+    return (struct item *)(void *)(p->items.data + p->items.len - sizeof item);
+}
+
+bool
+plan_add(void *plan, const t4_difference *d)
+{
+    plan_add_item(plan, d, slice_of("", 0));
     return true;
 }
 
 void
 plan_add_conflict(struct plan *p, const t4_difference *d)
 {
-    size_t had = p->items.len / sizeof(struct item), n;
-    struct item *item;
+    struct item *item = plan_add_item(p, d, slice_of("", 0));
 
-    plan_add(p, d);
-    item = items(p, &n);
-    if (n > had)
-        item[had].is_doubtful = true;
-}
-
-const struct t4_slice *
-plan_keys(const struct plan *p, size_t *n)
-{
-    const struct item *item = items(p, n);
-    struct t4_slice *key = owned_add(owned_of(p->report), (*n + 1) * sizeof *key);
-
-    for (size_t i = 0; i < *n; i++)
-        key[i] = owned_copy(owned_of(p->report), item[i].wanted.key);
-    return key;
-}
-
-const struct t4_slice *
-plan_named_keys(struct plan *p)
-{
-    size_t n = p->request->n_keys;
-    struct t4_slice *key = owned_add(p->memory, n * sizeof *key);
-
-    memcpy(key, p->request->keys, n * sizeof *key);
-    qsort(key, n, sizeof *key, slice_order);
-    return key;
-}
-
-static struct ended_lease *
-ended_leases(const struct plan *p, size_t *n)
-{
-    *n = p->ended_leases.len / sizeof(struct ended_lease);
-    return (struct ended_lease *)(void *)p->ended_leases.data;
-}
-
-int
-plan_compare_leases(const void *a, const void *b)
-{
-    uint64_t x = (uint64_t)((const struct ended_lease *)a)->id,
-             y = (uint64_t)((const struct ended_lease *)b)->id;
-
-    return (x > y) - (x < y);
+    if (item != NULL)
+        item->is_doubtful = true;
 }
 
 static t4_status
 check_size(const struct plan *p, struct error *error)
 {
-    bool is_merge = p->request->op == TRAVEL_MERGE, writes = p->bytes > size_limit(p);
+    const struct travel_request *q = p->request;
+    uint64_t limit = size_limit(p->context, p->bytes, p->object_bytes);
+    bool writes = p->bytes > limit;
 
-    if (!writes && p->base_bytes <= p->max_base_bytes)
+    if (!is_too_large(p))
         return T4_OK;
     error_set(error, T4_E_NOSPACE,
               "the %s is too large for one transaction: it %s %" PRIu64
               " keys with %.1f MiB, "
               "and the limit is %" PRIu64 " MiB",
-              is_merge ? "merge" : "restore", writes ? "writes" : "replaces", p->keys,
+              travel_operations[q->op].origin, writes ? "writes" : "replaces", p->keys,
               (double)(writes ? p->bytes : p->base_bytes) / (1 << 20),
-              (writes ? size_limit(p) : p->max_base_bytes) >> 20);
+              (writes ? limit : p->context->node_options->backlog_bytes) >> 20);
     error_cause(error, CAUSE_TOO_LARGE);
-    return error_hint(error, "nothing was written; split it with --prefix, or %s",
-                      is_merge ? "promote the branch" : "restore the whole database");
+    return error_hint(
+        error, "nothing was written; %s",
+        q->op == TRAVEL_MERGE    ? "split it with --prefix, or promote the branch"
+        : q->change.one_revision ? "leave out --one-revision, or split it with --prefix"
+                                 : "it grew while it was being prepared, so try again");
 }
 
 /* --- comparing it with the target --------------------------------------------------- */
@@ -234,12 +238,13 @@ plan_add_operation(struct buffer *operations, const struct item *item)
     return plan_bytes(&(t4_difference){.key = kv->key, .after = kv});
 }
 
+/* A probe has a report of its own. */
 static const t4_report *
 earlier_report(const struct plan *p)
 {
     static const t4_report none;
 
-    return p->step != NULL ? &p->step->earlier : &none;
+    return p->step != NULL && !p->triggers.is_probing ? &p->step->earlier : &none;
 }
 
 static void
@@ -371,11 +376,9 @@ can_have_lease(const struct plan *p, const struct target *t, const t4_kv *now,
 static struct ended_lease *
 own_lease(const struct plan *p, const struct target *t, int64_t id)
 {
-    size_t n;
-    struct ended_lease *l = ended_leases(p, &n);
+    struct ended_lease *l = revival_find(p->revival, id);
 
-    if (n == 0 || (l = bsearch(&(struct ended_lease){.id = id}, l, n, sizeof *l,
-                               plan_compare_leases)) == NULL)
+    if (l == NULL)
         return NULL;
     if (l->granted != 0)
         return target_has_lease(t, l->granted) ? l : NULL;
@@ -385,19 +388,22 @@ own_lease(const struct plan *p, const struct target *t, int64_t id)
 static void
 forget_needed_leases(struct plan *p)
 {
-    size_t n;
-    struct ended_lease *l = ended_leases(p, &n);
+    revival_forget_needs(p->revival);
+    p->lacks_leases = false;
+    p->report->leases = earlier_report(p)->leases;
+}
 
-    for (size_t i = 0; i < n; i++)
-        l[i].is_needed = false;
-    p->report->leases = 0;
+/* Once a change has begun, a conflict no longer stops the other keys. */
+static bool
+is_prevented(const struct plan *p)
+{
+    return p->report->unresolved > 0 && !p->context->progress->has_begun;
 }
 
 static bool
 must_grant(const struct plan *p)
 {
-    return p->report->leases > 0 && p->report->unresolved == 0 && !p->has_granted &&
-           !p->request->dry_run;
+    return p->lacks_leases && !is_prevented(p) && !p->request->dry_run;
 }
 
 /* Lists the key if it is in conflict.  Returns whether to write it. */
@@ -437,7 +443,7 @@ revise(struct plan *p, struct travel_page *conflicts, struct item *item, const t
     if (p->revise == NULL || item->is_held_back)
         return T4_OK;
     item->wanted = item->planned;
-    status = p->revise(p, now, &item->wanted, &conflict, error);
+    status = p->revise(p, item->note, now, &item->wanted, &conflict, error);
     item->wanted.key = item->planned.key;
     if (status != T4_OK || conflict == NULL)
         return status;
@@ -468,8 +474,10 @@ settle(struct plan *p, struct target *t, struct error *error)
 
     forget_conflicts(p);
     forget_needed_leases(p);
-    if (p->step != NULL)
-        changes.bytes = p->step->earlier_bytes;
+    if (p->step != NULL) {
+        changes.bytes = p->step->earlier_bytes.changes;
+        conflicts.bytes = p->step->earlier_bytes.conflicts;
+    }
     forget_changes(p);
     p->triggers.may_fire = false;
     for (size_t i = 0; i < n; i++) {
@@ -513,7 +521,8 @@ settle(struct plan *p, struct target *t, struct error *error)
         }
         note_change(p, &changes, &item[i], &d);
         if (lease != NULL) {
-            r->leases += !lease->is_needed;
+            r->leases += !lease->is_needed && !lease->is_counted;
+            p->lacks_leases |= lease->granted == 0;
             lease->is_needed = true;
             item[i].lease = lease->granted; /* none in a dry run */
         }
@@ -521,12 +530,12 @@ settle(struct plan *p, struct target *t, struct error *error)
         item[i].is_written = true;
     }
     if (p->step != NULL)
-        p->step->listed_bytes = changes.bytes;
+        p->step->listed_bytes = (struct plan_listed){changes.bytes, conflicts.bytes};
     if (p->triggers.is_probing)
         plan_shape_probe(p);
-    else if (must_grant(p) || (q->dry_run && plan_is_too_large_to_try(p)))
+    else if (must_grant(p) || plan_stays_untried(p))
         buffer_clear(&p->operations);
-    if (r->unresolved > 0 && !q->dry_run && !p->context->progress->has_begun)
+    if (is_prevented(p) && !q->dry_run)
         forget_changes(p);
     return T4_OK;
 }
@@ -625,7 +634,7 @@ restores_range(const struct plan *p)
     const struct travel_request *q = p->request;
 
     return q->op == TRAVEL_RESTORE && q->n_keys == 0 && !q->deleted_only &&
-           !p->context->progress->has_begun;
+           p->step == NULL && !p->context->progress->has_begun;
 }
 
 static void
@@ -849,29 +858,13 @@ check_dry_run(struct t4_slice response, struct error *error)
                      SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
 }
 
-/* If the transaction then fails, these leases have no keys, and expire. */
 static t4_status
 grant_leases(struct plan *p, struct error *error)
 {
-    size_t n;
-    struct ended_lease *l = ended_leases(p, &n);
-    t4_status status = T4_OK;
+    t4_status status = revival_grant(p->revival, p->context, p->node, error);
 
     p->has_granted = true;
-    for (size_t i = 0; i < n && status == T4_OK; i++) {
-        struct travel_write w = {
-            .request = {
-                .op = NODE_LEASE_GRANT,
-                .lease_grant = {.id = p->needs_new_ids ? 0 : l[i].id, .ttl = l[i].ttl},
-                .origin = p->context->origin,
-                .admit = travel_admit_write}};
-
-        if (!l[i].is_needed)
-            continue;
-        status = travel_submit(p->context, p->node, &w, error);
-        chain_free(&w.request.response);
-        l[i].granted = status == T4_OK ? w.request.lease_grant.id : 0;
-    }
+    revival_renew(p->revival, p->context, p->node);
     return status;
 }
 
@@ -919,11 +912,7 @@ review(struct plan *p, const struct past_database *target, struct error *error)
         rows[what.n_rows++] = travel_row(&item[i].wanted);
         if (item[i].is_new && p->request->op != TRAVEL_MERGE)
             created[what.n_origins++] = (struct t4_row){.key = item[i].wanted.key};
-        if (item[i].turn.place > 0 &&
-            travel_is_deleting(p->context->node_options->formats, &item[i].wanted))
-            travel_warn_missing(p->report, item[i].wanted.key,
-                                "the objects that it had lost by then stay missing; t4 "
-                                "restore --in-place --namespace brings back all of it");
+        travel_warn_if_terminating(p->context, item[i].turn, &item[i].wanted, p->report);
     }
     if (what.n_rows > 0)
         status = travel_review(p->context, p->request, target, rows, what.n_rows, order,
@@ -958,20 +947,23 @@ rehearse_objects(struct plan *p, const struct past_database *target, struct erro
 }
 
 static t4_status
-apply_through_node(struct plan *p, const char *name, const struct past_database *target,
-                   struct error *error)
+apply_through_node(struct plan *p, struct plan_access *a, const char *name,
+                   const struct past_database *target, struct error *error)
 {
-    struct travel_leader leader;
-    t4_status status = travel_lead(p->context, name, &leader, error);
+    t4_status status =
+        a->has_leader ? T4_OK : travel_lead(p->context, name, &a->leader, error);
 
-    p->node = leader.node;
-    p->is_watched = leader.node_store == NULL;
+    a->has_leader = true;
+    p->node = a->leader.node;
+    p->is_watched = a->leader.node_store == NULL;
     if (p->step != NULL && !p->request->dry_run)
-        travel_enter_stage(p->context, p->step->order[0].stage, p->is_watched);
+        travel_enter_stage(p->context, p->step->stage, p->is_watched);
     if (status == T4_OK &&
-        object_folder(leader.store).id != object_folder(target->store).id)
+        object_folder(a->leader.store).id != object_folder(target->store).id)
         status =
             error_set(error, T4_E_BUSY, "the branch %s was replaced meanwhile", name);
+    if (status == T4_OK)
+        revival_renew(p->revival, p->context, p->node);
     if (status == T4_OK && p->step == NULL && !p->request->dry_run)
         status = rehearse_objects(p, target, error);
     if (status == T4_OK)
@@ -980,47 +972,73 @@ apply_through_node(struct plan *p, const char *name, const struct past_database 
         p->context->progress->has_begun = true;
     if (status == T4_E_UNKNOWN)
         error_hint(error, "all of it or none of it was written; --dry-run shows which");
-    travel_release(&leader);
     return status;
 }
 
 /* --- without a node ----------------------------------------------------------------- */
 
-/* A dry run that only reads the store.  DONE: the target has scripts, which need a node. */
+/* Leaves a->target without a view if it has scripts. */
 static t4_status
-preview(struct plan *p, const struct past_database *target, struct error *error)
+open_view(const struct plan *p, struct plan_access *a, const struct past_database *target,
+          struct error *error)
 {
     struct past_view_options o = {.database = *target, .system = true};
-    struct past past = travel_past(p->context);
     struct past_view *system;
-    struct target t = {0};
-    t4_status status = past_open(&past, &o, &system, error);
-    bool has_scripts = false;
+    t4_status status;
     int64_t id;
     t4_kv kv;
 
+    a->past = travel_past(p->context);
+    status = past_open(&a->past, &o, &system, error);
     while (status == T4_OK && (status = past_next(system, &kv, error)) == T4_OK) {
-        has_scripts |= slice_has_prefix(kv.key, slice_str("script/"));
+        a->has_scripts |= slice_has_prefix(kv.key, slice_str("script/"));
         if (lease_key_decode(kv.key, &id))
-            buffer_append(&t.leases, kv.key.data + kv.key.len - 8, 8);
+            buffer_append(&a->target.leases, kv.key.data + kv.key.len - 8, 8);
     }
-    if (status == T4_DONE && !has_scripts) {
+    if (status == T4_DONE && !a->has_scripts) {
         o = travel_view_options(p->request, (t4_moment){0});
         if (p->step != NULL) /* dependents lie outside the range */
             o = (struct past_view_options){0};
         o.database = *target;
         o.is_for_lookups = true;
-        status = past_open(&past, &o, &t.view, error);
-        if (status == T4_OK) {
-            p->report->target_revision = past_moment(t.view).revision;
-            status = settle(p, &t, error);
-        }
+        status = past_open(&a->past, &o, &a->target.view, error);
     }
-    p->report->bytes_read += (int64_t)past.bytes_read;
-    past_close(t.view);
     past_close(system);
-    buffer_free(&t.leases);
-    return status;
+    return status == T4_DONE ? T4_OK : status;
+}
+
+/* A dry run that only reads the store.  DONE: the target has scripts, which need a node. */
+static t4_status
+preview(struct plan *p, struct plan_access *a, const struct past_database *target,
+        struct error *error)
+{
+    t4_status status = a->target.view == NULL && !a->has_scripts
+                           ? open_view(p, a, target, error)
+                           : T4_OK;
+
+    if (status != T4_OK || a->has_scripts)
+        return status != T4_OK ? status : T4_DONE;
+    p->report->target_revision = past_moment(a->target.view).revision;
+    return settle(p, &a->target, error);
+}
+
+void
+plan_close_view(struct plan_access *a, t4_report *report)
+{
+    report->bytes_read += (int64_t)a->past.bytes_read;
+    a->past.bytes_read = 0;
+    past_close(a->target.view);
+    a->target.view = NULL;
+    buffer_free(&a->target.leases);
+}
+
+void
+plan_end_access(struct plan_access *a, struct revival *revival, t4_report *report)
+{
+    plan_close_view(a, report);
+    revival_stop(revival);
+    if (a->has_leader)
+        travel_release(&a->leader);
 }
 
 /* --- choices and conditions --------------------------------------------------------- */
@@ -1042,22 +1060,12 @@ choose(struct plan *p, const struct t4_slice *keys, size_t n_keys, int64_t strat
     return T4_OK;
 }
 
-void
-plan_look_up(struct plan *p, struct t4_slice first, struct t4_slice last,
-             struct past_view_options *o)
-{
-    o->is_for_lookups = true;
-    o->key = first;
-    o->range_end = owned_copy(p->memory, last);
-    o->range_end.len++; /* the copy ends with a NUL */
-}
-
 /* The engine cannot answer this, because a compaction forgets deletions. */
 static t4_status
 find_seen(struct plan *p, const struct past_database *target, struct error *error)
 {
-    struct past_view_options o = {.database = *target,
-                                  .moment.revision = p->request->if_revision};
+    struct past_view_options o;
+    struct past_span span = {0};
     struct past past = travel_past(p->context);
     struct past_view *view;
     size_t n;
@@ -1065,10 +1073,14 @@ find_seen(struct plan *p, const struct past_database *target, struct error *erro
     t4_status status;
     t4_kv kv;
 
-    if (n == 0 || p->request->if_revision == 0)
+    if (n == 0 || p->request->if_revision == 0 || item[0].seen >= 0)
         return T4_OK;
-    plan_look_up(p, item[0].wanted.key, item[n - 1].wanted.key, &o);
+    past_span_add(&span, item[0].wanted.key);
+    past_span_add(&span, item[n - 1].wanted.key);
+    o = past_span_lookups(&span, target);
+    o.moment.revision = p->request->if_revision;
     status = past_open(&past, &o, &view, error);
+    past_span_free(&span);
     for (size_t i = 0; i < n && status == T4_OK; i++)
         if ((status = past_get(view, item[i].wanted.key, &kv, error)) == T4_OK)
             item[i].seen = revision_if_exists(&kv);
@@ -1094,19 +1106,6 @@ complete_report(struct plan *p)
     }
 }
 
-/* A step has been reviewed together with the others. */
-static void
-take_order(struct plan *p)
-{
-    sort_items(p);
-    for (size_t i = 0; i < p->request->n_keys && p->items.len > 0; i++) {
-        struct item *item = plan_find(p, p->request->keys[i]);
-
-        if (item != NULL)
-            item->turn.order = p->step->order[i];
-    }
-}
-
 /* The service checks only a caller who is there. */
 static t4_status
 check_absent_caller(const struct plan *p, struct error *error)
@@ -1125,10 +1124,11 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
            struct error *error)
 {
     const struct travel_context *c = p->context;
+    struct plan_access own = {0}, *access = p->step != NULL ? p->step->access : &own;
     t4_status status = check_size(p, error);
 
     if (p->step != NULL)
-        take_order(p);
+        sort_items(p);
     if (status == T4_OK)
         status = choose(p, p->request->ours, p->request->n_ours, T4_MERGE_OURS, error);
     if (status == T4_OK)
@@ -1141,10 +1141,12 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
     if (status != T4_OK)
         return status;
     if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||
-        (status = preview(p, target, error)) == T4_DONE) {
+        (status = preview(p, access, target, error)) == T4_DONE) {
         plan_hold(p, 2); /* it is encoded as a transaction */
-        status = apply_through_node(p, name, target, error);
+        status = apply_through_node(p, access, name, target, error);
     }
+    if (p->step == NULL)
+        plan_end_access(&own, p->revival, p->report);
     if (status == T4_OK && p->step == NULL && p->request->dry_run)
         status = review(p, target, error);
     if (status == T4_OK)

@@ -1,5 +1,5 @@
 /*
- * plan_int.h - what plan.c, expiry.c, parts.c, stored.c and triggers.c share.
+ * plan_int.h - what plan.c, expiry.c, parts.c, steps.c, stored.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -7,15 +7,16 @@
 #define TRAVEL_PLAN_INT_H
 
 #include "format/wire/decode.h"
-#include "travel/travel_int.h"
+#include "travel/revival.h"
 
 /* What a probe writes in an item's place. */
 enum stand_in { AS_PLANNED, AS_NOTHING, AS_DELETION };
 
 struct item {
     t4_kv wanted, base;
-    t4_kv planned;    /* `wanted` before any revise() */
-    int64_t strategy; /* this key's own; T4_MERGE_FAIL: the request's applies */
+    t4_kv planned;        /* `wanted` before any revise() */
+    struct t4_slice note; /* for revise() */
+    int64_t strategy;     /* this key's own; T4_MERGE_FAIL: the request's applies */
     int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
     bool is_left_out; /* the triggers take care of it */
     bool is_doubtful; /* `base` cannot tell whether the target has changed it */
@@ -62,6 +63,35 @@ struct target {
     struct buffer leases; /* ids, big endian and sorted */
 };
 
+/* How a plan reaches its target.  Steps share one, because opening it takes long. */
+struct plan_access {
+    bool has_leader;
+    struct travel_leader leader;
+
+    /* For dry runs without a node.  The keys of their steps must ascend. */
+    struct past past;
+    struct target target;
+    bool has_scripts;
+};
+
+/* The sizes of a report's lists. */
+struct plan_listed {
+    int64_t changes, conflicts;
+};
+
+/* For a plan of steps.c, which adds to the report of the earlier ones. */
+struct plan_step {
+    struct plan_access *access;
+    t4_report earlier;                              /* a copy, from before this step */
+    struct plan_listed earlier_bytes, listed_bytes; /* before, and after it */
+    bool spares_successors; /* a key that was created again stays as it is */
+    bool is_one_of_many;
+    bool has_more;  /* further steps follow */
+    uint32_t stage; /* of its first key */
+    /* Gets each key outside this step that triggers write in a probe.  May be NULL. */
+    void (*note_triggered)(struct plan_step *step, struct t4_slice key);
+};
+
 static inline struct item *
 items(const struct plan *p, size_t *n)
 {
@@ -82,6 +112,20 @@ plan_is_too_large_to_try(const struct plan *p)
     return p->bytes > p->max_bytes;
 }
 
+static inline bool
+plan_is_one_of_many(const struct plan *p)
+{
+    return p->step != NULL && p->step->is_one_of_many;
+}
+
+/* The dry run of a step lacks what triggers wrote for earlier ones, so nobody may see it. */
+static inline bool
+plan_stays_untried(const struct plan *p)
+{
+    return p->request->dry_run && (plan_is_too_large_to_try(p) ||
+                                   (plan_is_one_of_many(p) && !p->triggers.is_unseen));
+}
+
 static inline struct wire_field
 field_of(struct t4_slice message, uint32_t number)
 {
@@ -96,6 +140,16 @@ field_of(struct t4_slice message, uint32_t number)
 
 /* --- plan.c ------------------------------------------------------------------------- */
 
+/* Does the request want such a change? */
+bool plan_takes(const struct travel_request *q, const t4_difference *d);
+/* Can one plan hold this much?  The sizes are those of struct plan. */
+bool plan_fits(const struct travel_context *c, uint64_t bytes, uint64_t object_bytes,
+               uint64_t base_bytes);
+/* Like plan_add().  Returns NULL if the plan does not keep the key. */
+struct item *plan_add_item(struct plan *p, const t4_difference *d, struct t4_slice note);
+/* Lets the next dry run begin with the lowest key again. */
+void plan_close_view(struct plan_access *a, t4_report *report);
+void plan_end_access(struct plan_access *a, struct revival *revival, t4_report *report);
 struct item *plan_find(const struct plan *p, struct t4_slice key);
 /* Charges the caller for the plan, with that many copies of its values. */
 void plan_hold(struct plan *p, unsigned copies);
@@ -145,6 +199,8 @@ t4_status plan_leave_to_triggers(struct plan *p, struct error *error);
 /* [commit role] After a probe's comparison: replaces p->operations with what it tries. */
 void plan_shape_probe(struct plan *p);
 void plan_warn_of_triggers(const struct plan *p);
+/* Refuses a change whose own keys cannot be told from those of the triggers. */
+t4_status plan_cannot_tell(const struct travel_request *q, struct error *error);
 
 /* --- stored.c ----------------------------------------------------------------------- */
 

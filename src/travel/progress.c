@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "format/codec/codec.h"
 #include "node/unfinished.h"
 #include "travel/travel_int.h"
 
@@ -162,8 +163,7 @@ explain_stop(const struct travel_progress *g, bool goes_on, t4_status status,
                                  "itself; --dry-run shows what is left");
     return error_hint(error,
                       "to finish it, repeat the command for the same moment; to go back, "
-                      "restore the same "
-                      "objects to revision %" PRId64,
+                      "restore the same keys to revision %" PRId64,
                       g->began);
 }
 
@@ -191,6 +191,29 @@ travel_end_progress(const struct travel_context *c, const t4_report *report,
 }
 
 /* --- resuming ----------------------------------------------------------------------- */
+
+/* There may be millions, so we keep only a digest of each key. */
+struct written {
+    uint8_t digest[16];
+    int64_t lease;
+};
+
+static struct written
+written_of(struct t4_slice key, int64_t lease)
+{
+    struct written w = {.lease = lease};
+    uint8_t digest[SHA256_BYTES];
+
+    sha256(key, digest);
+    memcpy(w.digest, digest, sizeof w.digest);
+    return w;
+}
+
+static int
+compare_written(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof((struct written){0}).digest);
+}
 
 struct resumption {
     struct past_scan scan;
@@ -235,8 +258,9 @@ note_written(struct past_scan *scan, const struct entry *e, struct byte_reader *
         return true;
     for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++)
         if (m.space == SPACE_KEYS) {
-            m.key = owned_copy(owned_of(s->request), m.key);
-            buffer_append(&s->progress.done, &m.key, sizeof m.key);
+            struct written w = written_of(m.key, m.lease);
+
+            buffer_append(&s->progress.done, &w, sizeof w);
         }
     return true;
 }
@@ -258,8 +282,8 @@ find_written(struct resumption *s, struct error *error)
     }
     travel_close(&database);
     if (done->len > 0)
-        qsort(done->data, done->len / sizeof(struct t4_slice), sizeof(struct t4_slice),
-              slice_order);
+        qsort(done->data, done->len / sizeof(struct written), sizeof(struct written),
+              compare_written);
     else if (status == T4_OK)
         return error_set(error, T4_E_COMPACTED,
                          "the history no longer has its beginning");
@@ -267,12 +291,19 @@ find_written(struct resumption *s, struct error *error)
 }
 
 bool
-travel_has_written(const struct travel_context *c, struct t4_slice key)
+travel_has_written(const struct travel_context *c, struct t4_slice key, int64_t *lease)
 {
     const struct buffer *done = &c->progress->done;
+    const struct written *found;
+    struct written w;
 
-    return done->len > 0 && bsearch(&key, done->data, done->len / sizeof key, sizeof key,
-                                    slice_order) != NULL;
+    if (done->len == 0)
+        return false;
+    w = written_of(key, 0);
+    found = bsearch(&w, done->data, done->len / sizeof w, sizeof w, compare_written);
+    if (found != NULL)
+        *lease = found->lease;
+    return found != NULL;
 }
 
 static t4_status

@@ -5,22 +5,25 @@
  */
 #include "travel/reversal.h"
 
-#include <stdlib.h>
-
 #include "base/memory.h"
 #include "base/units.h"
+#include "data/sort/sort.h"
 
-/* Each t4_kv owns its value. */
+/* While the changes are added up, each t4_kv owns its value. */
 struct reversed {
-    struct t4_slice key; /* first, for slice_order() */
-    t4_kv last;          /* after the newest change */
-    t4_kv deleted;       /* what that change deleted, if there are older ones */
-    t4_kv without;       /* the same without the changes, where that overwrites nothing */
-    t4_kv forced;        /* if is_disputed: the same, but it overwrites */
-    bool is_disputed;    /* a write between two of the changes is in conflict */
+    struct t4_slice key;
+    t4_kv last;       /* after the newest change */
+    t4_kv deleted;    /* what that change deleted, if there are older ones */
+    t4_kv without;    /* the same without the changes, where that overwrites nothing */
+    t4_kv forced;     /* if is_disputed: the same, but it overwrites */
+    bool is_disputed; /* a write between two of the changes is in conflict */
+};
 
-    int64_t planned_for;   /* the key's mod_revision; 0: it was missing */
-    const t4_kv *conflict; /* with that version; belongs to the plan */
+/* What all merges of one undo share. */
+struct merging {
+    const struct formats *formats;
+    const struct travel_request *request;
+    int64_t time_ms;
 };
 
 static void
@@ -48,8 +51,8 @@ assign(t4_kv *to, struct t4_slice key, const t4_kv *from)
 
 /* Takes the change from `before` to `after` out of *kv.  `flags` are T4_REVERSE_*. */
 static t4_status
-take_out(const struct reversal *r, const t4_kv *before, const t4_kv *after,
-         uint32_t flags, t4_kv *kv, bool *has_conflict, struct error *error)
+take_out(const struct merging *r, const t4_kv *before, const t4_kv *after, uint32_t flags,
+         t4_kv *kv, bool *has_conflict, struct error *error)
 {
     struct t4_reversal request = {sizeof request,    flags,          travel_row(before),
                                   travel_row(after), travel_row(kv), r->time_ms};
@@ -61,8 +64,7 @@ take_out(const struct reversal *r, const t4_kv *before, const t4_kv *after,
     if (past_same(before, after) || past_same(before, kv))
         return T4_OK;
     if (!is_untouched || !(flags & T4_REVERSE_INTERIM))
-        status = formats_reverse(r->plan.context->node_options->formats, &request, &value,
-                                 &outcome, error);
+        status = formats_reverse(r->formats, &request, &value, &outcome, error);
     if (status == T4_OK) {
         t4_kv merged = kv->version > 0 ? *kv : *before;
 
@@ -83,50 +85,32 @@ take_out(const struct reversal *r, const t4_kv *before, const t4_kv *after,
 
 /* --- adding up ---------------------------------------------------------------------- */
 
-static struct reversed *
-all_keys(const struct reversal *r, size_t *n)
+t4_status
+reversal_add(struct reversal *r, const t4_difference *change, int64_t revision,
+             struct error *error)
 {
-    *n = r->keys.len / sizeof(struct reversed);
-    return (struct reversed *)(void *)r->keys.data;
-}
-
-static void
-sort_keys(struct reversal *r)
-{
-    struct reversed *all = all_keys(r, &r->n_sorted);
-
-    if (r->n_sorted > 1)
-        qsort(all, r->n_sorted, sizeof *all, slice_order);
-}
-
-static struct reversed *
-find_key(struct reversal *r, struct t4_slice key)
-{
+    const struct travel_context *c = r->steps->context;
+    const t4_kv missing = {0};
+    struct buffer *b = &r->record;
     size_t n;
-    struct reversed *all = all_keys(r, &n);
-    int order = n > r->n_sorted ? slice_compare(key, all[n - 1].key) : 1;
 
-    if (order == 0)
-        return &all[n - 1];
-    if (order < 0)
-        sort_keys(r);
-    return n > 0 ? bsearch(&key, all, r->n_sorted, sizeof *all, slice_order) : NULL;
-}
-
-static uint64_t
-bytes_held(const struct reversed *k)
-{
-    return 2 * sizeof *k + k->key.len + k->last.value.len + k->without.value.len +
-           k->forced.value.len + k->deleted.value.len;
+    if (r->changes == NULL)
+        r->changes = steps_new_sort(c);
+    usage_hold(&r->held, travel_account(c), USAGE_WORK_MEMORY, sort_bytes(r->changes));
+    past_span_add(&r->span, change->key);
+    buffer_clear(b);
+    record_key_encode(b, change->key, (uint64_t)revision);
+    n = b->len;
+    steps_encode_kv(b, change->before != NULL ? change->before : &missing, missing.value);
+    steps_encode_kv(b, change->after != NULL ? change->after : &missing, missing.value);
+    return sort_add(r->changes, slice_of(b->data, n), slice_of(b->data + n, b->len - n),
+                    error);
 }
 
 static t4_status
-add_older(struct reversal *r, struct reversed *k, const t4_difference *d,
-          struct error *error)
+add_older(const struct merging *r, struct reversed *k, const t4_kv *before,
+          const t4_kv *after, struct error *error)
 {
-    const t4_kv missing = {.key = k->key};
-    const t4_kv *before = d->before != NULL ? d->before : &missing;
-    const t4_kv *after = d->after != NULL ? d->after : &missing;
     t4_status status;
 
     if (k->last.version == 0 && k->deleted.version == 0)
@@ -142,51 +126,64 @@ add_older(struct reversal *r, struct reversed *k, const t4_difference *d,
     return status;
 }
 
-t4_status
-reversal_add(struct reversal *r, const t4_difference *change, struct error *error)
+/* A record of the sort, in which a key's changes come newest first. */
+struct cursor {
+    struct t4_slice key, value;
+    bool has_ended;
+};
+
+static t4_status
+advance(struct reversal *r, struct cursor *at, struct error *error)
 {
-    const struct travel_context *c = r->plan.context;
-    struct reversed *k = find_key(r, change->key), first = {0};
+    t4_status status = sort_next(r->changes, &at->key, &at->value, error);
+
+    at->has_ended = status == T4_E_NOTFOUND;
+    return at->has_ended ? T4_OK : status;
+}
+
+/* Takes all changes of k->key. */
+static t4_status
+add_up(struct reversal *r, const struct merging *m, struct cursor *at, struct reversed *k,
+       struct error *error)
+{
     t4_status status = T4_OK;
 
-    if (k != NULL) {
-        r->bytes -= bytes_held(k);
-        status = add_older(r, k, change, error);
-    } else {
-        k = &first;
-        k->key = owned_copy(r->plan.memory, change->key);
-        assign(&k->last, k->key, change->after);
-        assign(&k->without, k->key, change->before);
-        buffer_append(&r->keys, k, sizeof *k);
+    for (bool is_newest = true; status == T4_OK && !at->has_ended &&
+                                record_key_is_of(at->key, k->key, &(uint64_t){0});
+         is_newest = false) {
+        struct byte_reader in = reader_of(at->value);
+        t4_kv before = steps_decode_kv(&in, k->key, slice_of("", 0));
+        t4_kv after = steps_decode_kv(&in, k->key, slice_of("", 0));
+
+        if (is_newest) {
+            assign(&k->last, k->key, &after);
+            assign(&k->without, k->key, &before);
+        } else {
+            status = add_older(m, k, &before, &after, error);
+        }
+        if (status == T4_OK)
+            status = advance(r, at, error);
     }
-    r->bytes += bytes_held(k);
-    usage_hold(&r->held, travel_account(c), USAGE_WORK_MEMORY, r->bytes);
-    if (status != T4_OK || r->bytes <= r->plan.max_base_bytes)
-        return status;
-    error_set(error, T4_E_NOSPACE,
-              "the undo has too many changes for the server's memory");
-    error_cause(error, CAUSE_TOO_LARGE);
-    return error_hint(
-        error, "nothing was written; split it with --object, --namespace or --prefix");
+    return status;
 }
 
 /* --- meeting the present ------------------------------------------------------------ */
 
 /*
  * *conflict differs from `now` only in the disputed fields, so a plain diff of the two shows
- * both values of each.  It stays NULL if there are none.
+ * both values of each.  It keeps its empty key if there are none.
  */
 static t4_status
-meet(struct reversal *r, const struct reversed *k, const t4_kv *now, t4_kv *wanted,
-     const t4_kv **conflict, struct error *error)
+meet(const struct merging *r, const struct reversed *k, const t4_kv *now, t4_kv *wanted,
+     t4_kv *conflict, struct error *error)
 {
-    const struct travel_request *q = r->plan.request;
+    const struct travel_request *q = r->request;
     /* If somebody has brought it back, the changes before its deletion are still to undo. */
     bool is_back = now->version > 0 && k->deleted.version > 0 && k->without.version > 0 &&
                    !past_same(&k->deleted, &k->without);
     const t4_kv *last = is_back ? &k->deleted : &k->last;
     bool is_disputed = k->is_disputed;
-    t4_kv forced = {0}, shown = {0}, *copy;
+    t4_kv forced = {0};
     t4_status status;
 
     assign(wanted, k->key, now);
@@ -196,19 +193,16 @@ meet(struct reversal *r, const struct reversed *k, const t4_kv *now, t4_kv *want
     if (status != T4_OK || !is_disputed)
         return status;
     assign(&forced, k->key, now);
-    assign(&shown, k->key, now);
     status = take_out(r, k->is_disputed ? &k->forced : &k->without, last,
                       T4_REVERSE_OVERWRITE, &forced, &is_disputed, error);
     if (status == T4_OK && !past_same(&forced, wanted)) {
+        assign(conflict, k->key, now);
         status = take_out(r, &forced, wanted, T4_REVERSE_INTERIM | T4_REVERSE_OVERWRITE,
-                          &shown, &is_disputed, error);
-        *conflict = copy = owned_add(r->plan.memory, sizeof *copy);
-        *copy = travel_copy_kv(r->plan.memory, &shown, false);
+                          conflict, &is_disputed, error);
         if (q->strategy == T4_MERGE_THEIRS)
             assign(wanted, k->key, &forced);
     }
     release_value(&forced);
-    release_value(&shown);
     return status;
 }
 
@@ -218,66 +212,143 @@ version_stamp(const t4_kv *kv)
     return kv->version > 0 ? kv->mod_revision : 0;
 }
 
+/* A key's note in the plan.  Most of its values are empty, or the planned one. */
+struct note {
+    struct reversed changes;
+    int64_t time_ms;
+    int64_t planned_for; /* the key's mod_revision; 0: it was missing */
+    t4_kv conflict;      /* with that version */
+};
+
+static void
+encode_note(struct buffer *out, const struct note *n, const t4_kv *planned)
+{
+    const struct reversed *k = &n->changes;
+    const t4_kv *kv[] = {&k->last, &k->deleted, &k->without, &k->forced, &n->conflict};
+
+    buffer_clear(out);
+    buffer_append_varint(out, (uint64_t)n->time_ms);
+    buffer_append_varint(out, (uint64_t)n->planned_for);
+    buffer_append_u8(out, k->is_disputed);
+    buffer_append_u8(out, n->conflict.key.len > 0);
+    for (size_t i = 0; i < sizeof kv / sizeof kv[0]; i++)
+        steps_encode_kv(out, kv[i], planned->value);
+}
+
+static struct note
+decode_note(struct t4_slice bytes, const t4_kv *planned)
+{
+    struct byte_reader r = reader_of(bytes);
+    struct note n = {.changes.key = planned->key};
+    struct reversed *k = &n.changes;
+    t4_kv *kv[] = {&k->last, &k->deleted, &k->without, &k->forced, &n.conflict};
+    bool has_conflict;
+
+    n.time_ms = (int64_t)reader_varint(&r);
+    n.planned_for = (int64_t)reader_varint(&r);
+    k->is_disputed = reader_u8(&r);
+    has_conflict = reader_u8(&r);
+    for (size_t i = 0; i < sizeof kv / sizeof kv[0]; i++)
+        *kv[i] = steps_decode_kv(&r, k->key, planned->value);
+    if (!has_conflict)
+        n.conflict.key.len = 0;
+    return n;
+}
+
 /* [commit role] Writes wait for this, so it only merges a key that has changed since the plan. */
 static t4_status
-keep_up(struct plan *p, const t4_kv *now, t4_kv *wanted, const t4_kv **conflict,
-        struct error *error)
+keep_up(struct plan *p, struct t4_slice note, const t4_kv *now, t4_kv *wanted,
+        const t4_kv **conflict, struct error *error)
 {
-    struct reversal *r = container_of(p, struct reversal, plan);
-    const struct reversed *k = find_key(r, wanted->key);
-    t4_kv merged = {0};
-    t4_status status;
+    struct note n = decode_note(note, wanted);
+    struct merging m = {p->context->node_options->formats, p->request, n.time_ms};
+    t4_kv merged = {0}, shown = {0}, *copy;
+    t4_status status = T4_OK;
 
-    CHECK(k != NULL);
-    if (version_stamp(now) == k->planned_for) {
-        *conflict = k->conflict;
-        return T4_OK;
+    if (version_stamp(now) != n.planned_for) {
+        status = meet(&m, &n.changes, now, &merged, &shown, error);
+        *wanted = travel_copy_kv(p->memory, &merged, false);
+        n.conflict = shown;
     }
-    status = meet(r, k, now, &merged, conflict, error);
-    *wanted = travel_copy_kv(p->memory, &merged, false);
+    if (n.conflict.key.len > 0) {
+        *conflict = copy = owned_add(p->memory, sizeof *copy);
+        *copy = travel_copy_kv(p->memory, &n.conflict, false);
+    }
     release_value(&merged);
+    release_value(&shown);
     return status;
 }
 
 static t4_status
-plan_key(struct reversal *r, struct reversed *k, const t4_kv *now, struct error *error)
+plan_key(struct reversal *r, const struct merging *m, struct note *n,
+         struct past_view *view, struct error *error)
 {
-    t4_kv wanted = {0};
-    t4_status status = meet(r, k, now, &wanted, &k->conflict, error);
+    t4_kv now, wanted = {0};
+    t4_status status = past_get(view, n->changes.key, &now, error);
 
-    k->planned_for = version_stamp(now);
-    if (status == T4_OK && (k->conflict != NULL || !past_same(now, &wanted)))
-        plan_add(&r->plan, &(t4_difference){.key = k->key,
-                                            .before = past_existing(now),
-                                            .after = past_existing(&wanted)});
+    if (status == T4_OK)
+        status = meet(m, &n->changes, &now, &wanted, &n->conflict, error);
+    if (status == T4_OK && (n->conflict.key.len > 0 || !past_same(&now, &wanted))) {
+        n->planned_for = version_stamp(&now);
+        encode_note(&r->record, n, &wanted);
+        if (!steps_add_with(r->steps,
+                            &(t4_difference){.key = n->changes.key,
+                                             .before = past_existing(&now),
+                                             .after = past_existing(&wanted)},
+                            -1, buffer_slice(&r->record)))
+            status = (*error = r->steps->failure).status;
+    }
     release_value(&wanted);
     return status;
 }
 
-t4_status
-reversal_plan(struct reversal *r, const struct past_database *d, struct error *error)
+/* Takes the changes of the cursor's key. */
+static t4_status
+plan_next(struct reversal *r, const struct merging *m, struct cursor *at,
+          struct past_view *view, struct error *error)
 {
-    const struct travel_context *c = r->plan.context;
-    struct past_view_options o = {.database = *d};
+    struct buffer key = {0}, scratch = {0};
+    struct note n = {.time_ms = m->time_ms};
+    struct reversed *k = &n.changes;
+    t4_status status;
+
+    buffer_append_slice(&key, at->key);
+    CHECK(record_key_decode(buffer_slice(&key), &scratch, &k->key, &(uint64_t){0}));
+    status = add_up(r, m, at, k, error);
+    if (status == T4_OK && (!m->request->deleted_only || k->last.version == 0))
+        status = plan_key(r, m, &n, view, error);
+    release_value(&k->last);
+    release_value(&k->deleted);
+    release_value(&k->without);
+    release_value(&k->forced);
+    release_value(&n.conflict);
+    buffer_free(&scratch);
+    buffer_free(&key);
+    return status;
+}
+
+t4_status
+reversal_plan(struct reversal *r, struct error *error)
+{
+    const struct travel_context *c = r->steps->context;
+    struct merging m = {c->node_options->formats, r->steps->request,
+                        (int64_t)(c->env->wall_ns(c->env->state) / MILLISECOND)};
+    struct past_view_options o = past_span_lookups(&r->span, r->steps->database);
     struct past past = travel_past(c);
     struct past_view *view;
-    size_t n;
-    struct reversed *all = all_keys(r, &n);
+    struct cursor at;
     t4_status status;
-    t4_kv now;
 
-    if (n == 0)
+    if (r->changes == NULL)
         return T4_OK;
-    sort_keys(r);
-    r->time_ms = (int64_t)(c->env->wall_ns(c->env->state) / MILLISECOND);
-    r->plan.revise = keep_up;
-    plan_look_up(&r->plan, all[0].key, all[n - 1].key, &o);
+    r->steps->revise = keep_up;
     status = past_open(&past, &o, &view, error);
-    for (size_t i = 0; i < n && status == T4_OK; i++)
-        if ((!r->plan.request->deleted_only || all[i].last.version == 0) &&
-            (status = past_get(view, all[i].key, &now, error)) == T4_OK)
-            status = plan_key(r, &all[i], &now, error);
-    r->plan.report->bytes_read += (int64_t)past.bytes_read;
+    if (status == T4_OK)
+        status = advance(r, &at, error);
+    while (status == T4_OK && !at.has_ended &&
+           (status = past_check_cancelled(&past, error)) == T4_OK)
+        status = plan_next(r, &m, &at, view, error);
+    r->steps->report->bytes_read += (int64_t)past.bytes_read;
     past_close(view);
     return status;
 }
@@ -285,16 +356,9 @@ reversal_plan(struct reversal *r, const struct past_database *d, struct error *e
 void
 reversal_free(struct reversal *r)
 {
-    size_t n;
-    struct reversed *all = all_keys(r, &n);
-
-    for (size_t i = 0; i < n; i++) {
-        release_value(&all[i].last);
-        release_value(&all[i].deleted);
-        release_value(&all[i].without);
-        release_value(&all[i].forced);
-    }
-    buffer_free(&r->keys);
+    sort_free(r->changes);
+    r->changes = NULL;
+    past_span_free(&r->span);
+    buffer_free(&r->record);
     usage_hold(&r->held, NULL, USAGE_WORK_MEMORY, 0);
-    plan_free(&r->plan);
 }

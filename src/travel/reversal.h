@@ -10,24 +10,22 @@
 #ifndef TRAVEL_REVERSAL_H
 #define TRAVEL_REVERSAL_H
 
-#include "travel/travel_int.h"
+#include "travel/steps.h"
 
-/* Zero it, and initialize the plan. */
+/* Set the steps, and zero the rest. */
 struct reversal {
-    struct plan plan;
-    struct buffer keys; /* an array: `n_sorted` in order, then the rest in order */
-    size_t n_sorted;
-    uint64_t bytes;
+    struct steps *steps;
+    struct sort *changes; /* NULL: there are none */
+    struct past_span span;
+    struct buffer record;
     struct usage_holding held;
-    int64_t time_ms;
 };
 
-/* A key's changes must come newest first.  It is fast if the keys ascend for long stretches. */
-t4_status reversal_add(struct reversal *r, const t4_difference *change,
+/* The changes may come in any order. */
+t4_status reversal_add(struct reversal *r, const t4_difference *change, int64_t revision,
                        struct error *error);
-/* Fills the plan, which then keeps up with writes until it is applied. */
-t4_status reversal_plan(struct reversal *r, const struct past_database *d,
-                        struct error *error);
-void reversal_free(struct reversal *r); /* with its plan */
+/* Adds the keys to the steps, which then keep up with writes until they are applied. */
+t4_status reversal_plan(struct reversal *r, struct error *error);
+void reversal_free(struct reversal *r);
 
 #endif

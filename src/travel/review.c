@@ -93,6 +93,15 @@ travel_warn(t4_report *r, struct t4_slice key, const char *text)
 }
 
 void
+travel_warn_once(t4_report *r, const char *text)
+{
+    for (size_t i = 0; i < r->n_warnings; i++)
+        if (strcmp(r->warnings[i]->text, text) == 0)
+            return;
+    add_warning(r, slice_of("", 0), text, true);
+}
+
+void
 travel_warn_missing(t4_report *r, struct t4_slice key, const char *text)
 {
     t4_warning *w =
@@ -100,6 +109,16 @@ travel_warn_missing(t4_report *r, struct t4_slice key, const char *text)
 
     if (w != NULL)
         w->missing = true;
+}
+
+void
+travel_warn_if_terminating(const struct travel_context *c, struct travel_turn turn,
+                           const t4_kv *wanted, t4_report *r)
+{
+    if (turn.place > 0 && travel_is_deleting(c->node_options->formats, wanted))
+        travel_warn_missing(r, wanted->key,
+                            "the objects that it had lost by then stay missing; t4 "
+                            "restore --in-place --namespace brings back all of it");
 }
 
 static bool

@@ -9,6 +9,7 @@
  */
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "base/memory.h"
 #include "travel/changes.h"
 #include "travel/routine.h"
@@ -19,9 +20,15 @@
 /* The writes that pass a filter by manager or label, which the log alone cannot tell. */
 struct filtered {
     struct change_search search;
-    struct buffer writes; /* an array of struct past_write, sorted */
-    void *keys;           /* the root of their memory */
-    size_t count_at;      /* when there are this many, see whether they fill a page */
+    struct buffer writes; /* an array of struct passed, sorted */
+    bool is_applied;
+    size_t count_at; /* when there are this many, see whether they fill a page */
+};
+
+/* One revision may have millions, so we keep only a hash of the key. */
+struct passed {
+    int64_t revision;
+    uint64_t key;
 };
 
 /* One pass over the log. */
@@ -58,12 +65,32 @@ compare_writes(const void *a, const void *b)
     return order != 0 ? order : slice_compare(x->key, y->key);
 }
 
-static bool
-passes_filter(const struct filtered *f, struct past_write w)
+static struct passed
+passed_of(struct t4_slice key, int64_t revision)
 {
-    return f->keys == NULL ||
-           (f->writes.len > 0 && bsearch(&w, f->writes.data, f->writes.len / sizeof w,
-                                         sizeof w, compare_writes) != NULL);
+    return (struct passed){revision, hash_bytes(0, key.data, key.len)};
+}
+
+/* Newest first. */
+static int
+compare_passed(const void *a, const void *b)
+{
+    const struct passed *x = a, *y = b;
+    int order = changes_compare_revisions(&y->revision, &x->revision);
+
+    return order != 0 ? order : (x->key > y->key) - (x->key < y->key);
+}
+
+static bool
+passes_filter(const struct filtered *f, struct t4_slice key, int64_t revision)
+{
+    struct passed w;
+
+    if (!f->is_applied || f->writes.len == 0)
+        return !f->is_applied;
+    w = passed_of(key, revision);
+    return bsearch(&w, f->writes.data, f->writes.len / sizeof w, sizeof w,
+                   compare_passed) != NULL;
 }
 
 /* Deletions go before all puts. */
@@ -102,8 +129,7 @@ summarize(struct reading *g, const struct entry *e, struct byte_reader *r,
         if (g->routine != NULL)
             g->status = routine_judge(g->routine, e, &m, &is_routine, g->error);
         s.routine += is_routine;
-        if (!is_routine &&
-            passes_filter(&g->filtered, (struct past_write){m.key, e->revision, 0}))
+        if (!is_routine && passes_filter(&g->filtered, m.key, e->revision))
             add_to_summary(&s, &m);
         else if (is_routine && folded != NULL)
             folded->of[routine_group(&g->groups, g->context->node_options->formats,
@@ -153,12 +179,12 @@ want_write(struct buffer *writes, struct t4_slice key, int64_t revision, size_t 
 static int64_t
 sort_filtered(struct filtered *f)
 {
-    struct past_write *w = (void *)f->writes.data;
+    struct passed *w = (void *)f->writes.data;
     size_t n = f->writes.len / sizeof *w;
     int64_t revisions = n > 0;
 
     if (n > 1)
-        qsort(w, n, sizeof *w, compare_writes);
+        qsort(w, n, sizeof *w, compare_passed);
     for (size_t i = 1; i < n; i++)
         revisions += w[i].revision != w[i - 1].revision;
     f->count_at = n + n / 2;
@@ -170,12 +196,13 @@ note_filtered(struct change_search *s, const t4_difference *d, uint32_t verdict,
               struct error *error)
 {
     struct filtered *f = container_of(s, struct filtered, search);
+    struct passed w = passed_of(d->key, d->revision);
 
     (void)error;
     if (verdict != T4_MATCH_YES)
         return T4_OK;
-    want_write(&f->writes, owned_copy(owned_of(f->keys), d->key), d->revision, 0);
-    if (!s->has_enough && f->writes.len / sizeof(struct past_write) >= f->count_at)
+    buffer_append(&f->writes, &w, sizeof w);
+    if (!s->has_enough && f->writes.len / sizeof w >= f->count_at)
         s->has_enough = sort_filtered(f) > s->request->limit;
     return T4_OK;
 }
@@ -194,12 +221,12 @@ apply_filter(struct reading *g)
                                        g->report,
                                        .skips_routine = q->skip_routine,
                                        .take = note_filtered};
-    f->keys = owned_new(0, NULL);
+    f->is_applied = true;
     status = changes_find(&f->search, g->error);
     sort_filtered(f);
     g->scan.cut = f->search.cut;
     if (f->search.has_enough) {
-        const struct past_write *w = (const void *)f->writes.data;
+        const struct passed *w = (const void *)f->writes.data;
 
         g->scan.cut.revision = q->oldest_first
                                    ? w[0].revision
@@ -237,7 +264,6 @@ scan(struct reading *g, const char *name, struct buffer *revisions, bool folds)
     if (status == T4_OK)
         status = past_scan(&g->past, &g->database, s, g->error);
     buffer_free(&g->filtered.writes);
-    owned_free(g->filtered.keys);
     routine_free(g->routine);
     g->report->bytes_read += (int64_t)g->past.bytes_read;
     return status == T4_OK ? g->status : status;

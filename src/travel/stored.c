@@ -122,6 +122,34 @@ has_wanted_value(const struct item *item, const t4_kv *stored)
            slice_equal(item->wanted.value, stored->value);
 }
 
+static int
+compare_with_listed(const void *key, const void *listed)
+{
+    return slice_order(key, &(*(const t4_difference *const *)listed)->key);
+}
+
+/* True if an earlier step has written the key too.  The list then gets its new value. */
+static bool
+continues_write(const struct plan *p, const struct stored_write *w)
+{
+    const t4_report *earlier = &p->step->earlier;
+    struct owned *memory = owned_of(p->report);
+    t4_difference **listed =
+        earlier->n_changes > 0
+            ? bsearch(&w->after.key, p->report->changes, earlier->n_changes,
+                      sizeof *listed, compare_with_listed)
+            : NULL;
+    t4_kv *after;
+
+    if (listed == NULL)
+        return earlier->revision > 0 &&
+               w->before.mod_revision > p->context->progress->began;
+    after = owned_add(memory, sizeof *after);
+    *after = travel_copy_kv(memory, &w->after, p->request->keys_only);
+    (*listed)->after = past_existing(after);
+    return true;
+}
+
 /* `listed` is what the report had for the key, or NULL. */
 static void
 list_write(struct plan *p, struct travel_page *page, const struct stored_write *w,
@@ -142,11 +170,8 @@ list_write(struct plan *p, struct travel_page *page, const struct stored_write *
         plan_uncount(p, item);
     if (item != NULL && item->is_left_out)
         item->is_missed = item->differs && !has_wanted_value(item, &w->after);
-    /* Steps know nothing of each other, so another one may write this object too. */
-    if (item == NULL && p->step != NULL &&
-        (p->step->has_more || p->step->earlier.count > 0))
-        p->triggers.is_unsure |=
-            travel_turn_of(p->context->node_options->formats, &d).is_object;
+    if (item == NULL && plan_is_one_of_many(p) && continues_write(p, w))
+        return;
     if (is_planned ? d.before == NULL && d.after == NULL
                    : past_same(&w->before, &w->after))
         return;
@@ -163,16 +188,16 @@ stored_list(struct plan *p)
 {
     t4_report *r = p->report;
     struct travel_page page = {p->request, r, p->context->budget,
-                               p->step != NULL ? p->step->earlier_bytes : 0};
+                               p->step != NULL ? p->step->earlier_bytes.changes : 0};
     size_t first = p->step != NULL ? p->step->earlier.n_changes : 0;
     size_t n, n_planned = r->n_changes - first, k = 0;
     struct stored_write *w = stored_writes(p, &n);
     const t4_difference **planned;
 
     if (p->triggers.is_cut)
-        travel_warn(r, slice_of("", 0),
-                    "triggers write too much to follow, so the list and the totals are "
-                    "incomplete");
+        travel_warn_once(
+            r, "triggers write too much to follow, so the list and the totals are "
+               "incomplete");
     if (n == 0)
         return;
     n = add_up(w, n);
@@ -191,6 +216,6 @@ stored_list(struct plan *p)
     while (k < n_planned)
         travel_list(&page, planned[k++], false);
     if (p->step != NULL)
-        p->step->listed_bytes = page.bytes;
+        p->step->listed_bytes.changes = page.bytes;
     mem_free(planned);
 }

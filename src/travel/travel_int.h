@@ -63,10 +63,9 @@ travel_fn travel_forget, travel_forgotten;
 /* reads.c, merge.c */
 travel_fn travel_read, travel_history, travel_diff, travel_merge, travel_restore;
 
-/* merge.c.  Plans the values that sorted keys had at the moment of the plan's request. */
 struct plan;
-t4_status travel_plan_keys(struct plan *p, const struct past_database *d,
-                           const struct t4_slice *key, size_t n, struct error *error);
+struct plan_step;
+struct revival;
 
 /* objects.c */
 travel_fn travel_restore_objects;
@@ -127,6 +126,8 @@ struct travel_dependents {
 /* Finds what was deleted because of the origins, after report->at. */
 void travel_find_dependents(const struct travel_context *c, const struct past_database *d,
                             const struct travel_dependents *what, t4_report *report);
+/* Would anybody miss this object?  Only then can it be an origin or a dependent. */
+bool travel_is_missed(const struct formats *formats, struct t4_slice key);
 /* True for two versions of one object, even if a restore has created its key again. */
 bool travel_is_same_object(const struct formats *formats, const t4_kv *a, const t4_kv *b);
 /* The memory for lists of objects. */
@@ -148,12 +149,14 @@ struct travel_progress {
 
     /* For a change that is resumed: `began`, which stands for the present.  Otherwise 0. */
     int64_t present;
-    struct buffer done; /* a sorted array of the keys that it has already written */
+    struct buffer done; /* a sorted array: the keys that it has already written */
 };
 /* [commit role] Adds the record to the plan's first transaction. */
 t4_status travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
                                  struct error *error);
-bool travel_has_written(const struct travel_context *c, struct t4_slice key);
+/* Has a resumed change written this key?  *lease is then the one that it gave it. */
+bool travel_has_written(const struct travel_context *c, struct t4_slice key,
+                        int64_t *lease);
 /* Removes the record unless the change will go on, and explains a failure. */
 t4_status travel_end_progress(const struct travel_context *c, const t4_report *report,
                               t4_status status, struct error *error);
@@ -172,7 +175,9 @@ struct travel_turn {
     int64_t create_revision;
 };
 struct travel_turn travel_turn_of(const struct formats *formats, const t4_difference *d);
-int travel_compare_turns(const void *a, const void *b);
+/* Objects are written in the order of these bytes, which are not all zero, and then by key. */
+#define TURN_RANK_BYTES 24
+void travel_rank_turn(const struct travel_turn *t, uint8_t rank[TURN_RANK_BYTES]);
 /* Gives watchers the time to see the earlier stages. */
 void travel_enter_stage(const struct travel_context *c, uint32_t stage, bool is_watched);
 
@@ -192,6 +197,11 @@ t4_status travel_review(const struct travel_context *c, const struct travel_requ
                         struct error *error);
 /* A warning that an object does not come back. */
 void travel_warn_missing(t4_report *r, struct t4_slice key, const char *text);
+/* Gives that warning if a namespace comes back as it was after its deletion had begun. */
+void travel_warn_if_terminating(const struct travel_context *c, struct travel_turn turn,
+                                const t4_kv *wanted, t4_report *r);
+/* A warning about the whole request, unless another step has given it. */
+void travel_warn_once(t4_report *r, const char *text);
 /* An empty key stands for the whole request. */
 void travel_warn(t4_report *r, struct t4_slice key, const char *text);
 /* Appends the name of the key's object.  False: it has none, and this appended the key. */
@@ -279,6 +289,13 @@ void travel_begin_write(const struct travel_context *c, struct node *node,
 t4_status travel_await_write(struct travel_write *w, struct error *error);
 /* Checks the caller's permission again, as the admit() of a travel_write. */
 enum etcd_error travel_admit_write(struct node_request *r, struct evaluation *e);
+/*
+ * Checks the caller's permission for keys that the request does not name, now and at each later
+ * write.  They must last until the next call, travel_forget_keys(), or the end of the request.
+ */
+t4_status travel_admit_keys(const struct travel_context *c, const struct t4_slice *keys,
+                            size_t n, struct error *error);
+void travel_forget_keys(const struct travel_context *c);
 /* Calls node_restore() with the caller's permission and origin, and fills the report. */
 t4_status travel_restore_node(const struct travel_context *c,
                               const struct travel_leader *l,
@@ -327,37 +344,22 @@ typedef bool plan_record_fn(struct plan *p, struct t4_slice stored, int64_t revi
 
 /*
  * [commit role] Adapts the planned value to what the target has now.  It may set *conflict to
- * the value that the report shows against that.  The results live in p->memory.
+ * the value that the report shows against that.  The results live in p->memory.  `note` is
+ * what the plan's maker has added with the key.
  */
-typedef t4_status plan_revise_fn(struct plan *p, const t4_kv *now, t4_kv *wanted,
-                                 const t4_kv **conflict, struct error *error);
-
-/* A lease that the undone revision ended.  The plan grants it again if a key needs it. */
-struct ended_lease {
-    int64_t id, ttl;
-    int64_t granted; /* its id now; 0: it has not been granted */
-    bool is_needed;
-};
-
-/* For a plan that is one of several, which add up to one report. */
-struct plan_step {
-    t4_report earlier; /* a copy, from before this step */
-    int64_t earlier_bytes,
-        listed_bytes;             /* of the list of changes: before, and after it */
-    bool spares_successors;       /* a key that was created again stays as it is */
-    bool has_more;                /* further steps follow */
-    const struct t4_order *order; /* of each of the request's keys */
-};
+typedef t4_status plan_revise_fn(struct plan *p, struct t4_slice note, const t4_kv *now,
+                                 t4_kv *wanted, const t4_kv **conflict,
+                                 struct error *error);
 
 struct plan {
     const struct travel_context *context;
     const struct travel_request *request;
     t4_report *report;
     void *root;
-    struct owned *memory;               /* of the keys and values */
-    struct buffer items, operations;    /* arrays, in the order of the keys */
-    uint64_t keys, bytes, base_bytes;   /* including what was too much to keep */
-    uint64_t max_bytes, max_base_bytes; /* to write, and of old values to remember */
+    struct owned *memory;             /* of the keys and values */
+    struct buffer items, operations;  /* arrays, in the order of the keys */
+    uint64_t keys, bytes, base_bytes; /* including what was too much to keep */
+    uint64_t max_bytes;               /* of one transaction */
     uint64_t object_bytes; /* the part of `bytes` that need not be in one transaction */
     struct buffer turns;   /* an array: the objects that the first transaction left */
     bool is_watched;       /* its node serves clients */
@@ -365,11 +367,10 @@ struct plan {
     /* Its leases, unless it is an ancestor of the target: ids, big endian and sorted. */
     const struct buffer *source_leases;
     struct usage_holding held;
-    struct plan_step *step; /* may be NULL */
-    struct buffer
-        ended_leases; /* an array, in the order of the ids as unsigned numbers */
-    /* If only some keys come back, the old holder must not believe that it has them all. */
-    bool needs_new_ids;
+    struct plan_step *step;  /* may be NULL */
+    struct revival *revival; /* may be NULL */
+    bool
+        lacks_leases; /* the last comparison needs some of those, which are not granted */
     bool has_granted;
     struct {
         bool may_fire;        /* for a key that the last comparison wrote or withheld */
@@ -418,14 +419,8 @@ t4_status plan_find_expiries(struct plan *p, struct past *past,
                              const struct past_view_options *fork,
                              const struct past_view_options *source, bool has_scripts,
                              struct error *error);
-/* Returns the planned keys, which belong to the report. */
-const struct t4_slice *plan_keys(const struct plan *p, size_t *n);
-/* Returns the request's list of keys in order. */
-const struct t4_slice *plan_named_keys(struct plan *p);
-int plan_compare_leases(const void *a, const void *b); /* of struct ended_lease */
-/* Prepares a view for looking up keys from `first` to `last`. */
-void plan_look_up(struct plan *p, struct t4_slice first, struct t4_slice last,
-                  struct past_view_options *o);
+/* Returns the request's list of keys in order.  The caller frees it. */
+struct t4_slice *travel_named_keys(const struct travel_request *q);
 /* Writes the plan to the target, which is called `name`, and fills the report. */
 t4_status plan_apply(struct plan *p, const char *name, const struct past_database *target,
                      struct error *error);

@@ -66,8 +66,12 @@ is_own_expiry(const struct plan *p, const struct item *item)
 static void
 note_effect(struct probes *s, struct t4_slice effect)
 {
-    struct item *item = plan_find(s->plan, field_of(effect, PB_EFFECT_KEY).bytes);
+    struct t4_slice key = field_of(effect, PB_EFFECT_KEY).bytes;
+    struct item *item = plan_find(s->plan, key);
+    struct plan_step *step = s->plan->step;
 
+    if (item == NULL && step != NULL && step->note_triggered != NULL)
+        step->note_triggered(step, key);
     if (item == NULL)
         return;
     item->effect = effect;
@@ -156,15 +160,14 @@ probe_with_withheld(struct probes *s, struct error *error)
     return status;
 }
 
-static t4_status
-cannot_tell(const struct plan *p, struct error *error)
+t4_status
+plan_cannot_tell(const struct travel_request *q, struct error *error)
 {
     error_set(error, T4_E_REFUSED,
               "cannot tell which keys of this %s were written by triggers",
-              p->request->op == TRAVEL_UNDO ? "revision"
-                                            : travel_operations[p->request->op].origin);
+              q->op == TRAVEL_UNDO ? "revision" : travel_operations[q->op].origin);
     return error_hint(error, "nothing was written; name the keys with --prefix%s",
-                      p->request->op == TRAVEL_MERGE ? "" : " or --only");
+                      q->op == TRAVEL_MERGE ? "" : " or --only");
 }
 
 /*
@@ -251,7 +254,7 @@ probe_altered(struct probes *s, struct error *error)
     if (status != T4_OK || !is_refused || s->left_out > had)
         return status;
     if (s->plan->request->op == TRAVEL_UNDO)
-        return cannot_tell(s->plan, error);
+        return plan_cannot_tell(s->plan->request, error);
     /* Triggers that stamp keys and check their references would rule out every merge. */
     s->plan->triggers.is_unsure = true;
     return T4_OK;
@@ -275,7 +278,7 @@ probe_round(struct probes *s, struct error *error)
     /* Keys whose triggers write each other have all been left out. */
     for (size_t i = 0; i < n; i++)
         if (item[i].is_left_out && !has_effect(&item[i]))
-            return cannot_tell(s->plan, error);
+            return plan_cannot_tell(s->plan->request, error);
     status = probe_altered(s, error);
     /* A trigger that writes the planned value alters nothing, so also try the reverse. */
     if (status == T4_OK && s->left_out == had && had > 0) {
@@ -488,7 +491,7 @@ check_left_out(struct probes *s, struct error *error)
     s->is_checking = true;
     for (unsigned round = 0; status == T4_OK && s->left_out > 0; round++)
         status = round < PROBE_ROUNDS_MAX ? check_round(s, error)
-                                          : cannot_tell(s->plan, error);
+                                          : plan_cannot_tell(s->plan->request, error);
     for (size_t i = 0; i < n; i++)
         if (item[i].is_disputed)
             item[i].is_left_out = item[i].is_held_back = false;
@@ -502,7 +505,7 @@ search(struct probes *s, struct error *error)
 
     for (unsigned round = 0; status == T4_OK; round++)
         status = round < PROBE_ROUNDS_MAX ? probe_round(s, error)
-                                          : cannot_tell(s->plan, error);
+                                          : plan_cannot_tell(s->plan->request, error);
     if (status == T4_DONE)
         status = probe_hidden(s, error);
     if (status == T4_OK)
@@ -618,21 +621,26 @@ plan_warn_of_triggers(const struct plan *p)
     size_t n;
     const struct item *item = items(p, &n);
     bool is_untried = p->request->dry_run && p->triggers.may_fire &&
-                      (p->triggers.are_skipped || plan_is_too_large_to_try(p));
+                      (p->triggers.are_skipped || plan_stays_untried(p));
 
     if (is_untried)
-        travel_warn(
-            p->report, slice_of("", 0),
+        travel_warn_once(
+            p->report,
             p->triggers.are_skipped
                 ? "only root's dry runs show what triggers do; they may change or "
                   "refuse these keys, and write others"
                 : "this dry run is too large to show what triggers do; they may "
                   "change or refuse these keys, and write others");
     if (p->triggers.is_unsure)
-        travel_warn(p->report, slice_of("", 0),
-                    "keys that triggers maintain could not all be told from the others, "
-                    "so a counter may count this change twice; check such keys");
-    for (size_t i = 0; i < n; i++)
+        travel_warn_once(
+            p->report,
+            "keys that triggers maintain could not all be told from the others, "
+            "so a counter may count this change twice; check such keys");
+    for (size_t i = 0; i < n; i++) {
+        bool stays_behind = item[i].is_left_out && item[i].differs;
+        /* steps.c has left it to the triggers of other steps, which have run by now. */
+        bool is_foreign = stays_behind && !item[i].is_probed;
+
         if (item[i].follows_expiry && item[i].is_disputed)
             travel_warn(
                 p->report, item[i].wanted.key,
@@ -648,13 +656,14 @@ plan_warn_of_triggers(const struct plan *p)
                 p->report, item[i].wanted.key,
                 "triggers write it too, and do not arrive at the source's value; "
                 "they run on top of the side that you choose, so check the result");
-        else if (is_untried && item[i].is_left_out && item[i].differs)
+        else if ((is_untried && stays_behind) || (p->request->dry_run && is_foreign))
             travel_warn(p->report, item[i].wanted.key,
                         "triggers decide its value, so it is not listed");
-        else if (item[i].is_missed)
+        else if (item[i].is_missed || is_foreign)
             travel_warn(p->report, item[i].wanted.key,
                         "it is left to the triggers that write it, and does not get the "
                         "wanted value; if clients write it too, repeat their change");
+    }
 }
 
 /* A restore also takes in the keys that clients, and thus triggers, have written since the probes. */
@@ -666,7 +675,8 @@ plan_needs_probes(struct plan *p)
     bool has_new = false, may_be_maintained = false, has_left_out = false;
 
     if (p->triggers.is_probing ||
-        (p->expiry.due.len == 0 && (!p->triggers.may_fire || n < 2)))
+        (p->expiry.due.len == 0 &&
+         (!p->triggers.may_fire || (n < 2 && !plan_is_one_of_many(p)))))
         return false;
     for (size_t i = 0; i < n; i++) {
         has_new |= !item[i].is_probed;

@@ -17,6 +17,7 @@
 #include "data/lease/lease.h"
 #include "travel/changes.h"
 #include "travel/reversal.h"
+#include "travel/revival.h"
 
 #define UNKNOWN_LISTED 20 /* more would crowd out the other warnings */
 
@@ -28,16 +29,18 @@ struct undo {
     int64_t revision, previous; /* of the last change, and before the first */
     int64_t checkpoint; /* not 0: the revision is a restore, which made this checkpoint */
 
+    struct steps steps;
     struct reversal reversal;
-    const struct t4_slice *only; /* the request's keys in order */
-    bool merges;                 /* otherwise the changes go straight into the plan */
-    bool has_changes, is_denied;
+    struct t4_slice *only; /* the request's keys in order */
+    bool merges;           /* otherwise the changes go straight into the steps */
+    bool has_changes;
     t4_status status; /* of the comparison's callback */
     struct error *error;
     struct change_search search;
     int64_t n_unknown; /* changes that the filter cannot judge */
     t4_warning unknown[UNKNOWN_LISTED];
 
+    struct revival revival;
     struct buffer leased; /* the revisions that changed a key with a lease, as int64_t */
     struct past_scan scan;
     int64_t scanned; /* its last revision */
@@ -109,17 +112,13 @@ undo_whole(struct undo *u, struct error *error)
 
 /* --- finding the changes ------------------------------------------------------------ */
 
-/* A request that names no keys could not be checked when it arrived. */
-static bool
-admit(struct undo *u, const struct t4_slice *keys, size_t n)
+/* A user learns nothing about other keys, and cannot keep us reading them. */
+static t4_status
+admit(const struct undo *u, const struct t4_slice *key)
 {
-    const struct travel_context *c = u->context;
-
-    if (c->admit_keys == NULL || travel_names_keys(&u->request))
-        return true;
-    *c->refusal = c->admit_keys(c->arg, keys, n);
-    u->is_denied = *c->refusal != ETCD_OK;
-    return !u->is_denied;
+    return u->steps.admits_keys && travel_is_limited(u->context)
+               ? travel_admit_keys(u->context, key, 1, u->error)
+               : T4_OK;
 }
 
 static bool
@@ -132,14 +131,21 @@ is_named(const struct undo *u, struct t4_slice key)
 static t4_status
 add_change(struct undo *u, const t4_difference *d, int64_t revision)
 {
+    const struct buffer *leased = &u->leased;
+
     u->has_changes = true;
-    if (d->before != NULL && d->before->lease != 0)
+    if (d->before != NULL && d->before->lease != 0 &&
+        (leased->len == 0 || memcmp(leased->data + leased->len - sizeof revision,
+                                    &revision, sizeof revision) != 0))
         buffer_append(&u->leased, &revision, sizeof revision);
     if (u->merges)
-        return reversal_add(&u->reversal, d, u->error);
-    plan_add(&u->reversal.plan,
-             &(t4_difference){.key = d->key, .before = d->after, .after = d->before});
-    return T4_OK;
+        return reversal_add(&u->reversal, d, revision, u->error);
+    if (steps_add_with(
+            &u->steps,
+            &(t4_difference){.key = d->key, .before = d->after, .after = d->before},
+            d->after != NULL ? d->after->mod_revision : 0, slice_of("", 0)))
+        return T4_OK;
+    return (*u->error = u->steps.failure).status;
 }
 
 static void
@@ -182,8 +188,8 @@ take_selected(struct change_search *s, const t4_difference *d, uint32_t verdict,
     if (!is_named(u, d->key))
         return T4_OK;
     /* Even a key that does not match would tell a user something about its value. */
-    if (travel_is_limited(u->context) && !admit(u, &d->key, 1))
-        return error_set(error, T4_E_DENIED, "permission denied");
+    if (admit(u, &d->key) != T4_OK)
+        return error->status;
     if (verdict == T4_MATCH_UNKNOWN)
         note_unknown(u, d);
     if (verdict != T4_MATCH_YES)
@@ -216,7 +222,7 @@ find_many(struct undo *u, struct error *error)
     if (travel_names_keys(q) ? q->n_keys == 0 : !travel_is_limited(u->context))
         u->report->routine = u->search.routine;
     if (status != T4_OK || u->has_changes)
-        return u->is_denied ? T4_OK : status;
+        return status;
     error_set(error, T4_E_INVALID, "no change matches, so there is nothing to undo");
     return error_hint(
         error, "%s",
@@ -234,8 +240,7 @@ take_difference(void *arg, const t4_difference *d)
 
     if (!is_named(u, d->key))
         return true;
-    /* A user learns nothing about other keys, and cannot keep us reading them. */
-    if (travel_is_limited(u->context) && !admit(u, &d->key, 1))
+    if ((u->status = admit(u, &d->key)) != T4_OK)
         return false;
     if (!u->merges && formats_name(u->context->node_options->formats, d->key,
                                    slice_of("", 0), &(struct t4_name){0}) != NULL)
@@ -265,7 +270,7 @@ find_one(struct undo *u, struct error *error)
     u->report->before = undone;
     if (status == T4_E_FUTURE)
         error_set(error, status, "revision %" PRId64 " is in the future", u->revision);
-    else if (status == T4_OK && !u->has_changes && !u->is_denied)
+    else if (status == T4_OK && !u->has_changes)
         status = error_set(error, T4_E_INVALID,
                            "revision %" PRId64 " changed %s, so there is nothing to undo",
                            u->revision,
@@ -278,9 +283,14 @@ find_one(struct undo *u, struct error *error)
 static t4_status
 find_changes(struct undo *u, struct error *error)
 {
-    u->reversal = (struct reversal){0};
-    plan_init(&u->reversal.plan, u->context, &u->request, u->report);
-    u->only = u->request.n_keys > 0 ? plan_named_keys(&u->reversal.plan) : NULL;
+    u->steps = (struct steps){u->context,
+                              &u->request,
+                              u->report,
+                              &u->database,
+                              .admits_keys = !travel_names_keys(&u->request),
+                              .revival = &u->revival};
+    u->reversal.steps = &u->steps;
+    u->status = T4_OK;
     return travel_undoes_many(&u->request) ? find_many(u, error) : find_one(u, error);
 }
 
@@ -299,7 +309,7 @@ note_ended_leases(struct past_scan *scan, const struct entry *e, struct byte_rea
     u->scanned = e->revision;
     for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++)
         if (m.space == SPACE_SYSTEM && lease_key_decode(m.key, &lease.id))
-            buffer_append(&u->reversal.plan.ended_leases, &lease, sizeof lease);
+            buffer_append(&u->revival.leases, &lease, sizeof lease);
     return u->scan.revisions[0] != u->scan.revisions[u->scan.n_revisions - 1];
 }
 
@@ -309,12 +319,12 @@ look_up_leases(struct undo *u, struct past *past, struct error *error)
 {
     struct past_view_options o = {
         .database = u->database, .moment.revision = u->previous, .system = true};
-    struct ended_lease *lease = (void *)u->reversal.plan.ended_leases.data;
-    size_t n = u->reversal.plan.ended_leases.len / sizeof *lease, kept = 0;
+    struct ended_lease *lease = (void *)u->revival.leases.data;
+    size_t n = u->revival.leases.len / sizeof *lease, kept = 0;
     struct past_view *view;
     t4_status status = past_open(past, &o, &view, error);
 
-    qsort(lease, n, sizeof *lease, plan_compare_leases);
+    qsort(lease, n, sizeof *lease, revival_compare);
     for (size_t i = 0; i < n && status == T4_OK; i++) {
         uint8_t key[LEASE_KEY_BYTES];
         int64_t remaining;
@@ -327,10 +337,9 @@ look_up_leases(struct undo *u, struct past *past, struct error *error)
         if (status == T4_OK && lease_value_decode(kv.value, &lease[i].ttl, &remaining))
             lease[kept++] = lease[i];
     }
-    u->reversal.plan.ended_leases.len = kept * sizeof *lease;
-    u->reversal.plan.needs_new_ids = travel_names_keys(&u->request) ||
-                                     u->request.deleted_only ||
-                                     travel_undoes_many(&u->request);
+    u->revival.leases.len = kept * sizeof *lease;
+    u->revival.needs_new_ids = travel_names_keys(&u->request) ||
+                               u->request.deleted_only || travel_undoes_many(&u->request);
     past_close(view);
     return status;
 }
@@ -348,26 +357,13 @@ find_ended_leases(struct undo *u, struct error *error)
     qsort(u->leased.data, u->scan.n_revisions, sizeof(int64_t),
           changes_compare_revisions);
     status = past_scan(&past, &u->database, &u->scan, error);
-    if (status == T4_OK && u->reversal.plan.ended_leases.len > 0)
+    if (status == T4_OK && u->revival.leases.len > 0)
         status = look_up_leases(u, &past, error);
     u->report->bytes_read += (int64_t)past.bytes_read;
     return status;
 }
 
 /* --- writing ------------------------------------------------------------------------ */
-
-/* The service checks these again at the undo's place in the log. */
-static t4_status
-admit_keys(struct undo *u, struct error *error)
-{
-    size_t n;
-    const struct t4_slice *keys = plan_keys(&u->reversal.plan, &n);
-
-    if (!u->is_denied && admit(u, keys, n))
-        return T4_OK;
-    return error_set(error, T4_E_DENIED, "%s",
-                     failure_plain(etcd_error_text(*u->context->refusal)));
-}
 
 static t4_status
 undo_keys(struct undo *u, struct error *error)
@@ -376,24 +372,28 @@ undo_keys(struct undo *u, struct error *error)
 
     *error = (struct error){0};
     u->merges = u->request.strategy != T4_MERGE_FAIL;
+    u->only = u->request.n_keys > 0 ? travel_named_keys(&u->request) : NULL;
     status = find_changes(u, error);
     if (status == T4_DONE) {
-        reversal_free(&u->reversal);
+        steps_free(&u->steps);
         u->merges = true;
         status = find_changes(u, error);
     }
     u->request.if_revision = u->merges ? 0 : u->revision;
-    if (status == T4_OK && !u->is_denied)
-        status = reversal_plan(&u->reversal, &u->database, error);
+    if (u->steps.admits_keys && travel_is_limited(u->context))
+        travel_forget_keys(u->context);
     if (status == T4_OK)
-        status = admit_keys(u, error);
+        status = reversal_plan(&u->reversal, error);
+    reversal_free(&u->reversal);
     if (status == T4_OK && u->leased.len > 0)
         status = find_ended_leases(u, error);
     if (status == T4_OK)
-        status = plan_apply(&u->reversal.plan, u->request.branch, &u->database, error);
+        status = steps_apply(&u->steps, error);
     warn_of_unknown(u);
-    reversal_free(&u->reversal);
+    steps_free(&u->steps);
+    buffer_free(&u->revival.leases);
     buffer_free(&u->leased);
+    mem_free(u->only);
     return status;
 }
 

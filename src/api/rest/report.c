@@ -80,7 +80,7 @@ static const struct rest_field planned_fields[] = {
 
 const struct rest_field report_change_fields[] = {
     OPTIONAL("accept", TEXT, "The `dangers` that do not stop it, separated by commas. Any other makes it fail with 428.", .max = 1024),
-    OPTIONAL("one_revision", BOOL, "Write one transaction, even for several objects of a kind. Watchers may then miss some."),
+    OPTIONAL("one_revision", BOOL, "Write one transaction, even for several objects of a kind, or fail if that is too large. Watchers may then miss objects."),
     OPTIONAL("print", TEXT, "Write nothing, and return `text` for kubectl. Secrets need `show_secrets`.", .choices = EXPORT_FORMS),
     OPTIONAL("into_namespace", TEXT, "With `print`: make copies in this namespace.", .min = 1, .max = 63),
     {0}};
@@ -98,7 +98,8 @@ const struct rest_field report_plan_fields[] = {
     REQUIRED("items", OBJECT, "The changes and conflicts, by key.", .list = true,
              .of = planned_fields, .title = "PlannedChange"),
     REQUIRED("complete", BOOL, "`items` lists all of them. The counts are always complete."),
-    OPTIONAL("steps", INT64, "The revisions of a change that took several transactions. To reverse it, undo them.", .list = true),
+    OPTIONAL("steps", INT64, "The revisions of a change that took several transactions, up to 100,000. To reverse it, undo them.", .list = true),
+    OPTIONAL("transactions", INT, "With `steps`: how many there were in all."),
     OPTIONAL("kinds", OBJECT, "The changes of objects, counted by kind.", REPORT_TALLIES),
     OPTIONAL("warnings", OBJECT, "What does not come back as it was.", .list = true,
              .title = "Warning", .of = FIELDS(
@@ -448,6 +449,20 @@ refuse_plan(struct rest_call *c, const t4_report *r)
                   rest_int(c->in, rest_has(c->in, "if_rev") ? "if_rev" : "revision"));
 }
 
+#define STEPS_LISTED 100000 /* more than an undo takes, so nobody undoes only a part */
+
+static void
+list_steps(struct rest_call *c, const t4_report *r)
+{
+    int64_t listed = 0;
+
+    for (size_t i = 0; i < r->n_transactions; i++)
+        for (int64_t each = travel_first_revision(r->transactions[i]);
+             each <= r->transactions[i]->revision && listed++ < STEPS_LISTED; each++)
+            rest_add_int(c->out, "steps", each);
+    rest_set_int(c->out, "transactions", travel_count_written(r));
+}
+
 void
 report_show_plan(struct rest_call *c, const t4_report *r)
 {
@@ -466,9 +481,8 @@ report_show_plan(struct rest_call *c, const t4_report *r)
     rest_set_int(c->out, "conflicts", r->conflicting);
     rest_set_int(c->out, "unresolved", r->unresolved);
     rest_set_bool(c->out, "complete", !r->more);
-    for (size_t i = 0; r->revision > 0 && r->n_transactions > 1 && i < r->n_transactions;
-         i++)
-        rest_add_int(c->out, "steps", r->transactions[i]->revision);
+    if (r->revision > 0 && r->n_transactions > 1)
+        list_steps(c, r);
     report_set_tallies(c->out, "kinds", r);
     list_warnings(c, r);
     warn_of_clock(c, r);

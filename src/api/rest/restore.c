@@ -285,10 +285,10 @@ const struct rest_route rest_restore_routes[] = {
               OPTIONAL("whole", BOOL, "The change was a restore of the whole database, and nothing followed it. "
                        "So another such restore reverses it. Only a dry run counts the keys."))),
     ROUTE(POST, "/keys:restore", restore_keys, "Restore some keys",
-          .doc = "The keys get their old values in one transaction, which `--max-txn-ops` does not limit. "
+          .doc = "The keys get their old values in one transaction, which `--max-txn-ops` does not limit, or in several `steps` if they are too large for one. "
                  "You need read and write permission on them. If `revision` is missing, no key differed. "
                  "With `object` or `namespace` and without a moment, deleted objects come back as they were "
-                 "before their deletion began, with their dependents. Objects may take several `steps`.",
+                 "before their deletion began, with their dependents. Several objects of a kind also take `steps`.",
           .access = REST_RIGHTS, .dry_run = true,
           .params = FIELDS(INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
           .body = FIELDS(

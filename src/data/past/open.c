@@ -7,6 +7,7 @@
 #include "data/past/past_int.h"
 
 #define CHANGES_MEMORY (8u << 20)
+#define CHANGES_PART 16u /* of work_memory, if that is less; an undo has several sorts */
 #define GRAFT_SORTED_MAX (UINT64_C(2) << 30) /* in the temporary files of one view */
 
 struct history_options
@@ -45,6 +46,36 @@ past_bounds(uint8_t space, struct t4_slice key, struct t4_slice range_end,
         buffer_append_slice(hi, range_end.len > 0 ? range_end : key);
     if (!open && range_end.len == 0)
         buffer_append_u8(hi, 0);
+}
+
+void
+past_span_add(struct past_span *s, struct t4_slice key)
+{
+    if (s->key.len == 0 || slice_compare(key, buffer_slice(&s->key)) < 0) {
+        buffer_clear(&s->key);
+        buffer_append_slice(&s->key, key);
+    }
+    if (slice_compare(key, buffer_slice(&s->range_end)) >= 0) {
+        buffer_clear(&s->range_end);
+        buffer_append_slice(&s->range_end, key);
+        buffer_append_u8(&s->range_end, 0);
+    }
+}
+
+struct past_view_options
+past_span_lookups(const struct past_span *s, const struct past_database *d)
+{
+    return (struct past_view_options){.database = *d,
+                                      .key = buffer_slice(&s->key),
+                                      .range_end = buffer_slice(&s->range_end),
+                                      .is_for_lookups = true};
+}
+
+void
+past_span_free(struct past_span *s)
+{
+    buffer_free(&s->key);
+    buffer_free(&s->range_end);
 }
 
 /* --- the log ------------------------------------------------------------------------ */
@@ -208,6 +239,7 @@ t4_status
 past_open(struct past *p, const struct past_view_options *o, struct past_view **out,
           struct error *error)
 {
+    uint64_t share = usage_capacity(p->account, USAGE_WORK_MEMORY) / CHANGES_PART;
     struct past_view *v = mem_zalloc(sizeof *v);
     struct checkpoint_object base;
     t4_status status;
@@ -219,7 +251,8 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
     v->stamp = INT64_MAX;
     v->is_single_key = o->key.len > 0 && o->range_end.len == 0;
     v->is_for_lookups = v->is_single_key || o->is_for_lookups;
-    v->changes = sort_new(p->env, p->tmp, CHANGES_MEMORY);
+    v->changes =
+        sort_new(p->env, p->tmp, share < CHANGES_MEMORY ? share : CHANGES_MEMORY);
     v->n_layers = 1;
     past_bounds(o->system ? SPACE_SYSTEM : SPACE_KEYS, o->key, o->range_end, &v->lo,
                 &v->hi);

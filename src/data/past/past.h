@@ -42,6 +42,7 @@ struct past {
 
 /* Sets what one part holds, which is in *held.  Less than before never fails. */
 t4_status past_hold(struct past *p, size_t *held, size_t bytes, struct error *error);
+t4_status past_check_cancelled(const struct past *p, struct error *error);
 /* Has a task that began at this boot_ns() used up the bytes or the time of one request? */
 bool past_is_spent(const struct past *p, uint64_t began_ns);
 
@@ -70,6 +71,16 @@ struct history_options past_history_options(const struct past *p,
 /* Appends the internal keys that bound a range; `hi` is not part of it. */
 void past_bounds(uint8_t space, struct t4_slice key, struct t4_slice range_end,
                  struct buffer *lo, struct buffer *hi);
+
+/* The smallest range with some keys.  Start with zeros. */
+struct past_span {
+    struct buffer key, range_end;
+};
+void past_span_add(struct past_span *s, struct t4_slice key);
+/* For looking up those keys in the newest state.  The result points into the span. */
+struct past_view_options past_span_lookups(const struct past_span *s,
+                                           const struct past_database *d);
+void past_span_free(struct past_span *s);
 
 struct past_view;
 /* COMPACTED: the moment is no longer kept.  FUTURE: the revision does not exist yet. */
@@ -131,6 +142,12 @@ typedef void past_write_fn(void *arg, const struct past_write *w, const t4_diffe
 t4_status past_find_writes(struct past *p, const struct past_database *d,
                            struct past_write *writes, size_t *n, struct past_view **view,
                            past_write_fn *fn, void *arg, struct error *error);
+/*
+ * The same for one write, in a view that was opened with `since`.  Keys must ascend, and the
+ * writes of one key must come newest first.
+ */
+t4_status past_find_write(struct past_view *v, const struct past_write *w,
+                          past_write_fn *fn, void *arg, struct error *error);
 
 /* --- the log itself ----------------------------------------------------------------- */
 

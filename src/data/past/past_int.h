@@ -79,7 +79,6 @@ bool past_can_spare(const struct past *p, uint64_t bytes);
 t4_status past_refuse_graft(const char *what, struct error *error);
 
 /* files.c */
-t4_status past_check_cancelled(const struct past *p, struct error *error);
 void past_run_prefetch(struct past_view *v, const struct checkpoint_run *name);
 t4_status past_run_open(struct past_view *v, const struct checkpoint_run *name,
                         struct past_run **out, struct error *error);

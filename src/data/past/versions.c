@@ -122,15 +122,19 @@ compare_writes(const void *a, const void *b)
     return order != 0 ? order : (x->revision < y->revision) - (x->revision > y->revision);
 }
 
-/* `follows`: the write before it had the same key. */
-static t4_status
-find_write(struct past_view *v, const struct past_write *w, bool follows,
-           past_write_fn *fn, void *arg, struct error *error)
+t4_status
+past_find_write(struct past_view *v, const struct past_write *w, past_write_fn *fn,
+                void *arg, struct error *error)
 {
     struct buffer value = {0};
+    t4_status status = T4_OK;
     t4_kv before, after;
-    t4_status status = follows ? T4_OK : past_get(v, w->key, &after, error);
 
+    if (w->revision <= v->compacted)
+        return T4_OK;
+    if (v->ikey.len == 0 ||
+        !slice_equal(w->key, slice_of(v->ikey.data + 1, v->ikey.len - 1)))
+        status = past_get(v, w->key, &after, error);
     v->below = (uint64_t)w->revision + 1;
     if (status == T4_OK)
         status = past_older(v, &after, error);
@@ -159,7 +163,6 @@ past_find_writes(struct past *p, const struct past_database *d, struct past_writ
     struct past_view_options o = {
         .database = *d, .since = INT64_MAX, .is_for_lookups = true};
     struct past_view *last = *view; /* it holds runs that we need again */
-    const struct past_write *found = NULL;
     struct buffer end = {0};
     size_t taken = 0;
     t4_status status;
@@ -180,14 +183,8 @@ past_find_writes(struct past *p, const struct past_database *d, struct past_writ
     status = past_open(p, &o, view, error);
     past_close(last);
     buffer_free(&end);
-    for (const struct past_write *w = writes; w < writes + taken && status == T4_OK;
-         w++) {
-        if (w->revision <= (*view)->compacted ||
-            (found != NULL && compare_writes(found, w) == 0))
-            continue;
-        status = find_write(*view, w, found != NULL && slice_equal(found->key, w->key),
-                            fn, arg, error);
-        found = w;
-    }
+    for (size_t i = 0; i < taken && status == T4_OK; i++)
+        if (i == 0 || compare_writes(&writes[i - 1], &writes[i]) != 0)
+            status = past_find_write(*view, &writes[i], fn, arg, error);
     return status == T4_E_COMPACTED ? T4_OK : status;
 }

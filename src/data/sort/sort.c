@@ -27,6 +27,7 @@
 
 /* A sorted part of the file, with its current record. */
 struct part {
+    uint64_t begin;
     uint64_t next, end; /* the bytes of the file that are not read yet */
     struct buffer raw;  /* bytes that were read; those from `at` on are not used yet */
     size_t at;
@@ -161,7 +162,7 @@ merge_parts(struct sort *s, struct error *error)
     s->file = file;
     s->file_end = end;
     s->n_parts = 1;
-    s->part[0].next = 0;
+    s->part[0].begin = 0;
     s->part[0].end = end;
     return T4_OK;
 }
@@ -186,7 +187,7 @@ end_part(struct sort *s, struct error *error)
     status = write_all(s, sst_sorter_source(&s->sorter), s->file, &s->file_end, error);
     if (status != T4_OK)
         return status;
-    s->part[s->n_parts].next = begin;
+    s->part[s->n_parts].begin = begin;
     s->part[s->n_parts++].end = s->file_end;
     sst_sorter_clear(&s->sorter);
     return T4_OK;
@@ -335,6 +336,7 @@ begin_merge(struct sort *s, struct error *error)
     for (uint32_t i = 0; i < s->n_parts; i++) {
         t4_status status;
 
+        s->part[i].next = s->part[i].begin;
         s->part[i].at = s->part[i].raw.len = 0;
         status = part_next(s, &s->part[i], error);
         if (status == T4_OK)
@@ -411,6 +413,12 @@ sort_next(struct sort *s, struct t4_slice *key, struct t4_slice *value,
           struct error *error)
 {
     return next(s, key, value, error);
+}
+
+void
+sort_rewind(struct sort *s)
+{
+    s->reading = false;
 }
 
 struct sst_source

@@ -36,6 +36,8 @@ t4_status sort_add(struct sort *s, struct t4_slice key, struct t4_slice value,
  */
 t4_status sort_next(struct sort *s, struct t4_slice *key, struct t4_slice *value,
                     struct error *error);
+/* After sort_next() has been called: lets it begin with the first record again. */
+void sort_rewind(struct sort *s);
 struct sst_source sort_source(struct sort *s);
 /* What it holds now: at most about twice `memory`, and two of its largest records. */
 size_t sort_bytes(const struct sort *s);

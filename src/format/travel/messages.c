@@ -187,7 +187,8 @@ MESSAGE(transaction,
     ARRAY(PB_TRANSACTION_KEYS, SLICES, keys),
     FIELD(PB_TRANSACTION_RESTORED, NUMBER, restored),
     FIELD(PB_TRANSACTION_MANAGER, BYTES, manager),
-    REPEATED(PB_TRANSACTION_CHANGES, changes, difference));
+    REPEATED(PB_TRANSACTION_CHANGES, changes, difference),
+    FIELD(PB_TRANSACTION_FIRST_REVISION, NUMBER, first_revision));
 #undef STRUCT
 
 #define STRUCT t4_tally

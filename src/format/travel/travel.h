@@ -217,6 +217,23 @@ travel_restores_keys(const struct travel_request *q)
     return q->op == TRAVEL_RESTORE && travel_names_keys(q);
 }
 
+static inline int64_t
+travel_first_revision(const t4_transaction *t)
+{
+    return t->first_revision > 0 ? t->first_revision : t->revision;
+}
+
+/* How many transactions a restore, an undo or a merge has written; 0 or 1 for a single one. */
+static inline int64_t
+travel_count_written(const t4_report *r)
+{
+    int64_t n = 0;
+
+    for (size_t i = 0; i < r->n_transactions; i++)
+        n += r->transactions[i]->revision - travel_first_revision(r->transactions[i]) + 1;
+    return n;
+}
+
 /* --- building a report -------------------------------------------------------------- */
 
 t4_report *travel_report_new(void); /* free it with owned_free() */
