@@ -32,8 +32,8 @@ from upgrade import (SEAL_KEY, SEALED, command, connect, identity, listing, put,
 
 TAP = t4test.Tap()
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "..", "upgrade", "format*.tar.xz")))
-FORMAT = 6
-STATE = {1: (2, 1, False), 2: (2, 1, False), 3: (3, 3, True), 4: (4, 4, True), 5: (5, 5, True), 6: (6, 6, True)}  # see formats()
+FORMAT = 7
+STATE = {1: (2, 1, False), 2: (2, 1, False)} | {n: (n, n, True) for n in range(3, FORMAT + 1)}  # see formats()
 OLD, NEW = STATE[2], STATE[3]
 VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True,
                          check=True).stdout.split()[1] if t4test.subject() else None

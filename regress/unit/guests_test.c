@@ -22,7 +22,6 @@
 
 #define POOL USAGE_LEASES
 #define CAPACITY 100000u
-#define MIB (1u << 20)
 
 static struct usage *table;
 static struct usage_account *server, *blue, *green, *held[2048];

@@ -16,6 +16,7 @@
 #include <cmocka.h>
 
 #include "base/env/coarse.h"
+#include "base/units.h"
 #include "base/usage/budget.h"
 #include "checkpoint_bed.h"
 #include "data/checkpoint/moment.h"
@@ -81,7 +82,6 @@ test_a_leftover_byte_is_damage(void **state)
 
 #define KEYS 1000u
 #define VALUE_BYTES 2000u
-#define MIB (UINT64_C(1) << 20)
 
 /* The values hardly compress. */
 static void

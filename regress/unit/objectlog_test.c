@@ -835,7 +835,7 @@ test_a_twin_with_our_term(void **unused)
 static void
 test_segments_that_cannot_follow(void **unused)
 {
-    static const uint64_t wrong[][3] = {
+    const uint64_t wrong[][3] = {
         {1, 2, 1}, {3, 3, 1}, {2, 1, 1}, {2, 2, SEGMENT_RAW_MAX + 1}};
     enum objectlog_found found;
     struct pair p;

@@ -16,12 +16,12 @@
 #include <cmocka.h>
 
 #include "base/slice.h"
+#include "base/units.h"
 #include "engine_bed.h"
 
 #define KEYS 12000
 #define BATCH 100
 #define MAGIC "\377ref" /* the start of a reference */
-#define MIB (1u << 20)
 
 static struct bed bed;
 static struct chance chance;

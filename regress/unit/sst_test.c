@@ -273,7 +273,7 @@ check_cut_sizes(size_t mean, struct chance *c)
 
         total += raw;
         assert_true(raw >= scaled(SST_RAW_MIN) || i == f.run.n - 1);
-        assert_true(raw <= scaled(SST_RAW_MAX) + 2 * mean + 100);
+        assert_true(raw <= SST_FILE_FULL + 2 * mean + 100);
         assert_int_equal(file_check(buffer_slice(&f.object[i]), NULL), T4_OK);
     }
     assert_in_range(total / f.run.n, 2 * scaled(SST_RAW_MEAN) / 3,
@@ -312,7 +312,7 @@ test_no_place_to_cut(void **unused)
     files_write(&f, &set);
     assert_int_equal(f.run.n, 3); /* of 31 MiB */
     for (size_t i = 0; i < 2; i++)
-        assert_in_range(f.run.sst[i].info.raw_bytes, SST_RAW_MAX, SST_RAW_MAX + 9000);
+        assert_in_range(f.run.sst[i].info.raw_bytes, SST_FILE_FULL, SST_FILE_FULL + 9000);
     files_free(&f);
     records_free(&set);
     mem_free(value);

@@ -20,7 +20,6 @@
 
 #define POOL USAGE_WATCHERS
 #define CAPACITY 100000u
-#define MIB (UINT64_C(1) << 20)
 
 static struct usage *table;
 static struct usage_account *server;

@@ -18,6 +18,9 @@
   make.py T4 sorted     makes sorted4.tar.xz: a store whose checkpoints have sorted files of format 2
   make.py T4 voters     makes voters5.tar.xz: the store and the directories of three crashed voters
   make.py T4 outside    makes outside6.tar.xz: the stores of a parent and of its outside branch
+  make.py T4 stopped    makes stopped6.tar.xz: a data directory whose last entry was too large for t4 0.6.0
+  make.py T4 halted     makes halted6.tar.xz: the same for three members, without their engines
+  make.py T4 large      makes large7.tar.xz: a store with a segment of format 2
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -34,6 +37,7 @@ import json
 import lzma
 import os
 import re
+import shutil
 import struct
 import sys
 import tarfile
@@ -52,6 +56,7 @@ from calltest import PATIENT, Scripts, failure  # noqa: E402
 from clustertest import Cluster  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
 from fleettest import Fleet  # noqa: E402
+from largetest import LARGE, fill  # noqa: E402
 from outsidetest import Prefixes  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import JWT, SEAL_KEY, SEALED, everything, write_jwt_key  # noqa: E402
@@ -341,12 +346,51 @@ def make_voters(name):
         pack(name, {"store": cluster.store.path} | {s.name: s.data_dir for s in (a, b, c)}, {"revision": revision})
 
 
+SHORT_LOG = "--checkpoint-interval=1s", "--wal-keep-bytes=0", "--segment-size=1MiB"
+
+
+def delete_much(server, client):
+    fill(client, 4400, 16000)
+    index = metric(server, "t4_log_index")
+    until(lambda: metric(server, "t4_checkpoint_index") >= index and metric(server, "t4_wal_segments") <= 4, 40)
+    client.put(b"acknowledged")
+    with contextlib.suppress(Exception):  # the server may exit before it responds
+        client.delete(*LARGE)
+
+
+def make_stopped(name):
+    with t4test.T4([NAME, *SHORT_LOG]) as server:
+        delete_much(server, Client(server.start().address))
+        assert server.wait() != 0
+        pack(name, {"data": server.data_dir}, {})
+
+
+def make_halted(name):
+    with Cluster(*SHORT_LOG) as cluster:
+        leader = cluster.start(3)[0]
+        delete_much(leader, leader.client)
+        for server in cluster.servers:
+            assert server.wait(120) != 0
+            shutil.rmtree(server.data_dir + "/engine")
+            os.unlink(server.data_dir + "/servers")  # it lists ports that other tests may be using
+        os.unlink(cluster.store.path + "/servers")
+        pack(name, {"store": cluster.store.path} | {s.name: s.data_dir for s in cluster.servers}, {})
+
+
+def make_large(name):
+    with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url, *SHORT_LOG]) as server:
+        delete_much(server, Client(server.start().address))
+        server.kill()
+        pack(name, {"store": store.path}, {})
+
+
 def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
               "counts4": lambda name: make(name, fill=write_counted),
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
+              "stopped6": make_stopped, "halted6": make_halted, "large7": make_large,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():

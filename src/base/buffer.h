@@ -15,6 +15,8 @@
 
 #include "base/slice.h"
 
+#define BUFFER_KEPT_MAX ((size_t)128 << 20)
+
 struct buffer {
     uint8_t *data;
     size_t len, capacity;
@@ -36,9 +38,12 @@ buffer_reserve(struct buffer *b, size_t n)
     return b->data + b->len;
 }
 
+/* Keeps the memory, unless a rare and huge content has made it grow. */
 static inline void
 buffer_clear(struct buffer *b)
 {
+    if (b->capacity > BUFFER_KEPT_MAX)
+        buffer_free(b);
     b->len = 0;
 }
 

@@ -1,5 +1,6 @@
 /*
- * scale.h - lets the simulation shrink the sizes at which files end and work becomes due.
+ * scale.h - lets the simulation shrink the sizes at which files end, work becomes due
+ * and requests are refused.
  *
  * Its databases are too small to reach them otherwise.
  *
@@ -12,11 +13,9 @@
 
 /* Always 0 in t4 itself.  The simulation sets it before its first server starts. */
 extern unsigned scale_shift;
+#define SCALE_SHIFT_MAX 9
 
-static inline uint64_t
-scaled(uint64_t bytes)
-{
-    return bytes >> scale_shift;
-}
+/* A macro, so that bounds.h can have the compiler check it. */
+#define scaled(bytes) ((uint64_t)(bytes) >> scale_shift)
 
 #endif

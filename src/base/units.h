@@ -1,5 +1,5 @@
 /*
- * units.h - durations in nanoseconds, the unit of all our clocks.
+ * units.h - sizes in bytes, and durations in nanoseconds, the unit of all our clocks.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -7,6 +7,8 @@
 #define BASE_UNITS_H
 
 #include <stdint.h>
+
+#define MIB (UINT64_C(1) << 20)
 
 #define MILLISECOND UINT64_C(1000000)
 #define SECOND (1000 * MILLISECOND)

@@ -12,10 +12,8 @@
 #ifndef FORMAT_ARCHIVE_H
 #define FORMAT_ARCHIVE_H
 
+#include "base/bounds.h"
 #include "format/segment.h"
-
-#define ARCHIVE_TARGET (4u << 20) /* an archive of this size takes no further segment */
-#define ARCHIVE_OBJECT_MAX (ARCHIVE_TARGET + SEGMENT_OBJECT_MAX + (16u << 20))
 
 /* What a slot held. */
 struct archive_slot {

@@ -12,7 +12,8 @@
  *      members, modules that a deployer loaded, sorted files of format 2, folds beside
  *      checkpoints
  *   5  t4 0.5.0: voters, standbys, unfinished changes
- *   6  what t4 0.5.0 would misread: see the features below
+ *   6  t4 0.6.0: eras, t4 forget, outside branches
+ *   7  what t4 0.6.0 would misread: see the features below
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,7 +21,7 @@
 #define FORMAT_DATA_FORMAT_H
 
 #define DATA_FORMAT_OLDEST 2u /* that this version can write */
-#define DATA_FORMAT_NEWEST 6u
+#define DATA_FORMAT_NEWEST 7u
 
 /* The first format with each feature. */
 #define DATA_FORMAT_ORIGINS 3u
@@ -46,6 +47,7 @@
 #define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */
 #define DATA_FORMAT_ERAS 6u
 #define DATA_FORMAT_FORGETTING 6u
-#define DATA_FORMAT_PEER_URLS 6u /* `servers` of format 3 */
+#define DATA_FORMAT_PEER_URLS 6u     /* `servers` of format 3 */
+#define DATA_FORMAT_LARGE_ENTRIES 7u /* and so segments of format 2 */
 
 #endif

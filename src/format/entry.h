@@ -16,6 +16,7 @@
 #ifndef FORMAT_ENTRY_H
 #define FORMAT_ENTRY_H
 
+#include "base/bounds.h"
 #include "format/data_format.h"
 #include "format/origin.h"
 #include "format/record.h"
@@ -75,6 +76,19 @@ static inline uint32_t
 entry_data_format(const struct entry *e)
 {
     return e->origin.via != VIA_NONE ? DATA_FORMAT_ORIGINS : DATA_FORMAT_OLDEST;
+}
+
+static inline uint64_t
+entry_bytes_max(uint32_t data_format)
+{
+    return data_format >= DATA_FORMAT_LARGE_ENTRIES ? ENTRY_BYTES_MAX : SMALL_ENTRY_MAX;
+}
+
+/* t4 0.6.0 logged such entries without the data format that they need, and then stopped. */
+static inline bool
+entry_needs_large_segment(struct t4_slice entry)
+{
+    return entry.len + 4 > SMALL_SEGMENT_MAX; /* its length takes 4 bytes there */
 }
 
 /* Encode the head first, then call entry_add() exactly `mutations` times. */

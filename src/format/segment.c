@@ -3,7 +3,7 @@
  *
  * Bytes, integers little endian:
  *    0  8 bytes  "t4chain\n"
- *    8  u32      format (1)
+ *    8  u32      format (1; 2 if the entries exceed 64 MiB)
  *   12  u8 kind (1 data, 2 fence) · u8 rule (1 object, 2 local; 0 in a fence) · u8 codec (1
  *       zstd; 0 in a fence) · u8 zero
  *   16  u64 cluster id · u64 lineage · u64 generation · u64 term · u64 writer
@@ -26,7 +26,8 @@
 
 #include "base/crc32c.h"
 
-#define FORMAT 1
+#define FORMAT_SMALL 1
+#define FORMAT_LARGE 2
 #define KIND_DATA 1
 #define KIND_FENCE 2
 #define CODEC_ZSTD 1
@@ -35,11 +36,18 @@
 
 static const char magic[8] = {'t', '4', 'c', 'h', 'a', 'i', 'n', '\n'};
 
+/* t4 0.6.0 would take a large segment of format 1 for damage. */
+static uint32_t
+format_of(const struct segment *s)
+{
+    return s->raw_bytes > SMALL_SEGMENT_MAX ? FORMAT_LARGE : FORMAT_SMALL;
+}
+
 void
 segment_encode_head(struct buffer *out, const struct segment *s)
 {
     buffer_append(out, magic, sizeof magic);
-    buffer_append_u32(out, FORMAT);
+    buffer_append_u32(out, format_of(s));
     buffer_append_u8(out, s->fence ? KIND_FENCE : KIND_DATA);
     buffer_append_u8(out, s->fence ? 0 : (uint8_t)s->rule);
     buffer_append_u8(out, s->fence ? 0 : CODEC_ZSTD);
@@ -91,7 +99,7 @@ segment_decode(struct t4_slice object, struct segment *s)
 {
     struct byte_reader r = reader_of(object);
     uint8_t kind, rule, codec;
-    uint32_t payload;
+    uint32_t format, payload;
 
     memset(s, 0, sizeof *s);
     if (object.len < HEAD_BYTES + CRC_BYTES || object.len > SEGMENT_OBJECT_MAX ||
@@ -99,7 +107,8 @@ segment_decode(struct t4_slice object, struct segment *s)
         return T4_E_CORRUPT;
     reader_bytes(&r, sizeof magic);
     /* Before the checksum: a newer format may keep its checksum elsewhere. */
-    if (reader_u32(&r) != FORMAT)
+    format = reader_u32(&r);
+    if (format != FORMAT_SMALL && format != FORMAT_LARGE)
         return T4_E_UNSUPPORTED;
     if (crc32c(0, object.data, object.len - CRC_BYTES) !=
         get_u32le(object.data + object.len - CRC_BYTES))
@@ -121,7 +130,8 @@ segment_decode(struct t4_slice object, struct segment *s)
      * A fence must be all zeros from here on, so that its content has only one encoding.
      */
     if (s->fence)
-        return rule == 0 && codec == 0 && object.len == HEAD_BYTES + CRC_BYTES &&
+        return format == FORMAT_SMALL && rule == 0 && codec == 0 &&
+                       object.len == HEAD_BYTES + CRC_BYTES &&
                        all_zero(r.next, HEAD_BYTES - 72)
                    ? T4_OK
                    : T4_E_CORRUPT;
@@ -133,7 +143,8 @@ segment_decode(struct t4_slice object, struct segment *s)
     payload = reader_u32(&r);
     if (kind != KIND_DATA || (rule != RULE_OBJECT && rule != RULE_LOCAL) ||
         codec != CODEC_ZSTD || s->first_index == 0 || s->first_index > s->last_index ||
-        s->raw_bytes > SEGMENT_RAW_MAX || payload != object.len - HEAD_BYTES - CRC_BYTES)
+        s->raw_bytes > SEGMENT_RAW_MAX || format != format_of(s) ||
+        payload != object.len - HEAD_BYTES - CRC_BYTES)
         return T4_E_CORRUPT;
     s->payload = reader_bytes(&r, payload);
     return T4_OK;

@@ -11,11 +11,8 @@
 #ifndef FORMAT_SEGMENT_H
 #define FORMAT_SEGMENT_H
 
+#include "base/bounds.h"
 #include "format/objects.h"
-
-/* Most bytes of entries before compression.  Only a single huge entry comes near it. */
-#define SEGMENT_RAW_MAX (64u * 1024 * 1024)
-#define SEGMENT_OBJECT_MAX (SEGMENT_RAW_MAX + SEGMENT_RAW_MAX / 128 + 4096)
 
 struct segment {
     uint64_t cluster_id, lineage, generation;

@@ -16,6 +16,8 @@
 #include "node/evaluation_int.h"
 #include "node/request_int.h"
 
+#define DISK_COPIES 3u /* of an entry: in the log, the engine and the built-in store */
+
 /* --- time ----------------------------------------------------------------------------------- */
 
 void
@@ -73,6 +75,30 @@ insert_versions(struct evaluation *e, const struct entry *head, const struct mut
         mvcc_insert(e->core->mvcc, buffer_slice(&ikey), &v);
     }
     buffer_free(&ikey);
+}
+
+/*
+ * Every entry passes here, whoever has made it.  The stages after the log cannot refuse one,
+ * and bounds.h proves that they need not.
+ */
+static enum etcd_error
+check_size(const struct evaluation *e, const struct effects *f)
+{
+    const struct node_options *o = &e->core->options;
+    uint64_t bytes = e->entry.len, free_bytes;
+
+    if (bytes > entry_bytes_max(e->core->identity.format))
+        return ETCD_CHANGE_TOO_LARGE;
+    for (size_t i = 0; bytes > PAIR_BYTES_MAX && i < f->n; i++)
+        if (f->mutation[i].key.len + f->mutation[i].value.len > PAIR_BYTES_MAX)
+            return ETCD_REQUEST_TOO_LARGE;
+    /* The log's reserve does not cover it, and all writes would wait behind it for room. */
+    if (bytes > o->wal.segment_bytes &&
+        o->env->free_space(o->env->state, e->core->data_dir, &free_bytes, NULL) ==
+            T4_OK &&
+        free_bytes < DISK_COPIES * bytes)
+        return ETCD_NO_ROOM_FOR_CHANGE;
+    return ETCD_OK;
 }
 
 /* Reserves log space for the entry. This is the last step that can fail. */
@@ -226,7 +252,6 @@ apply_effects(struct evaluation *e, const struct effects *f)
     head.mutations += (uint32_t)n_figures + has_eras;
     if (e->core->identity.format >= DATA_FORMAT_ORIGINS)
         head.origin = e->origin;
-    buffer_clear(&e->entry);
     entry_encode_head(&e->entry, &head);
     if (has_eras)
         add_eras(e, &head);
@@ -236,9 +261,11 @@ apply_effects(struct evaluation *e, const struct effects *f)
         entry_add(&e->entry, &f->extra[i]);
     for (size_t i = 0; i < n_figures; i++)
         entry_add(&e->entry, &figures[i]);
-    error = reserve(e, f->urgent);
-    if (error != ETCD_OK)
+    if ((error = check_size(e, f)) != ETCD_OK ||
+        (error = reserve(e, f->urgent)) != ETCD_OK) {
+        buffer_clear(&e->entry);
         return error;
+    }
     /* Nothing below can fail, so it is now safe to change the state. */
     e->now.index = head.index;
     e->now.revision = head.revision;
@@ -323,12 +350,14 @@ apply_hand_over(struct evaluation *e)
     if (e->has_entry)
         log_buffer_append(e->log_buffer, &e->now, buffer_slice(&e->entry));
     e->has_entry = false;
+    buffer_clear(&e->entry);
 }
 
 void
 apply_answer(struct evaluation *e, struct node_request *r, enum etcd_error error)
 {
     ASSERT(role_is_held(e->role));
+    error = request_outcome(r, error);
     e->last = error;
     e->last_steps = r->budget.steps;
     if (error == ETCD_OVER_LIMIT && r->refusal == NULL)

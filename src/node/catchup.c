@@ -18,7 +18,7 @@
 #define RECENT_NS (3 * SECOND)
 #define PAUSE_MAX_NS (64 * SECOND)
 #define FAILED_FETCHES_MAX 3u /* from a store that answers */
-#define REQUEST_BYTES_MAX 4096u
+#define COPY_REQUEST_MAX 4096u
 
 /* --- the receiver's thread ---------------------------------------------------------- */
 
@@ -197,7 +197,7 @@ queue_copy_request(struct catchup *k, uint64_t peer, struct t4_slice message)
     for (struct copy_request *r = k->request; r < k->request + NODE_SERVERS_MAX; r++)
         if (r->peer == peer || (r->peer == 0 && place == NULL))
             place = r;
-    if (place != NULL && message.len <= REQUEST_BYTES_MAX) {
+    if (place != NULL && message.len <= COPY_REQUEST_MAX) {
         place->peer = peer;
         key_assign(&place->message, message);
         lazy_wake(&k->source);

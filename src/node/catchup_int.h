@@ -22,12 +22,12 @@
 #ifndef NODE_CATCHUP_INT_H
 #define NODE_CATCHUP_INT_H
 
+#include "base/bounds.h"
 #include "base/units.h"
 #include "node/catchup_message_int.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
 
-#define CATCHUP_PART_BYTES (2u << 20)    /* a part ends once it has this much */
 #define CATCHUP_SILENCE_NS (30 * SECOND) /* either side then gives up */
 
 struct copy_request {

@@ -113,7 +113,7 @@ add_records(struct core *c, struct copy_session *s, struct error *error)
     /* The snapshot keeps the engine from reusing its space. */
     if (c->member->limits->engine_full && !s->engine_was_full)
         return error_set(error, T4_E_NOSPACE, "its storage engine has run out of space");
-    while (status == T4_OK && s->message.len < CATCHUP_PART_BYTES)
+    while (status == T4_OK && s->message.len < PEER_MESSAGE_FULL)
         status = mvcc_export_next(s->records, &s->message, &s->copy.hash, error);
     if (status != T4_E_NOTFOUND)
         return status;
@@ -125,7 +125,7 @@ add_records(struct core *c, struct copy_session *s, struct error *error)
 static t4_status
 add_log(struct copy_session *s, struct error *error)
 {
-    while (s->sent < s->copy.last && s->message.len < CATCHUP_PART_BYTES) {
+    while (s->sent < s->copy.last && s->message.len < PEER_MESSAGE_FULL) {
         struct t4_slice entry;
         t4_status status =
             wal_reader_next(s->entries, s->copy.last, &s->sent, &entry, error);

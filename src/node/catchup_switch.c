@@ -77,7 +77,7 @@ staged_log_add(struct staged_log *s, struct t4_slice entry, struct error *error)
     wal_group_add(&s->group, ++s->last, e.revision, entry);
     s->last_term = e.term;
     s->last_revision = e.revision;
-    return s->group.frames.len >= CATCHUP_PART_BYTES ? staged_log_sync(s, error) : T4_OK;
+    return s->group.frames.len >= PEER_MESSAGE_FULL ? staged_log_sync(s, error) : T4_OK;
 }
 
 void

@@ -9,11 +9,11 @@
 #include "base/env/inodes.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/disk_int.h"
 #include "node/reseed.h"
 
 #define KIB UINT64_C(1024)
-#define MIB (1024 * KIB)
 #define FLUSH_SLICE 4000u
 #define PAGE_BYTES (4 * KIB)
 #define NEW_ENGINE_BYTES (256 * KIB) /* before it has any keys */

@@ -115,7 +115,7 @@ uint64_t apply_next_time_ms(struct evaluation *e);
 /* Continues from the timestamps of replayed entries. */
 void apply_follow_time(struct evaluation *e);
 /*
- * Builds the entry and inserts the versions. On NO_SPACE nothing has changed. Call
+ * Builds the entry and inserts the versions. After an error nothing has changed. Call
  * apply_answer() next. If it writes keys, e->reader must be open.
  */
 enum etcd_error apply_effects(struct evaluation *e, const struct effects *f);

@@ -339,8 +339,10 @@ identity_upgrade(struct core *c, struct error *error)
                 ? "keeping the data format of t4 0.3.0, which does not record merges"
             : c->identity.format < DATA_FORMAT_VOTES
                 ? "keeping the data format of t4 0.4.0"
-                : "keeping the data format of t4 0.5.0, which does not store its history",
-            "hint", "once no server needs an earlier version, start with --data-format=6",
+            : c->identity.format < DATA_FORMAT_ERAS
+                ? "keeping the data format of t4 0.5.0, which does not store its history"
+                : "keeping the data format of t4 0.6.0, which limits a delete to 64 MiB",
+            "hint", "once no server needs an earlier version, start with --data-format=7",
             NULL);
     return T4_OK;
 }

@@ -9,6 +9,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/bounds.h"
 #include "node/intake_int.h"
 
 #include "base/log.h"
@@ -77,7 +78,8 @@ must_wait(const struct intake *in)
         return false;
     if (most > backlog / 2)
         most = backlog / 2;
-    return atomic_load(&in->log_buffer->unsynced_bytes) > backlog / 8 ||
+    return atomic_load(&in->log_buffer->unsynced_bytes) >
+               (backlog / 8 < LOG_GROUP_FULL ? backlog / 8 : LOG_GROUP_FULL) ||
            (frozen > 1 && mvcc_held_bytes(mvcc) > most + mvcc_headway(mvcc)) ||
            (frozen > 0 && is_over_budget(in));
 }
@@ -546,7 +548,7 @@ refuse(struct intake *in, struct node_request *r, enum etcd_error error)
     if (r->op == NODE_LEASE_KEEPALIVE)
         in->keepalives_coming--;
     metric_add(&in->core->metrics, METRIC_REQUESTS_FAILED, 1);
-    r->error = error;
+    r->error = request_outcome(r, error);
     r->done(r);
 }
 

@@ -5,10 +5,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
+#include "node/intake_int.h"
 
 #define EXPIRE_TURN 64u /* one internal request expires at most this many leases */
 #define EXPIRE_TURN_NS 1000000u /* and holds the role about this long */
@@ -376,16 +378,19 @@ add_expired_record(struct evaluation *e, const struct lease *l, struct buffer *r
     buffer_free(&value);
 }
 
-/*
- * Deletes a lease's record and all its keys in one revision. An expiry cannot be refused, so
- * it deletes only as many keys as the memory allows. The next one continues.
- */
+/* One attempt to end a lease. */
+struct ending {
+    uint64_t
+        memory; /* for the keys that it deletes; 0: all, within the request's budget */
+    bool is_expiry, avoids_disk, skips_triggers;
+    uint64_t used; /* afterwards: the memory that its keys took */
+};
+
+/* Deletes the lease's first keys in one revision, and with the last key its record. */
 static enum etcd_error
-leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_disk)
+end_part(struct evaluation *e, struct lease *l, struct ending *how)
 {
-    struct budget fixed = {
-        .max_bytes = usage_limit(usage_clients(e->core->usage, e->core->options.guest),
-                                 USAGE_WORK_MEMORY)};
+    struct budget fixed = {.max_bytes = how->memory};
     bool is_partial = false;
     struct lease_change change = {LEASE_REVOKED, l->id, 0};
     struct buffer records = {0};
@@ -397,13 +402,16 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_di
     error = leases_begin_txn(e);
     if (error != ETCD_OK)
         return error;
-    mvcc_avoid_disk(&e->reader, avoids_disk);
-    if (is_expiry) {
+    mvcc_avoid_disk(&e->reader, how->avoids_disk);
+    if (how->memory != 0) {
         txn_use_budget(e->txn, &fixed);
         error = txn_expire(e->txn, l->id, &is_partial);
     } else {
         error = txn_revoke(e->txn, l->id);
     }
+    how->used = how->memory != 0 ? fixed.bytes : e->budget->bytes;
+    if (how->memory != 0 && how->used > how->memory)
+        how->used = how->memory;
     mvcc_avoid_disk(&e->reader, false);
     scripting_begin(e->scripting, NULL, &n);
     triggers_attach(e, &n);
@@ -411,7 +419,7 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_di
     n.work.expires = true;
     if (!is_partial)
         buffer_append(&n.work.lease_changes, &change, sizeof change);
-    if (error == ETCD_OK)
+    if (error == ETCD_OK && !how->skips_triggers)
         error = triggers_fire(e, &n);
     /* A trigger may have revoked or renewed it. */
     is_partial = is_partial && script_lease_change(&n.work, l->id) == NULL;
@@ -422,8 +430,9 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_di
     if (error == ETCD_OK && is_partial) {
         l->is_ending = true;
         l->logged_remaining = 0;
+        lease_renew(e->leases, l, core_lease_now(e->core)); /* it is due now */
     }
-    if (error == ETCD_OK && is_expiry && !is_partial)
+    if (error == ETCD_OK && how->is_expiry && !is_partial)
         metric_add(&e->core->metrics, METRIC_LEASES_EXPIRED, 1);
     mvcc_read_end(&e->reader);
     script_work_free(&n.work);
@@ -431,15 +440,72 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_di
     return error;
 }
 
+static bool
+is_too_large(const struct evaluation *e, enum etcd_error error)
+{
+    return error == ETCD_CHANGE_TOO_LARGE || error == ETCD_NO_ROOM_FOR_CHANGE ||
+           error == ETCD_NO_SPACE ||
+           (error == ETCD_OVER_LIMIT && e->budget->refusal == &budget_too_large);
+}
+
+/*
+ * Ends a lease in one revision if it can.  Nobody could split this request, so otherwise it
+ * deletes as many keys as fit, and leaves the lease with `is_ending` for the next call.
+ */
+static enum etcd_error
+leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_disk)
+{
+    uint64_t memory = usage_limit(usage_clients(e->core->usage, e->core->options.guest),
+                                  USAGE_WORK_MEMORY);
+    uint64_t part = txn_memory_within(entry_bytes_max(e->core->identity.format));
+    uint64_t least = txn_memory_of_one_key();
+    struct ending how = {.memory = is_expiry ? memory : 0,
+                         .is_expiry = is_expiry,
+                         .avoids_disk = avoids_disk};
+    enum etcd_error error;
+
+    if (part > memory)
+        part = memory;
+    if (l->is_ending)
+        how.memory = part;
+    error = end_part(e, l, &how);
+    while (is_too_large(e, error) && how.used / 2 >= least) {
+        budget_reset(e->budget);
+        how.memory = how.used / 2 < part ? how.used / 2 : part;
+        error = end_part(e, l, &how);
+    }
+    if (error != ETCD_CHANGE_TOO_LARGE)
+        return error;
+    /* So few keys fit, unless their triggers add too much.  No trigger may keep a lease alive. */
+    how.skips_triggers = true;
+    error = end_part(e, l, &how);
+    if (error == ETCD_OK)
+        LOG_ERROR("deleted keys of a lease without running their triggers", "reason",
+                  "the triggers change too much for one revision", NULL);
+    return error;
+}
+
+/* Other requests and the flush get their turns between the revisions of a large lease. */
 static void
 leases_revoke(struct evaluation *e, struct node_request *r)
 {
     struct lease *l = lease_find(e->leases, r->lease.id);
-    enum etcd_error error = l != NULL ? leases_end(e, l, false, rehearsal_avoids_disk(r))
-                                      : ETCD_LEASE_NOT_FOUND;
+    enum etcd_error error = ETCD_OK;
 
+    /* The expiry may have finished our work, and the id may be in use again. */
+    if (l != NULL && (l->is_ending || !r->lease.is_ending))
+        error = leases_end(e, l, false, rehearsal_avoids_disk(r));
+    else if (!r->lease.is_ending)
+        error = ETCD_LEASE_NOT_FOUND;
     if (rehearsal_takes_over(e, r, error))
         return;
+    if (error == ETCD_OK && (l = lease_find(e->leases, r->lease.id)) != NULL &&
+        l->is_ending) {
+        r->lease.is_ending = e->has_deferred = true;
+        apply_hand_over(e);
+        intake_resubmit(r->intake, r);
+        return;
+    }
     if (error == ETCD_OK) {
         struct response_header header = core_header(e->core, e->now.revision);
 
@@ -606,7 +672,7 @@ leases_expire(struct evaluation *e, struct node_request *r)
     apply_answer(e, r, error);
 }
 
-/* Logs all remaining TTLs that are due, in one entry. */
+/* Logs the remaining TTLs that are due, as far as they fit into a small entry. */
 static void
 leases_log_remainders(struct evaluation *e, struct node_request *r)
 {
@@ -615,12 +681,15 @@ leases_log_remainders(struct evaluation *e, struct node_request *r)
     struct mutation *record = mem_alloc(count * sizeof *record);
     uint8_t(*key)[LEASE_KEY_BYTES] = mem_alloc(count * sizeof *key);
     struct buffer *value = mem_zalloc(count * sizeof *value);
-    struct effects f = {.extra = record, .n_extra = count};
+    struct effects f = {.extra = record};
     enum etcd_error error = ETCD_OK;
 
-    for (uint64_t i = 0; i < count; i++)
-        record[i] = lease_record(e, key[i], &value[i], due[i]->id, due[i]->ttl,
-                                 lease_remaining_up(due[i], now));
+    for (uint64_t i = 0, bytes = 0; i < count && bytes < SMALL_ENTRY_MAX / 2; i++) {
+        record[f.n_extra++] = lease_record(e, key[i], &value[i], due[i]->id, due[i]->ttl,
+                                           lease_remaining_up(due[i], now));
+        bytes += LEASE_KEY_BYTES + value[i].len;
+    }
+    count = f.n_extra;
     if (count > 0)
         error = apply_effects(e, &f);
     for (uint64_t i = 0; i < count; i++) {

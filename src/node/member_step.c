@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/bounds.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
@@ -15,9 +16,8 @@
 #include "node/gather_int.h"
 #include "node/member_int.h"
 
-#define FLIGHT_BYTES (4u << 20) /* unacknowledged per peer, plus one entry of any size */
-#define LAG_MAX_US 5000000u     /* a server that is further behind is not ready */
-#define COPY_BYTES_PER_US 4u    /* even a busy server copies a long write this fast */
+#define LAG_MAX_US 5000000u  /* a server that is further behind is not ready */
+#define COPY_BYTES_PER_US 4u /* even a busy server copies a long write this fast */
 #define BUFFER_KEEP (16u << 20)
 #define PING_BYTES 10u
 #define LARGE_PING_BYTES 1500u
@@ -45,7 +45,7 @@ member_peer_is_filling(struct member *m)
 static bool
 has_room(const struct member *m, const struct member_peer *p)
 {
-    return p->sent_bytes + m->message.len < FLIGHT_BYTES;
+    return p->sent_bytes + m->message.len < PEER_MESSAGE_FULL;
 }
 
 static t4_status
@@ -156,7 +156,7 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
     uint64_t index = msg->prev, term = 0;
     t4_status status = wal_reader_open_at(m->core->wal, index + 1, &reader, &error);
 
-    while (status == T4_OK && index < msg->last && m->message.len < FLIGHT_BYTES) {
+    while (status == T4_OK && index < msg->last && m->message.len < PEER_MESSAGE_FULL) {
         struct t4_slice bytes = {0};
         struct byte_reader r;
         struct entry e;
@@ -284,6 +284,9 @@ queue_entries(struct member *m, const struct cluster_action *a,
             continue;
         wal_group_add(&queue_task(m, a, bytes.len)->entries, e.index, e.revision, bytes);
         member_note_voters(m, r);
+        if (entry_needs_large_segment(bytes) &&
+            m->own.data_format < DATA_FORMAT_LARGE_ENTRIES)
+            m->own.data_format = DATA_FORMAT_LARGE_ENTRIES;
     }
 }
 
@@ -694,7 +697,7 @@ propose(struct member *m, const struct log_group *g)
 void
 member_announce_write(struct member *m, const struct log_group *g)
 {
-    if (g == NULL || g->bytes <= FLIGHT_BYTES)
+    if (g == NULL || g->bytes <= PEER_MESSAGE_FULL)
         return;
     defer_begin();
     mutex_lock(&m->lock);
@@ -702,7 +705,7 @@ member_announce_write(struct member *m, const struct log_group *g)
         m,
         (struct cluster_event){.kind = EV_LONG_WRITE,
                                .count = g->wal.entries,
-                               .id = (g->bytes - FLIGHT_BYTES) / COPY_BYTES_PER_US},
+                               .id = (g->bytes - PEER_MESSAGE_FULL) / COPY_BYTES_PER_US},
         NULL);
     mutex_unlock(&m->lock);
     defer_end();

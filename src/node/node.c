@@ -8,13 +8,13 @@
 #include "base/env/pages.h"
 #include "base/memory.h"
 #include "base/shortage.h"
+#include "base/units.h"
 #include "base/usage/usage.h"
 #include "node/disk_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
 #include "node/shared_quota.h"
 
-#define MIB (1024u * 1024)
 /* What an opening needs: t4-sync, t4-watch, t4-store or t4-apply, and one t4-hydrate. */
 #define OPENING_THREADS 4u
 #define OPENING_FILES 16u
@@ -206,6 +206,8 @@ start_hub(struct node *n)
         .watchers_per_stream = 100000,
         .stream_backlog_bytes = 1 * MIB,
         .memory_bytes = n->core.options.watch_bytes,
+        .revision_bytes = usage_limit(usage_clients(n->core.usage, n->core.options.guest),
+                                      USAGE_WORK_MEMORY),
         .scan_bytes = 4 * MIB,
         .scan_records = 2000,
         .pace_ns = 100000,

@@ -254,6 +254,7 @@ struct node_request {
         struct {
             int64_t id;
             bool keys;
+            bool is_ending; /* the node's: this revocation takes several revisions */
         } lease;
         struct {
             enum node_alarm_action action;

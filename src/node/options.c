@@ -6,7 +6,6 @@
 #include "base/units.h"
 #include "node/node.h"
 
-#define MIB UINT64_C(1048576)
 #define QUOTA_BYTES (2048 * (int64_t)MIB) /* if none is given, as in etcd */
 
 void

@@ -727,6 +727,33 @@ replay_committed(struct evaluation *e, struct recovered *r, struct error *error)
     return status == T4_OK ? recover_more(e, committed, committed, error) : status;
 }
 
+static t4_status
+raise_for_entry(void *core, uint64_t, struct t4_slice bytes, struct error *error)
+{
+    return entry_needs_large_segment(bytes)
+               ? identity_raise(core, DATA_FORMAT_LARGE_ENTRIES, error)
+               : T4_OK;
+}
+
+/* The log may have an entry that its own data format cannot upload. */
+static t4_status
+raise_for_large_entries(struct core *c, const struct wal_recovered *log,
+                        struct error *error)
+{
+    uint64_t first = wal_first_index(c->wal);
+    t4_status status;
+
+    if (c->identity.format >= DATA_FORMAT_LARGE_ENTRIES || c->leadership == NULL)
+        return T4_OK;
+    status = wal_replay(c->wal,
+                        first > log->object_frontier ? first - 1 : log->object_frontier,
+                        log->last_index, raise_for_entry, c, error);
+    if (c->identity.format >= DATA_FORMAT_LARGE_ENTRIES && !c->options.clustered)
+        leadership_require_format(c->leadership, c->identity.format);
+    /* Whoever needs a damaged entry reports it. */
+    return status == T4_E_NOSPACE ? status : T4_OK;
+}
+
 t4_status
 recover(struct evaluation *e, struct recovered *out, struct error *error)
 {
@@ -737,6 +764,8 @@ recover(struct evaluation *e, struct recovered *out, struct error *error)
         status = open_log(e, out, error);
     if (status == T4_OK && out->log.last_index < e->now.index)
         status = follow_short_log(e, out, error);
+    if (status == T4_OK)
+        status = raise_for_large_entries(e->core, &out->log, error);
     if (status == T4_OK)
         status = e->core->leadership != NULL ? replay_committed(e, out, error)
                                              : replay_alone(e, &out->log, error);

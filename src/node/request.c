@@ -89,7 +89,7 @@ request_answer_all(struct node_request *r, enum etcd_error error)
 
         if (error != ETCD_OK)
             chain_free(&r->response);
-        r->error = error;
+        r->error = request_outcome(r, error);
         r->done(r);
         r = next;
     }

@@ -45,4 +45,13 @@ struct t4_slice request_first_key(const struct node_request *r);
 /* Answers a list of requests. An error discards their prepared responses. */
 void request_answer_all(struct node_request *r, enum etcd_error error);
 
+/* A revocation that has deleted some keys cannot be refused any more: the lease will end. */
+static inline enum etcd_error
+request_outcome(const struct node_request *r, enum etcd_error error)
+{
+    return error != ETCD_OK && r->op == NODE_LEASE_REVOKE && r->lease.is_ending
+               ? ETCD_TIMEOUT
+               : error;
+}
+
 #endif

@@ -10,12 +10,12 @@
 
 #include <stdio.h>
 
+#include "base/bounds.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "format/objects.h"
 #include "format/segment.h"
 
-#define OBJECT_BYTES_MAX ((size_t)512 << 20)
 #define OLD_KEYS_MAX 16384u
 #define NAMES_SHOWN 5u
 #define MORE_BYTES 32 /* " and N more" */
@@ -77,7 +77,7 @@ fetch(struct walk *w, const char *prefix, const char *name, struct t4_object_inf
 
     snprintf(key, sizeof key, "%s%s", prefix, name);
     buffer_clear(&w->body);
-    return object_get(w->store, slice_str(key), 0, T4_TO_THE_END, OBJECT_BYTES_MAX, NULL,
+    return object_get(w->store, slice_str(key), 0, T4_TO_THE_END, STORE_OBJECT_MAX, NULL,
                       &w->body, info, w->error);
 }
 

@@ -16,10 +16,10 @@
 #include "base/env/allowance.h"
 #include "base/env/pages.h"
 #include "base/log.h"
+#include "base/units.h"
 #include "base/usage/guests.h"
 #include "server/descriptors.h"
 
-#define MIB UINT64_C(1048576)
 #define FEW (256 * MIB) /* the least that is tested */
 #define LEAST (64 * MIB)
 #define SMALL (1024 * MIB)

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "api/peer/network_int.h"
+#include "base/bounds.h"
 #include "base/env/lookup.h"
 #include "base/memory.h"
 
@@ -132,7 +133,7 @@ peer_connection_queue(struct peer_connection *c, enum frame_kind kind,
     bool accepted;
 
     mutex_lock(&c->lock);
-    accepted = !c->finishing && body.len <= UINT32_MAX &&
+    accepted = !c->finishing && body.len <= PEER_MESSAGE_MAX &&
                unsent(c, STREAM_OWN) < c->network->options.queue_bytes;
     if (accepted && c->is_shared && kind == FRAME_MESSAGE &&
         (body.len > PIECE_BYTES || streams_unsent(&c->waiting, STREAM_OWN) > 0)) {
@@ -158,8 +159,8 @@ peer_connection_queue_stream(struct peer_connection *c, const struct stream_send
     mutex_lock(&c->lock);
     if (c->waiting.unsent >= 2 * most && most > CHUNK_BYTES)
         most = CHUNK_BYTES;
-    accepted =
-        !c->finishing && n <= UINT32_MAX && (m->is_exempt || unsent(c, m->stream) < most);
+    accepted = !c->finishing && n <= PEER_MESSAGE_MAX &&
+               (m->is_exempt || unsent(c, m->stream) < most);
     if (accepted && c->waiting.unsent == 0 && n <= PIECE_BYTES &&
         queue_length(&c->out) < CHUNK_BYTES)
         pieces_write(&c->out.bytes, m->stream, m->head, m->body);

@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 
 #include "api/peer/network_int.h"
+#include "base/bounds.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -325,7 +326,7 @@ standby_main(void *connection)
 static void
 serve(struct peer_connection *c)
 {
-    c->frame_max = UINT32_MAX;
+    c->frame_max = PEER_MESSAGE_MAX;
     c->deadline_ms = NO_DEADLINE;
     send_roster(c, false);
     if (c->channel == CHANNEL_REQUESTS)

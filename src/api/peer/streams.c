@@ -5,6 +5,7 @@
  */
 #include "api/peer/streams_int.h"
 
+#include "base/bounds.h"
 #include "base/encode.h"
 #include "base/memory.h"
 
@@ -171,7 +172,7 @@ streams_receive(struct streams *s, struct t4_slice body, struct stream_message *
     *out = (struct stream_message){.id = id, .is_complete = !has_more};
     /* Only a full piece may leave a stream open, so memory grows only as bytes arrive. */
     if (r.bad || has_more > 1 || (has_more && reader_left(&r) < PIECE_BYTES) ||
-        (t != NULL && t->queue.bytes.len + reader_left(&r) > UINT32_MAX))
+        (t != NULL && t->queue.bytes.len + reader_left(&r) > PEER_MESSAGE_MAX))
         return false;
     out->bytes = reader_bytes(&r, reader_left(&r));
     if (t == NULL && !has_more)

@@ -11,7 +11,7 @@
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 
-#define RESPONSE_BYTES_MAX (32u << 20) /* the way to JSON takes several copies */
+#define JSON_SOURCE_MAX (32u << 20) /* the way to JSON takes several copies */
 #define MEMORY_PATIENCE_NS (5 * SECOND)
 #define ALLOCATIONS_PER_KEY 3u /* when a response is unpacked */
 
@@ -141,12 +141,12 @@ rest_unpack(struct rest_call *c, struct chain *message,
     struct buffer bytes;
     void *unpacked;
 
-    if (message->length > RESPONSE_BYTES_MAX && !c->has_written) {
+    if (message->length > JSON_SOURCE_MAX && !c->has_written) {
         chain_free(message);
         rest_fail(
             c, PROBLEM_RESPONSE_TOO_LARGE,
             "the request ran, but its response exceeds %u MiB; read fewer keys at once",
-            RESPONSE_BYTES_MAX >> 20);
+            JSON_SOURCE_MAX >> 20);
         return NULL;
     }
     rest_hold(c, 0, message->length);

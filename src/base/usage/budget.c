@@ -6,6 +6,7 @@
 #include "base/usage/budget.h"
 
 #include "base/assert.h"
+#include "base/bounds.h"
 #include "base/env/thread.h"
 #include "base/shortage.h"
 #include "base/units.h"
@@ -23,6 +24,11 @@ const struct usage_refusal budget_too_large = {
     "t4: the request needs more memory than the server allows for one request "
     "(limit: work_memory); split it into smaller ranges of keys, or raise "
     "--memory-limit"};
+
+static const struct usage_refusal response_too_large = {
+    USAGE_WORK_MEMORY, false,
+    "t4: the response would exceed 2 GiB, the most that gRPC carries; set a limit, or "
+    "split the request into smaller ranges of keys"};
 
 static const struct usage_refusal *
 charge_delete(const struct budget *b, uint64_t more)
@@ -51,6 +57,8 @@ charge(const struct budget *b, uint64_t more)
 
     if (b->account == NULL)
         return NULL;
+    if (b->responded / (1u + b->cost.copies) > RESPONSE_BYTES_MAX)
+        return &response_too_large;
     /* Or a client could queue many such requests, and never read their responses. */
     if (b->adds_to_unread && b->responded > SMALL_RESPONSE_BYTES &&
         !usage_has_room(b->account, USAGE_RESPONSE_MEMORY, 1))

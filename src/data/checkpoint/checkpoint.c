@@ -380,8 +380,8 @@ is_awaited(struct checkpointer *c)
 static unsigned
 take_turn(struct checkpointer *c, unsigned work)
 {
-    /* An archive takes ARCHIVE_TARGET or more, so this many catch up with a checkpoint. */
-    uint64_t archives = ARCHIVES_PER_TURN + c->published_bytes / ARCHIVE_TARGET;
+    /* An archive takes ARCHIVE_FULL or more, so this many catch up with a checkpoint. */
+    uint64_t archives = ARCHIVES_PER_TURN + c->published_bytes / ARCHIVE_FULL;
 
     if (work == WORK_OPEN)
         return work;

@@ -8,6 +8,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/memory.h"
@@ -199,7 +200,7 @@ put_index(struct run_target *t, const struct run_index *run, struct checkpoint_r
                  ? uploads_put(t, key, buffer_slice(&object), error)
                  : error_set(error, T4_E_NOSPACE,
                              "the leases, modules and stored results of calls exceed the "
-                             "%u MiB that a checkpoint has for them",
+                             "%" PRIu64 " MiB that a checkpoint has for them",
                              RUN_OBJECT_MAX >> 20);
     if (status == T4_OK)
         count_upload(t, object.len);

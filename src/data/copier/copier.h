@@ -9,10 +9,9 @@
 #ifndef COPIER_COPIER_H
 #define COPIER_COPIER_H
 
+#include "base/bounds.h"
 #include "data/copier/image.h"
 #include "plugin/object/object.h"
-
-#define COPIER_OBJECT_MAX ((uint64_t)256 << 20) /* no object of a store is larger */
 
 struct copier_options {
     struct object_store *source;

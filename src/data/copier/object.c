@@ -129,7 +129,7 @@ round_get(struct round *r, struct branch_folder folder, const char *key)
                               .cluster_id = r->image->lock.cluster_id,
                               .lineage = r->image->lock.lineage};
     t4_status status = copier_get(c, c->options.source, image_key(room, folder, key),
-                                  COPIER_OBJECT_MAX, &r->body, r->error);
+                                  STORE_OBJECT_MAX, &r->body, r->error);
 
     if (status == T4_E_NOTFOUND)
         return error_set(r->error, status, "the object %s of %s is missing", room,

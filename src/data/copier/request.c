@@ -72,8 +72,8 @@ t4_status
 copier_get_version(struct copier *c, struct t4_slice key, struct buffer *out,
                    struct t4_object_info *version, struct error *error)
 {
-    t4_status status = copier_get_tagged(c, c->options.target, key, COPIER_OBJECT_MAX,
-                                         out, version, error);
+    t4_status status = copier_get_tagged(c, c->options.target, key, STORE_OBJECT_MAX, out,
+                                         version, error);
 
     if (status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
@@ -87,7 +87,7 @@ compare(struct copier *c, struct t4_slice key, struct t4_slice body,
         struct t4_object_info *version, struct error *error)
 {
     struct buffer other = {0};
-    t4_status status = copier_get_tagged(c, c->options.target, key, COPIER_OBJECT_MAX,
+    t4_status status = copier_get_tagged(c, c->options.target, key, STORE_OBJECT_MAX,
                                          &other, version, error);
 
     if (status == T4_E_CORRUPT ||

@@ -65,7 +65,7 @@ sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
     struct sync_entry *e = o.entry;
     struct copier_sync *s = e->sync;
     t4_status status =
-        copier_get(c, c->options.source, o.key, COPIER_OBJECT_MAX, body, error);
+        copier_get(c, c->options.source, o.key, STORE_OBJECT_MAX, body, error);
     bool is_as_listed =
         e->is_listed ? status == T4_OK && body->len == o.bytes : status == T4_E_NOTFOUND;
 
@@ -223,8 +223,8 @@ copier_check_end(struct copier *c, struct t4_slice last, uint64_t floor,
         slot_key(key[2], slot + 1);
     for (i = 0; i < sizeof key / sizeof *key && status == T4_E_NOTFOUND; i++)
         if (slice_compare(slice_str(key[i]), last) > 0)
-            status = copier_get(c, c->options.source, slice_str(key[i]),
-                                COPIER_OBJECT_MAX, &body, error);
+            status = copier_get(c, c->options.source, slice_str(key[i]), STORE_OBJECT_MAX,
+                                &body, error);
     buffer_free(&body);
     if (status == T4_OK)
         return object_listing_lacks(c->options.source, key[i - 1], error);

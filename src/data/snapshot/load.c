@@ -210,11 +210,11 @@ check_version(int64_t revision, uint64_t sub, bool tombstone, const struct key_v
 {
     if (kv->key.len == 0)
         return refused(revision, sub, T4_E_CORRUPT, "has no key", error);
-    if (kv->key.len > KEY_BYTES_MAX || kv->value.len + kv->key.len > SST_BLOCK_MAX / 2) {
+    if (kv->key.len > KEY_BYTES_MAX || kv->value.len + kv->key.len > PAIR_BYTES_MAX) {
         error_set(error, T4_E_INVALID, "revision %" PRId64 " has %s, the limit of t4: %s",
                   revision,
                   kv->key.len > KEY_BYTES_MAX ? "a key above 16 KiB"
-                                              : "a value above 32 MiB",
+                                              : "a value above 64 MiB",
                   excerpt_of(kv->key).text);
         return error_hint(error, "delete that key in etcd, write any other, and compact "
                                  "to the newest revision");

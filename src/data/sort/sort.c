@@ -197,7 +197,7 @@ t4_status
 sort_add(struct sort *s, struct t4_slice key, struct t4_slice value, struct error *error)
 {
     CHECK(!s->reading);
-    if (key.len + value.len > SORT_RECORD_MAX)
+    if (key.len + value.len > SNAPSHOT_RECORD_MAX)
         return error_set(error, T4_E_INVALID, "a record of %zu bytes is too large",
                          key.len + value.len);
     sst_sorter_put(&s->sorter, key, value);
@@ -296,7 +296,7 @@ part_next(struct sort *s, struct part *p, struct error *error)
     head = p->raw.data + p->at;
     key_len = get_u32le(head + 4);
     value_len = get_u32le(head + 8);
-    if (key_len + value_len > SORT_RECORD_MAX)
+    if (key_len + value_len > SNAPSHOT_RECORD_MAX)
         return changed(s, error); /* we never write such a size */
     size = HEAD_BYTES + key_len + (value_len < LARGE_VALUE ? value_len : 0);
     status = fill(s, p, size, error);

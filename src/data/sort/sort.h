@@ -13,11 +13,11 @@
 #ifndef SORT_SORT_H
 #define SORT_SORT_H
 
+#include "base/bounds.h"
 #include "base/env/env.h"
 #include "format/sst/sst.h"
 
 #define SORT_MEMORY (32u << 20)
-#define SORT_RECORD_MAX (128u << 20) /* key and value together */
 
 struct sort;
 
@@ -27,7 +27,7 @@ struct sort;
  */
 struct sort *sort_new(struct env *env, const char *dir, size_t memory);
 void sort_free(struct sort *s); /* NULL is allowed */
-/* Adds a copy of a record.  INVALID: it is above SORT_RECORD_MAX. */
+/* Adds a copy of a record.  INVALID: it is above SNAPSHOT_RECORD_MAX. */
 t4_status sort_add(struct sort *s, struct t4_slice key, struct t4_slice value,
                    struct error *error);
 /*

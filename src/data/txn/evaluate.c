@@ -565,3 +565,15 @@ txn_expire(struct txn *t, int64_t lease, bool *is_partial)
 {
     return delete_attached(t, lease, is_partial);
 }
+
+uint64_t
+txn_memory_within(uint64_t entry_bytes)
+{
+    return write_memory(entry_bytes - HEAD_ROOM);
+}
+
+uint64_t
+txn_memory_of_one_key(void)
+{
+    return 2 * write_memory(1 + 8 + KEY_BYTES_MAX);
+}

@@ -136,6 +136,9 @@ enum etcd_error txn_txn(struct txn *t, const struct txn_request *r, struct chain
 enum etcd_error txn_revoke(struct txn *t, int64_t lease);
 /* The same, but if the budget runs out, it deletes the first keys and sets *is_partial. */
 enum etcd_error txn_expire(struct txn *t, int64_t lease, bool *is_partial);
+/* The budget within which it deletes at most an entry of that size, and at least one key. */
+uint64_t txn_memory_within(uint64_t entry_bytes);
+uint64_t txn_memory_of_one_key(void);
 
 /*
  * Returns the effects: at most one mutation per (space, key), in the order of the last

@@ -17,6 +17,7 @@
 #ifndef VERIFY_VERIFY_INT_H
 #define VERIFY_VERIFY_INT_H
 
+#include "base/bounds.h"
 #include "base/env/task.h"
 #include "base/env/thread.h"
 #include "data/sort/sort.h"
@@ -28,8 +29,6 @@
 
 #define KEY_BYTES 1025 /* longest key of a store, with its NUL */
 #define WHAT_BYTES 700
-#define FILE_OBJECT_MAX (128u << 20) /* one record of the largest size, and some more */
-#define RUN_OBJECT_MAX (256u << 20)
 #define MANIFEST_KEY "manifest/latest"
 
 /* --- names.c ------------------------------------------------------------------------ */

@@ -149,40 +149,67 @@ encoded(struct event *e, bool with_previous)
     return *b;
 }
 
+/* The index must not change while it is walked, so the watcher is moved after this entry. */
+static void
+refuse(struct watch_hub *h, struct watcher *w, int64_t revision)
+{
+    if (queue_has_revision(w, revision))
+        queue_undo(w);
+    w->refused = true;
+    w->next = revision;
+    w->refused_next = h->refused;
+    h->refused = w;
+}
+
+/*
+ * Only one watcher of a stream may exceed the stream's bound with an entry, and only one of
+ * all may exceed the hub's.  Otherwise thousands that all have room for the first key of a
+ * large delete would each get all of it.
+ */
+static bool
+may_take(struct watch_hub *h, struct watcher *w, int64_t revision)
+{
+    struct watch_stream *s = w->stream;
+
+    if (queue_has_room(s))
+        return true;
+    if (!queue_has_revision(w, revision) || s->owner != w || s->owner_entry != h->entries)
+        return false;
+    if (h->backlog > h->options.revision_bytes && h->owner_entry != h->entries) {
+        h->owner = w;
+        h->owner_entry = h->entries;
+    }
+    return h->backlog <= h->options.revision_bytes || h->owner == w;
+}
+
+/* A watcher gets a revision whole or not at all: without room, it becomes unsynced there. */
 static void
 give(struct watcher *w, void *arg)
 {
     struct watch_stream *s = w->stream;
     struct event *e = arg;
+    struct watch_hub *h = e->hub;
     int64_t revision = e->kv.mod_revision;
-    bool begun;
+    const struct batch *b;
 
     if (w->refused || revision < w->next ||
         (e->type == WIRE_EVENT_PUT ? w->no_put : w->no_delete))
         return;
-    /*
-     * A watcher gets a revision whole or not at all: without room, it becomes unsynced
-     * from this revision on.  Only one watcher of a stream may exceed the bound with an
-     * entry.  Otherwise thousands that all have room for the first key of a large delete
-     * would each get all of it.  The index must not change while it is walked, so the
-     * watchers are moved after this entry.
-     */
-    begun = queue_has_revision(w, revision);
-    if (!queue_has_room(s) &&
-        !(begun && s->owner == w && s->owner_entry == e->hub->entries)) {
-        if (begun)
-            queue_undo(w);
-        w->refused = true;
-        w->next = revision;
-        w->refused_next = e->hub->refused;
-        e->hub->refused = w;
+    if (!may_take(h, w, revision)) {
+        refuse(h, w, revision);
         return;
     }
-    if (s->owner_entry != e->hub->entries) {
+    if (s->owner_entry != h->entries) {
         s->owner = w;
-        s->owner_entry = e->hub->entries;
+        s->owner_entry = h->entries;
     }
     queue_event(w, revision, encoded(e, w->prev_kv));
+    b = w->last;
+    w->is_overwhelmed =
+        b->charge - b->charge_before > h->options.revision_bytes ||
+        (!w->fragment && b->events.length > RESPONSE_BYTES_MAX - HEAD_ROOM);
+    if (w->is_overwhelmed)
+        refuse(h, w, revision);
 }
 
 /* Gives the event to all watchers that match it. */

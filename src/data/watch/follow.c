@@ -145,7 +145,10 @@ follow_stall_refused(struct watch_hub *h)
 
         h->refused = w->refused_next;
         w->refused = false;
-        follow_move(h, w, PLACE_STALLED);
+        if (w->is_overwhelmed) /* its client then reads the keys again */
+            watcher_compacted(w, w->next + 1);
+        else
+            follow_move(h, w, PLACE_STALLED);
     }
 }
 

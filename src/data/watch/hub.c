@@ -25,7 +25,7 @@
 #define NEVER UINT64_MAX
 /* If more requests of a stream than this wait for the hub, the stream is ended. */
 #define REQUESTS_SPARE 4096 /* plus one for each watcher that it may have */
-#define REQUEST_BYTES_MAX (64u << 20)
+#define QUEUED_BYTES_MAX (64u << 20)
 #define REQUEST_BYTES_FREE WATCH_STREAM_SHARE /* are not charged to the account */
 /* See pace(). */
 #define PACE_BURST_NS 100000000u
@@ -486,7 +486,7 @@ request_new(struct watch_stream *s, size_t bytes)
 
     if (atomic_fetch_add(&s->requests, 1) >=
             s->hub->options.watchers_per_stream + REQUESTS_SPARE ||
-        queued > REQUEST_BYTES_MAX ||
+        queued > QUEUED_BYTES_MAX ||
         usage_charge(payer, USAGE_REQUEST_MEMORY, size) != NULL) {
         if (!atomic_exchange(&s->flood_queued, true))
             enqueue(&s->flood, COMMAND_FLOOD, s);

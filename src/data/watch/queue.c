@@ -137,7 +137,7 @@ is_greedy(const struct usage_account *a)
  * milliseconds.  So its messages and its backlog grow with what its client has lately read.
  */
 static size_t
-scaled(const struct watch_stream *s, size_t bytes)
+widened(const struct watch_stream *s, size_t bytes)
 {
     const struct watch_hub *h = s->hub;
     size_t factor = 1 + 4 * s->read_bytes / h->options.stream_backlog_bytes;
@@ -173,7 +173,7 @@ room_of(const struct watch_stream *s)
     size_t room = h->options.stream_backlog_bytes;
 
     if (!is_tight(h))
-        return scaled(s, room);
+        return widened(s, room);
     if (block_account_bytes(h->memory) >= 2 * all && is_greedy(stream_account(s)))
         return 0;
     if (block_account_bytes(h->memory) >= all)
@@ -227,7 +227,7 @@ queue_event(struct watcher *w, int64_t revision, struct block *event)
     CHECK(revision <=
           s->hub->revision); /* nothing is shown before it is committed (I1) */
     if (!queue_has_revision(w, revision)) {
-        size_t full = is_tight(s->hub) ? WATCH_STREAM_SHARE : scaled(s, BATCH_BYTES);
+        size_t full = is_tight(s->hub) ? WATCH_STREAM_SHARE : widened(s, BATCH_BYTES);
 
         if (b == NULL || b->seal != s->seal || b->events.length >= full ||
             b->revisions >= BATCH_REVISIONS)

@@ -62,6 +62,11 @@ struct watch_hub_options {
      * the limit, streams whose clients do not read only get that share.
      */
     size_t memory_bytes;
+    /*
+     * A revision must be in memory as a whole.  A watcher that needs more than this for one
+     * is canceled as if it were compacted, and watchers that need more together take turns.
+     */
+    uint64_t revision_bytes;
     uint32_t scan_bytes; /* limit of a scan's window, 4 MiB */
     /* Records to examine in a turn of the hub, e.g. 2,000; at least 2. */
     uint32_t scan_records;

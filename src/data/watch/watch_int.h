@@ -87,6 +87,7 @@ struct watcher {
     bool open, max_open; /* no upper bound: of the watcher, in the subtree */
     bool progress_notify, prev_kv, fragment, no_put, no_delete;
     bool refused; /* in hub.refused: had no room for the entry that is being given out */
+    bool is_overwhelmed; /* and never will have */
     uint8_t bytes[];
 };
 /* 100,000 idle watchers must fit into 30 MB, hash tables included. */
@@ -322,9 +323,11 @@ struct watch_hub {
     uint64_t
         retry_ns; /* when streams that got no memory at all try again; 0: none waits */
     struct readers readers;
-    uint64_t n_batches;        /* made so far */
-    uint64_t paced_until_ns;   /* see pace() */
-    bool pacing;               /* new entries wait until then */
+    uint64_t n_batches;      /* made so far */
+    uint64_t paced_until_ns; /* see pace() */
+    bool pacing;             /* new entries wait until then */
+    struct watcher *owner;   /* like a stream's, for the bound `revision_bytes` */
+    uint64_t owner_entry;
     struct watcher *refused;   /* had no room for the current entry; stalled after it */
     struct mvcc_reader reader; /* for values, during one slice of entries */
     bool reads_all;            /* the engine was complete when the reader began */

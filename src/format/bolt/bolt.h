@@ -18,12 +18,12 @@
 #ifndef BOLT_BOLT_H
 #define BOLT_BOLT_H
 
+#include "base/bounds.h"
 #include "base/buffer.h"
 #include "base/env/env.h"
 
 #define BOLT_NAME_MAX 255 /* bytes of a bucket's name */
 #define BOLT_KEY_MAX 32768u
-#define BOLT_PAGE_MAX (256u << 20) /* the largest page, including its overflow */
 
 /* --- writing (writer.c) ------------------------------------------------------------- */
 

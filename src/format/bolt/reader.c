@@ -212,7 +212,7 @@ push_page(struct bolt_reader *r, uint64_t id, struct error *error)
     if (get_u64le(f->raw.data) != id)
         return damaged(r, id, "has another number", error);
     overflow = get_u32le(f->raw.data + PAGE_OVERFLOW);
-    if (overflow >= r->pages - id || (overflow + 1) * r->page_size > BOLT_PAGE_MAX)
+    if (overflow >= r->pages - id || (overflow + 1) * r->page_size > SNAPSHOT_PAGE_MAX)
         return damaged(r, id, "overflows too far", error);
     /* In a tree each page is read once, so more pages than exist mean a loop. */
     r->visited += overflow + 1;

@@ -311,7 +311,7 @@ bolt_writer_put(struct bolt_writer *w, struct t4_slice key, struct t4_slice valu
     t4_status status;
 
     if (!w->in_bucket || key.len == 0 || key.len > BOLT_KEY_MAX ||
-        value.len > BOLT_PAGE_MAX / 2)
+        value.len > SNAPSHOT_RECORD_MAX)
         return error_set(error, T4_E_INVALID, "the record does not fit a bucket");
     if (w->last.len > 0 && slice_compare(buffer_slice(&w->last), key) >= 0)
         return error_set(error, T4_E_INVALID, "the record is out of order");

@@ -178,10 +178,13 @@ compress_append(struct buffer *out, struct t4_slice data)
 bool
 decompress_append(struct buffer *out, struct t4_slice data, size_t size)
 {
-    uint8_t *p = buffer_reserve(out, size);
     uint64_t waited_ns = 0;
+    uint8_t *p;
     size_t n;
 
+    if (size > data.len * UNPACK_FACTOR_MAX) /* a few bytes must not claim gigabytes */
+        return false;
+    p = buffer_reserve(out, size);
     while (lacks_memory(n = ZSTD_decompress(p, size, data.data, data.len)))
         shortage_wait(RESOURCE_MEMORY, &waited_ns);
     if (ZSTD_isError(n) || n != size)

@@ -16,6 +16,8 @@
 #define SHA256_BYTES 32
 /* Of the compressed form; recorded in every object that has one. */
 #define CODEC_VERSION 1
+/* zstd makes at most 128 KiB from 4 bytes. */
+#define UNPACK_FACTOR_MAX 32768u
 
 void sha256(struct t4_slice data, uint8_t digest[SHA256_BYTES]);
 bool sha256_is(struct t4_slice data, const uint8_t digest[SHA256_BYTES]);

@@ -14,7 +14,7 @@
  * does not matter.
  *
  * A client that chooses keys can aim them at one bit, or at one place to cut.  It gains
- * nothing but a filter that excludes less, or files of SST_RAW_MIN or SST_RAW_MAX.
+ * nothing but a filter that excludes less, or files of SST_RAW_MIN or SST_FILE_FULL.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -25,20 +25,15 @@
 #ifndef SST_SST_H
 #define SST_SST_H
 
+#include "base/bounds.h"
 #include "base/buffer.h"
 #include "base/error.h"
 #include "base/region.h"
 #include "format/codec/codec.h"
 
-#define SST_BLOCK_BYTES (64u * 1024) /* raw; only a single larger record exceeds it */
-/* The largest record, so also the largest block. */
-#define SST_BLOCK_MAX (64u * 1024 * 1024)
-#define SST_OBJECT_MAX (96u << 20) /* one record of the largest size, plus overhead */
-#define RUN_OBJECT_MAX (256u << 20)
+#define SST_BLOCK_BYTES (64u * 1024)    /* raw; only a single larger record exceeds it */
 #define SST_RAW_MIN (512u * 1024)       /* a file does not end below this (raw bytes) */
 #define SST_RAW_MEAN (3u * 1024 * 1024) /* the average */
-/* Above this, a file ends at the next new key. */
-#define SST_RAW_MAX (12u * 1024 * 1024)
 
 /* The formats differ only in what the SHA-256 in the footer covers. */
 enum sst_format {

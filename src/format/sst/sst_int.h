@@ -19,7 +19,6 @@
  * A zstd block unpacks to at most 128 KiB and takes at least 4 bytes.  An object that
  * claims more is wrong, so we never allocate memory for such a claim.
  */
-#define UNPACK_FACTOR_MAX 32768u
 
 #define STAMP_BYTES 8u
 #define RECORD_KEY_MIN (1u + 2u + STAMP_BYTES) /* space, terminator, stamp */

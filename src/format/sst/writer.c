@@ -232,7 +232,7 @@ sst_cut_here(const struct sst_writer *w, struct t4_slice key)
         return true;
     if (w->raw < scaled(SST_RAW_MIN) || !begins_key(w, key))
         return false;
-    return w->raw >= scaled(SST_RAW_MAX) || w->key_bytes >= GAP_MEAN ||
+    return w->raw >= SST_FILE_FULL || w->key_bytes >= GAP_MEAN ||
            w->key_hash < w->key_bytes * (UINT64_MAX / GAP_MEAN);
 }
 

@@ -187,6 +187,13 @@ synced_now(struct leadership *l)
     return synced;
 }
 
+static void
+close_reader(struct leadership *l)
+{
+    wal_reader_close(l->reader);
+    l->reader = NULL;
+}
+
 /* Takes entries up to `limit` into l->raw, until the segment is full. */
 static t4_status
 gather(struct leadership *l, struct batch *b, uint64_t limit, struct error *error)
@@ -213,6 +220,11 @@ gather(struct leadership *l, struct batch *b, uint64_t limit, struct error *erro
             return error_set(error, T4_E_CORRUPT,
                              "entry %" PRIu64 " of the local log cannot be uploaded",
                              b->last + 1);
+        /* A large entry goes alone, so that only it needs a large segment. */
+        if (b->entries > 0 && l->raw.len + bytes.len > SMALL_ENTRY_MAX) {
+            close_reader(l);
+            break;
+        }
         segment_entry_append(&l->raw, bytes);
         b->last = index;
         b->entries++;
@@ -229,8 +241,7 @@ gather(struct leadership *l, struct batch *b, uint64_t limit, struct error *erro
 void
 upload_from(struct leadership *l, uint64_t uploaded)
 {
-    wal_reader_close(l->reader);
-    l->reader = NULL;
+    close_reader(l);
     l->uploaded = l->sent = uploaded;
     l->n_flights = 0;
 }
@@ -333,8 +344,7 @@ send(struct leadership *l, uint64_t limit, struct error *error)
         note_stuck(l, status == T4_E_CORRUPT ? error : NULL);
     }
     if (status == T4_E_CORRUPT) {
-        wal_reader_close(l->reader);
-        l->reader = NULL;
+        close_reader(l);
         status =
             b.entries > 0 ? T4_OK : status; /* upload the entries before the damage */
     }
@@ -346,6 +356,7 @@ send(struct leadership *l, uint64_t limit, struct error *error)
     b.began_ns = env_now_ns(l->options.env);
     status = objectlog_append_begin(l->chain, b.first, b.last, l->uploaded,
                                     buffer_slice(&l->raw), error);
+    buffer_clear(&l->raw); /* frees it, if it is huge */
     if (status == T4_OK)
         note_sent(l, &b, limit);
     return status;
@@ -479,10 +490,9 @@ upload_all(struct leadership *l, uint64_t last, struct error *error)
     return status;
 }
 
-#define RESET_ROOM (1u << 20) /* far more than a reset entry takes */
-
 struct last_segment {
     uint64_t tail_bytes; /* from the current entry on */
+    uint64_t room;
     uint64_t first;
     struct buffer raw;
 };
@@ -494,6 +504,8 @@ measure_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *err
 
     (void)index, (void)error;
     s->tail_bytes += wal_frame_size(entry.len);
+    if (entry_needs_large_segment(entry)) /* so the data format allows one */
+        s->room = ENTRY_BYTES_MAX + SMALL_ENTRY_MAX / 2;
     return T4_OK;
 }
 
@@ -503,7 +515,7 @@ gather_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *erro
     struct last_segment *s = arg;
 
     (void)error;
-    if (s->tail_bytes <= SEGMENT_RAW_MAX - RESET_ROOM)
+    if (s->tail_bytes <= s->room)
         segment_entry_append(&s->raw, entry);
     else
         s->first = index + 1;
@@ -519,7 +531,8 @@ t4_status
 upload_with_reset(struct leadership *l, const struct entry *reset, struct t4_slice bytes,
                   struct error *error)
 {
-    struct last_segment s = {.first = l->uploaded + 1};
+    struct last_segment s = {.room = SMALL_ENTRY_MAX - bytes.len,
+                             .first = l->uploaded + 1};
     struct batch b = {.last = reset->index,
                       .revision = reset->revision,
                       .compacted = reset->compact_revision};

@@ -313,7 +313,7 @@ look_ahead(struct objectlog *c, const struct archive *a, struct making *m)
     if (m->slots == 0 || m->ahead_to > m->t.next_slot)
         return;
     mean = m->bytes.len / a->n + 1;
-    room = (ARCHIVE_TARGET - m->bytes.len) / mean + 1;
+    room = (ARCHIVE_FULL - m->bytes.len) / mean + 1;
     if (to > m->t.next_slot + room)
         to = m->t.next_slot + room;
     if (to > m->newest)
@@ -419,7 +419,7 @@ make(struct objectlog *c, const struct chain_floor *floor,
     m->ahead_to = 0;
     archive_begin(&m->bytes, a);
     while (status == T4_OK && m->t.next_slot < newest->next_slot &&
-           m->bytes.len < ARCHIVE_TARGET && (a->n < slots || m->slots == 0))
+           m->bytes.len < ARCHIVE_FULL && (a->n < slots || m->slots == 0))
         status = take_slot(c, a, m, error);
     if (status != T4_OK)
         return status;

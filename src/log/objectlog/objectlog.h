@@ -296,7 +296,7 @@ t4_status objectlog_write_manifest(struct objectlog *c, uint64_t term,
 
 /*
  * Makes an archive of the raw slots from the manifest's floor on.  It has at most `slots`
- * slots or ARCHIVE_TARGET bytes, ends with an accepted segment, and contains nothing at
+ * slots or ARCHIVE_FULL bytes, ends with an accepted segment, and contains nothing at
  * or above newest->next_slot.  The archive is stored, read back and compared.  The caller
  * names it in its next manifest (the floor becomes a->end).  If an archive of that name
  * exists, it is used if it is the same; otherwise the next longer or shorter stretch is.

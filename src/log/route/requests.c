@@ -6,10 +6,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/bounds.h"
 #include "format/codec/codec.h"
 #include "log/route/route_int.h"
-
-#define BODY_MAX ((size_t)256 << 20)
 
 struct tag_head {
     char magic[4];
@@ -30,7 +29,7 @@ keep_part(void *buffer, struct t4_slice part)
 {
     struct buffer *out = buffer;
 
-    if (part.len > BODY_MAX - out->len)
+    if (part.len > STORE_OBJECT_MAX - out->len)
         return T4_E_CORRUPT;
     buffer_append_slice(out, part);
     return T4_OK;
@@ -256,7 +255,7 @@ keep_listed(void *page, struct t4_slice key, const struct t4_object_info *info)
 {
     buffer_append_counted(page, key);
     buffer_append_counted(page, slice_of(info, sizeof *info));
-    return ((struct buffer *)page)->len <= BODY_MAX ? T4_OK : T4_E_CORRUPT;
+    return ((struct buffer *)page)->len <= STORE_OBJECT_MAX ? T4_OK : T4_E_CORRUPT;
 }
 
 static t4_status

@@ -111,7 +111,7 @@ backup_read_index(struct backup *b, uint64_t number, struct backup_index *out,
     struct buffer text = {0};
     char key[KEY_BYTES];
     t4_status status = copier_get(b->requests, b->indexes, index_key(key, number),
-                                  COPIER_OBJECT_MAX, &text, error);
+                                  STORE_OBJECT_MAX, &text, error);
 
     if (status == T4_OK &&
         (status = backup_index_decode(buffer_slice(&text), out)) != T4_OK)
@@ -171,7 +171,7 @@ backup_find_last(struct backup *b, uint64_t *last, struct error *error)
     }
     while (status == T4_OK || status == T4_E_CORRUPT) {
         status = copier_get(b->requests, b->indexes, index_key(key, *last + 1),
-                            COPIER_OBJECT_MAX, &text, error);
+                            STORE_OBJECT_MAX, &text, error);
         *last += status != T4_E_NOTFOUND;
     }
     object_cursor_free(&l);

@@ -211,7 +211,7 @@ backup_get_state(struct backup *b, struct object_store *s, const uint8_t hash[HA
 {
     char key[STATE_KEY_BYTES];
     t4_status status =
-        copier_get(b->requests, s, state_key(key, hash), COPIER_OBJECT_MAX, out, error);
+        copier_get(b->requests, s, state_key(key, hash), STORE_OBJECT_MAX, out, error);
 
     if (status == T4_E_NOTFOUND ||
         (status == T4_OK && !sha256_is(buffer_slice(out), hash)))

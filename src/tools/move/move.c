@@ -319,7 +319,7 @@ count(void *arg, const struct pair *p, struct error *error)
     }
     if (!p->at_source || move_is_special(p->key))
         return T4_OK;
-    if (p->source_bytes > COPIER_OBJECT_MAX) {
+    if (p->source_bytes > STORE_OBJECT_MAX) {
         error_set(error, T4_E_INVALID,
                   "the object %.*s of %s has %" PRIu64
                   " bytes: no object of t4 is that large",

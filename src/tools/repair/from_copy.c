@@ -41,11 +41,11 @@ static t4_status
 put_back(struct pair *p, const char *key, struct error *error)
 {
     struct stored own, copy;
-    t4_status status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error);
+    t4_status status = repair_read(p->own, key, STORE_OBJECT_MAX, &own, error);
 
     if (status != T4_OK || has_good_text(p, p->own, &own))
         return status;
-    status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
+    status = repair_read(p->copy, key, STORE_OBJECT_MAX, &copy, error);
     if (status != T4_OK || !has_good_text(p, p->copy, &copy))
         return status;
     if (own.state == STORED_INTACT)
@@ -70,7 +70,7 @@ read_ids(struct repair *r, const char *key, struct error *error)
     struct segment s;
     struct archive a;
     struct stored at;
-    t4_status status = repair_read(r, key, COPIER_OBJECT_MAX, &at, error);
+    t4_status status = repair_read(r, key, STORE_OBJECT_MAX, &at, error);
     struct t4_slice text = buffer_slice(&r->text);
 
     if (status != T4_OK || at.state != STORED_INTACT)
@@ -144,7 +144,7 @@ read_segment(struct pair *p, struct repair *r, const char *key, struct segment *
 {
     struct stored at;
 
-    return repair_read(r, key, COPIER_OBJECT_MAX, &at, &(struct error){0}) == T4_OK &&
+    return repair_read(r, key, STORE_OBJECT_MAX, &at, &(struct error){0}) == T4_OK &&
            has_good_text(p, r, &at) && segment_decode(buffer_slice(&r->text), s) == T4_OK;
 }
 
@@ -198,9 +198,9 @@ compare_last_slots(struct pair *p, char key[SLOT_KEY_BYTES], struct error *error
         t4_status status;
 
         slot_key(key, slot);
-        status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error);
+        status = repair_read(p->own, key, STORE_OBJECT_MAX, &own, error);
         if (status == T4_OK)
-            status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
+            status = repair_read(p->copy, key, STORE_OBJECT_MAX, &copy, error);
         if (status != T4_OK || own.state == STORED_MISSING ||
             copy.state == STORED_MISSING)
             return status;

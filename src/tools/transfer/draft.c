@@ -329,11 +329,10 @@ select_version(struct draft *d, struct t4_slice packed, int64_t superseded,
         t->omitted[OMIT_HISTORY]++;
         return T4_OK;
     }
-    if (r.kv.key.len > KEY_BYTES_MAX ||
-        r.kv.key.len + r.kv.value.len > SST_BLOCK_MAX / 2) {
+    if (r.kv.key.len > KEY_BYTES_MAX || r.kv.key.len + r.kv.value.len > PAIR_BYTES_MAX) {
         error_set(error, T4_E_INVALID,
                   "revision %" PRId64
-                  " has a key above 16 KiB or a value above 32 MiB: %s",
+                  " has a key above 16 KiB or a value above 64 MiB: %s",
                   r.kv.mod_revision, excerpt_of(r.kv.key).text);
         return error_hint(error, "delete that key in the source, and add --no-history");
     }

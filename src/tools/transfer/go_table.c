@@ -60,7 +60,7 @@ decompress(struct t4_slice stored, struct buffer *out)
     size_t n;
 
     if (snappy_uncompressed_length(in, stored.len, &n) != SNAPPY_OK ||
-        n > SORT_RECORD_MAX ||
+        n > SNAPSHOT_RECORD_MAX ||
         snappy_uncompress(in, stored.len, (char *)buffer_reserve(out, n + 1), &n) !=
             SNAPPY_OK)
         return false;

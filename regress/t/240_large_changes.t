@@ -1,0 +1,203 @@
+#!/usr/bin/env python3
+"""240_large_changes.t - a delete or a lease with more than 64 MiB of keys stops no server.
+
+It uses a few thousand long keys.  With T4_EXHAUSTIVE=1, it uses two million random ones of 100 bytes.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+
+import t4test  # noqa: E402
+from clustertest import Cluster, retry, wait_for  # noqa: E402
+from diskfault import Disk, error_of  # noqa: E402
+from etcdclient import Client, api  # noqa: E402
+from largetest import LARGE, fill  # noqa: E402
+from storetest import DirStore, metric  # noqa: E402
+from upgrade import command, identity, settle, unpack  # noqa: E402
+
+TAP = t4test.Tap()
+MIB = 1 << 20
+IS_LONG = bool(os.environ.get("T4_EXHAUSTIVE"))
+KEYS, LENGTH = (2_000_000, 100) if IS_LONG else (4400, 16000)
+FIXTURES = os.path.join(HERE, "..", "upgrade")
+
+
+def count(client):
+    return retry(client.range, *LARGE, count_only=True).count
+
+
+def upload(client):
+    client.call("KV/Put", api.PutRequest(key=b"uploaded"), 300, metadata=[("t4-durability", "object")])
+
+
+def verify(place):
+    result = command("verify", place)
+    TAP.ok(result.returncode == 0, "t4 verify finds its store whole", result)
+
+
+def watch(client, **fields):
+    stream = client.watch_stream()
+    stream.created(*LARGE, **fields)
+    return stream
+
+
+def revisions_of_deletions(stream, number):
+    """Returns None unless it gets exactly that many deletions."""
+    revisions = []
+    while number > 0 and (response := stream.next(300)):
+        number -= len(response.events)
+        revisions += {event.kv.mod_revision if event.type == event.DELETE else 0 for event in response.events}
+    stream.cancel()
+    return len(revisions) if number == 0 and all(revisions) else None
+
+
+def delete(client, _lease=0):
+    return client.call("KV/DeleteRange", api.DeleteRangeRequest(key=LARGE[0], range_end=LARGE[1]), 300)
+
+
+def revoke(client, lease):
+    client.call("Lease/LeaseRevoke", api.LeaseRevokeRequest(ID=lease), 300)
+
+
+def expire(client, lease):
+    wait_for("the expiry", lambda: not any(each.ID == lease for each in client.leases().leases), 300)
+
+
+def remove(name, client, watching, how, keys=KEYS, length=LENGTH):
+    """Fills the range, and empties it.  Returns how many revisions a watcher saw that take."""
+    lease = 0 if how is delete else client.lease_grant(8 if how is expire else 3600).ID
+    last = fill(client, keys, length, lease)
+    stream = watch(watching, start_revision=last + 1)
+    how(client, lease)
+    TAP.equal(count(client), 0, "%s: no key is left after the %s" % (name, how.__name__))
+    return revisions_of_deletions(stream, keys)
+
+
+def remove_at_once(name, client, watching, how):
+    keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
+    TAP.equal(remove(name, client, watching, how, keys), 1, "... and a watcher gets them all in one revision")
+
+
+def single():
+    with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url]) as server:
+        client = Client(server.start().address)
+        for how in delete, expire:
+            remove_at_once("one server", client, client, how)
+        upload(client)
+        server.kill()
+        shutil.rmtree(server.data_dir)
+        server.start()
+        TAP.ok(count(client) == 0 and client.range(b"uploaded").kvs, "it starts with an empty disk")
+        verify("--object-store=" + store.plain_url)
+
+
+def three(*options):
+    with Cluster(*options) as cluster:
+        leader, second, third = cluster.start(3)
+        term = leader.client.status().raftTerm
+        for how in (delete, expire) if IS_LONG else (revoke,):
+            remove_at_once("a cluster", second.client, third.client, how)
+        upload(second.client)
+        TAP.ok(leader.leads() and leader.client.status().raftTerm == term, "the leader has stayed", leader.log_tail(30))
+        fourth = cluster.add().start()
+        TAP.ok(count(fourth.client) == 0 and retry(fourth.client.range, b"uploaded").kvs, "a server with an empty disk joins")
+
+
+def format_6():
+    with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url, "--wal-sync-upload=false", "--upload-max-age=1h",
+                                         "--data-format=6"]) as server:
+        client = Client(server.start().address)
+        fill(client, 4400, 16000)
+        TAP.ok("split it" in str(error_of(lambda: delete(client))) and count(client) == 4400, "format 6 refuses such a delete")
+        upload(client)
+        client.put(b"before", bytes(MIB))  # with the next entry, it exceeds a segment
+        TAP.equal(client.delete(LARGE[0], LARGE[0] + b"%07d" % 4190).deleted, 4190, "but accepts one just below 64 MiB")
+        upload(client)
+        delete(client)
+        for how in revoke, expire:
+            TAP.ok(remove("format 6", client, client, how, 2200, 16000) in (2, 3), "... which takes several revisions")
+        upload(client)
+        TAP.equal((server.stop(), identity(server)[0]), (0, "t4-identity 6"), "the format has stayed")
+        heads = [entry.read_bytes()[:12] for entry in Path(store.path).glob("wal*/**") if entry.is_file()]
+        TAP.equal(set(heads), {b"t4chain\n\1\0\0\0"}, "and t4 0.6.0 can read every segment")
+
+
+def little_memory():
+    with t4test.T4(["--memory-limit=128MiB"]) as server:
+        client = Client(server.start().address)
+        TAP.ok(remove("little memory", client, client, revoke, 600, 16000) > 1, "... which takes several revisions")
+        for i in range(40):
+            client.put(LARGE[0] + b"%d" % i, bytes(MIB))
+        plain, previous = watch(client), watch(client, prev_kv=True)
+        revision = delete(client).header.revision
+        response = previous.next()
+        TAP.equal((response.canceled, response.compact_revision, len(response.events)), (True, revision + 1, 0),
+                  "a watcher whose previous values exceed the memory is told to read the keys again")
+        TAP.equal(revisions_of_deletions(plain, 40), 1, "the others get their events")
+
+
+def little_disk():
+    with DirStore(on_another_disk=True) as store, t4test.T4([*store.options(), "--segment-size=1MiB"]) as server:
+        disk = Disk(server)
+        client = Client(server.start().address)
+        fill(client, 1000, 16000)
+        used = sum(os.stat(os.path.join(top, name)).st_size for top, _, names in os.walk(server.data_dir) for name in names)
+        disk.says("size %d" % (used + 40 * MIB))
+        TAP.ok("no room" in str(error_of(lambda: delete(client))), "a delete that the disk cannot hold is refused")
+        TAP.equal(client.delete(LARGE[0], LARGE[0] + b"%07d" % 20).deleted, 20, "and a smaller one works")
+
+
+def largest_value():
+    with t4test.T4(["--max-request-bytes=64MiB"]) as server:
+        Client(server.start().address).put(b"k", bytes(64 * MIB - 64))
+        command("snapshot", "save", server.directory + "/s.db", "--endpoints=" + server.address)
+        with t4test.T4(["--from-snapshot=" + server.directory + "/s.db"]) as restored:
+            TAP.equal(len(Client(restored.start().address).range(b"k").kvs[0].value), 64 * MIB - 64,
+                      "the largest value passes through a snapshot and a checkpoint")
+
+
+def has_all_writes(client):
+    return count(client) == 0 and retry(client.range, b"acknowledged").kvs
+
+
+def stopped_by_0_6_0():
+    with t4test.T4(["--data-format=6"]) as server:
+        unpack(FIXTURES + "/stopped6.tar.xz", server)
+        settle(server)
+        client = Client(server.start().address)
+        client.put(b"new")
+        TAP.ok(has_all_writes(client), "a server that such a delete has stopped starts again")
+        TAP.equal((server.stop(), identity(server)[0]), (0, "t4-identity 7"), "its format rises, because 0.6.0 cannot run it")
+        verify("--data-dir=" + server.data_dir)
+    with t4test.T4() as home, Cluster() as cluster:
+        unpack(FIXTURES + "/halted6.tar.xz", home)
+        shutil.copytree(home.directory + "/store", cluster.store.path, dirs_exist_ok=True)
+        for server in cluster.add(), cluster.add(), cluster.add():
+            shutil.move(os.path.join(home.directory, server.name), server.data_dir)
+            settle(server)
+            server.start(wait=False)
+        leader = cluster.settle()[0]
+        wait_for("the upload", lambda: metric(leader, "t4_store_index") >= metric(leader, "t4_log_index"))
+        TAP.ok(all(has_all_writes(server.client) for server in cluster.servers), "so does a cluster")
+
+
+def fixture_of_format_7():
+    with t4test.T4() as server:
+        unpack(FIXTURES + "/large7.tar.xz", server)
+        server.options += ["--object-store=file://" + server.directory + "/store"]
+        TAP.ok(has_all_writes(Client(server.start().address)), "a store with a large segment opens")
+
+
+CASES = {"single": single, "lock": three, "majority": lambda: three("--elections=majority"), "format_6": format_6,
+         "memory": little_memory, "disk": little_disk, "value": largest_value, "old": stopped_by_0_6_0,
+         "fixture": fixture_of_format_7}
+for case in sys.argv[1:] or [name for name in CASES if IS_LONG or name != "majority"]:
+    CASES[case]()
+TAP.done()
