@@ -294,7 +294,7 @@ no_text_is_refused_by_line(void **state)
     assert_int_equal(text_read_file("/dev/null", "the key", &text, &error), T4_E_INVALID);
     assert_int_equal(truncate(path, (off_t)TEXT_FILE_MOST + 1), 0);
     assert_int_equal(text_read_file(path, "the key", &text, &error), T4_E_INVALID);
-    assert_string_equal(error.message, "cannot read the key: File too large");
+    assert_string_equal(error.message, "the key is longer than the limit of 4MiB");
     assert_int_equal(unlink(path), 0);
     assert_int_equal(text_read_file(path, "the key", &text, &error), T4_E_NOTFOUND);
     assert_string_equal(error.message, "cannot read the key: No such file or directory");

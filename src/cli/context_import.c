@@ -253,19 +253,22 @@ static t4_status
 read_joined(struct pool *pool, const char *path, const char **out, struct error *error)
 {
     struct text_reader r = {.in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re"),
-                            .name = path,
-                            .most = TEXT_FILE_MOST};
+                            .name = strcmp(path, "-") == 0 ? "the standard input" : path,
+                            .most = TEXT_FILE_MOST,
+                            .most_in_all = TEXT_FILE_MOST};
     struct buffer text = {0};
     t4_status status = T4_OK;
 
     if (r.in == NULL)
         return error_system(error, T4_E_IO, errno, "cannot read %s", path);
-    while (status == T4_OK && text.len + r.line < TEXT_FILE_MOST)
+    while (status == T4_OK)
         status = text_next(&r, &text, error);
     if (r.in != stdin)
         fclose(r.in);
+    if (status == T4_E_NOTFOUND)
+        status = text_check_json(buffer_slice(&text), r.name, error);
     *out = keep_secret(pool, &text);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+    return status;
 }
 
 static t4_status

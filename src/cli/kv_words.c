@@ -7,9 +7,11 @@
  */
 #include "cli/kv_words.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/bounds.h"
 #include "base/buffer.h"
 
 static uint8_t zero_key[1] = {0}; /* the smallest key; as a range end, unbounded */
@@ -62,28 +64,41 @@ range_limit(struct pool *pool, struct t4_slice key, struct t4_slice range_end)
 
 /* --- put ------------------------------------------------------------------------------------ */
 
+t4_status
+refuse_request_size(const char *what, struct error *error)
+{
+    error_set(error, T4_E_INVALID,
+              "%s is too large: no server accepts more than %uMiB, the highest "
+              "--max-request-bytes",
+              what, (unsigned)(REQUEST_BYTES_MAX >> 20));
+    return error_hint(error, "split it; nothing was done");
+}
+
 /* Reads all of standard input. */
 static t4_status
 read_value(struct pool *pool, ProtobufCBinaryData *out, struct error *error)
 {
     struct buffer all = {0};
-    uint8_t *copy;
+    t4_status status = T4_OK;
     size_t got;
 
     do {
         got = fread(buffer_reserve(&all, 65536), 1, 65536, stdin);
         all.len += got;
-    } while (got > 0 && all.len < ((size_t)1 << 30));
-    if (all.len == 0) {
+    } while (got == 65536 && all.len <= REQUEST_BYTES_MAX);
+    if (ferror(stdin)) { /* a part of the value must not be stored */
+        status = error_system(error, T4_E_IO, errno, "cannot read the standard input");
+    } else if (all.len > REQUEST_BYTES_MAX) {
+        status = refuse_request_size("the value", error);
+    } else if (all.len == 0) {
         error_set(error, T4_E_INVALID, "VALUE is missing");
-        error_hint(error, "give it after the key or on standard input");
+        status = error_hint(error, "give it after the key or on standard input");
+    } else {
+        *out = (ProtobufCBinaryData){
+            all.len, memcpy(pool_alloc(pool, all.len), all.data, all.len)};
     }
-    copy = pool_alloc(pool, all.len + 1);
-    if (all.len > 0)
-        memcpy(copy, all.data, all.len);
-    *out = (ProtobufCBinaryData){all.len, copy};
     buffer_free(&all);
-    return out->len > 0 ? T4_OK : T4_E_INVALID;
+    return status;
 }
 
 t4_status

@@ -57,4 +57,7 @@ struct t4_slice range_limit(struct pool *pool, struct t4_slice key,
 /* The result points into `text`. */
 ProtobufCBinaryData data_of_text(const char *text);
 
+/* Returns INVALID for a request that is larger than any server accepts. */
+t4_status refuse_request_size(const char *what, struct error *error);
+
 #endif

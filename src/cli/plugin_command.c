@@ -391,7 +391,9 @@ read_samples(struct pool *pool, const char *path, struct check_options *options,
              struct error *error)
 {
     struct buffer text = {0};
-    t4_status status = text_read_file(path, path, &text, error);
+    t4_status status = text_read_file(path, path, &text, error) == T4_OK
+                           ? text_check_json(buffer_slice(&text), path, error)
+                           : error->status;
     /* The header's IDs are unsigned, and may be too large for jansson's integers. */
     json_t *all = status == T4_OK ? json_loadb((const char *)text.data, text.len,
                                                JSON_DECODE_INT_AS_REAL, NULL)

@@ -203,13 +203,13 @@ is_blank(char c)
 }
 
 bool
-quoted_split(struct pool *pool, const char *line, char ***words, int *n)
+quoted_split(struct pool *pool, const char *line, char *words[QUOTED_WORDS_MAX + 1],
+             int *n)
 {
     const char *p = line;
 
-    *words = pool_alloc(pool, (strlen(line) + 1) * sizeof **words);
     *n = 0;
-    while (*p != '\0') {
+    while (*p != '\0' && *n <= QUOTED_WORDS_MAX) {
         bool quote = *p == '"' || *p == '\'';
         const char *end = quote ? closing(p) : p;
         struct buffer text = {0};
@@ -228,10 +228,10 @@ quoted_split(struct pool *pool, const char *line, char ***words, int *n)
         else
             buffer_append(&text, p + quote, (size_t)(end - p) - 2 * (size_t)quote);
         p = end;
-        (*words)[*n] = pool_alloc(pool, text.len + 1);
+        words[*n] = pool_alloc(pool, text.len + 1);
         if (text.len > 0)
-            memcpy((*words)[*n], text.data, text.len);
-        good = good && strlen((*words)[*n]) == text.len;
+            memcpy(words[*n], text.data, text.len);
+        good = good && strlen(words[*n]) == text.len;
         ++*n;
         buffer_free(&text);
         if (!good)

@@ -25,8 +25,10 @@ void quoted_write(struct buffer *out, struct t4_slice text);
 /*
  * Splits a line as etcdctl does. A word is "..." with escapes, a literal '...', or a run
  * of non-blanks. The words are C strings in the pool. Returns false if a quote is not
- * closed, or if an escape is malformed or produces a NUL.
+ * closed, or if an escape is malformed or produces a NUL. It stops after one word too many.
  */
-bool quoted_split(struct pool *pool, const char *line, char ***words, int *n);
+#define QUOTED_WORDS_MAX 64
+bool quoted_split(struct pool *pool, const char *line, char *words[QUOTED_WORDS_MAX + 1],
+                  int *n);
 
 #endif

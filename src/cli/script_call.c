@@ -106,19 +106,18 @@ ask_and_report(struct client_session *s, const char *method, const void *request
 static t4_status
 read_json(const char *argument, struct buffer *json, struct error *error)
 {
-    struct text_reader in = {
-        .in = stdin, .name = "the standard input", .most = TEXT_FILE_MOST};
+    struct text_reader in = {.in = stdin,
+                             .name = "the standard input",
+                             .most = TEXT_FILE_MOST,
+                             .most_in_all = TEXT_FILE_MOST};
     t4_status status;
 
     if (strcmp(argument, "-") != 0) {
         buffer_append_slice(json, slice_str(argument));
         return T4_OK;
     }
-    while ((status = text_next(&in, json, error)) == T4_OK) {
-        if (json->len > TEXT_FILE_MOST)
-            return error_set(error, T4_E_INVALID, "standard input is longer than 4 MiB");
+    while ((status = text_next(&in, json, error)) == T4_OK)
         buffer_append_u8(json, '\n');
-    }
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 

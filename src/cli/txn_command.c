@@ -15,6 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/bounds.h"
 #include "base/buffer.h"
 #include "base/env/text.h"
 #include "base/memory.h"
@@ -28,7 +29,8 @@
 #include "cli/words.h"
 #include "server/run.h"
 
-#define MAX_LINE ((size_t)64 << 20)
+#define ESCAPE_BYTES 4u             /* \x00 */
+#define LAST_LINE (4 * TXN_OPS_MAX) /* even of the empty ones after the third part */
 #define BLANKS " \t\r\v\f"
 #define SILENCE_MS 1000 /* after the third part, if the writer leaves its pipe open */
 
@@ -42,6 +44,7 @@ struct transaction {
     size_t n_compare;
     Etcdserverpb__RequestOp **part[2];
     size_t n_part[2];
+    size_t bytes; /* of all those, encoded */
 };
 
 /* --- conditions ---------------------------------------------------------------------------- */
@@ -155,6 +158,7 @@ read_compare(struct transaction *t, const char *line, struct error *error)
         return status;
     t->compare = mem_realloc(t->compare, (t->n_compare + 1) * sizeof *t->compare);
     t->compare[t->n_compare++] = c;
+    t->bytes += protobuf_c_message_get_packed_size(&c->base);
     return T4_OK;
 }
 
@@ -228,14 +232,19 @@ read_request(struct transaction *t, int part, const char *line, struct error *er
         {&put_command, make_put}, {&get_command, make_get}, {&del_command, make_del}};
     struct pool *pool = t->s->v->pool;
     Etcdserverpb__RequestOp *op = pool_alloc(pool, sizeof *op), ***list = &t->part[part];
-    char **argv;
+    char *argv[QUOTED_WORDS_MAX + 1];
     int argc;
 
     etcdserverpb__request_op__init(op);
-    if (!quoted_split(pool, line, &argv, &argc)) {
+    if (!quoted_split(pool, line, argv, &argc)) {
         error_set(error, T4_E_INVALID, "malformed quoted string in: %.200s", line);
         return error_hint(error,
                           "close each quote, and use Go's escapes: \"a\\nb\\x00\"");
+    }
+    if (argc > QUOTED_WORDS_MAX) {
+        error_set(error, T4_E_INVALID, "a request has more than %d words: %.200s",
+                  QUOTED_WORDS_MAX, line);
+        return error_hint(error, "put quotes around text with spaces; nothing was done");
     }
     for (size_t i = 0; argc > 0 && i < 3; i++) {
         struct command command = *request[i].command;
@@ -259,6 +268,7 @@ read_request(struct transaction *t, int part, const char *line, struct error *er
         }
         *list = mem_realloc(*list, (t->n_part[part] + 1) * sizeof **list);
         (*list)[t->n_part[part]++] = op;
+        t->bytes += protobuf_c_message_get_packed_size(&op->base);
         return T4_OK;
     }
     error_set(error, T4_E_INVALID, "invalid txn request: %.200s", line);
@@ -305,6 +315,21 @@ next_line(struct text_reader *in, int part, struct buffer *line, char **text,
     return T4_OK;
 }
 
+/* We cannot know the server's limits, but we stop at the highest that it may have. */
+static t4_status
+check_size(const struct transaction *t, int part, struct error *error)
+{
+    if (t->bytes > REQUEST_BYTES_MAX)
+        return refuse_request_size("the transaction", error);
+    if ((part == 0 ? t->n_compare : t->n_part[part - 1]) <= TXN_OPS_MAX)
+        return T4_OK;
+    error_set(error, T4_E_INVALID,
+              "the transaction is too long: no server accepts more than %u lines in a "
+              "part, the highest --max-txn-ops",
+              (unsigned)TXN_OPS_MAX);
+    return error_hint(error, "split it; nothing was done");
+}
+
 static t4_status
 read_part(struct transaction *t, struct text_reader *in, int part, struct error *error)
 {
@@ -322,7 +347,7 @@ read_part(struct transaction *t, struct text_reader *in, int part, struct error 
            *text != '\0') {
         status = part == 0 ? read_compare(t, text, error)
                            : read_request(t, part - 1, text, error);
-        if (status != T4_OK)
+        if (status != T4_OK || (status = check_size(t, part, error)) != T4_OK)
             break;
     }
     buffer_free(&line);
@@ -362,6 +387,9 @@ refuse_rest(struct text_reader *in, struct error *error)
         buffer_clear(&line);
         status = text_next(in, &line, error);
         buffer_append_u8(&line, 0);
+        if (status == T4_OK && in->line > LAST_LINE)
+            status = error_set(error, T4_E_INVALID, "%s has more than %u lines", in->name,
+                               (unsigned)LAST_LINE);
         if (status != T4_OK || strspn((char *)line.data, BLANKS) == line.len - 1)
             continue;
         error_set(error, T4_E_INVALID, "line %u comes after the third part: %.200s",
@@ -404,7 +432,10 @@ send(struct transaction *t)
 static int
 transact(struct client_session *s)
 {
-    struct text_reader in = {.in = stdin, .name = "the standard input", .most = MAX_LINE};
+    struct text_reader in = {.in = stdin,
+                             .name = "the standard input",
+                             .most = REQUEST_BYTES_MAX,
+                             .most_in_all = (size_t)ESCAPE_BYTES * REQUEST_BYTES_MAX};
     struct transaction t = {.s = s};
     struct error error = {0};
     t4_status status = T4_OK;

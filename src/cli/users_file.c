@@ -286,6 +286,8 @@ users_file_read(struct pool *pool, const char *path, struct users_file *out,
     struct buffer text = {0};
     t4_status status = text_read_file(path, path, &text, error);
 
+    if (status == T4_OK)
+        status = text_check_json(buffer_slice(&text), path, error);
     if (status == T4_OK) {
         json_error_t why;
         json_t *json = json_loads((const char *)text.data, JSON_REJECT_DUPLICATES, &why);
@@ -293,8 +295,9 @@ users_file_read(struct pool *pool, const char *path, struct users_file *out,
         if (json == NULL) { /* why.text quotes the input, which may be a password file */
             status = error_set(
                 error, T4_E_INVALID, "%s:%d:%d: %s", path, why.line, why.column,
-                json_error_code(&why) == json_error_duplicate_key ? "duplicate name"
-                                                                  : "invalid JSON");
+                json_error_code(&why) == json_error_duplicate_key    ? "duplicate name"
+                : json_error_code(&why) == json_error_stack_overflow ? "nested too deeply"
+                                                                     : "invalid JSON");
             if (json_error_code(&why) == json_error_invalid_syntax)
                 error_hint(
                     error,

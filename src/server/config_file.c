@@ -18,6 +18,9 @@
 #define BINARY_TAG "tag:yaml.org,2002:binary"
 #define EXPECTED_VALUE "expected a value or a list of values; check the indentation"
 #define NUMBER_BYTES 80 /* 64 binary digits fit */
+#define DEPTH_MAX 32u
+#define ANCHORS_MAX 1000u /* with the %TAG directives */
+#define TOKENS_MAX 200000u
 
 struct config_reader {
     yaml_document_t document;
@@ -321,6 +324,61 @@ refuse_syntax(const yaml_parser_t *p, struct error *error)
                              "values such as \"*\" and \"[::1]:3379\"");
 }
 
+static bool
+begin_parser(yaml_parser_t *parser, struct t4_slice text)
+{
+    if (!yaml_parser_initialize(parser))
+        return false;
+    yaml_parser_set_input_string(parser, text.len > 0 ? text.data : (const uint8_t *)"",
+                                 text.len);
+    return true;
+}
+
+/*
+ * libyaml takes time that is quadratic in the depth and in the number of anchors, and about 200
+ * bytes for each value.  So we count them first.  A syntax error is left to the second pass.
+ */
+static t4_status
+check_shape(struct t4_slice text, struct error *error)
+{
+    unsigned opened = 0, closed = 0, anchors = 0, tokens = 0;
+    t4_status st = T4_OK;
+    yaml_parser_t parser;
+    yaml_token_t token;
+
+    if (!begin_parser(&parser, text))
+        return error_set(error, T4_E_NOMEM, "out of memory");
+    while (st == T4_OK && yaml_parser_scan(&parser, &token) &&
+           token.type != YAML_NO_TOKEN) {
+        switch (token.type) {
+        case YAML_BLOCK_SEQUENCE_START_TOKEN:
+        case YAML_BLOCK_MAPPING_START_TOKEN:
+        case YAML_FLOW_SEQUENCE_START_TOKEN:
+        case YAML_FLOW_MAPPING_START_TOKEN: opened++; break;
+        case YAML_BLOCK_END_TOKEN:
+        case YAML_FLOW_SEQUENCE_END_TOKEN:
+        case YAML_FLOW_MAPPING_END_TOKEN: closed += closed < opened; break;
+        case YAML_ANCHOR_TOKEN:
+        case YAML_TAG_DIRECTIVE_TOKEN: anchors++; break;
+        default: break;
+        }
+        if (opened - closed > DEPTH_MAX)
+            st = error_set(error, T4_E_INVALID, "it is nested deeper than %u levels",
+                           DEPTH_MAX);
+        else if (anchors > ANCHORS_MAX)
+            st = error_set(error, T4_E_INVALID, "it has more than %u anchors",
+                           ANCHORS_MAX);
+        else if (++tokens > TOKENS_MAX)
+            st = error_set(error, T4_E_INVALID, "it has more than %u YAML tokens",
+                           TOKENS_MAX);
+        if (st != T4_OK)
+            error_wrap(error, "line %zu", token.start_mark.line + 1);
+        yaml_token_delete(&token);
+    }
+    yaml_parser_delete(&parser);
+    return st;
+}
+
 /* NOTFOUND: the stream has ended. */
 static t4_status
 read_document(struct config_reader *r, yaml_parser_t *parser)
@@ -351,10 +409,10 @@ config_parse(struct t4_slice text, const struct config_format *format, void *arg
     if (text.len > format->max_bytes)
         return error_set(error, T4_E_INVALID, "it is larger than %zu bytes",
                          format->max_bytes);
-    if (!yaml_parser_initialize(&parser))
+    if ((st = check_shape(text, error)) != T4_OK)
+        return st;
+    if (!begin_parser(&parser, text))
         return error_set(error, T4_E_NOMEM, "out of memory");
-    yaml_parser_set_input_string(&parser, text.len > 0 ? text.data : (const uint8_t *)"",
-                                 text.len);
     while ((st = read_document(&r, &parser)) == T4_OK)
         continue;
     yaml_parser_delete(&parser);

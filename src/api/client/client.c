@@ -262,6 +262,21 @@ client_wire_text(const struct client *c, const struct error *error)
     return error->code != 0 && c->wire_text[0] != '\0' ? c->wire_text : error->message;
 }
 
+/* gRPC's libraries say the same whether our limit or the server's was passed. */
+static void
+explain_size(const struct client *c, struct error *error)
+{
+    char own[32];
+
+    snprintf(own, sizeof own, " vs. %lld)", (long long)c->options.max_receive_bytes);
+    if (strstr(error->message, "Sent message") != NULL)
+        error_hint(error, "send less, or raise this command's --max-request-bytes");
+    else if (strstr(error->message, own) != NULL)
+        error_hint(error, "ask for less, or raise --max-recv-bytes");
+    else
+        error_hint(error, "send less, or raise the server's --max-request-bytes");
+}
+
 int
 failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice details,
         const grpc_metadata_array *trailers, struct error *error)
@@ -285,6 +300,9 @@ failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice deta
         error_hint(error, "upgrade the server, or leave out the newer flags");
     else if (code == GRPC_STATUS_UNAVAILABLE)
         explain_unavailable(c, may_write, error);
+    else if (code == GRPC_STATUS_RESOURCE_EXHAUSTED &&
+             strstr(error->message, " larger than max") != NULL)
+        explain_size(c, error);
     else if (code == GRPC_STATUS_DEADLINE_EXCEEDED)
         error_hint(error, "%s did not respond in time%s%s", c->endpoint,
                    may_write ? "; a write may still have been applied" : "",

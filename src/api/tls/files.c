@@ -464,6 +464,8 @@ material_read(struct material *m, enum material_kind wanted, struct tls_file fil
         BUF_MEM_free(bytes);
         error_set(error, failure == ENOENT ? T4_E_NOTFOUND : T4_E_IO,
                   "--%s: cannot read %s: %s", file.flag, file.path, strerror(failure));
+        if (failure == EFBIG)
+            return error_hint(error, "the limit is %zuMiB", FILE_MAX >> 20);
         return error_hint(error, "give the path of a file that user %u can read",
                           (unsigned)geteuid());
     }

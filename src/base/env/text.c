@@ -13,7 +13,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/encode.h"
+#include "base/parse.h"
+
 #define NOT_TEXT -2 /* beside EOF */
+#define JSON_VALUES_MAX 500000u
 
 /* --- characters --------------------------------------------------------------------- */
 
@@ -90,16 +94,28 @@ append_utf8(struct buffer *out, int c)
 /* --- lines -------------------------------------------------------------------------- */
 
 static t4_status
+refuse_length(const char *what, size_t most, struct error *error)
+{
+    char limit[32];
+
+    value_format_size((int64_t)most, limit, sizeof limit);
+    return error_set(error, T4_E_INVALID, "%s is longer than the limit of %s", what,
+                     limit);
+}
+
+static t4_status
 refuse(const struct text_reader *r, int c, struct error *error)
 {
     if (c == EOF)
         return error_set(error, T4_E_IO, "cannot read %s: %s", r->name, strerror(errno));
-    error_set(error, T4_E_INVALID, "%s, line %u: %s", r->name, r->line,
-              c == 0          ? "a NUL byte: this is not text"
-              : c == NOT_TEXT ? "half a UTF-16 character"
-                              : "the line is too long");
-    return c == 0 || c == NOT_TEXT ? error_hint(error, "save the file as UTF-8 text")
-                                   : T4_E_INVALID;
+    if (c > 0) {
+        refuse_length("the line", r->most, error);
+    } else {
+        error_set(error, T4_E_INVALID, "%s",
+                  c == 0 ? "a NUL byte: this is not text" : "half a UTF-16 character");
+        error_hint(error, "save the file as UTF-8 text");
+    }
+    return error_wrap(error, "%s, line %u", r->name, r->line);
 }
 
 t4_status
@@ -117,6 +133,9 @@ text_next(struct text_reader *r, struct buffer *line, struct error *error)
             append_utf8(line, c);
     }
     r->ended = c == '\n';
+    r->in_all += line->len - start + r->ended;
+    if (r->most_in_all != 0 && r->in_all > r->most_in_all)
+        return refuse_length(r->name, r->most_in_all, error);
     if (c != '\n' && (c != EOF || ferror(r->in)))
         return refuse(r, c, error);
     if (c == EOF && line->len == start)
@@ -132,13 +151,14 @@ text_next(struct text_reader *r, struct buffer *line, struct error *error)
 static t4_status
 refuse_file(const char *name, int number, struct error *error)
 {
-    t4_status status =
-        number == ENOENT   ? T4_E_NOTFOUND
-        : number == EACCES ? T4_E_DENIED
-        : number == EISDIR || number == ENOTDIR || number == EFBIG || number == EINVAL
-            ? T4_E_INVALID
-            : T4_E_IO;
+    t4_status status = number == ENOENT   ? T4_E_NOTFOUND
+                       : number == EACCES ? T4_E_DENIED
+                       : number == EISDIR || number == ENOTDIR || number == EINVAL
+                           ? T4_E_INVALID
+                           : T4_E_IO;
 
+    if (number == EFBIG)
+        return refuse_length(name, TEXT_FILE_MOST, error);
     error_set(error, status, "cannot read %s: %s", name,
               number == EINVAL ? "not a regular file" : strerror(number));
     return status == T4_E_DENIED
@@ -205,4 +225,14 @@ text_read_file(const char *path, const char *name, struct buffer *out,
             *p = *p == '\r' ? '\n' : *p;
     *buffer_reserve(out, 1) = '\0';
     return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+t4_status
+text_check_json(struct t4_slice text, const char *name, struct error *error)
+{
+    return json_count_values(text) <= JSON_VALUES_MAX
+               ? T4_OK
+               : error_set(error, T4_E_INVALID,
+                           "%s has more JSON values than the limit of %u", name,
+                           JSON_VALUES_MAX);
 }

@@ -24,15 +24,17 @@
 enum text_form { TEXT_BYTES, TEXT_UTF16LE, TEXT_UTF16BE };
 
 /*
- * Reads lines from a stream.  Set the first three members; the others belong to the
+ * Reads lines from a stream.  Set the first four members; the others belong to the
  * reader.
  */
 struct text_reader {
     FILE *in;
-    const char *name; /* for messages: "the standard input" */
-    size_t most;      /* longest line, in bytes */
-    unsigned line;    /* number of the last line returned; 0: none yet */
-    bool ended;       /* that line had a line end, so the input was not cut off in it */
+    const char *name;   /* for messages: "the standard input" */
+    size_t most;        /* longest line, in bytes */
+    size_t most_in_all; /* longest input, in bytes; 0: no limit */
+    size_t in_all;
+    unsigned line; /* number of the last line returned; 0: none yet */
+    bool ended;    /* that line had a line end, so the input was not cut off in it */
     enum text_form form;
     int ahead[3]; /* bytes read while looking for a mark */
     unsigned n_ahead;
@@ -40,7 +42,7 @@ struct text_reader {
 
 /*
  * Appends the next line, without its line end.  NOTFOUND: there are no more lines (not
- * reported in *error).  INVALID: the line is too long, or not text.  IO.
+ * reported in *error).  INVALID: the line or the input is too long, or not text.  IO.
  */
 t4_status text_next(struct text_reader *r, struct buffer *line, struct error *error);
 
@@ -52,5 +54,8 @@ t4_status text_next(struct text_reader *r, struct buffer *line, struct error *er
  */
 t4_status text_read_file(const char *path, const char *name, struct buffer *out,
                          struct error *error);
+
+/* INVALID if parsing this JSON would take much more memory than any sensible file does. */
+t4_status text_check_json(struct t4_slice text, const char *name, struct error *error);
 
 #endif
