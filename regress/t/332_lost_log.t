@@ -9,11 +9,13 @@ a kill. A server that lacks those entries must refuse to start, name what is mis
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import os
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -297,6 +299,53 @@ def middle_lost(store):
     TAP.equal(verified(store)[0], 0, "t4 verify finds nothing wrong")
 
 
+def t4(line):
+    done = subprocess.run([t4test.T4.binary, *line.split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+    return done.returncode, done.stdout
+
+
+def readers(store):
+    """No command takes the state before a gap for the newest, whichever witness is left."""
+    for name, kill, gap in (("a later segment", True, slice(2, 3)), ("the lock", False, slice(2, None))):
+        shutil.rmtree(store.path, ignore_errors=True)
+        filled(store, [b"k%d" % number for number in range(4)], kill=kill)
+        url, lost = store.plain_url, segments(store)[gap]
+        for key in lost:
+            os.unlink(os.path.join(store.path, "wal+", key[4:]))
+        with tempfile.TemporaryDirectory() as folder:
+            for line in (f"restore --from={url} --into=file://{folder}/copy", f"restore --from={url} --data-dir={folder}/data",
+                         *(f"{words} --object-store={url}" for words in ("branch fork side", "inspect get k0", "log", "wal export"))):
+                status, out = t4(line)
+                TAP.ok(status == 1 and lost[0] in out and "revision 3" in out, "t4 %s reports a gap that %s shows" % (line.split("=")[0], name), out)
+            TAP.equal(t4(f"restore --from={url} --into=file://{folder}/copy --to=3 --with-users")[0], 0, "the state before the gap can be copied")
+            TAP.ok("k1" in t4(f"inspect get k1 --object-store=file://{folder}/copy")[1], "and the copy has its keys")
+
+
+def readers_without_a_gap(store):
+    """A wrong 404 is no gap, nor is a slot that a running leader fills meanwhile."""
+    with server(store) as instance:
+        put(instance.start(), b"a", b"b", b"c", b"d")
+        whole = t4("inspect get d --object-store=" + store.plain_url)
+        with DirStore() as link:
+            link.plain_url = store.plain_url
+            key = segments(store)[1]
+            path = Path(store.path, "wal+", key[4:])
+            away = path.rename(Path(link.folder, "away"))
+            link.control("hold list wal/")
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                reader = pool.submit(t4, "inspect get d " + " ".join(link.options()))
+                missed = until(lambda: f"get {key} NOTFOUND" in link.requests() or reader.done())
+                away.rename(path)
+                link.control()
+            TAP.ok(missed and whole[0] == 0 and reader.result() == whole, "a reader goes on if the missing segment appears", reader.result())
+        load = Load(instance.address, "busy")
+        load.wait(20)
+        results = {t4("inspect get d --object-store=" + store.plain_url) for _ in range(5)}
+        instance.kill()
+        load.join()
+        TAP.equal(results | {t4("inspect get d --object-store=" + store.plain_url)}, {whole}, "and finds no gap under load, or after a kill")
+
+
 def below_a_checkpoint(store):
     """A checkpoint's data survives the loss of the log that it was built from."""
     with server(store, "--checkpoint-interval=100ms") as instance:
@@ -369,7 +418,7 @@ def main():
         with kind() as store:
             newest_lost(store, count)
     built_in_store()
-    for part in (log_behind_the_checkpoint, own_disk, middle_lost, below_a_checkpoint, archive_lost):
+    for part in (log_behind_the_checkpoint, own_disk, middle_lost, readers, readers_without_a_gap, below_a_checkpoint, archive_lost):
         with DirStore() as store:
             part(store)
     TAP.done()

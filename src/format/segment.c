@@ -156,6 +156,14 @@ segment_was_sent_after(const struct segment *s, uint64_t term, uint64_t index)
     return s->term > term || (s->committed < s->first_index && s->committed > index);
 }
 
+bool
+segment_proves_gap(const struct segment *s, uint64_t distance, uint64_t term,
+                   uint64_t index)
+{
+    return !s->fence && s->term >= term &&
+           (distance >= WINDOW_MAX || segment_was_sent_after(s, term, index));
+}
+
 void
 segment_entry_append(struct buffer *raw, struct t4_slice entry)
 {

@@ -44,6 +44,12 @@ t4_status segment_decode(struct t4_slice object, struct segment *s);
  * its fence is stored.  Within a term, segments of t4 0.1.0 do not tell.
  */
 bool segment_was_sent_after(const struct segment *s, uint64_t term, uint64_t index);
+/*
+ * Does this object, `distance` slots after the free one at such an end, show that the log went on?
+ * A killed leader also leaves segments there, but only those that were in flight.
+ */
+bool segment_proves_gap(const struct segment *s, uint64_t distance, uint64_t term,
+                        uint64_t index);
 
 /* May the segment follow entry `index`?  A restore skips one, and raises the generation. */
 static inline bool

@@ -12,6 +12,7 @@
 #include "base/usage/workers.h"
 #include "data/history/history.h"
 #include "format/entry.h"
+#include "log/objectlog/damage.h"
 
 static bool
 is_within(const struct history_moment *m, uint64_t index, int64_t revision,
@@ -259,34 +260,23 @@ has_arrived(const struct replay *r)
            (r->moment->index != 0 && r->moment->index == r->point->index);
 }
 
-/* Without this, a missing segment would pass for the log's end, and give an earlier state. */
-static t4_status
-check_end(const struct replay *r, uint64_t slot, uint64_t known_end, uint64_t known_index,
-          struct error *error)
-{
-    char key[SLOT_KEY_BYTES];
-
-    if ((slot >= known_end && r->point->index >= known_index) || has_arrived(r))
-        return T4_OK;
-    slot_key(key, slot);
-    error_set(error, T4_E_CORRUPT,
-              "the object %s is missing, so that moment cannot be read", key);
-    return error_hint(error, "try again; if it stays missing, run t4 verify");
-}
-
 static t4_status
 read_log(const struct history_options *o, const struct checkpoint_object *base,
          struct replay *r, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(o->log);
     const struct checkpoint_name *restore;
-    uint64_t known_end = m->newest.place.next_slot;
+    uint64_t known_end = m->newest.place.next_slot, lost_to = 0;
     struct objectlog_tail tail = {0};
     t4_status status = T4_OK;
+    bool is_short = false;
 
     objectlog_begin_at(o->log, &base->place);
+    /* A caller that knows where the log ends needs no listing. */
     if (m->counter > 0) /* a built-in store is empty until its first upload */
-        status = objectlog_read(o->log, take_stored, r, &tail, error);
+        status = o->committed > 0 ? objectlog_read(o->log, take_stored, r, &tail, error)
+                                  : objectlog_read_to_end(o->log, take_stored, r, &tail,
+                                                          &lost_to, error);
     /* Damage after the moment does not concern it. */
     if (status == T4_E_CORRUPT && !r->has_failed && has_arrived(r)) {
         r->passed = true;
@@ -309,13 +299,18 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     /* What the caller knows as committed must be in the store, or follow in the local log. */
     if (status == T4_OK && o->wal_dir == NULL && read_running(o, r, &status, error))
         return status;
-    if (status == T4_OK && (restore != NULL || o->wal_dir == NULL))
-        status = check_end(r, tail.next_slot, known_end,
-                           restore == NULL ? o->committed : 0, error);
-    if (status == T4_OK && restore != NULL)
-        r->passed = true;
-    else if (status == T4_OK && o->wal_dir != NULL)
+    if (status == T4_OK && restore == NULL && o->wal_dir != NULL)
         status = read_local(o, r, error);
+    else
+        is_short = tail.next_slot < known_end;
+    if (restore == NULL)
+        is_short |= r->point->index < lost_to || r->point->index < o->committed;
+    /* Otherwise a missing segment would pass for the log's end, and give an earlier state. */
+    if (status == T4_OK && is_short && !has_arrived(r)) {
+        tail.revision = r->point->revision;
+        return objectlog_refuse_gap(o->log, &tail, error);
+    }
+    r->passed |= status == T4_OK && restore != NULL;
     return status == T4_E_CANCELLED && r->passed ? T4_OK : status;
 }
 

@@ -296,8 +296,8 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
             f->highest_term = s.term;
         if (s.fence || s.term < f->tail.term)
             continue; /* no evidence, or a leftover */
-        if (!released && f->behind[i] - f->free < WINDOW_MAX &&
-            !segment_was_sent_after(&s, f->tail.term, f->tail.last_index))
+        if (!released && !segment_proves_gap(&s, f->behind[i] - f->free, f->tail.term,
+                                             f->tail.last_index))
             continue;
         note_known(f, s.last_index, objectlog_last_revision(&s), f->behind[i],
                    "%s exists and was written after it", key);

@@ -9,12 +9,15 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/hints.h"
 #include "base/log.h"
 #include "format/entry.h"
+#include "format/site.h"
 #include "log/objectlog/objectlog_int.h"
 
 #define MARK "lost-end" /* the first half of a marked fence's put id */
 #define MARK_BYTES (sizeof MARK - 1)
+#define LATER_SLOTS_MAX 64u /* that a reader examines after a free one */
 
 /* --- one slot ----------------------------------------------------------------------- */
 
@@ -405,6 +408,116 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
     buffer_free(&listed.numbers);
     buffer_free(&c->object);
     return status;
+}
+
+/* --- a gap that looks like the end -------------------------------------------------- */
+
+static t4_status
+note_segment(void *slots, struct t4_slice key, const struct t4_object_info *info)
+{
+    uint64_t slot;
+
+    if (slot_key_parse(key, &slot) && info->size != FENCE_OBJECT_BYTES)
+        buffer_append(slots, &slot, sizeof slot);
+    return T4_OK;
+}
+
+/* The last one knows most.  But it may be a leftover, so we go on with those next to the tail. */
+static t4_status
+ask_later_slots(struct objectlog *c, const struct objectlog_tail *t,
+                const struct buffer *listed, uint64_t *lost_to, struct error *error)
+{
+    const uint64_t *slots = (const void *)listed->data;
+    /* A standby's slots arrive in any order. */
+    uint64_t first =
+        t->next_slot + (c->leader.move == MOVE_STANDBY ? SITE_SLOTS_AHEAD : 0);
+    size_t n = listed->len / sizeof *slots, asked = 0;
+    t4_status status = T4_OK;
+
+    for (size_t i = 0;
+         status == T4_OK && *lost_to == 0 && i < n && asked < LATER_SLOTS_MAX; i++) {
+        uint64_t slot = slots[(i + n - 1) % n];
+        enum slot_state state;
+        struct segment s;
+
+        if (slot < first)
+            continue;
+        asked++;
+        status = read_slot(c, slot, &state, &s, error);
+        if (status == T4_OK && state == SLOT_SEGMENT &&
+            segment_proves_gap(&s, slot - t->next_slot, t->term, t->last_index))
+            *lost_to = s.last_index;
+    }
+    buffer_free(&c->object);
+    return status;
+}
+
+/*
+ * A leader may have filled the free slot before our listing, and one 404 may be wrong (I8).  So a
+ * listed segment counts only if a read that has begun after the listing still ends before it.
+ */
+static t4_status
+read_past_listing(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
+                  struct objectlog_tail *t, uint64_t *lost_to, struct error *error)
+{
+    char after[SLOT_KEY_BYTES] = "wal/";
+    struct buffer listed = {0};
+    int64_t revision = t->revision;
+    t4_status status;
+
+    if (t->next_slot > 0)
+        slot_key(after, t->next_slot - 1);
+    status = objectlog_walk(c, "wal/", after, note_segment, &listed, error);
+    if (status == T4_OK && listed.len > 0) {
+        objectlog_place(c, &c->begin);
+        status = objectlog_read(c, fn, arg, t, error);
+    }
+    if (t->revision == 0)
+        t->revision = revision;
+    if (status == T4_OK)
+        status = ask_later_slots(c, t, &listed, lost_to, error);
+    buffer_free(&listed);
+    return status;
+}
+
+t4_status
+objectlog_read_to_end(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
+                      struct objectlog_tail *tail, uint64_t *lost_to, struct error *error)
+{
+    /* The read refreshes the manifest, which may then be ahead of the tail. */
+    const struct checkpoint_object newest = c->manifest.newest;
+    const struct lock_object *lock = &c->leader;
+    t4_status status = objectlog_read(c, fn, arg, tail, error);
+
+    *lost_to = 0;
+    /* Our own fence, or the caller, has already fixed the end. */
+    if (status != T4_OK || c->term != 0 || c->options.assumed_manifest != NULL)
+        return status;
+    if ((status = read_past_listing(c, fn, arg, tail, lost_to, error)) != T4_OK)
+        return status;
+    if (tail->next_slot < newest.place.next_slot && newest.index > *lost_to)
+        *lost_to = newest.index;
+    /* After a reset the log may have fewer entries than before, but higher revisions. */
+    if (lock->released_index > tail->last_index && lock->released_index > *lost_to &&
+        lock->released_revision >= tail->revision &&
+        lock->released_revision >= newest.revision)
+        *lost_to = lock->released_index;
+    return T4_OK;
+}
+
+t4_status
+objectlog_refuse_gap(const struct objectlog *c, const struct objectlog_tail *tail,
+                     struct error *error)
+{
+    char key[SLOT_KEY_BYTES], after[48] = "";
+
+    slot_key(key, tail->next_slot);
+    if (tail->revision > 0)
+        snprintf(after, sizeof after, " after revision %" PRId64, tail->revision);
+    error_set(error, T4_E_CORRUPT,
+              "the object %s is missing in %s, so the log%s cannot be read", key,
+              object_url(c->options.store), after);
+    return error_hint(error, "try again; if it stays missing, " LOST_OBJECT_HINT);
 }
 
 static t4_status

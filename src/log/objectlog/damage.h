@@ -74,6 +74,17 @@ t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct cha
 /* Can the slots still replace the lost archives after the newest checkpoint? */
 t4_status objectlog_find_archived_slots(struct objectlog *c, bool *are_left,
                                         struct error *error);
+/*
+ * Like objectlog_read(), but it also asks the lock, the newest checkpoint and the later slots
+ * whether the log went on after the tail.  *lost_to is then an entry that it has reached, and
+ * otherwise 0.  It changes the place at which the next read begins.
+ */
+t4_status objectlog_read_to_end(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
+                                struct objectlog_tail *tail, uint64_t *lost_to,
+                                struct error *error);
+/* Returns CORRUPT, for a reader that needs what follows the tail. */
+t4_status objectlog_refuse_gap(const struct objectlog *c,
+                               const struct objectlog_tail *tail, struct error *error);
 /* Reads all of the chain that is kept.  CORRUPT: a part is lost or damaged. */
 t4_status objectlog_check_chain(struct objectlog *c, struct error *error);
 /* The slot at which the last objectlog_read() has met an intact segment of another chain, or 0. */

@@ -33,7 +33,7 @@ objectlog_led_by(const char *key, uint64_t term, struct error *error)
 
 static t4_status
 deliver(struct objectlog *c, const char *key, const struct segment *s,
-        objectlog_entry_fn *fn, void *arg, struct error *error)
+        objectlog_entry_fn *fn, void *arg, int64_t *revision, struct error *error)
 {
     struct byte_reader r;
     struct t4_slice entry;
@@ -51,6 +51,7 @@ deliver(struct objectlog *c, const char *key, const struct segment *s,
         if (!entry_decode_head(&head, &e) || e.index != index)
             return objectlog_broken(key, error,
                                     "an entry is not the one that belongs there");
+        *revision = e.revision;
         status = fn(arg, index, entry, s, error);
     }
     if (status == T4_OK && (r.bad || r.next != r.end || index != s->last_index + 1))
@@ -115,7 +116,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     else
         sha256(object, t->hash);
     usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, object.len + s->raw_bytes);
-    status = deliver(c, key, s, fn, arg, error);
+    status = deliver(c, key, s, fn, arg, &t->revision, error);
     usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
     t->last_index = s->last_index;
     t->foreign_fence = false;

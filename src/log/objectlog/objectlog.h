@@ -217,6 +217,7 @@ typedef t4_status objectlog_entry_fn(void *arg, uint64_t index, struct t4_slice 
 struct objectlog_tail {
     uint64_t next_slot, last_index, term; /* term: the highest one seen */
     uint8_t hash[HASH_BYTES];
+    int64_t revision;           /* after the last entry that was read; 0: none was */
     uint64_t segments, ignored; /* accepted data segments, and skipped objects */
     /* A fence of another data directory follows the last accepted data segment. */
     bool foreign_fence;
@@ -243,7 +244,8 @@ t4_status objectlog_look_at_lock(struct objectlog *c, struct error *error);
  * Reads all accepted segments up to the tail, as it was at some moment during the call.
  * After a take-over, appending continues at that tail.  CORRUPT names the slot.  INVALID:
  * the log below a kept checkpoint was removed, and the place is there.  The indexes skip
- * one at each restore in place, and no state carries over such a gap.
+ * one at each restore in place, and no state carries over such a gap.  A lost segment looks like
+ * the tail, so a reader of the newest state needs objectlog_read_to_end() of damage.h.
  */
 t4_status objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                          struct objectlog_tail *tail, struct error *error);

@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "log/objectlog/objectlog.h"
+#include "log/objectlog/damage.h"
 #include "tools/inspect/inspect.h"
 
 #define TIMEOUT_NS UINT64_C(30000000000)
@@ -62,6 +62,7 @@ stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,
     struct objectlog_tail tail;
     enum objectlog_found found;
     struct objectlog *log;
+    uint64_t lost_to;
     t4_status status = objectlog_open(&options, &log, &found, error);
 
     if (status != T4_OK)
@@ -78,9 +79,11 @@ stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,
         error_hint(error, "use the --object-store that the server was started with");
     } else {
         seek(log, s);
-        status = objectlog_read(log, deliver, &d, &tail, error);
+        status = objectlog_read_to_end(log, deliver, &d, &tail, &lost_to, error);
         if (status == T4_OK && s->last_index != NULL)
             *s->last_index = last_index_of(objectlog_manifest(log), &tail);
+        if (status == T4_OK && lost_to > 0)
+            status = objectlog_refuse_gap(log, &tail, error);
     }
     objectlog_close(log);
     return status == T4_E_CANCELLED ? T4_OK : status;

@@ -434,9 +434,8 @@ look_beyond_end(struct reading *g, struct error *error)
         note_header(s, &next.o);
         if (next.o.fence && next.o.term > s->end.term && n > g->r->manifest.barrier)
             raise_to(&s->known_index, s->end.last_index + 1);
-        if (!next.o.fence &&
-            (n - s->end.next_slot >= WINDOW_MAX ||
-             segment_was_sent_after(&next.o, s->end.term, s->end.last_index)))
+        if (segment_proves_gap(&next.o, n - s->end.next_slot, s->end.term,
+                               s->end.last_index))
             raise_to(&s->known_index, next.o.last_index);
     }
     return T4_OK;
