@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import json
 import os
+import re
 import pathlib
 import shutil
 import sys
@@ -364,7 +365,8 @@ def rejoin_after_restore():
         done = a.command("rejoin", "--save-to=%s/saved" % a.first.directory)
         TAP.ok("it lacks the entries" in done.stdout and "found no entries" not in done.stdout and "t4 inspect" in done.stdout,
                "rejoin names a change that no log has, and says where its result is", done.stdout)
-        text = t4("inspect", "list", "--object-store=" + a.url).stdout
+        newest = re.search(r"^window.* to (\d+)$", t4("restore", "list", "--object-store=" + a.url).stdout, re.M)[1]
+        text = t4("inspect", "list", "--object-store=" + a.url, "--rev=" + newest).stdout
         TAP.ok("kept" in text and "undone" not in text, "... and that command shows it", text)
 
 

@@ -9,12 +9,15 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import shutil
 import sys
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
 from clustertest import wait_for
+from fleetsites import FleetSite, await_value, put
 from sitetest import Site, pair, t4
+from storetest import DirStore
 
 TAP = t4test.Tap()
 
@@ -81,10 +84,50 @@ def every_command():
 
         says(b.command("promote", "--force"), 0, "is fenced", "a promotion fences the stopped primary")
         refuses(a, "a fenced store", "is fenced", [*writers(a), *with_directory(a, a.first.data_dir), reseed(a)])
+        readers = ["restore --from=%s --into=file://%s/copy" % (a.url, folder), "restore --from=%s --data-dir=%s/copied" % (a.url, folder),
+                   "inspect get first --object-store=" + a.url, "inspect get first --branch=side --object-store=" + a.url]
+        refuses(a, "to take a fenced store for the present", b.url, readers)
+        says(t4(*readers[0].split(), "--to=2"), 0, "", "a revision of it can still be copied")
+        says(t4(*readers[2].split(), "--rev=2"), 0, "value", "... and read")
         t4("branch", "unfork", "side", "--force", "--object-store=" + b.url)
         says(t4("store", "move", "--object-store=" + b.url, "--to=" + moved.url), 0, "", "the new primary moves")
         refuses(b, "a moved store", "was moved to",
                 [command for command in writers(b) + with_directory(b, b.first.data_dir) if " side" not in command])
+
+
+def replaced_parent():
+    with Site(1) as a:
+        store = "--object-store=" + a.url
+        a.launch().put(b"first")
+        a.first.stop()
+        t4("branch", "fork", "heir", store)
+        says(t4("branch", "promote", "heir", "--force", store), 0, "", "a branch replaces main")
+        refuses(a, "to take a replaced main for the present", "--branch=heir",
+                ["restore --from=%s --into=file://%s/copy" % (a.url, a.first.directory), "inspect get first " + store])
+        says(t4("inspect", "get", "first", "--branch=heir", store), 0, "value", "the branch can be read")
+
+
+def backup_after_promotion():
+    with FleetSite() as east, FleetSite("--standby-interval=100ms") as west, DirStore() as backups:
+        def save(site):
+            return t4("backup", "save", backups.plain_url, "--object-store=" + site.store.plain_url)
+
+        def saved():
+            return {path: path.read_bytes() for path in Path(backups.path).rglob("*") if path.is_file()}
+
+        east.launch(1)
+        west.launch(1, east)
+        east.servers[0].create("blue", no_auth=True)
+        put(east.servers[0], "blue", "old")
+        await_value(west.servers[0], "blue", "old")
+        says(save(west), 0, "", "a standby can be backed up")
+        east.servers[0].stop()
+        west.command("promote", "--force")
+        put(west.servers[0], "blue", "new")
+        says(save(west), 0, "", "so can the new primary")
+        before, done = saved(), save(east)
+        TAP.ok(done.returncode == 1 and "is fenced" in done.stdout and west.store.path in done.stdout and saved() == before,
+               "backup save refuses the fenced site, names the primary, and changes no backup", done.stdout)
 
 
 def emptied_standby():
@@ -146,7 +189,7 @@ def reseeded_old_site():
             TAP.ok(b.put(b"promoted") and new.line("leader-lock", "move") == "fenced", "one primary is left")
 
 
-for case in every_command, emptied_standby, reseeded_old_site:
+for case in every_command, replaced_parent, backup_after_promotion, emptied_standby, reseeded_old_site:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -45,7 +45,8 @@ each_use_in_each_role(void **state)
         [USE_FORK] = "y-----yy--",      [USE_HAND_OFF] = "y------y--",
         [USE_MAINTAIN] = "y-y---yyy-",  [USE_PUT_BACK] = "yyy---yyy-",
         [USE_MOVE] = "y---yy----",      [USE_FENCE] = "yyyyy-yyy-",
-        [USE_RESEED] = "y---yyyyyy"};
+        [USE_RESEED] = "y---yyyyyy",    [USE_READ_NEWEST] = "yyy---y---",
+        [USE_BACK_UP] = "yyy-y-yyy-"};
 
     (void)state;
     for (enum store_role role = 0; role < STORE_ROLES; role++)

@@ -325,20 +325,28 @@ open_store(struct look *l, struct error *error)
     return status;
 }
 
+/* A command that reads one state needs no later part of the log, and an abandoned store has no present. */
 static t4_status
 open_only_store(struct look *l, struct error *error)
 {
-    t4_report *window = NULL;
+    struct travel_request q = {.op = TRAVEL_WINDOW};
+    t4_report *found = NULL;
     t4_status status;
 
     l->only_store = true;
     status = open_store(l, error);
+    if (name_matches("list get count", l->v->command->name))
+        q = (struct travel_request){.op = TRAVEL_READ,
+                                    .at.revision = l->f.revision > 0 ? l->f.revision : 0,
+                                    .key = slice_of("", 1),
+                                    .keys_only = true};
+    if (status == T4_OK && q.op == TRAVEL_READ && l->f.at != NULL)
+        status = travel_parse_moment(l->f.at, &q.at, &q.at_mark, error);
     if (status == T4_OK)
-        status = travel_send(&l->past, &(struct travel_request){.op = TRAVEL_WINDOW},
-                             &window, error);
+        status = travel_send(&l->past, &q, &found, error);
     if (status == T4_OK) {
-        l->current = l->compacted = window->at.revision;
-        owned_free(window);
+        l->current = l->compacted = found->at.revision;
+        owned_free(found);
     }
     return status;
 }

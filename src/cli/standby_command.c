@@ -515,7 +515,9 @@ rejoin_site(struct site_job *j)
         puts("found no entries that the primary lacks");
     if (j->n_problems > 0)
         command_warn(j->v, "some changes may be in no file; before you delete the old "
-                           "store or a directory, read its last state with t4 inspect");
+                           "store or a directory, read its last state with t4 inspect; "
+                           "for the store, give --rev the newest revision of t4 restore "
+                           "list");
     if (rescue.n_data_dirs == 0)
         command_warn(j->v, "the old servers' disks may have more writes; add --data-dir "
                            "for each before you empty them");

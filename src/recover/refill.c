@@ -637,6 +637,8 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         if (own->has_lost_end && own->revision > 1) {
             step_word(p, s, "--to-revision=%" PRId64, own->revision);
             step_word(p, s, "--with-users");
+        } else if (own->standing == STANDING_REPLACED) { /* it has no present state */
+            step_word(p, s, "--to-revision=%" PRId64, own->revision);
         }
         if (own->archived_index != 0 && own->later_revision > 0)
             step_word(p, s, "--above-revision=%" PRId64, own->later_revision);

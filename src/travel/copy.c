@@ -18,7 +18,7 @@ travel_copy(const struct travel_context *c, const struct travel_request *asked,
     t4_status status = travel_find_marks(c, q, error);
 
     if (status == T4_OK)
-        status = travel_open(c, q->branch, &d, error);
+        status = travel_open_at(c, q->branch, q->at, &d, error);
     if (status == T4_OK) {
         struct copy_request request = {.source = travel_history_options(c, &d),
                                        .source_name = object_url(d.store),

@@ -143,6 +143,19 @@ travel_open(const struct travel_context *c, const char *name, struct past_databa
 }
 
 t4_status
+travel_open_at(const struct travel_context *c, const char *name, t4_moment at,
+               struct past_database *d, struct error *error)
+{
+    bool is_newest = (at.revision | at.time_ms | at.checkpoint) == 0;
+    t4_status status = travel_open(c, name, d, error);
+
+    /* A server follows the roles by itself, and shows a replaced parent as such. */
+    return status == T4_OK && is_newest && c->node == NULL
+               ? objectlog_check_role(d->log, USE_READ_NEWEST, error)
+               : status;
+}
+
+t4_status
 travel_open_log(const struct travel_context *c, struct past_database *d,
                 struct error *error)
 {

@@ -129,7 +129,7 @@ travel_read(const struct travel_context *c, const struct travel_request *q,
     struct travel_page page = {q, report, c->budget, 0};
     struct past past = travel_past(c);
     struct past_view *view = NULL;
-    t4_status status = travel_open(c, q->branch, &o.database, error);
+    t4_status status = travel_open_at(c, q->branch, q->at, &o.database, error);
     t4_kv kv;
 
     if (status == T4_OK)

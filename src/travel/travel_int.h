@@ -233,6 +233,9 @@ t4_status travel_open_store(const struct travel_context *c, const char *name,
 /* Opens a database for reading.  Close it even after a failure. */
 t4_status travel_open(const struct travel_context *c, const char *name,
                       struct past_database *d, struct error *error);
+/* The same for a reader of the state at `at`.  An abandoned store has no present one. */
+t4_status travel_open_at(const struct travel_context *c, const char *name, t4_moment at,
+                         struct past_database *d, struct error *error);
 /* The same if d->store is already open.  It also opens a removed database. */
 t4_status travel_open_log(const struct travel_context *c, struct past_database *d,
                           struct error *error);

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/copier/copier_int.h"
+#include "log/objectlog/store_role.h"
 
 #define ATTEMPTS 8 /* each copies less than the one before */
 
@@ -93,6 +94,11 @@ read_source(struct round *r)
         return T4_OK;
     }
     status = round_read_roots(r);
+    if (status == T4_OK)
+        status = store_role_check(
+            &(struct role_facts){.url = object_url(r->copier->options.source),
+                                 .lock = &d->lock},
+            USE_BACK_UP, r->error);
     return status == T4_OK ? round_read_registry(r) : status;
 }
 

@@ -15,9 +15,13 @@
 
 #define IS(role) (1u << STORE_IS_##role)
 #define ANY_OWN (IS(FOREIGN) - 1)
+#define NAME_A_REVISION                                                                  \
+    "to read the old state, name a revision that t4 restore list shows"
 
 static const unsigned allowed[STORE_USES] = {
     [USE_READ] = IS(PRIMARY) | IS(STANDBY) | IS(SWITCHING) | IS(FENCED),
+    [USE_READ_NEWEST] = IS(PRIMARY) | IS(STANDBY) | IS(SWITCHING) | IS(RETIRING),
+    [USE_BACK_UP] = ANY_OWN & ~(IS(FENCED) | IS(MOVED)),
     [USE_WRITE] = IS(PRIMARY),
     [USE_EXAMINE] = ANY_OWN,
     [USE_SERVE] = IS(PRIMARY) | IS(STANDBY) | IS(SWITCHING),
@@ -173,6 +177,16 @@ refuse_site(const struct role_facts *f, enum store_role role, const char *other,
     const char *kind = f->url != NULL ? "the store" : "the site of the data directory";
     const char *name = f->url != NULL ? f->url : f->data_dir;
 
+    if (role == STORE_IS_FENCED && (use == USE_READ_NEWEST || use == USE_BACK_UP)) {
+        error_set(
+            error, T4_E_INVALID,
+            "%s %s is fenced: its standby %s was promoted, and has the newer writes",
+            kind, name, other);
+        return error_hint(error,
+                          use == USE_BACK_UP
+                              ? "back up that site instead; if it is lost, " RECOVER_HINT
+                              : "use that store instead; " NAME_A_REVISION);
+    }
     if (role == STORE_IS_FENCED) {
         error_set(error, T4_E_INVALID,
                   "%s %s is fenced: its standby %s was promoted, so it accepts no writes",
@@ -228,6 +242,8 @@ store_role_check(const struct role_facts *f, enum store_use use, struct error *e
     case STORE_IS_REPLACED:
         error_set(error, T4_E_INVALID, "the branch %s has replaced the database in %s",
                   other, f->url);
+        if (use == USE_READ_NEWEST)
+            return error_hint(error, "add --branch=%s; " NAME_A_REVISION, other);
         return error_hint(error,
                           "start with --branch=%s and that branch's data "
                           "directory, or an empty one",

@@ -30,14 +30,16 @@ enum store_role {
 };
 
 enum store_use {
-    USE_READ,       /* its present state */
-    USE_WRITE,      /* lead it, or change it in a leader's place */
-    USE_EXAMINE,    /* anything that needs only the right database */
-    USE_SERVE,      /* run a server in whichever role the site has */
-    USE_FOLLOW,     /* as a standby's server */
-    USE_COPY,       /* as the source of a standby */
-    USE_READ_PAST,  /* restores, diffs and logs */
-    USE_DROP_HOLDS, /* of unfinished forks, in its registry */
+    USE_READ,        /* its log, even one that a promotion has abandoned */
+    USE_READ_NEWEST, /* take its last state for the database's present one */
+    USE_BACK_UP,     /* the same, together with all its branches */
+    USE_WRITE,       /* lead it, or change it in a leader's place */
+    USE_EXAMINE,     /* anything that needs only the right database */
+    USE_SERVE,       /* run a server in whichever role the site has */
+    USE_FOLLOW,      /* as a standby's server */
+    USE_COPY,        /* as the source of a standby */
+    USE_READ_PAST,   /* restores, diffs and logs */
+    USE_DROP_HOLDS,  /* of unfinished forks, in its registry */
     USE_FORK,
     USE_HAND_OFF, /* attach it to a fleet, or remove it */
     USE_MAINTAIN, /* collect garbage, or repair it */
