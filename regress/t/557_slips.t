@@ -73,9 +73,27 @@ def variables():
     expect("T4_ENDPOINT=elsewhere:1 get a", says="did you mean T4_ENDPOINTS?")
     expect("T4_BRANH=ci get a", says="did you mean T4_BRANCH?")
     expect("T4_DRY_RUN=true gc --data-dir=none", 2, "T4_DRY_RUN has no effect; use --dry-run")
-    expect("T4_BRANCH= get a", says="T4_BRANCH is empty")
     expect(f"T4_ENDPOINTS={MAIN.address} ETCDCTL_USER=ann get a", says="ETCDCTL_USER has no effect")
     expect("T4_MY_SCRIPTS_OWN=1 T4_LISTEN=:1 T4_S3_REGION=x T4_USER= log", prints="a")
+
+
+def empty_variables():
+    for name in ("T4_BRANCH", "T4_DATABASE", "T4_ENDPOINTS", "ETCDCTL_ENDPOINTS"):
+        expect(name + "= del a", 2, name + " is empty")
+    for name in ("OBJECT_STORE", "S3_PREFIX", "DATA_DIR", "BRANCH", "CONFIG", "STANDBY_OF", "FROM_SNAPSHOT", "HISTORY_RETENTION",
+                 "OBJECT_STORE_ENCRYPTION_KEY_FILE", "INITIAL_USERS", "CLIENT_TLS_CA", "TRUSTED_CA_FILE", "PEER_TLS_CA", "AUDIT_LOG"):
+        for command in ("run --check", "etcd --dry-run"):
+            expect(f"T4_{name}= {command}", 2, f"T4_{name} is empty")
+    expect("T4_OBJECT_STORE= restore list", 2, "T4_OBJECT_STORE is empty")
+    expect("T4_DATA_DIR= wal export", 2, "T4_DATA_DIR is empty")
+    expect(f"T4_OBJECT_STORE_ENCRYPTION_KEY_FILE= restore --from={STORE} --into=file://{FOLDER}/unsealed", 2, "KEY_FILE is empty")
+    (FOLDER / "store.yaml").write_text(f"object-store: {STORE}\n")
+    expect("T4_OBJECT_STORE= log --config=store.yaml", 2, "T4_OBJECT_STORE is empty")
+    expect(f"T4_BRANCH= T4_ENDPOINTS= T4_OBJECT_STORE= T4_CONTEXT= get a --branch=main --endpoints={MAIN.address}", prints="a\n1\n")
+    for line in ("T4_THREADS= T4_S3_SESSION_TOKEN= T4_ENDPOINTS= T4_DATA_DIR= run --check --data-dir=unused", "T4_BRANCH= etcd --version",
+                 "ETCD_TRUSTED_CA_FILE= ETCD_DATA_DIR= etcd --dry-run", f"T4_ENDPOINTS= log --object-store={STORE}"):
+        done = t4(line)
+        TAP.ok(done.returncode == 0, line, done.stderr)
 
 
 def which_database():
@@ -165,9 +183,8 @@ def sealed_copies():
     expect(f"restore --from={sealed} --into=file://{FOLDER}/plain --standby-unsealed" + keys, says=clear)
     expect(f"restore --from={sealed} --into=seal+file://{FOLDER}/again" + keys)
     expect(f"store move --object-store={sealed} --to=file://{FOLDER}/moved --dry-run --standby-unsealed" + keys, says=clear)
-    with t4test.T4(["--object-store=" + sealed, keys.strip(), "--log-level=error"], {"T4_BRANCH": ""}) as server:
+    with t4test.T4(["--object-store=" + sealed, keys.strip()]) as server:
         expect("snapshot save clear.db --endpoints=" + server.start().address, says=clear)
-        TAP.ok("T4_BRANCH IS EMPTY" in server.log(), "no log level hides an empty T4_BRANCH", server.log())
 
 
 def causes():
@@ -207,7 +224,7 @@ def blanks_in_passwords():
 with MAIN.start():
     t4("put a 1")
     t4("branch fork ci")  # this also uploads the log
-    for part in (repeated_and_extra_words, variables, which_database, which_branch, usual_words, causes, certificates,
+    for part in (repeated_and_extra_words, variables, empty_variables, which_database, which_branch, usual_words, causes, certificates,
                  sealed_copies, snapshots, blanks_in_passwords):
         part()
 TAP.ok(ORPHANS[0].process.wait(120) == 1, "without any server, keep-alive gives up")

@@ -201,7 +201,8 @@ run_words(struct invocation *v, int argc, char *const *argv)
         return EXIT_OK;
     }
     output_begin(v);
-    if (settings_file_apply(v, &error) != T4_OK || context_apply(v, &error) != T4_OK)
+    if (refuse_empty_variables(v, &error) != T4_OK ||
+        settings_file_apply(v, &error) != T4_OK || context_apply(v, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     if (name_matches(v->command->unused, "database") &&
         (status = select_catalog(v, &error)) != EXIT_OK)

@@ -7,6 +7,7 @@
 #include "cli/auth_command.h"
 #include "cli/commands.h"
 #include "cli/output.h"
+#include "cli/unused.h"
 #include "node/node.h"
 #include "server/etcd_flags.h"
 #include "server/run.h"
@@ -71,6 +72,8 @@ run_as_etcd(struct invocation *v)
     const struct given_settings given = {.at = e.settings, .n = e.n_settings, .etcd = &e};
     int status = EXIT_OK;
 
+    if (st == T4_OK && !e.wants_help && !e.wants_version)
+        st = refuse_empty_variables(v, &error);
     if (st != T4_OK)
         status = complain(v, &error, EXIT_USAGE);
     else if (e.wants_help)

@@ -204,23 +204,6 @@ check_etcdctl_credentials(const struct invocation *v)
     }
 }
 
-/* An empty variable is most likely a shell variable that was never set. */
-static void
-check_empty_target(const struct invocation *v, const char *entry)
-{
-    bool is_client = client_table(v) != NULL;
-
-    if (strcmp(entry, "T4_BRANCH=") == 0 && first_on(v, "branch", true) == NULL &&
-        (is_client || command_reads_setting(v->command, "branch")))
-        command_warn(v, "T4_BRANCH is empty, so it selects no branch");
-    if (strcmp(entry, "T4_DATABASE=") == 0 && is_client && !flag_given(v, "database"))
-        command_warn(v, "T4_DATABASE is empty, so it selects no database");
-    if (strcmp(entry, "T4_ENDPOINTS=") == 0 && is_client && !flag_given(v, "endpoints") &&
-        first_on(v, "data-dir object-store", true) == NULL)
-        command_warn(v, "T4_ENDPOINTS is empty, so the default %s applies",
-                     v->client.endpoints);
-}
-
 void
 warn_of_unused_variables(const struct invocation *v)
 {
@@ -230,12 +213,96 @@ warn_of_unused_variables(const struct invocation *v)
         char name[SETTING_NAME_BYTES];
 
         snprintf(name, sizeof name, "%.*s", (int)strcspn(*entry, "="), *entry);
-        if (!name_matches("T4_* ETCDCTL_*", name))
-            continue;
-        if (environment_value(v->environment, name) != NULL)
+        if (name_matches("T4_* ETCDCTL_*", name) &&
+            environment_value(v->environment, name) != NULL)
             check_variable(v, name);
-        else
-            check_empty_target(v, *entry);
     }
     check_etcdctl_credentials(v);
+}
+
+/* --- empty variables ---------------------------------------------------------------- */
+
+/* Without one of these, a command works on other data, or leaves the data less protected. */
+static const char guarded[] =
+    PLACE_SETTINGS " database config branch-prefix branch-checkpoint parent-store "
+                   "standby-of from-snapshot "
+                   "mirror database-domain peer-listen object-store-encryption-* "
+                   "client-tls-dir *-tls-cert *-tls-ca "
+                   "client-cert-* client-crl-file host-whitelist initial-users audit-log "
+                   "history-retention "
+                   "drop-retention standby-keep-deleted";
+
+static bool
+is_empty(const struct invocation *v, const char *variable)
+{
+    const char *entry = pool_printf(v->pool, "%s=", variable);
+
+    for (char *const *each = v->environment; *each != NULL; each++)
+        if (strcmp(*each, entry) == 0)
+            return true;
+    return false;
+}
+
+static t4_status
+refuse_empty(const struct invocation *v, const char *variable, const char *flag,
+             struct error *error)
+{
+    if (!is_empty(v, variable) || first_on(v, flag, true) != NULL)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "the variable %s is empty", variable);
+    return error_hint(error, "give it a value, or unset it to go without --%s", flag);
+}
+
+static t4_status
+refuse_empty_flags(const struct invocation *v, const struct flag *table,
+                   struct error *error)
+{
+    EACH_FLAG (f, table)
+        if (f->variable != NULL && name_matches(guarded, f->name) &&
+            !name_matches(v->command->unused, f->name) &&
+            refuse_empty(v, f->variable, f->name, error) != T4_OK)
+            return error->status;
+    return T4_OK;
+}
+
+/* etcdctl's variable counts only without ours, and the program etcdctl ignores an empty one. */
+static t4_status
+refuse_empty_endpoints(const struct invocation *v, struct error *error)
+{
+    bool reads_etcdctl =
+        !v->is_etcdctl && environment_value(v->environment, "T4_ENDPOINTS") == NULL;
+
+    if (client_table(v) == NULL ||
+        first_on(v, "context data-dir object-store from", true) != NULL)
+        return T4_OK;
+    if (refuse_empty(v, "T4_ENDPOINTS", "endpoints", error) != T4_OK)
+        return error->status;
+    return reads_etcdctl ? refuse_empty(v, "ETCDCTL_ENDPOINTS", "endpoints", error)
+                         : T4_OK;
+}
+
+t4_status
+refuse_empty_variables(const struct invocation *v, struct error *error)
+{
+    bool is_etcd = (v->command->takes & PARSES_ITSELF) != 0;
+    t4_status status = refuse_empty_endpoints(v, error);
+
+    if (status == T4_OK)
+        status = refuse_empty_flags(v, client_table(v), error);
+    if (status == T4_OK)
+        status = refuse_empty_flags(v, v->command->flags, error);
+    for (size_t i = 0; status == T4_OK && i < settings_count; i++) {
+        const struct setting *s = &settings_table[i];
+        const char *names[] = {s->name, setting_alias(SETTINGS_SERVER, s)};
+        char variable[SETTING_NAME_BYTES];
+
+        if (!name_matches(guarded, s->name) ||
+            !(is_etcd || command_reads_setting(v->command, s->name)))
+            continue;
+        for (size_t k = 0; status == T4_OK && k < 2 && names[k] != NULL; k++) {
+            setting_variable(names[k], variable, sizeof variable);
+            status = refuse_empty(v, variable, s->name, error);
+        }
+    }
+    return status;
 }

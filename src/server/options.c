@@ -61,21 +61,12 @@ options_keep(struct run_options *o, char *text)
     return o->texts[o->n_texts++] = text;
 }
 
-/* A server that was meant for a branch can take over production, so no level hides that. */
 void
 run_options_configure_log(const struct run_options *o)
 {
-    enum log_format format =
-        o->set.process.log_format == LOG_FORM_JSON ? LOG_FORMAT_JSON : LOG_FORMAT_TEXT;
-
-    log_configure(LOG_LEVEL_WARN, format);
-    if (o->branch_is_empty)
-        LOG_WARN("T4_BRANCH IS EMPTY: THIS SERVER WILL SERVE MAIN, NOT A BRANCH", "risk",
-                 "it takes over main as soon as main has no other leader", "remedy",
-                 "stop it now if you meant a branch; for main, unset T4_BRANCH or set it "
-                 "to main",
-                 NULL);
-    log_configure((enum log_level)o->set.process.log_level, format);
+    log_configure((enum log_level)o->set.process.log_level,
+                  o->set.process.log_format == LOG_FORM_JSON ? LOG_FORMAT_JSON
+                                                             : LOG_FORMAT_TEXT);
 }
 
 bool

@@ -46,7 +46,6 @@ struct run_options {
 
     char *warnings[MAX_WARNINGS]; /* to be logged once the log is set up */
     size_t n_warnings;
-    bool branch_is_empty; /* T4_BRANCH is set to nothing, and no branch is selected */
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
     char *texts[5 * SETTING_LIST_MAX + 32]; /* owned strings that settings point into */
     size_t n_texts;

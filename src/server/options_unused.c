@@ -107,23 +107,6 @@ check_features(struct options_reader *r)
                          settings_table[i].help);
 }
 
-/* An empty variable counts as unset, but is most likely a slip in a script. */
-static void
-check_empty_variables(struct options_reader *r)
-{
-    const struct place_settings *place = &r->out->set.place;
-
-    r->out->branch_is_empty = has_variable(r, "T4_BRANCH=") && place->branch == NULL &&
-                              place->branch_checkpoint == NULL;
-    if (place->object_store == NULL &&
-        has_variable(r, "T4_OBJECT_STORE= T4_S3_BUCKET= T4_GCS_BUCKET="))
-        options_warn(r->out, "the variable that names the object store is empty; the "
-                             "data stays on this disk");
-    if (!r->out->data_dir_given && has_variable(r, "T4_DATA_DIR="))
-        options_warn(r->out, "T4_DATA_DIR is empty, so the data directory is %s",
-                     place->data_dir);
-}
-
 /* Whatever --check does not print may be a secret. */
 static bool
 is_masked(const struct setting *s, const char *value)
@@ -185,5 +168,4 @@ options_warn_unused(struct options_reader *r)
         return;
     check_features(r);
     check_settings_file(r);
-    check_empty_variables(r);
 }
