@@ -474,7 +474,7 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_di
         how.memory = how.used / 2 < part ? how.used / 2 : part;
         error = end_part(e, l, &how);
     }
-    if (error != ETCD_CHANGE_TOO_LARGE)
+    if (error != ETCD_CHANGE_TOO_LARGE && error != ETCD_REQUEST_TOO_LARGE)
         return error;
     /* So few keys fit, unless their triggers add too much.  No trigger may keep a lease alive. */
     how.skips_triggers = true;

@@ -458,6 +458,8 @@ node_submit(struct node *n, struct node_request *r)
 {
     if (r->op != NODE_SCRIPT) /* a call comes here after each attempt */
         r->awaited_compaction = 0;
+    if (r->op == NODE_LEASE_REVOKE)
+        r->lease.is_ending = false;
     r->was_cold = false;
     r->rehearsal = NULL;
     intake_submit(&n->intake, r);
