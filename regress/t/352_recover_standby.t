@@ -104,11 +104,12 @@ def after_promotion(d):
     plan = look(d, machine.disk.path, d.world.shelf[-1].path, "--to=" + west.new_store())
     yield all(d.operator.do(step) for step in plan["steps"] if step["action"] in ("clear", "run")), \
         "a disk from before the promotion does not stop a re-seed", plan
-    zero(slot)
-    empty(path_of(west.store))
-    step = look(d, west.store, east.store, "--to=" + west.new_store())["steps"][0]
-    yield step["words"][:1] == ["restore"] and d.world.t4(*step["words"]).returncode == 0, \
-        "as the last resort, the old primary's store is restored up to its damage", step
+    for extent in ("whole", "up to its damage"):
+        empty(path_of(west.store))
+        step = look(d, west.store, east.store, "--to=" + west.new_store())["steps"][0]
+        yield step["words"][:1] == ["restore"] and d.world.t4(*step["words"]).returncode == 0, \
+            "as the last resort, the old primary's store is restored " + extent, step
+        zero(slot)
 
 
 @case("single", standby=True)
