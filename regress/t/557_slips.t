@@ -78,8 +78,11 @@ def variables():
 
 
 def empty_variables():
+    # If a refusal is missing, the context keeps the command away from the default endpoint.
+    own = f"T4CONTEXTS={FOLDER}/own-contexts"
+    assert t4(f"{own} context add own --endpoints={MAIN.address}").returncode == 0
     for name in ("T4_BRANCH", "T4_DATABASE", "T4_ENDPOINTS", "ETCDCTL_ENDPOINTS"):
-        expect(name + "= del a", 2, name + " is empty")
+        expect(f"{own} T4_CONTEXT=own {name}= del a", 2, name + " is empty")
     for name in ("OBJECT_STORE", "S3_PREFIX", "DATA_DIR", "BRANCH", "CONFIG", "STANDBY_OF", "FROM_SNAPSHOT", "HISTORY_RETENTION",
                  "OBJECT_STORE_ENCRYPTION_KEY_FILE", "INITIAL_USERS", "CLIENT_TLS_CA", "TRUSTED_CA_FILE", "PEER_TLS_CA", "AUDIT_LOG"):
         for command in ("run --check", "etcd --dry-run"):
