@@ -10,7 +10,6 @@
 #include "base/usage/usage.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
-#include "node/intake_int.h"
 
 #define EXPIRE_TURN 64u /* one internal request expires at most this many leases */
 #define EXPIRE_TURN_NS 1000000u /* and holds the role about this long */
@@ -503,7 +502,7 @@ leases_revoke(struct evaluation *e, struct node_request *r)
         l->is_ending) {
         r->lease.is_ending = e->has_deferred = true;
         apply_hand_over(e);
-        intake_resubmit(r->intake, r);
+        e->rehearsals.resubmit(r->intake, r);
         return;
     }
     if (error == ETCD_OK) {
