@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/bounds.h"
 #include "base/memory.h"
 #include "data/lease/lease.h"
 #include "format/merges.h"
@@ -19,8 +20,8 @@
 #include "node/triggers.h"
 #include "travel/plan_int.h"
 
-/* A segment holds 64 MiB.  The rest is for triggers. */
-#define ENTRY_MAX (UINT64_C(48) << 20)
+/* Every data format takes such an entry.  The rest is for triggers. */
+#define ENTRY_MAX (SMALL_SEGMENT_MAX / 4 * 3)
 #define KEY_OVERHEAD 128u /* also bounds the number of keys */
 #define TALLIES_MAX 1000u
 #define TALLY_BYTES                                                                      \
