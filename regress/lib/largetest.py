@@ -15,7 +15,7 @@ LARGE = b"large/", b"large0"
 
 def fill(client, keys, length, lease=0):
     """Puts numbered keys, and keeps their lease alive meanwhile.  Only long ones compress.  Returns the revision."""
-    keep, calls, batch, revision = client.keep_alive(), [], min(4096, 1_000_000 // length), 0
+    keep, calls, batch, revision = client.keep_alive(), [], min(2048, 1_000_000 // length), 0
     for first in range(0, keys, batch):
         puts = [api.RequestOp(request_put=api.PutRequest(
             key=LARGE[0] + b"%07d" % n + (os.urandom if length < 1000 else bytes)(length - 13), lease=lease))
