@@ -352,6 +352,35 @@ def made_again():
             instance.stop()
 
 
+def long_history():
+    """One key has more versions than fit into a file."""
+    with DirStore() as store:
+        chance, values = random.Random(2), {}
+        with server(store, "--take-over-now", *NEVER) as instance:
+            client = client_of(instance.start())
+            for _ in range(22):
+                value = chance.randbytes(1_400_000)
+                values[client.put(b"hot", value).header.revision] = value
+            client.close()
+            instance.stop()
+            instance.options += ["--checkpoint-interval=100ms", "--scrub-interval=1s", "--scrub-rate=1GiB"]
+            instance.options.remove(NEVER[0])
+            assert checkpointed(instance.start(), max(values))
+            sizes = {path: os.path.getsize(path) for path in objects(store, "sst")}
+            TAP.ok(len(sizes) == 3 and max(sizes.values()) < 14 << 20, "a key's long history is split", sizes)
+            for path in sizes:
+                os.remove(path)
+            TAP.ok(until(lambda: instance.log().count("rebuilt from the storage engine") == 3),
+                   "the leader rebuilds each of those files")
+            instance.stop()
+        with server(store, "--take-over-now", *NEVER) as instance:
+            client = client_of(instance.start())
+            TAP.ok(all(reading(client, b"hot", revision=at).kvs[0].value == values[at] for at in values),
+                   "an empty disk gets every version")
+            client.close()
+            instance.stop()
+
+
 def lost_index():
     """The newest checkpoint has lost a run's index.  An older one and the log repair the store."""
     with DirStore() as store:
@@ -477,6 +506,7 @@ def main():
     killed()
     held_while_checkpoints_come_and_go()
     made_again()
+    long_history()
     lost_index()
     damaged()
     TAP.done()

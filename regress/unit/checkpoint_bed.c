@@ -378,7 +378,7 @@ lead_upload(struct lead *l, uint64_t last, struct error *error)
 static t4_status
 fold(struct checkpointer *c, uint32_t runs, struct error *error)
 {
-    bool is_tier = runs > 2 && c->options.build_bytes < 1000 && c->mark.index % 3 == 0;
+    bool is_tier = runs > 2 && c->options.build_bytes < MIB && c->mark.index % 3 == 0;
     t4_status status = folding_begin(c, runs - is_tier, error);
 
     return status == T4_OK && c->folds->status != T4_OK ? folding_step(c, error) : status;
@@ -592,7 +592,7 @@ add_file(struct objectlog *log, const struct run_sst *file, struct records *out)
     char name[SST_KEY_BYTES];
 
     sst_key(name, file->info.sha256, file->term, file->index);
-    if (objectlog_fetch(log, name, SST_OBJECT_MAX, &object, &error) != T4_OK ||
+    if (objectlog_fetch(log, name, STORE_OBJECT_MAX, &object, &error) != T4_OK ||
         sst_check_object(buffer_slice(&object), &file->info, &error) != T4_OK)
         fail_msg("%s: %s", name, error.message);
     assert_int_not_equal(file->info.first.data[0], SPACE_SYSTEM);

@@ -79,7 +79,7 @@ lose_and_rebuild(struct lead *l, struct chance *c, unsigned *made, unsigned *gon
     sst_key(key, run.sst[which].info.sha256, run.sst[which].term, run.sst[which].index);
     name = slice_str(key);
     assert_int_equal(
-        objectlog_fetch(l->checkpointer->log, key, SST_OBJECT_MAX, &before, &error),
+        objectlog_fetch(l->checkpointer->log, key, STORE_OBJECT_MAX, &before, &error),
         T4_OK);
     if (chance_below(c, 2) == 0)
         assert_int_equal(object_remove(l->store, &name, 1, 0, &error), T4_OK);
@@ -98,15 +98,15 @@ lose_and_rebuild(struct lead *l, struct chance *c, unsigned *made, unsigned *gon
 }
 
 static void
-walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
+walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps,
+     struct log_model model)
 {
-    struct log_model model = {.keys = 40, .value_bytes = 30};
     struct chance c = {chance_seed};
     unsigned made = 0, gone = 0;
     struct lead l;
 
     lead_init(&l, name, seed, &model, 5);
-    l.check.build_bytes = 300; /* most intervals get several runs */
+    l.check.build_bytes = 10 * model.value_bytes; /* most intervals get several runs */
     l.check.set.retention_ns = 400 * SECOND;
     l.check.trusts_entry_times = true;
     while (lead_take(&l, &(struct error){0}) != T4_OK)
@@ -150,7 +150,18 @@ static void
 test_walk(void **unused)
 {
     (void)unused;
-    walk("walk", NULL, test_seed(), 400);
+    walk("walk", NULL, test_seed(), 400,
+         (struct log_model){.keys = 40, .value_bytes = 30});
+}
+
+/* Between two compactions, a key's versions fill several files. */
+static void
+test_walk_with_few_keys(void **unused)
+{
+    (void)unused;
+    scale_shift = SCALE_SHIFT_MAX;
+    walk("walk-few", NULL, test_seed(), 120,
+         (struct log_model){.keys = 1, .value_bytes = 3000});
 }
 
 static void
@@ -161,7 +172,8 @@ test_walk_with_faults(void **unused)
 
     (void)unused;
     snprintf(text, sizeof text, "%llu", (unsigned long long)seed);
-    walk("walk-faults", text, seed + 1, 250);
+    walk("walk-faults", text, seed + 1, 250,
+         (struct log_model){.keys = 40, .value_bytes = 30});
 }
 
 /* --- the same interval, the same objects -------------------------------------------- */
@@ -914,6 +926,7 @@ main(void)
         cmocka_unit_test(test_what_comes_off_the_list),
         cmocka_unit_test(test_a_pause_in_writing),
         cmocka_unit_test(test_walk),
+        cmocka_unit_test_teardown(test_walk_with_few_keys, real_sizes),
         cmocka_unit_test(test_walk_with_faults),
         cmocka_unit_test(test_same_interval_same_objects),
         cmocka_unit_test_teardown(test_a_fold_keeps_files, real_sizes),

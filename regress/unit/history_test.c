@@ -3,7 +3,7 @@
  *
  * The damage lies inside a segment with a valid checksum, so only decoding can find it.
  * Also: a view of the past stays within its account's memory, and history that expires under
- * a reader is not damage.
+ * a reader is not damage.  Every reader can carry a key with a long history.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -16,11 +16,13 @@
 #include <cmocka.h>
 
 #include "base/env/coarse.h"
+#include "base/memory.h"
 #include "base/units.h"
 #include "base/usage/budget.h"
 #include "checkpoint_bed.h"
 #include "data/checkpoint/moment.h"
 #include "data/past/past.h"
+#include "data/verify/verify.h"
 
 /* Uploads one put that is `extra` bytes too long or too short, and opens its state. */
 static void
@@ -279,6 +281,286 @@ test_history_that_is_lost_under_a_reader_is_damage(void **state)
     expect_after_absence("lost", false, T4_E_CORRUPT);
 }
 
+/* --- one key with a long history ---------------------------------------------------- */
+
+#define HOT "m"
+
+/* Most puts go to one key, the others to its neighbours. */
+static void
+write_hot_key(struct lead *l, struct chance *c, unsigned puts)
+{
+    char key[2] = "", value[VALUE_BYTES + 1];
+
+    while (puts-- > 0) {
+        make_pair((unsigned)chance_next(c), (char[8]){0}, value);
+        value[VALUE_BYTES - chance_below(c, VALUE_BYTES / 2)] = '\0';
+        key[0] = (char)(chance_below(c, 5) > 0 ? HOT[0] : 'a' + (int)chance_below(c, 26));
+        log_model_put(l->model, key, value);
+        if (puts % 20 == 0)
+            lead_must_upload(l, l->model->n);
+    }
+}
+
+static void
+fail_on_bad(void *arg, const char *object, const char *what)
+{
+    (void)arg;
+    fail_msg("%s %s", object, what);
+}
+
+static void
+ignore_note(void *arg, const char *what)
+{
+    (void)arg;
+    (void)what;
+}
+
+/* The versions of the hot key that a reader has still to report: those below `at`. */
+struct expected_versions {
+    const struct records *all;
+    size_t at;
+};
+
+static const struct record *
+next_hot(struct expected_versions *e)
+{
+    while (e->at > 0)
+        if (slice_equal(buffer_slice(&e->all->r[--e->at].ikey), slice_str("k" HOT)))
+            return &e->all->r[e->at];
+    return NULL;
+}
+
+static void
+assert_is_record(const t4_kv *kv, const struct record *r)
+{
+    struct version v;
+
+    assert_int_equal(kv != NULL ? kv->mod_revision : 0, r != NULL ? r->stamp : 0);
+    if (r != NULL)
+        assert_true(record_value_decode(buffer_slice(&r->value), &v) &&
+                    slice_equal(kv->value, v.value));
+}
+
+static bool
+check_version(void *expected, const t4_difference *d)
+{
+    assert_is_record(d->after, next_hot(expected));
+    return true;
+}
+
+static void
+check_write(void *left, const struct past_write *w, const t4_difference *d)
+{
+    struct expected_versions *writes = left, e = {writes->all, w->owner + 1};
+
+    assert_is_record(d->after, next_hot(&e));
+    assert_is_record(d->before, next_hot(&e));
+    writes->at--;
+}
+
+static void
+assert_past_is_whole(struct lead *l, struct chance *c)
+{
+    struct log_model *m = l->model;
+    struct past past = {.env = env_posix(), .tmp = lead_folder()};
+    struct past_view_options view = {.database.store = l->store, .key = slice_str(HOT)};
+    struct past_write *writes = mem_zalloc(m->all.n * sizeof *writes);
+    struct expected_versions e = {&m->all, m->all.n};
+    enum objectlog_found found;
+    struct past_view *v = NULL;
+    struct error error;
+    t4_moment at;
+    size_t n = 0;
+
+    assert_int_equal(objectlog_open(&l->options, &view.database.log, &found, &error),
+                     T4_OK);
+    assert_int_equal(past_history(&past, &view, &at, check_version, &e, &error), T4_OK);
+    assert_null(next_hot(&e));
+
+    /* Lookups of some writes jump over whole files. */
+    for (e.at = m->all.n; next_hot(&e) != NULL;)
+        if (chance_below(c, 12) == 0)
+            writes[n++] =
+                (struct past_write){slice_str(HOT), (int64_t)m->all.r[e.at].stamp, e.at};
+    e.at = n;
+    for (size_t done = 0, taken; done < n; done += taken) {
+        taken = n - done;
+        assert_int_equal(past_find_writes(&past, &view.database, writes + done, &taken,
+                                          &v, check_write, &e, &error),
+                         T4_OK);
+    }
+    assert_int_equal(e.at, 0);
+    past_close(v);
+    objectlog_close(view.database.log);
+    mem_free(writes);
+}
+
+/* Removes each file of the base in turn.  Returns the size of the largest. */
+static uint64_t
+rebuild_base(struct lead *l)
+{
+    const struct checkpoint_object *newest = &lead_manifest(l)->newest;
+    struct objectlog *log = l->checkpointer->log;
+    struct buffer object = {0};
+    struct run_index run;
+    struct error error;
+    uint64_t largest = 0;
+
+    assert_int_equal(run_fetch(log, &newest->run[newest->n_runs - 1], &run, &error),
+                     T4_OK);
+    for (size_t i = 0; i < run.n; i++) {
+        char key[SST_KEY_BYTES];
+
+        sst_key(key, run.sst[i].info.sha256, run.sst[i].term, run.sst[i].index);
+        assert_int_equal(run_fetch_file(log, &run, i, false, &object, &error), T4_OK);
+        lose_all(l, key);
+        if (rebuild_file(log, &run, i, &object, &error) != T4_OK)
+            fail_msg("%s", error.message);
+        if (object.len > largest)
+            largest = object.len;
+    }
+    run_index_free(&run);
+    buffer_free(&object);
+    return largest;
+}
+
+/* Returns the size of the base's largest file. */
+static uint64_t
+assert_all_can_be_read(struct lead *l, struct chance *c)
+{
+    struct verify_options options = {.env = env_posix(),
+                                     .store = l->store,
+                                     .parallel = 2,
+                                     .deep = true,
+                                     .tmp = lead_folder(),
+                                     .bad = fail_on_bad,
+                                     .note = ignore_note};
+    uint64_t largest = rebuild_base(l);
+    struct verify_result result;
+    struct error error;
+
+    assert_store_is_whole(l);
+    assert_past_is_whole(l, c);
+    assert_int_equal(verify_store(&options, &result, &error), T4_OK);
+    return largest;
+}
+
+static void
+write_hot_runs(struct lead *l, struct chance *c, unsigned rounds)
+{
+    while (rounds-- > 0) {
+        write_hot_key(l, c, 100);
+        lead_do(l, WORK_CHECKPOINT | WORK_FOLD);
+    }
+}
+
+static void
+lead_in_format_6(struct lead *l, const char *name, struct log_model *model)
+{
+    scale_shift = SCALE_SHIFT_MAX;
+    lead_init(l, name, NULL, model, 1);
+    l->check.set.retention_ns = 1000 * HOUR;
+    l->check.build_bytes = MIB;
+    lead_must_take(l);
+    assert_int_equal(objectlog_raise_format(l->chain, 6, &(struct error){0}), T4_OK);
+    lead_must_take(l);
+}
+
+static void
+raise_to_format_7(struct lead *l)
+{
+    assert_int_equal(objectlog_raise_format(l->chain, 7, &(struct error){0}), T4_OK);
+    lead_must_take(l);
+}
+
+static int
+real_sizes(void **state)
+{
+    (void)state;
+    scale_shift = 0;
+    return 0;
+}
+
+static void
+test_a_long_history_of_one_key(void **state)
+{
+    struct log_model model = {0};
+    struct chance c = {test_seed()};
+    const struct checkpoint_run *base;
+    char key[SST_KEY_BYTES];
+    struct lead l;
+
+    (void)state;
+    lead_in_format_6(&l, "hot", &model);
+    write_hot_runs(&l, &c, 4);
+    assert_true(assert_all_can_be_read(&l, &c) > SST_OBJECT_MAX);
+
+    /* A lost index is made again as format 6 has made it. */
+    raise_to_format_7(&l);
+    lead_do(&l, WORK_OPEN);
+    base = &lead_manifest(&l)->newest.run[lead_manifest(&l)->newest.n_runs - 1];
+    run_key(key, base->sha256, base->term, base->index);
+    lose_all(&l, key);
+    assert_int_equal(repair_step(l.checkpointer, true, &(struct error){0}), T4_OK);
+    assert_true(assert_all_can_be_read(&l, &c) > SST_OBJECT_MAX);
+
+    write_hot_runs(&l, &c, 3);
+    assert_in_range(assert_all_can_be_read(&l, &c), SST_FILE_FULL, 2 * SST_FILE_FULL);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
+/* Writes until a fold is refused in format 6.  Format 7 must take it. */
+static void
+outgrow_format_6(const char *name, uint8_t space, const char *what)
+{
+    struct log_model model = {0};
+    char key[8], value[VALUE_BYTES + 1];
+    struct error error = {0};
+    t4_status status = T4_OK;
+    struct lead l;
+
+    lead_in_format_6(&l, name, &model);
+    for (unsigned n = 1; status == T4_OK; n++) {
+        struct mutation put = {.space = space, .key = slice_str(HOT)};
+
+        assert_in_range(n * VALUE_BYTES, 0, 2 * STORE_OBJECT_MAX);
+        make_pair(n, key, value);
+        put.value = slice_str(value);
+        if (space == SPACE_KEYS) {
+            log_model_put(&model, HOT, value);
+        } else {
+            put.key = slice_str(key);
+            log_model_add(&model, &(struct entry){.kind = ENTRY_NORMAL, .revision = 1},
+                          &put, 1);
+        }
+        if (n % 50 == 0)
+            lead_must_upload(&l, model.n);
+        if (n % (space == SPACE_KEYS ? 1100 : 150) == 0)
+            status = lead_work(&l, WORK_CHECKPOINT | WORK_FOLD, &error);
+    }
+    assert_non_null(strstr(error.message, what));
+    assert_non_null(strstr(error.hint, "--data-format=7"));
+    assert_store_is_whole(&l);
+    raise_to_format_7(&l);
+    lead_do(&l, WORK_FOLD);
+    log_model_put(&model, "key", "value");
+    lead_must_upload(&l, model.n);
+    lead_do(&l, WORK_CHECKPOINT);
+    assert_int_equal(lead_manifest(&l)->newest.n_runs, 2);
+    assert_store_is_whole(&l);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
+static void
+test_no_object_is_too_large_for_its_readers(void **state)
+{
+    (void)state;
+    outgrow_format_6("versions", SPACE_KEYS, "the versions of one key");
+    outgrow_format_6("leases", SPACE_SYSTEM, "the leases");
+}
+
 int
 main(void)
 {
@@ -289,6 +571,9 @@ main(void)
         cmocka_unit_test(test_a_view_needs_less_when_memory_is_short),
         cmocka_unit_test(test_history_that_expires_under_a_reader_is_not_damage),
         cmocka_unit_test(test_history_that_is_lost_under_a_reader_is_damage),
+        cmocka_unit_test_teardown(test_a_long_history_of_one_key, real_sizes),
+        cmocka_unit_test_teardown(test_no_object_is_too_large_for_its_readers,
+                                  real_sizes),
     };
     int failed = cmocka_run_group_tests_name("history", tests, NULL, NULL);
 

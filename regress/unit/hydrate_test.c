@@ -21,6 +21,7 @@
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "base/scale.h"
+#include "data/hydrate/hydrate_int.h"
 #include "data/hydrate/page.h"
 #include "engine_bed.h"
 #include "format/entry.h"
@@ -30,6 +31,7 @@
 #define KEYS 4000
 #define REVISIONS 12000
 #define RUNS 3
+#define SCALE 2 /* values, blocks, files and units shrink together */
 
 struct past {
     int64_t revision;
@@ -47,6 +49,7 @@ struct world {
     struct checkpoint_object checkpoint;
     struct run_index run[RUNS]; /* newest first */
     struct chance chance;
+    bool splits_keys;
 
     struct mvcc *mvcc;
     struct hydration *hydration;
@@ -54,6 +57,7 @@ struct world {
     struct mutex lock;
     struct condition wake;
     bool stop, poked, completed; /* [lock] */
+    uint64_t most_memory;        /* [the hydration's lock] in files and pieces */
 };
 
 /* Only keys with even numbers exist. */
@@ -157,6 +161,8 @@ put_run(struct world *w, unsigned number, int64_t first, int64_t last)
                               .last_index = (uint64_t)last,
                               .last_revision = last,
                               .is_base = number == RUNS - 1};
+    if (w->splits_keys)
+        sst_writer_split_keys(writer);
     for (unsigned k = 0; k < KEYS; k++)
         for (size_t i = w->n[k]; i-- > 0;) {
             const struct past *p = &w->history[k][i];
@@ -221,26 +227,29 @@ open_store(struct world *w)
         fail_msg("%s (%s)", e.message, e.hint);
 }
 
+/* Of 100 writes, `hot` go to one key. */
 static struct world *
-world_new(const char *engine)
+world_with(const char *engine, unsigned hot, bool splits_keys)
 {
     struct world *w = mem_zalloc(sizeof *w);
 
     w->chance.state = test_seed();
+    w->splits_keys = splits_keys;
     mutex_init(&w->lock);
     condition_init(&w->wake);
     scratch_make(w->folder, sizeof w->folder, "t4-hydrate");
     snprintf(w->log, sizeof w->log, "%s/log", w->folder);
     open_store(w);
     for (int64_t revision = 2; revision <= REVISIONS; revision++) {
-        unsigned k = (unsigned)chance_below(&w->chance, KEYS);
+        bool is_hot = chance_below(&w->chance, 100) < hot;
+        unsigned k = is_hot ? KEYS / 2 : (unsigned)chance_below(&w->chance, KEYS);
 
         if (w->n[k] % 8 == 0)
             w->history[k] =
                 mem_realloc(w->history[k], (w->n[k] + 8) * sizeof(struct past));
-        w->history[k][w->n[k]] =
-            (struct past){revision, w->n[k] > 0 && chance_below(&w->chance, 6) == 0,
-                          (uint32_t)chance_below(&w->chance, scaled(3000))};
+        w->history[k][w->n[k]] = (struct past){
+            revision, w->n[k] > 0 && chance_below(&w->chance, 6) == 0,
+            (uint32_t)chance_below(&w->chance, is_hot ? 400 : scaled(3000))};
         w->n[k]++;
     }
     w->checkpoint = (struct checkpoint_object){.cluster_id = 7,
@@ -255,6 +264,12 @@ world_new(const char *engine)
     put_run(w, 0, REVISIONS * 5 / 6, REVISIONS);
     bed_init(&w->bed, engine, NULL);
     return w;
+}
+
+static struct world *
+world_new(const char *engine)
+{
+    return world_with(engine, 0, true);
 }
 
 static void
@@ -278,7 +293,12 @@ static void
 poke(void *arg)
 {
     struct world *w = arg;
+    struct hydration *h = w->hydration;
 
+    mutex_lock(&h->lock);
+    if (w->most_memory < h->cached + h->installing)
+        w->most_memory = h->cached + h->installing;
+    mutex_unlock(&h->lock);
     mutex_lock(&w->lock);
     w->poked = true;
     condition_broadcast(&w->wake);
@@ -670,6 +690,41 @@ test_a_page_fetches_its_own_keys_only(void **unused)
     world_free(w);
 }
 
+/* Fills an engine in which one key has most versions.  Returns the share that was in memory. */
+static double
+fill_with_hot_key(bool splits_keys)
+{
+    struct world *w = world_with("memory", 80, splits_keys);
+    struct hydration_view view;
+    struct buffer ikey = {0};
+    double share;
+
+    begin(w, true);
+    assert_true(check_page(w, 0, 2 * KEYS, 10, REVISIONS));
+    check_page(w, KEYS, 2 * KEYS, 10, REVISIONS);
+    assert_int_equal(await(w, ikey_of(&ikey, KEYS), slice_of(NULL, 0)), T4_OK);
+    for (int64_t revision = 1; revision <= REVISIONS; revision += 3)
+        check_key(w, KEYS, revision);
+    assert_int_equal(await(w, slice_str("k"), slice_str("kz")), T4_OK);
+    check_range(w, 0, 2 * KEYS, REVISIONS);
+    hydration_look(w->hydration, &view);
+    finish(w);
+    share = (double)w->most_memory / (double)view.bytes;
+    buffer_free(&ikey);
+    world_free(w);
+    return share;
+}
+
+static void
+test_a_key_with_a_long_history(void **unused)
+{
+    (void)unused;
+    scale_shift = SCALE_SHIFT_MAX;
+    assert_true(fill_with_hot_key(true) < 0.2);
+    fill_with_hot_key(false); /* files above SST_OBJECT_MAX, as in data format 6 */
+    scale_shift = SCALE;
+}
+
 /* --- damage ------------------------------------------------------------------------- */
 
 /* Removes or corrupts the first file of the base. */
@@ -727,8 +782,9 @@ main(void)
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_a_missing_file),
         cmocka_unit_test(test_a_damaged_file),
+        cmocka_unit_test(test_a_key_with_a_long_history),
     };
 
-    scale_shift = 2; /* values, blocks, files and units shrink together */
+    scale_shift = SCALE;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

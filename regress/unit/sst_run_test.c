@@ -378,6 +378,49 @@ test_packed_bounds_are_bounded(void **unused)
     buffer_free(&object);
 }
 
+static t4_status
+add_file(struct run_index *run, const char *first, const char *last, uint64_t min_stamp,
+         uint64_t max_stamp)
+{
+    struct sst_info info = {.object_bytes = 200,
+                            .raw_bytes = 100,
+                            .records = 2,
+                            .first = slice_str(first),
+                            .last = slice_str(last),
+                            .min_stamp = min_stamp,
+                            .max_stamp = max_stamp};
+
+    return run_index_add(run, &info, 1, 1, NULL);
+}
+
+static void
+test_only_continuations_share_a_key(void **unused)
+{
+    struct run_index run = {0}, got;
+    struct buffer object = {0};
+
+    (void)unused;
+    assert_int_equal(add_file(&run, "ka", "km", 2, 90), T4_OK);
+    assert_int_equal(add_file(&run, "km", "kn", 40, 50), T4_E_INVALID);
+    assert_int_equal(add_file(&run, "kl", "kl", 40, 50), T4_E_INVALID);
+    assert_int_equal(add_file(&run, "km", "km", 40, 50), T4_OK);
+    assert_int_equal(add_file(&run, "km", "km", 30, 40), T4_E_INVALID);
+    assert_int_equal(add_file(&run, "km", "km", 30, 39), T4_OK);
+    run_index_encode(&object, &run);
+    assert_int_equal(run_index_decode(buffer_slice(&object), &got, NULL), T4_OK);
+    assert_int_equal(run_find_version(&got, slice_str("km"), 51), 0);
+    assert_int_equal(run_find_version(&got, slice_str("km"), 50), 1);
+    assert_int_equal(run_find_version(&got, slice_str("km"), 1), 2);
+    run_index_free(&got);
+
+    assert_int_equal(object.data[8], 3); /* a format that t4 0.6.0 refuses */
+    object.data[8] = 1;
+    put_u32le(object.data + object.len - 4, crc32c(0, object.data, object.len - 4));
+    assert_int_equal(run_index_decode(buffer_slice(&object), &got, NULL), T4_E_CORRUPT);
+    run_index_free(&run);
+    buffer_free(&object);
+}
+
 static void
 test_newer_formats_are_told_apart(void **unused)
 {
@@ -389,7 +432,7 @@ test_newer_formats_are_told_apart(void **unused)
     for (size_t at = 8; at <= 12; at += 4) {
         buffer_clear(&object);
         small_run(&object);
-        object.data[at] = 3;
+        object.data[at] = 5;
         put_u32le(object.data + object.len - 4, crc32c(0, object.data, object.len - 4));
         assert_int_equal(run_index_decode(buffer_slice(&object), &run, &error),
                          T4_E_UNSUPPORTED);
@@ -465,6 +508,7 @@ main(void)
         cmocka_unit_test(test_lies_are_noticed),
         cmocka_unit_test(test_sums_that_wrap_around),
         cmocka_unit_test(test_packed_bounds_are_bounded),
+        cmocka_unit_test(test_only_continuations_share_a_key),
         cmocka_unit_test(test_newer_formats_are_told_apart),
         cmocka_unit_test(test_object_keys),
     };

@@ -47,11 +47,17 @@
 #define ARCHIVE_FULL scaled(4 * MIB)
 #define ARCHIVE_OBJECT_MAX (ARCHIVE_FULL + SEGMENT_OBJECT_MAX + scaled(16 * MIB))
 
-/* A record of a checkpoint, and so a block.  A sorted file ends soon after it is full. */
+/*
+ * A record of a checkpoint, and so a block.  A sorted file ends soon after it is full.  In
+ * data format 6 it ends only after a key's last version, so it may grow to STORE_OBJECT_MAX.
+ */
 #define SST_BLOCK_MAX (PAIR_BYTES_MAX + HEAD_ROOM)
 #define SST_FILE_FULL scaled(12 * MIB)
 #define SST_OBJECT_MAX scaled(96 * MIB)
-#define RUN_OBJECT_MAX scaled(256 * MIB)
+
+/* A run index, and the same in data format 6.  It has all leases, users and modules. */
+#define RUN_OBJECT_MAX STORE_OBJECT_MAX
+#define SMALL_RUN_MAX scaled(256 * MIB)
 
 /* Any object of a store.  Some libraries count bytes in an int. */
 #define STORE_OBJECT_MAX scaled(INT32_MAX)
@@ -74,7 +80,7 @@
     static_assert(ARCHIVE_OBJECT_MAX <= STORE_OBJECT_MAX);                               \
     static_assert(SST_FILE_FULL + SST_BLOCK_MAX + SST_BLOCK_MAX / 8 <= SST_OBJECT_MAX);  \
     static_assert(SST_OBJECT_MAX <= STORE_OBJECT_MAX);                                   \
-    static_assert(RUN_OBJECT_MAX <= STORE_OBJECT_MAX);                                   \
+    static_assert(SMALL_RUN_MAX <= RUN_OBJECT_MAX);                                      \
     static_assert(ENTRY_BYTES_MAX < RESPONSE_BYTES_MAX);                                 \
     static_assert(RESPONSE_BYTES_MAX + HEAD_ROOM <= PEER_MESSAGE_MAX);                   \
     static_assert(SST_BLOCK_MAX + HEAD_ROOM <= SNAPSHOT_RECORD_MAX);                     \

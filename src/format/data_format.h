@@ -49,5 +49,6 @@
 #define DATA_FORMAT_FORGETTING 6u
 #define DATA_FORMAT_PEER_URLS 6u     /* `servers` of format 3 */
 #define DATA_FORMAT_LARGE_ENTRIES 7u /* and so segments of format 2 */
+#define DATA_FORMAT_LARGE_RUNS 7u    /* a key in several files; a larger run index */
 
 #endif

@@ -108,7 +108,8 @@ copy_run(struct detach *d, const struct checkpoint_run *name, struct error *erro
         }
         sst_key(key, f->info.sha256, f->term, f->index);
         if (is_wanted(d, key, f->term) &&
-            !goes_on(&status, copy_object(d, key, f->info.sha256, SST_OBJECT_MAX, &why),
+            !goes_on(&status,
+                     copy_object(d, key, f->info.sha256, sst_fetch_limit(&f->info), &why),
                      &why, error))
             break;
     }

@@ -76,7 +76,7 @@ read_file(struct repair_pass *p, const struct run_sst *f, struct error *error)
     t4_status status;
 
     sst_key(key, f->info.sha256, f->term, f->index);
-    status = repair_fetch(p->c, key, SST_OBJECT_MAX, &p->object, error);
+    status = repair_fetch(p->c, key, sst_fetch_limit(&f->info), &p->object, error);
     if (status == T4_OK &&
         (status = sst_check_object(buffer_slice(&p->object), &f->info, error)) != T4_OK)
         error_wrap(error, "the object %s", key);
@@ -132,20 +132,19 @@ read_hashed(struct repair_pass *p, const char *key, size_t limit,
  */
 static t4_status
 write_run_again(struct checkpointer *c, const struct checkpoint_object *o, uint32_t which,
-                bool as_fold, struct error *error)
+                bool as_fold, struct run_target *target, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
     const struct checkpoint_run *run = &o->run[which];
-    struct run_target target = checkpointer_target(c, c->log, run->index);
     struct checkpoint_object from = {0}, to;
     struct run_list list = {0};
     struct builder b;
     t4_status status = T4_OK;
     uint32_t i = 0, below = o->n_runs - which - 1;
 
-    target.term = run->term;
-    target.between = checkpointer_between;
-    target.arg = c;
+    target->term = run->term;
+    target->between = checkpointer_between;
+    target->arg = c;
     while (i < m->n_checkpoints && m->checkpoint[i].index >= run->index)
         i++;
     if (i < m->n_checkpoints)
@@ -153,14 +152,14 @@ write_run_again(struct checkpointer *c, const struct checkpoint_object *o, uint3
     if (status != T4_OK)
         return status;
     if (as_fold && from.index + 1 == run->index && from.n_runs > below) {
-        target.compacted = from.compacted;
+        target->compacted = from.compacted;
         list.n = from.n_runs;
         memcpy(list.run, from.run, sizeof list.run);
-        status = fold_list(&target, &list, list.n - below, error);
+        status = fold_list(target, &list, list.n - below, error);
     } else if (!as_fold && i > 0 && m->checkpoint[i - 1].index == run->index &&
                (status = objectlog_fetch_checkpoint(c->log, &m->checkpoint[i - 1], &to,
                                                     error)) == T4_OK) {
-        builder_begin(&b, &target, &list, from.index, to.index, to.compacted,
+        builder_begin(&b, target, &list, from.index, to.index, to.compacted,
                       c->options.build_bytes);
         status = log_read(c->log, c->options.wal, &from.place, from.index, to.index,
                           builder_entry, &b, error);
@@ -188,9 +187,16 @@ repair_index(struct repair_pass *p, const struct checkpoint_object *o, uint32_t 
         file_set_has(hopeless, run->sha256, run->term, run->index))
         return status;
     for (int as_fold = 0; as_fold < 2 && status == T4_E_CORRUPT; as_fold++) {
+        struct run_target target = checkpointer_target(p->c, p->c->log, run->index);
         struct error last = {0};
-        t4_status result = write_run_again(p->c, o, which, as_fold, &last);
+        t4_status result = write_run_again(p->c, o, which, as_fold, &target, &last);
 
+        /* The run may be older than the store's format. */
+        if (result == T4_OK && target.has_split_keys &&
+            read_hashed(p, key, RUN_OBJECT_MAX, run->sha256, error) != T4_OK) {
+            target.keeps_keys_whole = true;
+            result = write_run_again(p->c, o, which, as_fold, &target, &last);
+        }
         if (rebuild_may_succeed_later(result)) {
             written = result;
             why = last;

@@ -118,6 +118,26 @@ count_upload(struct run_target *t, uint64_t bytes)
         metric_add(t->metrics, METRIC_CHECKPOINT_UPLOADED, (int64_t)bytes);
 }
 
+static bool
+has_format(const struct run_target *t, uint32_t format)
+{
+    return t->data_format >= format || objectlog_lock(t->log)->data_format >= format;
+}
+
+/* Readers would take a larger object for a damaged one. */
+static t4_status
+too_large(const struct run_target *t, const char *what, uint64_t limit,
+          const char *remedy, struct error *error)
+{
+    error_set(error, T4_E_NOSPACE,
+              "%s exceed the %" PRIu64 " MiB that a checkpoint has for them", what,
+              limit >> 20);
+    return error_hint(error, "%s%s", remedy,
+                      has_format(t, DATA_FORMAT_LARGE_RUNS)
+                          ? ""
+                          : ", or start the servers with --data-format=7");
+}
+
 /* Puts the writer's current file into the store and into the run. */
 static t4_status
 finish_file(struct run_target *t, struct sst_writer *w, struct buffer *object,
@@ -170,6 +190,12 @@ write_files(struct run_target *t, struct sst_source *records, struct sst_writer 
                 status = finish_file(t, w, &object, run, bytes, false, error);
             if (status == T4_OK)
                 status = sst_writer_add(w, key, value, error);
+            /* That leaves room for the last block. */
+            if (status == T4_OK &&
+                sst_writer_bytes(w) > STORE_OBJECT_MAX - SST_OBJECT_MAX)
+                status = too_large(t, "the versions of one key",
+                                   STORE_OBJECT_MAX - SST_OBJECT_MAX,
+                                   "compact the database", error);
         }
         if (status != T4_OK)
             break;
@@ -188,6 +214,8 @@ static t4_status
 put_index(struct run_target *t, const struct run_index *run, struct checkpoint_run *out,
           struct error *error)
 {
+    uint64_t limit =
+        has_format(t, DATA_FORMAT_LARGE_RUNS) ? RUN_OBJECT_MAX : SMALL_RUN_MAX;
     struct buffer object = {0};
     char key[SST_KEY_BYTES];
     t4_status status;
@@ -195,13 +223,10 @@ put_index(struct run_target *t, const struct run_index *run, struct checkpoint_r
     run_index_encode(&object, run);
     sha256(buffer_slice(&object), out->sha256);
     run_key(key, out->sha256, t->term, t->index);
-    /* Readers would take a larger index for a damaged one. */
-    status = object.len <= RUN_OBJECT_MAX
+    status = object.len <= limit
                  ? uploads_put(t, key, buffer_slice(&object), error)
-                 : error_set(error, T4_E_NOSPACE,
-                             "the leases, modules and stored results of calls exceed the "
-                             "%" PRIu64 " MiB that a checkpoint has for them",
-                             RUN_OBJECT_MAX >> 20);
+                 : too_large(t, "the leases, modules and stored results of calls", limit,
+                             "revoke leases", error);
     if (status == T4_OK)
         count_upload(t, object.len);
     buffer_free(&object);
@@ -222,7 +247,10 @@ run_write(struct run_target *t, struct sst_source *records, struct run_index *ru
         .term = t->term, .index = t->index, .is_base = run->is_base};
     if (t->hashes_index)
         sst_writer_set_format(w, SST_HASHES_INDEX);
+    if (has_format(t, DATA_FORMAT_LARGE_RUNS) && !t->keeps_keys_whole)
+        sst_writer_split_keys(w);
     status = write_files(t, records, w, system, run, &out->bytes, error);
+    t->has_split_keys |= run_has_continuations(run);
     sst_writer_free(system);
     sst_writer_free(w);
     if (status == T4_OK && run->n == 0 && run->system.len == 0)
@@ -230,8 +258,6 @@ run_write(struct run_target *t, struct sst_source *records, struct run_index *ru
     if (status == T4_OK && !run->is_base)
         sst_filter_build(&filter, &run->filter);
     sst_filter_builder_free(&filter);
-    run->counted = (t->data_format >= DATA_FORMAT_COUNTS ||
-                    objectlog_lock(t->log)->data_format >= DATA_FORMAT_COUNTS) &&
-                   run_can_count(run);
+    run->counted = has_format(t, DATA_FORMAT_COUNTS) && run_can_count(run);
     return status == T4_OK ? put_index(t, run, out, error) : status;
 }

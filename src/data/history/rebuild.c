@@ -17,6 +17,7 @@
 #include "base/usage/usage.h"
 #include "base/usage/workers.h"
 #include "data/history/history.h"
+#include "format/entry.h"
 
 /* We give up if the changes of one file's keys exceed this, or a client's share of memory. */
 #define SORTED_MAX (UINT64_C(512) << 20)
@@ -28,6 +29,7 @@ struct rebuild {
     struct sst_sorter changes;
     struct usage_holding memory; /* of the changes */
     struct buffer end;           /* the first internal key after the file's last one */
+    uint64_t oldest, newest;     /* other files have the last key's other versions */
     /* Runs of the checkpoint that we start from, newest first. */
     struct run_reader *older;
     uint32_t n_older;
@@ -42,10 +44,16 @@ static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct rebuild *r = arg;
-    const struct change_target target = {
+    struct change_target target = {
         .memory = &r->changes, .lo = r->file->info.first, .hi = buffer_slice(&r->end)};
-    t4_status status = history_sort_entry(&target, index, bytes, NULL, error);
+    struct byte_reader head = reader_of(bytes);
+    struct entry e;
+    t4_status status;
 
+    if (entry_decode_head(&head, &e) &&
+        ((uint64_t)e.revision < r->oldest || (uint64_t)e.revision > r->newest))
+        target.hi = r->file->info.last;
+    status = history_sort_entry(&target, index, bytes, NULL, error);
     if (status != T4_OK)
         return status;
     usage_hold(&r->memory, workers_account(), USAGE_WORK_MEMORY, r->changes.region.bytes);
@@ -77,8 +85,10 @@ open_older(struct rebuild *r, const struct checkpoint_object *o, struct error *e
         struct run_reader *reader = &r->older[r->n_older++];
 
         status = run_reader_open(reader, r->log, &o->run[i], false, error);
-        if (status == T4_OK)
-            run_reader_limit(reader, r->file->info.first, r->file->info.last);
+        if (status != T4_OK)
+            break;
+        run_reader_limit(reader, r->file->info.first, r->file->info.last);
+        reader->next = run_find_version(&reader->run, r->file->info.first, r->newest);
     }
     return status;
 }
@@ -92,14 +102,21 @@ write_file(struct sst_source *records, const struct sst_info *lost, struct buffe
     struct sst_writer *w = sst_writer_new(NULL);
     struct t4_slice key, value;
     struct sst_info info;
-    t4_status status;
+    struct buffer from = {0};
+    t4_status status = T4_OK;
 
+    /* The sources may also have versions that belong to the files before and after it. */
+    record_key_encode(&from, lost->first,
+                      lost->continues ? lost->max_stamp : STAMP_NEWEST);
     sst_writer_imitate(w, lost);
-    while ((status = records->next(records->state, &key, &value, error)) == T4_OK &&
-           (status = sst_writer_add(w, key, value, error)) == T4_OK)
-        ;
-    if (status == T4_E_NOTFOUND)
+    while (status == T4_OK && sst_writer_records(w) < lost->records) {
+        status = records->next(records->state, &key, &value, error);
+        if (status == T4_OK && slice_compare(key, buffer_slice(&from)) >= 0)
+            status = sst_writer_add(w, key, value, error);
+    }
+    if (status == T4_OK || status == T4_E_NOTFOUND)
         status = sst_writer_finish(w, object, &info, error);
+    buffer_free(&from);
     sst_writer_free(w);
     return status;
 }
@@ -235,6 +252,8 @@ rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
     sst_key(key, r.file->info.sha256, r.file->term, r.file->index);
     buffer_append_slice(&r.end, r.file->info.last);
     buffer_append_u8(&r.end, 0);
+    r.oldest = run_file_is_continued(run, which) ? r.file[1].info.max_stamp + 1 : 0;
+    r.newest = r.file->info.continues ? r.file->info.max_stamp : STAMP_NEWEST;
     r.older = mem_zalloc(CHECKPOINT_RUNS_MAX * sizeof *r.older);
     status = try_all(&r, object, error);
     begin_anew(&r);

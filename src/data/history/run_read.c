@@ -108,7 +108,7 @@ fetch_file(struct objectlog *log, const struct run_index *run, size_t which, boo
     buffer_free(object);
     if (file->info.object_bytes <= SST_OBJECT_MAX)
         buffer_reserve(object, file->info.object_bytes);
-    status = objectlog_fetch(log, key, SST_OBJECT_MAX, object, error);
+    status = objectlog_fetch(log, key, sst_fetch_limit(&file->info), object, error);
     if (status == T4_E_NOTFOUND)
         status =
             error_set(error, T4_E_CORRUPT,

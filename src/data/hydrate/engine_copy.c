@@ -13,14 +13,14 @@
 #include "data/mvcc/sweep.h"
 #include "format/entry.h"
 
-#define COPIED_MAX (2 * (size_t)SST_OBJECT_MAX)
-
+/* The engine may have any number of versions that the file lacks. */
 static bool
-add(struct sst_sorter *out, struct t4_slice ikey, const struct version *v)
+add(struct sst_sorter *out, const struct sst_info *file, struct t4_slice ikey,
+    const struct version *v)
 {
     key_assign(&out->ikey, ikey);
     sst_sorter_put_version(out, v);
-    return sst_sorter_bytes(out) <= COPIED_MAX;
+    return sst_sorter_bytes(out) <= 2 * (SST_OBJECT_MAX + file->raw_bytes);
 }
 
 static void
@@ -32,11 +32,13 @@ copy_keys(struct mvcc_reader *r, const struct run_index *run, const struct sst_i
     struct version v;
     t4_status status = T4_E_NOTFOUND; /* the last key has no more versions */
 
-    mvcc_scan_begin(&scan, r, file->first, STAMP_NEWEST, (struct t4_slice){0},
-                    file->min_stamp, (uint64_t)run->last_revision);
+    mvcc_scan_begin(&scan, r, file->first,
+                    file->continues ? file->max_stamp : STAMP_NEWEST,
+                    (struct t4_slice){0}, file->min_stamp, (uint64_t)run->last_revision);
     while (status == T4_E_NOTFOUND && mvcc_scan_key(&scan, &ikey) == T4_OK &&
            slice_compare(ikey, file->last) <= 0)
-        while ((status = mvcc_scan_version(&scan, &v)) == T4_OK && add(out, ikey, &v))
+        while ((status = mvcc_scan_version(&scan, &v)) == T4_OK &&
+               add(out, file, ikey, &v))
             ;
     mvcc_scan_end(&scan);
 }
@@ -55,7 +57,7 @@ copy_attachments(struct mvcc_reader *r, const struct run_index *run,
                     (struct t4_slice){0}, run->last_index);
     while (fits && mvcc_walk_next(&walk, &ikey, &v) == T4_OK &&
            slice_compare(ikey, file->last) <= 0)
-        fits = v.stamp <= run->first_index || add(out, ikey, &v);
+        fits = v.stamp <= run->first_index || add(out, file, ikey, &v);
     mvcc_walk_end(&walk);
 }
 

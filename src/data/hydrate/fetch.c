@@ -216,8 +216,8 @@ get_file(struct hydration *h, const struct run_sst *sst, struct buffer *object,
         SST_OBJECT_MAX) /* growing would copy it again and again */
         buffer_reserve(object, sst->info.object_bytes);
     /* A task that fails is queued again, and shows why meanwhile. */
-    status =
-        get(h, key, SST_OBJECT_MAX, OBJECT_ONCE(h->options.timeout_ns), object, error);
+    status = get(h, key, sst_fetch_limit(&sst->info), OBJECT_ONCE(h->options.timeout_ns),
+                 object, error);
     if (status != T4_OK)
         return status;
     status = sst_check_object(buffer_slice(object), &sst->info, error);
@@ -341,7 +341,7 @@ ask_ahead(struct hydration *h, struct file *const *file, size_t n)
 
 /* --- one task ----------------------------------------------------------------------- */
 
-/* Returns the files that may hold records of the task, newest run first. */
+/* Returns the files that may hold records of the task, without continuations. */
 static struct file **
 files_of(struct hydration *h, const struct task *t, size_t *n)
 {
@@ -359,6 +359,8 @@ files_of(struct hydration *h, const struct task *t, size_t *n)
         for (size_t i = from; i < to; i++) {
             if (!t->point && slice_compare(h->run[r].sst[i].info.first, hi) >= 0)
                 continue; /* the range does not include hi itself */
+            if (h->run[r].sst[i].info.continues)
+                continue;
             if (*n == capacity) {
                 capacity = 2 * capacity + 8;
                 file = mem_realloc(file, capacity * sizeof *file);
@@ -369,8 +371,13 @@ files_of(struct hydration *h, const struct task *t, size_t *n)
     return file;
 }
 
-/* The records of a file from one encoded key up to, but not including, another. */
+/*
+ * The records of a file and its continuations, from one encoded key up to, but not including,
+ * another.
+ */
 struct part {
+    struct hydration *h;
+    struct file *file; /* the one that it holds, or NULL */
     struct sst *sst;
     struct sst_cursor cursor;
     struct t4_slice from, to;
@@ -378,20 +385,68 @@ struct part {
 };
 
 static t4_status
+open_part(struct part *p, struct t4_slice object, struct error *error)
+{
+    t4_status status = sst_open(object, &p->sst, error);
+
+    sst_cursor_init(&p->cursor, p->sst);
+    return status;
+}
+
+static t4_status
+open_file(struct part *p, struct file *f, struct error *error)
+{
+    t4_status status;
+
+    mutex_lock(&p->h->lock);
+    status = hold(p->h, f, error);
+    mutex_unlock(&p->h->lock);
+    if (status != T4_OK) /* a merge would take NOTFOUND for the end */
+        return status == T4_E_NOTFOUND ? T4_E_UNAVAILABLE : status;
+    p->file = f;
+    return open_part(p, buffer_slice(&f->object), error);
+}
+
+static void
+close_part(struct part *p)
+{
+    sst_cursor_free(&p->cursor);
+    sst_close(p->sst);
+    p->sst = NULL;
+    if (p->file == NULL)
+        return;
+    mutex_lock(&p->h->lock);
+    let_go(p->h, p->file);
+    mutex_unlock(&p->h->lock);
+    p->file = NULL;
+}
+
+static t4_status
 part_next(void *state, struct t4_slice *key, struct t4_slice *value, struct error *error)
 {
     struct part *p = state;
+    struct file *next = p->file != NULL ? p->file + 1 : NULL;
     t4_status status = p->begun ? sst_cursor_next(&p->cursor, key, value, error)
                                 : sst_cursor_seek(&p->cursor, p->from, key, value, error);
 
     p->begun = true;
+    if (status == T4_E_NOTFOUND && next != NULL && next->sst != NULL &&
+        next->sst->info.continues) {
+        close_part(p);
+        status = open_file(p, next, error);
+        if (status == T4_OK)
+            status = sst_cursor_next(&p->cursor, key, value, error);
+    }
     return status == T4_OK && slice_compare(*key, p->to) >= 0 ? T4_E_NOTFOUND : status;
 }
 
-/* Merges the records of `n` open parts, and appends what the engine needs to *out. */
+/*
+ * Merges the records of `n` open parts, and appends what the engine needs to *out.  That is
+ * the piece of `task`, unless that is NULL.
+ */
 static t4_status
-merge_parts(struct hydration *h, struct part *part, size_t n, struct mvcc_piece *out,
-            struct error *error)
+merge_parts(struct hydration *h, struct part *part, size_t n, struct task *task,
+            struct mvcc_piece *out, struct error *error)
 {
     struct sst_source *source = mem_zalloc((n + 1) * sizeof *source);
     struct sst_merge *merge;
@@ -399,49 +454,38 @@ merge_parts(struct hydration *h, struct part *part, size_t n, struct mvcc_piece 
         .compacted = h->checkpoint.compacted > 0 ? h->checkpoint.compacted : 0};
     uint32_t runs = h->checkpoint.n_runs;
     struct t4_slice key, value;
-    t4_status status;
+    t4_status status = T4_OK;
 
     for (size_t i = 0; i < n; i++)
         source[i] = (struct sst_source){part_next, &part[i]};
     merge = sst_merge_new(source, n);
     reduce.source = sst_merge_source(merge);
     reduce.is_base = runs > 0 && h->checkpoint.run[runs - 1].is_base;
-    while ((status = sst_reduce_next(&reduce, &key, &value, error)) == T4_OK)
+    while (status == T4_OK &&
+           (status = sst_reduce_next(&reduce, &key, &value, error)) == T4_OK) {
         mvcc_piece_add(out, key, value);
+        if (task != NULL && out->records.len >= SST_FILE_FULL)
+            status = hydration_install_early(h, task, error);
+    }
     sst_reduce_free(&reduce);
     sst_merge_free(merge);
     mem_free(source);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-static t4_status
-open_part(struct part *p, struct t4_slice object, struct t4_slice from,
-          struct t4_slice to, struct error *error)
-{
-    t4_status status = sst_open(object, &p->sst, error);
-
-    if (status != T4_OK)
-        return status;
-    sst_cursor_init(&p->cursor, p->sst);
-    p->from = from;
-    p->to = to;
-    return T4_OK;
-}
-
 static void
-close_parts(struct part *part, size_t n)
+free_parts(struct part *part, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        if (part[i].sst != NULL) {
-            sst_cursor_free(&part[i].cursor);
-            sst_close(part[i].sst);
-        }
+        close_part(&part[i]);
+    mem_free(part);
 }
 
-static t4_status
-merge_files(struct hydration *h, struct task *t, struct file *const *file, size_t n,
-            struct error *error)
+t4_status
+fetch_task(struct hydration *h, struct task *t, struct error *error)
 {
+    size_t n;
+    struct file **file = files_of(h, t, &n);
     struct part *part = mem_zalloc((n + 1) * sizeof *part);
     struct buffer from = {0}, to = {0};
     t4_status status = T4_OK;
@@ -451,40 +495,22 @@ merge_files(struct hydration *h, struct task *t, struct file *const *file, size_
         record_key_end(&to, buffer_slice(&t->lo));
     else
         record_key_encode(&to, buffer_slice(&t->hi), STAMP_NEWEST);
-    for (size_t i = 0; i < n && status == T4_OK; i++)
-        status = open_part(&part[i], buffer_slice(&file[i]->object), buffer_slice(&from),
-                           buffer_slice(&to), error);
-    if (status == T4_OK)
-        status = merge_parts(h, part, n, &t->piece, error);
-    if (status != T4_OK) {
+    mutex_lock(&h->lock);
+    ask_ahead(h, file, n);
+    mutex_unlock(&h->lock);
+    for (size_t i = 0; i < n && status == T4_OK; i++) {
+        part[i] =
+            (struct part){.h = h, .from = buffer_slice(&from), .to = buffer_slice(&to)};
+        status = open_file(&part[i], file[i], error);
+    }
+    if (status == T4_OK &&
+        (status = merge_parts(h, part, n, t, &t->piece, error)) != T4_OK) {
         buffer_clear(&t->piece.records);
         error_wrap(error, "merging files of the checkpoint");
     }
-    close_parts(part, n);
-    mem_free(part);
+    free_parts(part, n);
     buffer_free(&from);
     buffer_free(&to);
-    return status;
-}
-
-t4_status
-fetch_task(struct hydration *h, struct task *t, struct error *error)
-{
-    size_t n, held = 0;
-    struct file **file = files_of(h, t, &n);
-    t4_status status = T4_OK;
-
-    mutex_lock(&h->lock);
-    ask_ahead(h, file, n);
-    while (held < n && (status = hold(h, file[held], error)) == T4_OK)
-        held++;
-    mutex_unlock(&h->lock);
-    if (status == T4_OK)
-        status = merge_files(h, t, file, n, error);
-    mutex_lock(&h->lock);
-    while (held > 0)
-        let_go(h, file[--held]);
-    mutex_unlock(&h->lock);
     mem_free(file);
     return status;
 }
@@ -494,25 +520,13 @@ static t4_status
 count_below(struct hydration *h, const struct run_index *run, struct file *f,
             struct t4_slice ikey, int64_t *net, struct error *error)
 {
-    struct sst *sst = NULL;
-    t4_status status;
+    struct part part = {.h = h};
+    t4_status status = f != NULL ? open_file(&part, f, error) : T4_OK;
 
-    if (f == NULL)
-        return run_count_below(run, ikey, NULL, net, error);
-    mutex_lock(&h->lock);
-    status = hold(h, f, error);
-    mutex_unlock(&h->lock);
-    if (status != T4_OK)
-        return status;
-    status = sst_open(buffer_slice(&f->object), &sst, error);
-    if (status == T4_OK)
-        status = run_count_below(run, ikey, sst, net, error);
-    if (status != T4_OK)
+    if (status == T4_OK &&
+        (status = run_count_below(run, ikey, part.sst, net, error)) != T4_OK)
         error_wrap(error, "counting the keys in a file of the checkpoint");
-    sst_close(sst);
-    mutex_lock(&h->lock);
-    let_go(h, f);
-    mutex_unlock(&h->lock);
+    close_part(&part);
     return status;
 }
 
@@ -548,15 +562,15 @@ fetch_system(struct hydration *h, struct mvcc_piece *out, struct error *error)
     size_t parts = 0;
 
     for (uint32_t r = 0; r < n && status == T4_OK; r++)
-        if (h->run[r].system.len > 0)
-            status = open_part(&part[parts++], buffer_slice(&h->run[r].system),
-                               slice_str("s"), slice_str("t"), error);
+        if (h->run[r].system.len > 0) {
+            part[parts] = (struct part){.from = slice_str("s"), .to = slice_str("t")};
+            status = open_part(&part[parts++], buffer_slice(&h->run[r].system), error);
+        }
     if (status == T4_OK)
-        status = merge_parts(h, part, parts, out, error);
+        status = merge_parts(h, part, parts, NULL, out, error);
     if (status != T4_OK)
         error_wrap(error, "reading the system records of the checkpoint");
-    close_parts(part, parts);
-    mem_free(part);
+    free_parts(part, parts);
     return status;
 }
 

@@ -463,12 +463,13 @@ piece_done(struct mvcc_piece *p)
         news = is_news(h);
         view(h, &now);
         metric_set(h->options.metrics, METRIC_HYDRATION_DONE, (int64_t)h->bytes_done);
-    } else {
+    } else if (!t->is_early) {
         map_add_interval(&h->unit[t->unit], buffer_slice(&t->lo), buffer_slice(&t->hi));
     }
     links = end_task(h, t);
     complete = h->n_done == h->n_units;
     condition_broadcast(&h->work);
+    condition_broadcast(&h->came);
     mutex_unlock(&h->lock);
     if (news)
         tell(&now);
@@ -661,6 +662,42 @@ find_rank(struct hydration *h, const struct task *t, struct error *error)
     return T4_OK;
 }
 
+/* Needs the lock, and releases it meanwhile. */
+static void
+install(struct hydration *h, struct task *t)
+{
+    h->installing += t->piece.records.len;
+    mvcc_install(h->options.mvcc, &t->piece);
+    mutex_unlock(&h->lock);
+    h->options.poke(h->options.arg);
+    mutex_lock(&h->lock);
+}
+
+t4_status
+hydration_install_early(struct hydration *h, struct task *t, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    mutex_lock(&h->lock);
+    while (!h->stopping && h->installing > h->options.memory / 4)
+        condition_wait(&h->came, &h->lock);
+    if (h->stopping) {
+        status = error_set(error, T4_E_CANCELLED, "the database is stopping");
+    } else if (h->unit[t->unit].done) { /* see run_task() */
+        status = T4_E_NOTFOUND;
+    } else {
+        struct task *early = new_task(h, t->unit, slice_of(NULL, 0), slice_of(NULL, 0));
+
+        early->is_early = true;
+        early->piece.hurried = t->piece.hurried; /* one queue keeps them in order */
+        early->piece.records = t->piece.records;
+        t->piece.records = (struct buffer){0};
+        install(h, early);
+    }
+    mutex_unlock(&h->lock);
+    return status;
+}
+
 /*
  * Runs one task.  Once its unit is done, nothing more goes to the engine thread.  Pieces
  * queued by then are installed before the compaction that may follow completion.  Later
@@ -689,11 +726,7 @@ run_task(struct hydration *h, struct task *t)
     if (status == T4_OK) {
         if (h->why_passes) /* keep showing damage until it is repaired */
             h->why[0] = '\0';
-        h->installing += t->piece.records.len;
-        mvcc_install(h->options.mvcc, &t->piece);
-        mutex_unlock(&h->lock);
-        h->options.poke(h->options.arg);
-        mutex_lock(&h->lock);
+        install(h, t);
         return;
     }
     if (h->stopping || status == T4_E_CANCELLED) {

@@ -50,6 +50,7 @@ struct task {
     uint32_t unit;
     bool whole, point; /* for the whole unit; for one key */
     bool ranks;        /* it installs nothing, but finds the rank of lo (page.c) */
+    bool is_early;     /* it only carries the first records of another task */
     bool begun;        /* [lock] it has left its queue */
     struct buffer lo, hi;
     struct wait_link *waits;           /* [lock] */
@@ -87,7 +88,7 @@ struct hydration {
 
     struct mutex lock;
     struct condition work; /* for the threads */
-    struct condition came; /* a file was fetched, or has failed */
+    struct condition came; /* a file was fetched or has failed, or a piece is done */
     _Atomic bool complete;
     bool loaded, loading, stopping; /* [lock] */
     struct unit *unit;              /* [lock] */
@@ -121,6 +122,13 @@ bool hydration_has_range(struct hydration *h, struct hydration_wait *w,
                          struct t4_slice lo, struct t4_slice hi);
 bool hydration_has_rank(struct hydration *h, struct hydration_wait *w,
                         struct t4_slice ikey, int64_t *rank);
+/*
+ * Passes the records that the task has so far to the engine thread, once that has room.
+ * The key with the longest history must not decide how much memory a task needs.
+ * NOTFOUND: its unit is done, so no further record is needed.
+ */
+t4_status hydration_install_early(struct hydration *h, struct task *t,
+                                  struct error *error);
 
 /* map.c */
 /*

@@ -352,7 +352,7 @@ struct mvcc_piece {
     size_t position; /* this and `next` belong to mvcc */
     struct mvcc_piece *next;
 };
-/* Add records in ascending order, and keep all versions of a key in one piece. */
+/* Add records in ascending order.  A key may go on in the next piece of its queue. */
 void mvcc_piece_add(struct mvcc_piece *p, struct t4_slice key, struct t4_slice value);
 
 /*

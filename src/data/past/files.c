@@ -229,7 +229,7 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
     *out = f;
     if (f->sst != NULL)
         return T4_OK;
-    if (name->info.object_bytes > SST_OBJECT_MAX)
+    if (name->info.object_bytes > STORE_OBJECT_MAX)
         return error_set(error, T4_E_CORRUPT, "the size of %s is damaged in its run",
                          key);
     if (!(whole && past_can_spare(f->past, size_of(f))) && open_tail(f, &name->info))

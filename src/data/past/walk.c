@@ -121,18 +121,23 @@ static t4_status
 layer_version(struct past_view *v, struct layer *l, struct error *error)
 {
     struct t4_slice ikey = buffer_slice(&v->ikey);
+    const struct run_index *run = l->run != NULL ? &l->run->index : NULL;
+    uint64_t stamp = v->below - 1;
     t4_status status = T4_OK;
 
-    if (l->run != NULL && (!l->has_record || slice_compare(l->ikey, ikey) < 0)) {
-        size_t which, end;
-
-        if (!run_may_hold(&l->run->index, ikey))
+    if (run != NULL && (l->ended || is_before(l, ikey, stamp))) {
+        if (!run_may_hold(run, ikey))
             return T4_DONE;
-        run_find(&l->run->index, ikey, ikey, &which, &end);
-        status = use_file(v, l, which, error);
+        status = use_file(v, l, run_find_version(run, ikey, stamp), error);
     }
     if (status == T4_OK)
-        status = advance(v, l, ikey, v->below - 1, error);
+        status = advance(v, l, ikey, stamp, error);
+    if (status == T4_OK && run != NULL && l->ended &&
+        run_file_is_continued(run, l->which)) {
+        status = use_file(v, l, l->which + 1, error);
+        if (status == T4_OK)
+            status = advance(v, l, ikey, stamp, error);
+    }
     if (status != T4_OK)
         return status;
     return l->has_record && slice_equal(l->ikey, ikey) ? T4_OK : T4_DONE;

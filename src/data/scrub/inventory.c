@@ -237,7 +237,7 @@ inventory_read(struct inventory *v, const struct item *item)
     d.file = item->file;
     memcpy(d.key, item->key, sizeof d.key);
     if (sst_key_parse(slice_str(d.key), sha256, &term, &index))
-        fetch_hashed(v, &d, term, sha256, SST_OBJECT_MAX);
+        fetch_hashed(v, &d, term, sha256, STORE_OBJECT_MAX);
     else if (slot_key_parse(slice_str(d.key), &d.slot))
         read_segment(v, &d, &(struct segment){0});
     else

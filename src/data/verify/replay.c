@@ -60,7 +60,9 @@ load_file(void *arg, size_t i, struct buffer *object, struct error *error)
     if (i == in->index.n)
         return T4_E_NOTFOUND;
     sst_key(key, file->info.sha256, file->term, file->index);
-    status = gone(key, fetch_object(in->v, key, SST_OBJECT_MAX, object, error), error);
+    status =
+        gone(key, fetch_object(in->v, key, sst_fetch_limit(&file->info), object, error),
+             error);
     if (status == T4_OK)
         status = sst_check_object(buffer_slice(object), &file->info, error);
     return status;

@@ -97,7 +97,7 @@ check_records(const struct run_index *run, const struct sst *sst,
             break;
         file_count_add(&count, key, value);
     }
-    if (status == T4_E_NOTFOUND && !system && run->counted &&
+    if (status == T4_E_NOTFOUND && !system && run->counted && !info->continues &&
         (count.keys != info->keys || count.live != info->live))
         status = error_set(error, T4_E_CORRUPT,
                            "has %" PRIu64 " keys of which %" PRIu64

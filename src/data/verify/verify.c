@@ -298,7 +298,7 @@ name_orphan(void *arg, struct fetched *f)
     const struct verify *v = arg;
     const struct listed *o = &v->listing.object[f->i];
 
-    f->limit = o->kind == KIND_RUN ? RUN_OBJECT_MAX : SST_OBJECT_MAX;
+    f->limit = STORE_OBJECT_MAX;
     if (o->kind == KIND_CHECKPOINT)
         checkpoint_key(f->key, o->term, o->revision, o->index);
     else if (o->kind == KIND_RUN)

@@ -140,7 +140,7 @@ run_counts_decode(struct t4_slice bytes, struct run_index *run)
         info->keys = reader_varint(&r);
         info->live = reader_varint(&r);
         if (info->live > info->keys || info->keys > info->records ||
-            info->keys > UINT32_MAX)
+            info->keys > (info->continues ? 0 : UINT32_MAX))
             return false;
         keys += info->keys;
     }

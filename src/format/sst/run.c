@@ -3,7 +3,8 @@
  *
  * The object, integers little endian:
  *    0  8 bytes  "t4run\r\n\032"
- *    8  u32      format (1; 2 with counts) · u32 CODEC_VERSION
+ *    8  u32      format (1; 2 with counts; 3, 4: the same with continuations)
+ *                · u32 CODEC_VERSION
  *   16  u8 flags (1: base) · u8 packing of the bounds (0 plain, 1 zstd) · u16 zero
  *   20  u32      number of files
  *   24  u64      first index (exclusive) · u64 last index
@@ -11,7 +12,7 @@
  *   56  u64      keys of the filter · u64 bytes of the filter (filter.c)
  *   72  u64      bytes of the bounds before packing · u64 after packing
  *   88  u64      bytes of the system records, an SST (writer.c); 0: none
- *   96  only in format 2: u64 bytes of the counts
+ *   96  only with counts: u64 bytes of the counts
  *       for each file, 120 bytes:
  *       32 bytes SHA-256 · 32 bytes SHA-256 of its raw records
  *       u64 term · u64 index of the checkpoint that wrote it first
@@ -34,11 +35,11 @@
 
 #include "base/crc32c.h"
 #include "base/memory.h"
+#include "format/entry.h"
 #include "format/sst/sst_int.h"
 
 #define RUN_MAGIC "t4run\r\n\032"
-#define FORMAT_PLAIN 1u
-#define FORMAT_COUNTED 2u
+#define FORMAT_NEWEST 4u
 #define HEAD_BYTES 96u
 #define FILE_BYTES 120u
 #define FLAG_BASE 1u
@@ -46,16 +47,35 @@
 #define BOUNDS_ZSTD 1u
 #define BOUNDS_FACTOR 32u
 
+static uint32_t
+format_of(const struct run_index *run)
+{
+    return 1u + run->counted + 2u * run_has_continuations(run);
+}
+
+/* The stamps of `before` are those of its last key only if it has no other. */
+static bool
+can_continue(const struct sst_info *before, const struct sst_info *info)
+{
+    return info->first.data[0] == SPACE_KEYS && slice_equal(before->last, info->first) &&
+           slice_equal(info->first, info->last) &&
+           info->max_stamp < (slice_equal(before->first, before->last)
+                                  ? before->min_stamp
+                                  : before->max_stamp);
+}
+
 t4_status
 run_index_add(struct run_index *run, const struct sst_info *info, uint64_t term,
               uint64_t index, struct error *error)
 {
+    const struct sst_info *before = run->n > 0 ? &run->sst[run->n - 1].info : NULL;
+    bool overlaps = before != NULL && slice_compare(before->last, info->first) >= 0;
     struct run_sst *file;
     uint8_t *keys;
 
     if (info->records == 0 || info->first.len == 0 ||
         slice_compare(info->first, info->last) > 0 ||
-        (run->n > 0 && slice_compare(run->sst[run->n - 1].info.last, info->first) >= 0))
+        (overlaps && !can_continue(before, info)))
         return error_set(error, T4_E_INVALID,
                          "file %zu of the run does not follow the file before it",
                          run->n);
@@ -65,6 +85,7 @@ run_index_add(struct run_index *run, const struct sst_info *info, uint64_t term,
     }
     file = &run->sst[run->n++];
     *file = (struct run_sst){*info, term, index};
+    file->info.continues = overlaps;
     /* One allocation, freed as first.data. */
     keys = mem_alloc(info->first.len + info->last.len);
     memcpy(keys, info->first.data, info->first.len);
@@ -133,7 +154,7 @@ run_index_encode(struct buffer *out, const struct run_index *run)
     size_t start = out->len;
 
     buffer_append(out, RUN_MAGIC, MAGIC_BYTES);
-    buffer_append_u32(out, run->counted ? FORMAT_COUNTED : FORMAT_PLAIN);
+    buffer_append_u32(out, format_of(run));
     buffer_append_u32(out, CODEC_VERSION);
     buffer_append_u8(out, run->is_base ? FLAG_BASE : 0);
     buffer_append_u8(out, how);
@@ -187,7 +208,7 @@ check_envelope(struct t4_slice object, struct error *error)
         return sst_damaged(error, "the index of the run fails its checksum");
     format = get_u32le(object.data + MAGIC_BYTES);
     codec = get_u32le(object.data + MAGIC_BYTES + 4);
-    if ((format != FORMAT_PLAIN && format != FORMAT_COUNTED) || codec != CODEC_VERSION)
+    if (format == 0 || format > FORMAT_NEWEST || codec != CODEC_VERSION)
         return sst_unsupported(error, "index of the run", format, codec);
     return T4_OK;
 }
@@ -307,6 +328,7 @@ run_index_decode(struct t4_slice object, struct run_index *run, struct error *er
 {
     struct head h = {0};
     struct byte_reader r;
+    uint32_t format;
     t4_status status = check_envelope(object, error);
 
     *run = (struct run_index){0};
@@ -314,11 +336,14 @@ run_index_decode(struct t4_slice object, struct run_index *run, struct error *er
         return status;
     r = reader_of(slice_of(object.data, object.len - CRC_BYTES));
     reader_bytes(&r, MAGIC_BYTES + 8);
-    h.counted = get_u32le(object.data + MAGIC_BYTES) == FORMAT_COUNTED;
+    format = get_u32le(object.data + MAGIC_BYTES);
+    h.counted = format % 2 == 0;
     if (!read_head(&r, run, &h))
         status = sst_damaged(error, "the head of the run's index is damaged");
     if (status == T4_OK)
         status = read_parts(&r, &h, run, error);
+    if (status == T4_OK && format != format_of(run))
+        status = sst_damaged(error, "the bounds of the files are damaged");
     if (status != T4_OK)
         run_index_free(run);
     return status;
@@ -354,6 +379,32 @@ run_find(const struct run_index *run, struct t4_slice lo, struct t4_slice hi,
     *to = files_below(run, hi, true);
     if (*to < *from) /* lo above hi is the caller's mistake, but no reason to crash */
         *to = *from;
+}
+
+size_t
+run_find_version(const struct run_index *run, struct t4_slice ikey, uint64_t stamp)
+{
+    size_t which, end;
+
+    run_find(run, ikey, ikey, &which, &end);
+    while (which + 1 < end && run->sst[which + 1].info.max_stamp >= stamp)
+        which++;
+    return which;
+}
+
+bool
+run_file_is_continued(const struct run_index *run, size_t which)
+{
+    return which + 1 < run->n && run->sst[which + 1].info.continues;
+}
+
+bool
+run_has_continuations(const struct run_index *run)
+{
+    for (size_t i = 0; i < run->n; i++)
+        if (run->sst[i].info.continues)
+            return true;
+    return false;
 }
 
 bool

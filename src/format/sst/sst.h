@@ -3,8 +3,8 @@
  *
  * An SST is one immutable object of records: encoded keys in ascending order with their
  * encoded values, in exactly the bytes that the storage engine holds (format/record.h).  So
- * hydration installs them without encoding anything again.  A run is a list of SSTs that
- * do not overlap, kept in an object of its own, the run index.  The same records give the
+ * hydration installs them without encoding anything again.  A run is a list of SSTs in
+ * ascending order, kept in an object of its own, the run index.  The same records give the
  * same bytes on every node.  The content decides where a file ends, so a merge of runs
  * writes most of its files again under their old names.
  *
@@ -54,7 +54,19 @@ struct sst_info {
     uint64_t min_stamp, max_stamp; /* of records in space 'k'; both 0: there are none */
     /* Keys in space 'k', and those whose newest version is a put.  The file does not say. */
     uint64_t keys, live;
+    /*
+     * Set in a run index: the file is a continuation.  It has nothing but older versions of
+     * the last key of the file before it, and only that file counts the key.
+     */
+    bool continues;
 };
+
+/* The most that a reader should fetch.  Reserve no more than SST_OBJECT_MAX ahead. */
+static inline size_t
+sst_fetch_limit(const struct sst_info *info)
+{
+    return info->object_bytes > SST_OBJECT_MAX ? STORE_OBJECT_MAX : SST_OBJECT_MAX;
+}
 
 /*
  * The hash that decides cuts and fills filters: 64-bit FNV-1a with the finalizer of
@@ -98,6 +110,8 @@ void sst_writer_free(struct sst_writer *w); /* NULL is allowed */
 void sst_writer_set_format(struct sst_writer *w, enum sst_format format);
 /* Instead, to make a lost file again: picks its format.  *lost must outlive the writer. */
 void sst_writer_imitate(struct sst_writer *w, const struct sst_info *lost);
+/* Before the first record: lets a key go on in continuations (DATA_FORMAT_LARGE_RUNS). */
+void sst_writer_split_keys(struct sst_writer *w);
 /*
  * Adds a record; everything is copied.  CORRUPT: the record fails its checksum, or its
  * key is malformed, so nothing damaged is ever written.  INVALID: the record is not above
@@ -109,11 +123,12 @@ t4_status sst_writer_add(struct sst_writer *w, struct t4_slice key, struct t4_sl
 /*
  * Returns true if the file should end here; `key` is the encoded key of the next record.
  * Then finish the file and add the record to the next one.  This depends only on the
- * records of this file, and on whether `key` begins a new key: versions of one key stay
- * together.
+ * records of this file, on whether it is a continuation, and on whether `key` begins a new
+ * key.
  */
 bool sst_cut_here(const struct sst_writer *w, struct t4_slice key);
 uint64_t sst_writer_records(const struct sst_writer *w); /* in the current file */
+uint64_t sst_writer_bytes(const struct sst_writer *w); /* of that file's object so far */
 /*
  * Ends the file.  *object, which may be any buffer of the caller, receives its bytes.
  * The keys in *info are valid until the next call on the writer, which is then empty.
@@ -277,7 +292,7 @@ struct run_sst {
 
 /*
  * A run: the changes of one interval of the log, or of several merged ones.  Start with
- * zeros.  Invariant: the files ascend and no two share an internal key.
+ * zeros.  Invariant: the files ascend, and only continuations share an internal key.
  */
 struct run_index {
     uint64_t first_index; /* the interval begins after this entry */
@@ -321,6 +336,14 @@ void run_index_free(struct run_index *run); /* leaves zeros */
  */
 void run_find(const struct run_index *run, struct t4_slice lo, struct t4_slice hi,
               size_t *from, size_t *to);
+/*
+ * Returns the file in which to begin the search for the key's newest version up to `stamp`.
+ * If that file ends first, the search goes on in its continuation.
+ */
+size_t run_find_version(const struct run_index *run, struct t4_slice ikey,
+                        uint64_t stamp);
+bool run_file_is_continued(const struct run_index *run, size_t which);
+bool run_has_continuations(const struct run_index *run);
 /*
  * Returns false if the bounds or the filter prove that no version of the key is in the
  * run.

@@ -51,7 +51,9 @@ struct sst_writer {
     uint64_t key_hash;   /* of the newest record's key */
     uint64_t key_bytes;  /* raw bytes of that key's records */
     uint64_t min_stamp, max_stamp;
-    bool has_stamps; /* there is a record in space 'k' */
+    bool splits_keys; /* then `last` outlives its file */
+    bool continues;   /* as in struct sst_info */
+    bool has_stamps;  /* there is a record in space 'k' */
     uint32_t blocks;
 };
 
@@ -95,6 +97,12 @@ sst_writer_imitate(struct sst_writer *w, const struct sst_info *lost)
     w->imitated = lost;
 }
 
+void
+sst_writer_split_keys(struct sst_writer *w)
+{
+    w->splits_keys = true;
+}
+
 static void
 assign(struct buffer *b, struct t4_slice s)
 {
@@ -134,7 +142,7 @@ block_end(struct sst_writer *w)
 static bool
 begins_key(const struct sst_writer *w, struct t4_slice key)
 {
-    return w->records == 0 || key.len < RECORD_KEY_MIN ||
+    return w->last.len == 0 || key.len < RECORD_KEY_MIN ||
            !slice_equal(key_without_stamp(key),
                         key_without_stamp(buffer_slice(&w->last)));
 }
@@ -176,10 +184,12 @@ accept(struct sst_writer *w, struct t4_slice key, struct t4_slice value, size_t 
     if (size > SST_BLOCK_MAX)
         return refused(error, key,
                        "it is larger than 64 MiB, the limit of a sorted file");
-    if (w->records > 0 && slice_compare(buffer_slice(&w->last), key) >= 0)
+    if (w->last.len > 0 && slice_compare(buffer_slice(&w->last), key) >= 0)
         return refused(error, key, "it does not follow the record before it");
-    if (!begins_key(w, key))
+    if (!begins_key(w, key)) {
+        w->continues |= w->records == 0;
         return T4_OK;
+    }
     if (!record_key_decode(key, &w->first_scratch, &ikey, &stamp)) {
         sst_key_text(text, key);
         return sst_damaged(error, "the key of a record (%s) is damaged", text);
@@ -224,13 +234,19 @@ sst_writer_add(struct sst_writer *w, struct t4_slice key, struct t4_slice value,
  * bytes of its records, so the average size is the same for small and for large records.
  * A file never holds keys of two spaces: its bounds would also cover everything between
  * them (any range above the last user key).
+ *
+ * A key is split only if it would end its file anyway, so that moves no other cut.
  */
 bool
 sst_cut_here(const struct sst_writer *w, struct t4_slice key)
 {
     if (w->records > 0 && w->last.data[0] != key.data[0])
         return true;
-    if (w->raw < scaled(SST_RAW_MIN) || !begins_key(w, key))
+    if (!begins_key(w, key))
+        return w->splits_keys && w->raw >= SST_FILE_FULL && w->key_bytes >= GAP_MEAN;
+    if (w->continues)
+        return true;
+    if (w->raw < scaled(SST_RAW_MIN))
         return false;
     return w->raw >= SST_FILE_FULL || w->key_bytes >= GAP_MEAN ||
            w->key_hash < w->key_bytes * (UINT64_MAX / GAP_MEAN);
@@ -240,6 +256,12 @@ uint64_t
 sst_writer_records(const struct sst_writer *w)
 {
     return w->records;
+}
+
+uint64_t
+sst_writer_bytes(const struct sst_writer *w)
+{
+    return w->object.len + w->index.len;
 }
 
 static void
@@ -269,7 +291,9 @@ writer_clear(struct sst_writer *w)
     buffer_clear(&w->index);
     w->records = w->raw = w->keys = w->live = 0;
     w->min_stamp = w->max_stamp = 0;
-    w->has_stamps = false;
+    w->has_stamps = w->continues = false;
+    if (!w->splits_keys)
+        w->last.len = 0; /* the sst_info may point into it */
     w->blocks = 0;
 }
 

@@ -93,14 +93,29 @@ refuse_unfinished(struct repair *r, struct error *error)
 
 /* --- a new lock --------------------------------------------------------------------- */
 
+static t4_status
+raise_to_fit_run(struct repair *r, const struct checkpoint_run *name, uint32_t *format,
+                 struct error *error)
+{
+    struct run_index run;
+    t4_status status = run_fetch(r->log, name, &run, error);
+
+    if (status != T4_OK)
+        return status == T4_E_CORRUPT ? T4_OK : status;
+    if (run.counted && *format < DATA_FORMAT_COUNTS)
+        *format = DATA_FORMAT_COUNTS;
+    if (run_has_continuations(&run) && *format < DATA_FORMAT_LARGE_RUNS)
+        *format = DATA_FORMAT_LARGE_RUNS;
+    run_index_free(&run);
+    return T4_OK;
+}
+
 /* The lowest format that fits what is stored.  A server raises it to its directory's. */
 static t4_status
 find_format(struct repair *r, const struct survey *s, const struct manifest_object *m,
             uint32_t *format, struct error *error)
 {
-    struct run_index run = {0};
-    t4_status status =
-        m->newest.n_runs > 0 ? run_fetch(r->log, &m->newest.run[0], &run, error) : T4_OK;
+    t4_status status = T4_OK;
     const uint32_t least[] = {s->data_format,
                               m->eras.n > 0 ? DATA_FORMAT_ERAS : 0,
                               r->lock.data_format,
@@ -108,15 +123,14 @@ find_format(struct repair *r, const struct survey *s, const struct manifest_obje
                               (uint32_t)r->options->set->database.data_format,
                               r->is_hosted || r->servers.n > 0 ? DATA_FORMAT_MEMBERS : 0,
                               s->rule == 0 && m->n_checkpoints > 0 ? DATA_FORMAT_SEEDS
-                                                                   : 0,
-                              status == T4_OK && run.counted ? DATA_FORMAT_COUNTS : 0};
+                                                                   : 0};
 
     for (size_t i = 0; i < sizeof least / sizeof least[0]; i++)
         if (*format < least[i])
             *format = least[i];
-    if (status == T4_OK)
-        run_index_free(&run);
-    return status == T4_E_CORRUPT ? T4_OK : status;
+    for (uint32_t i = 0; i < m->newest.n_runs && status == T4_OK; i++)
+        status = raise_to_fit_run(r, &m->newest.run[i], format, error);
+    return status;
 }
 
 /* An unfinished repair has raised the term everywhere else. */
