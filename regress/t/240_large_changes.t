@@ -83,6 +83,8 @@ def remove(name, client, watching, how, keys=KEYS, length=LENGTH):
 def remove_at_once(name, client, watching, how):
     keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
     TAP.equal(remove(name, client, watching, how, keys), 1, "... and a watcher gets them all in one revision")
+    if IS_LONG:  # the history of both would exceed the default quota
+        client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
 
 
 def single():
