@@ -18,8 +18,8 @@
   make.py T4 sorted     makes sorted4.tar.xz: a store whose checkpoints have sorted files of format 2
   make.py T4 voters     makes voters5.tar.xz: the store and the directories of three crashed voters
   make.py T4 outside    makes outside6.tar.xz: the stores of a parent and of its outside branch
-  make.py T4 stopped    makes stopped6.tar.xz: a data directory whose last entry was too large for t4 0.6.0
-  make.py T4 halted     makes halted6.tar.xz: the same for three members, without their engines
+  make.py T4 stopped    makes stopped6.tar.xz: a data directory whose last entry was too large for t4 0.6.0, without its engine
+  make.py T4 halted     makes halted6.tar.xz: the same for three members
   make.py T4 large      makes large7.tar.xz: a store with a segment of format 2
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
@@ -106,7 +106,7 @@ def pack(name, folders, expected):
         member.size = len(text)
         archive.addfile(member, io.BytesIO(text))
     with open(name, "wb") as file:
-        file.write(lzma.compress(out.getvalue(), preset=9 | lzma.PRESET_EXTREME))
+        file.write(lzma.compress(out.getvalue(), preset=9 | lzma.PRESET_EXTREME if out.tell() < 1 << 27 else 3))
     print("%s: %d bytes" % (name, os.path.getsize(name)))
 
 
@@ -362,6 +362,7 @@ def make_stopped(name):
     with t4test.T4([NAME, *SHORT_LOG]) as server:
         delete_much(server, Client(server.start().address))
         assert server.wait() != 0
+        shutil.rmtree(server.data_dir + "/engine")
         pack(name, {"data": server.data_dir}, {})
 
 
