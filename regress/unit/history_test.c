@@ -395,9 +395,9 @@ assert_past_is_whole(struct lead *l, struct chance *c)
     mem_free(writes);
 }
 
-/* Removes each file of the base in turn.  Returns the size of the largest. */
+/* Removes in turn each file that the base has from `since` on.  Returns the largest size. */
 static uint64_t
-rebuild_base(struct lead *l)
+rebuild_base(struct lead *l, uint64_t since)
 {
     const struct checkpoint_object *newest = &lead_manifest(l)->newest;
     struct objectlog *log = l->checkpointer->log;
@@ -411,6 +411,8 @@ rebuild_base(struct lead *l)
     for (size_t i = 0; i < run.n; i++) {
         char key[SST_KEY_BYTES];
 
+        if (run.sst[i].index < since)
+            continue;
         sst_key(key, run.sst[i].info.sha256, run.sst[i].term, run.sst[i].index);
         assert_int_equal(run_fetch_file(log, &run, i, false, &object, &error), T4_OK);
         lose_all(l, key);
@@ -435,7 +437,7 @@ assert_all_can_be_read(struct lead *l, struct chance *c)
                                      .tmp = lead_folder(),
                                      .bad = fail_on_bad,
                                      .note = ignore_note};
-    uint64_t largest = rebuild_base(l);
+    uint64_t largest = rebuild_base(l, 0);
     struct verify_result result;
     struct error error;
 
@@ -506,6 +508,10 @@ test_a_long_history_of_one_key(void **state)
 
     write_hot_runs(&l, &c, 3);
     assert_in_range(assert_all_can_be_read(&l, &c), SST_FILE_FULL, 2 * SST_FILE_FULL);
+
+    /* The runs that were folded are enough, although they are cut elsewhere. */
+    lose_all(&l, "wal/");
+    assert_true(rebuild_base(&l, lead_manifest(&l)->checkpoint[1].index + 1) > 0);
     lead_free(&l);
     log_model_free(&model);
 }

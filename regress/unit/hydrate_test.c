@@ -241,7 +241,7 @@ world_with(const char *engine, unsigned hot, bool splits_keys)
     snprintf(w->log, sizeof w->log, "%s/log", w->folder);
     open_store(w);
     for (int64_t revision = 2; revision <= REVISIONS; revision++) {
-        bool is_hot = chance_below(&w->chance, 100) < hot;
+        bool is_hot = hot > 0 && chance_below(&w->chance, 100) < hot;
         unsigned k = is_hot ? KEYS / 2 : (unsigned)chance_below(&w->chance, KEYS);
 
         if (w->n[k] % 8 == 0)
