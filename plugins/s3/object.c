@@ -2,8 +2,8 @@
  * object.c - put, get and head of one object.
  *
  * Invariants:
- *  (1) A put is one request, or, for large bodies, one request that makes the object
- *      appear (multipart.c).  It is only repeated here after the store has refused it.
+ *  (1) A put is one request, whatever its size: radosgw ignores the condition of an upload in
+ *      parts.  It is only repeated here after the store has refused it.
  *  (2) get() passes on exactly the bytes of the requested range.  It checks them against
  *      the range and length in the answer.  A mismatch is CORRUPT, not a short object.
  *  (3) The answer to HEAD has no body, so it does not say why a request failed.  A GET of
@@ -24,7 +24,7 @@
 #define BODY_MOST ((uint64_t)5 << 30)
 #define TRIES 3 /* for reads while an object changes */
 
-void
+static void
 object_info_give(struct t4_object_info *to, const struct t4_object_info *from)
 {
     uint32_t size;
@@ -85,7 +85,7 @@ without_quotes(struct t4_slice tag)
     return tag;
 }
 
-void
+static void
 object_condition(const struct t4_store *s, struct request *r, const struct t4_put *put,
                  char tag[T4_TAG_MAX + 1])
 {
@@ -98,7 +98,7 @@ object_condition(const struct t4_store *s, struct request *r, const struct t4_pu
         r->header[r->n_header++] = (struct sign_field){"if-match", tag};
 }
 
-void
+static void
 object_encryption(const struct t4_store *s, struct request *r)
 {
     if (s->encryption[0] != '\0')
@@ -188,8 +188,6 @@ store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
 
     if (st != T4_OK)
         return st;
-    if (put->body.len > MULTIPART_ABOVE)
-        return multipart_put(s, call, put, info);
     object_encryption(s, &r);
     object_condition(s, &r, put, tag);
     st = send_put(s, call, &r, &reply);

@@ -323,8 +323,6 @@ request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
         .sink = r->sink,
         .begin = r->begin,
         .arg = r->sink_arg,
-        .detached = r->detached_ms > 0,
-        .timeout_ns = r->detached_ms * 1000000,
     };
     t4_status st;
 

@@ -2,7 +2,7 @@
  * store.h - shared by the files of the S3 plugin.
  *
  *   s3.c        descriptor, settings, open and close
- *   object.c    put, get, head        multipart.c  put of large bodies
+ *   object.c    put, get, head
  *   bulk.c      remove, list
  *   request.c   one signed request, and what its answer means
  *   sources.c, profile.c, fetch.c, sts.c, keeper.c  credentials
@@ -60,8 +60,6 @@ struct request {
     void *sink_arg;
     t4_status (*begin)(void *sink_arg,
                        const struct http_response *); /* before the sink */
-    /* For cleaning up: allow this much time, whatever the call's deadline; else 0. */
-    uint64_t detached_ms;
 };
 
 struct reply {
@@ -101,22 +99,7 @@ reply_body(const struct reply *reply)
                       reply->http.body.len);
 }
 
-/* --- object.c, multipart.c, bulk.c -------------------------------------------------- */
-
-/* Copies as much of `from` as *to has room for; `to` may be NULL. */
-void object_info_give(struct t4_object_info *to, const struct t4_object_info *from);
-/*
- * Adds the headers for server-side encryption, if it is set, to a request that creates an
- * object.
- */
-void object_encryption(const struct t4_store *s, struct request *r);
-/* Adds the header of the put's condition. */
-void object_condition(const struct t4_store *s, struct request *r,
-                      const struct t4_put *put, char tag[T4_TAG_MAX + 1]);
-
-#define MULTIPART_ABOVE ((size_t)64 << 20) /* larger bodies are sent in parts */
-t4_status multipart_put(struct t4_store *s, struct t4_call *call,
-                        const struct t4_put *put, struct t4_object_info *info);
+/* --- object.c, bulk.c --------------------------------------------------------------- */
 
 t4_status store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
                     struct t4_object_info *info);

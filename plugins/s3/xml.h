@@ -46,7 +46,7 @@ struct xml_removed {
 };
 bool xml_removed(struct t4_slice document, struct xml_removed *out);
 
-/* One text of a document, by its path, such as "CompleteMultipartUploadResult/ETag". */
+/* One text of a document, by its path, such as "Error/Code". */
 struct xml_want {
     const char *path;
     char *out;

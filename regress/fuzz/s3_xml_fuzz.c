@@ -56,8 +56,8 @@ try_rest(struct t4_slice input)
     static struct xml_removed removed;
     char id[64], tag[TEXT_TAG_ROOM], value[32];
     struct xml_want want[] = {
-        {"InitiateMultipartUploadResult/UploadId", id, sizeof id, false},
-        {"CompleteMultipartUploadResult/ETag", tag, sizeof tag, false},
+        {"Credentials/AccessKeyId", id, sizeof id, false},
+        {"Credentials/SessionToken", tag, sizeof tag, false},
     };
     struct text_head head;
     struct xml_error e;
@@ -134,9 +134,8 @@ static const char *const documents[] = {
     "<DeleteResult><Error><Key>k</Key><Code>AccessDenied</Code><Message>m</Message></"
     "Error>"
     "</DeleteResult>",
-    "<InitiateMultipartUploadResult><UploadId>1</UploadId></"
-    "InitiateMultipartUploadResult>",
-    "<CompleteMultipartUploadResult><ETag>\"x\"</ETag></CompleteMultipartUploadResult>",
+    "<Credentials><AccessKeyId>1</AccessKeyId><SessionToken>x</SessionToken></"
+    "Credentials>",
     "<!DOCTYPE a [<!ENTITY b \"cccccccccccc\"><!ENTITY d "
     "\"&b;&b;&b;&b;&b;\">]><a>&d;</a>",
     "ETag: \"x\"\nContent-Range: bytes 1-2/3\nX-Amz-Request-Id: 1\nLast-Modified: Sun, "

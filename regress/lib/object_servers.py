@@ -240,7 +240,7 @@ class Amazon:
 
     def __init__(self, certificate=None):
         self.lock = threading.Lock()
-        self.requests, self.rules, self.objects, self.uploads = [], [], {}, {}
+        self.requests, self.rules, self.objects = [], [], {}
         self.secrets = {ID: SECRET}  # by access key id
         self.tokens = {}             # required session tokens, by access key id
         self.given = 0               # temporary credentials issued
@@ -410,8 +410,6 @@ class Amazon:
             return h.refuse(*wrong)
         if not key:
             return self.remove_many(h) if "delete" in h.query else self.listing(h)
-        if "uploads" in h.query or "uploadId" in h.query:
-            return self.multipart(h, key)
         if h.command == "PUT":
             return self.store(h, key, h.body)
         if h.command == "DELETE":
@@ -423,7 +421,7 @@ class Amazon:
 
     def forbidden(self, h):
         """Returns (status, code, message) if the bucket's rules refuse the request."""
-        begins = h.command == "PUT" and "partNumber" not in h.query or "uploads" in h.query
+        begins = h.command == "PUT"
         for name, value in self.encryption.items():
             if begins and h.headers.get(name) != value:
                 return 403, "AccessDenied", "Access Denied"
@@ -469,16 +467,13 @@ class Amazon:
             return h.answer(200, b"", [("ETag", self.tag(h.body))])
         return action
 
-    def store(self, h, key, body, headers=None):
+    def store(self, h, key, body):
         lost = self.lost(h, key)
         if lost:
             return h.refuse(*lost)
         self.objects[key] = body
-        if headers is None:
-            confirmed = [(CRC, h.headers[CRC])] if self.checks_crc and CRC in h.headers else []
-            return h.answer(200, b"", [("ETag", self.tag(body))] + confirmed)
-        return h.answer(200, "<CompleteMultipartUploadResult><ETag>%s</ETag>"
-                        "</CompleteMultipartUploadResult>" % escape(self.tag(body)))
+        confirmed = [(CRC, h.headers[CRC])] if self.checks_crc and CRC in h.headers else []
+        return h.answer(200, b"", [("ETag", self.tag(body))] + confirmed)
 
     def fetch(self, h, body):
         headers = [("ETag", self.tag(body)), ("Last-Modified", email.utils.formatdate(self.modified, usegmt=True))]
@@ -490,30 +485,6 @@ class Amazon:
             return h.refuse(416, "InvalidRange", "not there")
         return h.answer(206, body[first:last + 1], headers + [
             ("Content-Range", "bytes %d-%d/%d" % (first, last, len(body)))])
-
-    def multipart(self, h, key):
-        if h.command == "POST" and "uploads" in h.query:
-            name = "upload/+%d" % len(self.uploads)
-            self.uploads[name] = {}
-            return h.answer(200, "<InitiateMultipartUploadResult><UploadId>%s</UploadId>"
-                            "</InitiateMultipartUploadResult>" % name)
-        parts = self.uploads.get(h.query["uploadId"])
-        if parts is None:
-            return h.refuse(404, "NoSuchUpload", "The specified upload does not exist.")
-        if h.command == "PUT":
-            parts[int(h.query["partNumber"])] = h.body
-            return h.answer(200, b"", [("ETag", self.tag(h.body))])
-        if h.command == "DELETE":
-            del self.uploads[h.query["uploadId"]]
-            return h.answer(204)
-        listed = [(int(part[0].text), part[1].text)
-                  for part in xml.etree.ElementTree.fromstring(h.body)]
-        if listed != [(n, self.tag(parts[n])) for n in sorted(parts)]:
-            return h.refuse(400, "InvalidPart", "not these")
-        result = self.store(h, key, b"".join(parts[n] for n in sorted(parts)), headers=())
-        if self.objects.get(key) is not None:
-            self.uploads.pop(h.query["uploadId"], None)
-        return result
 
     def remove_many(self, h):
         tree = xml.etree.ElementTree.fromstring(h.body)

@@ -106,7 +106,7 @@ class Amazon(object_servers.Amazon):
         if not key:
             return [("s3:ListBucket", h.query.get("prefix", ""))]
         if h.command == "DELETE":
-            return [("s3:AbortMultipartUpload" if "uploadId" in h.query else "s3:DeleteObject", key)]
+            return [("s3:DeleteObject", key)]
         if h.command in ("PUT", "POST"):
             return [("s3:PutObject", key)]
         return [("s3:GetObject", key)] + [("s3:ListBucket", key)] * (key not in self.objects)

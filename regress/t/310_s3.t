@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """310_s3.t - s3://: the object store on Amazon S3 and compatible services.
 
-Against versitygw (or moto): `t4 plugin check`, a listing of 10,000 keys, multipart uploads,
+Against versitygw (or moto): `t4 plugin check`, a listing of 10,000 keys, large objects,
 wrong secrets and buckets, a private certificate, and a server that dies during a put. The
 start-up probe must refuse servers that ignore conditions.
 
@@ -72,7 +72,7 @@ def many_keys(server, tool):
 
 
 def large_body(server, tool):
-    made = expect(tool, "put absent large %d 1" % (70 * MIB), "OK", "a put of 70 MiB, in parts",
+    made = expect(tool, "put absent large %d 1" % (70 * MIB), "OK", "a put of 70 MiB",
                   "length=%d" % (70 * MIB))
     tag = words(made)["tag"]
     TAP.equal(words(tool.run("head large"))["tag"], tag, "its tag is that of the object")
@@ -82,17 +82,9 @@ def large_body(server, tool):
                   "the bytes at %d" % offset)
     expect(tool, "put absent large %d 2" % (65 * MIB), "PRECONDITION",
            "create-if-absent of a large body loses")
-    if isinstance(server, servers.Versitygw):  # moto does not support If-Match for multipart uploads
-        expect(tool, 'put match:"stale" large %d 2' % (65 * MIB), "PRECONDITION",
-               "if-match of a large body loses")
+    expect(tool, 'put match:"stale" large %d 2' % (65 * MIB), "PRECONDITION", "if-match of a large body loses")
     expect(tool, "put match:%s large %d 3" % (tag, 65 * MIB), "OK", "and wins",
            "length=%d" % (65 * MIB))
-
-
-def leftovers(folder):
-    if not os.path.isdir(folder):
-        return []
-    return [name for _, _, names in os.walk(folder) for name in names]
 
 
 def real(server):
@@ -101,9 +93,6 @@ def real(server):
         expect(tool, "probe -", "OK", "the probe accepts the server")
         many_keys(server, tool)
         large_body(server, tool)
-        if isinstance(server, servers.Versitygw):
-            TAP.equal(leftovers(os.path.join(server.files, "bucket", ".sgwtmp", "multipart")), [],
-                      "no part is left of the uploads that lost")
     with Tool("s3://nobody-has-this", settings(server)) as tool:
         for command in ("put any a 1 1", "put absent a 1 1", "head a", "get a 0 end",
                         "list - - 10", "remove a b"):
@@ -463,39 +452,11 @@ def answers():
         expect(tool, "remove a b", "UNAVAILABLE", "an answer that says nothing")
 
 
-def parts():
+def one_request():
+    """radosgw ignores the condition of an upload in parts."""
     with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
-        size = 65 * MIB
-        amazon.rule("partNumber=2", amazon.status(500, "InternalError"))
-        amazon.rule("partNumber=4", amazon.cut())
-        expect(tool, "put absent a %d 1" % size, "OK", "parts are sent again")
-        TAP.equal(words(tool.run("get a 0 end")).get("sum"),
-                  words(tool.run("sum %d 1 0 %d" % (size, size)))["sum"], "the bytes are right")
-        for name, match, action, want in (
-                ("a part fails for good", "partNumber=3",
-                 (amazon.status(500, "InternalError"), 3), "UNAVAILABLE"),
-                ("permissions do not help", "uploads", (amazon.status(403, "AccessDenied"), 1), "DENIED"),
-                ("throttled", "partNumber=1", (amazon.status(503, "SlowDown"), 1), "BUSY"),
-                ("an error in an answer of 200", "POST /bucket/b?uploadId",
-                 (amazon.raw(200, "<Error><Code>InternalError</Code></Error>"), 1), "UNKNOWN"),
-                ("a lost condition in an answer of 200", "POST /bucket/b?uploadId",
-                 (amazon.raw(200, "<Error><Code>PreconditionFailed</Code></Error>"), 1),
-                 "PRECONDITION"),
-                ("an answer that says nothing", "POST /bucket/b?uploadId",
-                 (amazon.raw(200, ""), 1), "UNKNOWN"),
-                ("5xx", "POST /bucket/b?uploadId", (amazon.status(502), 1), "UNKNOWN"),
-                ("409", "POST /bucket/b?uploadId",
-                 (amazon.status(409, "ConditionalRequestConflict"), 1), "UNKNOWN"),
-                ("no answer", "POST /bucket/b?uploadId", (amazon.cut(), 1), "UNKNOWN")):
-            amazon.clear()
-            amazon.rule(match, *action)
-            expect(tool, "put absent b %d 1" % size, want, "a large put: " + name)
-            TAP.ok(amazon.count("POST /bucket/b?uploadId") <= 1 and not amazon.uploads and
-                   "b" not in amazon.objects, "completed once at most, and aborted")
-        amazon.clear()
-        amazon.rule("POST /bucket/c?uploadId", amazon.apply_and_cut())
-        expect(tool, "put absent c %d 1" % size, "UNKNOWN", "completed, but no answer")
-        TAP.ok("c" in amazon.objects, "it is there")
+        expect(tool, "put absent a %d 1" % (65 * MIB), "OK", "a large put")
+        TAP.equal((amazon.count("PUT"), amazon.count("POST")), (1, 0), "is one request")
 
 
 # ---- what buckets demand --------------------------------------------------------------------
@@ -506,7 +467,7 @@ def demands():
         amazon.locked = True
         with Tool("s3://bucket", settings(amazon)) as tool:
             expect(tool, "put absent a 10 1", "OK", "a bucket with Object Lock takes a put")
-            expect(tool, "put absent large %d 1" % (65 * MIB), "OK", "and one in parts")
+            expect(tool, "put absent large %d 1" % (65 * MIB), "OK", "and a large one")
             amazon.rule("PUT", amazon.status(400, "BadDigest", "not what was sent"))
             expect(tool, "put absent b 10 1", "UNKNOWN", "a body that was corrupted in transit is sent again",
                    "BadDigest")
@@ -549,7 +510,7 @@ slow_losers(late_winner=True)
 meanings()
 lost_answers()
 answers()
-parts()
+one_request()
 demands()
 TAP.equal(leaked(), [], "no secret was printed")
 TAP.done()
