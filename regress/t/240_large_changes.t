@@ -15,6 +15,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
+from calltest import PATIENT, Scripts  # noqa: E402
 from clustertest import Cluster, retry, wait_for  # noqa: E402
 from diskfault import Disk, error_of  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
@@ -145,6 +146,19 @@ def little_memory():
         TAP.equal(revisions_of_deletions(plain, 40), 1, "the others get their events")
 
 
+def stubborn_lease():
+    """Nothing prolongs a lease that ends in several revisions."""
+    with t4test.T4(["--memory-limit=128MiB", *PATIENT]) as server:
+        client = Scripts(server.start().address)
+        for name, action in (("renews it", "lease.keepalive(ev.old.lease)"),
+                             ("attaches a key to it", 'kv.put(ev.key, "", {lease = ev.old.lease})')):
+            client.load("m", 'trigger {name = "t", after = "expire", prefix = "large/", call = function(ev) %s end}' % action)
+            lease = client.lease_grant(3600).ID
+            fill(client, 400, 16000, lease)
+            client.call("Lease/LeaseRevoke", api.LeaseRevokeRequest(ID=lease))
+            TAP.equal((count(client), client.time_to_live(lease).TTL), (0, -1), "a large lease ends although a trigger " + name)
+
+
 def little_disk():
     with DirStore(on_another_disk=True) as store, t4test.T4([*store.options(), "--segment-size=1MiB"]) as server:
         disk = Disk(server)
@@ -194,11 +208,14 @@ def fixture_of_format_7():
     with t4test.T4() as server:
         unpack(FIXTURES + "/large7.tar.xz", server)
         server.options += ["--object-store=file://" + server.directory + "/store"]
+        os.unlink(server.directory + "/store/leader-lock")
+        said = command("store", "repair", server.options[-1]).stdout
+        TAP.ok("data format 7" in said, "a repair sees that a large segment needs format 7", said)
         TAP.ok(has_all_writes(Client(server.start().address)), "a store with a large segment opens")
 
 
 CASES = {"single": single, "lock": three, "majority": lambda: three("--elections=majority"), "format_6": format_6,
-         "memory": little_memory, "disk": little_disk, "value": largest_value, "old": stopped_by_0_6_0,
+         "memory": little_memory, "stubborn": stubborn_lease, "disk": little_disk, "value": largest_value, "old": stopped_by_0_6_0,
          "fixture": fixture_of_format_7}
 for case in sys.argv[1:] or [name for name in CASES if IS_LONG or name != "majority"]:
     CASES[case]()

@@ -20,7 +20,7 @@
 static bool
 leases_has(void *table, int64_t id)
 {
-    return lease_find(table, id) != NULL;
+    return lease_is_alive(table, id);
 }
 
 void
@@ -379,8 +379,7 @@ add_expired_record(struct evaluation *e, const struct lease *l, struct buffer *r
 
 /* One attempt to end a lease. */
 struct ending {
-    uint64_t
-        memory; /* for the keys that it deletes; 0: all, within the request's budget */
+    uint64_t memory; /* for its keys; 0: the request's budget, for all of them */
     bool is_expiry, avoids_disk, skips_triggers;
     uint64_t used; /* afterwards: the memory that its keys took */
 };
@@ -416,18 +415,22 @@ end_part(struct evaluation *e, struct lease *l, struct ending *how)
     triggers_attach(e, &n);
     n.work.user = e->origin.user;
     n.work.expires = true;
-    if (!is_partial)
-        buffer_append(&n.work.lease_changes, &change, sizeof change);
+    /* Triggers see the lease as ended from its first part on, so they cannot prolong it. */
+    buffer_append(&n.work.lease_changes, &change, sizeof change);
     if (error == ETCD_OK && !how->skips_triggers)
         error = triggers_fire(e, &n);
-    /* A trigger may have revoked or renewed it. */
-    is_partial = is_partial && script_lease_change(&n.work, l->id) == NULL;
-    if (is_partial)
+    if (is_partial) {
+        struct buffer *changes = &n.work.lease_changes;
+
+        changes->len -= sizeof change;
+        memmove(changes->data, changes->data + sizeof change, changes->len);
         add_expired_record(e, l, &records);
+    }
     if (error == ETCD_OK)
         error = leases_apply_work(e, &n.work, &records, true);
     if (error == ETCD_OK && is_partial) {
         l->is_ending = true;
+        l->rests = false;
         l->logged_remaining = 0;
         lease_renew(e->leases, l, core_lease_now(e->core)); /* it is due now */
     }

@@ -106,7 +106,7 @@ node_evaluated_accounts(struct evaluation *e)
 bool
 node_evaluated_has_lease(struct evaluation *e, int64_t id)
 {
-    return lease_find(e->leases, id) != NULL;
+    return lease_is_alive(e->leases, id);
 }
 
 enum etcd_error

@@ -183,6 +183,14 @@ expiry(const struct lease *l, uint64_t now_ns, int64_t seconds)
     return l->rests ? UINT64_MAX : now_ns + (uint64_t)seconds * SECOND;
 }
 
+bool
+lease_is_alive(struct lease_table *t, int64_t id)
+{
+    const struct lease *l = lease_find(t, id);
+
+    return l != NULL && !l->is_ending;
+}
+
 struct lease *
 lease_add(struct lease_table *t, int64_t id, int64_t ttl, int64_t remaining,
           struct t4_slice owner, uint64_t now_ns)

@@ -72,6 +72,8 @@ void lease_table_free(struct lease_table *t);
 uint64_t lease_table_count(const struct lease_table *t);
 
 struct lease *lease_find(struct lease_table *t, int64_t id);
+/* False also if it is ending: a key that joined it then could keep it from ever ending. */
+bool lease_is_alive(struct lease_table *t, int64_t id);
 /* Adds a lease that has `remaining` seconds from now_ns on.  The id must be unused. */
 struct lease *lease_add(struct lease_table *t, int64_t id, int64_t ttl, int64_t remaining,
                         struct t4_slice owner, uint64_t now_ns);

@@ -87,7 +87,7 @@ script_lease_exists(const struct script_work *w, int64_t id)
 {
     const struct lease_change *c = script_lease_change(w, id);
 
-    return c != NULL ? c->kind != LEASE_REVOKED : lease_find(w->leases, id) != NULL;
+    return c != NULL ? c->kind != LEASE_REVOKED : lease_is_alive(w->leases, id);
 }
 
 /* --- the response ------------------------------------------------------------------- */

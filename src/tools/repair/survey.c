@@ -171,6 +171,9 @@ note_entries(struct reading *g, const struct segment *o)
         s->revision = e.revision;
         if (s->data_format < eras_entry_format(&e, reader))
             s->data_format = eras_entry_format(&e, reader);
+        if (entry_needs_large_segment(bytes) &&
+            s->data_format < DATA_FORMAT_LARGE_ENTRIES)
+            s->data_format = DATA_FORMAT_LARGE_ENTRIES;
         while (s->data_format < DATA_FORMAT_COUNTS && e.mutations-- > 0 &&
                entry_next(&reader, &m))
             if ((m.flags & (MUTATION_CREATES | MUTATION_RECREATES)) != 0)
