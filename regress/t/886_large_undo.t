@@ -245,6 +245,18 @@ def rights(store, server, c):
               "repeating a stopped undo writes the rest")
 
 
+def quota():
+    with t4test.T4([SMALL, "--quota-backend-bytes=19MiB"]) as server:
+        c = Scripts(server.start().address)
+        c.compact(write(c, bulk(b"q/")))
+        deleted = delete_all(c, b"q/")
+        status, out = t4("undo", str(deleted), at(server))
+        TAP.ok((status, revision(c), list(c.status().errors)) == (1, deleted, []) and "t4 compact" in out,
+               "an undo beyond the quota writes nothing, and raises no alarm", out[-400:])
+        c.compact(deleted, physical=True)
+        TAP.equal(call(c, "Undo", revision=deleted, count_only=True).created, N, "and a compaction makes room for it")
+
+
 def main():
     with storetest.DirStore() as store, storetest.server(store, SMALL, LOCAL, authtest.FAST, *PATIENT) as server:
         c = Scripts(server.start().address)
@@ -255,6 +267,7 @@ def main():
         triggers(c)
         objects(server, c)
         rights(store, server, c)
+    quota()
 
 
 main()

@@ -272,7 +272,8 @@ writes_keys(const struct travel_request *q)
     return q->op == TRAVEL_UNDO || q->op == TRAVEL_MERGE || travel_restores_keys(q);
 }
 
-#define GOES_ON "a server finishes what it has begun, and --dry-run shows what is left"
+#define WHAT_IS_LEFT                                                                     \
+    "--dry-run shows what is left, and repeating the command writes only that"
 
 static t4_status
 ask_server(struct travel_link *l, const struct travel_request *q, t4_report **out,
@@ -305,7 +306,7 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
         error_hint(error,
                    "%s%sif the request reached the server, it may have taken effect%s",
                    before.hint, before.hint[0] != '\0' ? "\n  " : "",
-                   writes_keys(q) ? "; " GOES_ON : "");
+                   writes_keys(q) ? "; " WHAT_IS_LEFT : "");
     }
     if (code == GRPC_STATUS_UNIMPLEMENTED)
         error_hint(error, "this needs a t4 server newer than %s",
@@ -599,7 +600,7 @@ travel_await(struct travel_link *l, const struct travel_request *q, t4_report **
         l->v->name,
         !travel_op_writes(q->op) || q->dry_run ? "nothing was changed"
         : writes_keys(q)
-            ? "the change may still have been made; " GOES_ON
+            ? "the change may still have been made; " WHAT_IS_LEFT
             : "the change may still have been made; check before you repeat it",
         NULL);
     progress_show("waiting for the %s", l->client != NULL ? "server" : "store");

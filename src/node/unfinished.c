@@ -41,3 +41,12 @@ node_can_record_unfinished(const struct evaluation *e)
 {
     return e->core->identity.format >= DATA_FORMAT_UNFINISHED;
 }
+
+bool
+node_has_room_for_unfinished(struct evaluation *e, uint64_t bytes)
+{
+    struct node_request all = {.bytes = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX,
+                               .dry_run = true};
+
+    return !alarm_lacks_space(e, &all);
+}

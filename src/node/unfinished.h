@@ -22,5 +22,7 @@ void node_tell_unfinished(struct node *n);
 bool node_unfinished(struct node *n, struct buffer *out);
 /* [commit role] Does the data format allow the record? */
 bool node_can_record_unfinished(const struct evaluation *e);
+/* [commit role] Would the quota and the disk admit this much for the parts of a change? */
+bool node_has_room_for_unfinished(struct evaluation *e, uint64_t bytes);
 
 #endif

@@ -18,6 +18,7 @@
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 #include "node/triggers.h"
+#include "node/unfinished.h"
 #include "travel/plan_int.h"
 
 /* Every data format takes such an entry.  The rest is for triggers. */
@@ -708,6 +709,24 @@ move_base(struct plan *p, struct target *t, int64_t revision, struct error *erro
     return T4_OK;
 }
 
+/* A rehearsal asks for room for all steps so far, or the undo would raise NOSPACE halfway. */
+static bool
+has_room(const struct plan *p, struct evaluation *e)
+{
+    struct plan_step *step = p->step;
+    size_t n;
+    const struct item *item = items(p, &n);
+
+    if (!plan_is_one_of_many(p) || !p->triggers.is_unseen || p->triggers.is_probing)
+        return true;
+    step->puts = step->earlier_puts;
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_written && item[i].wanted.version > 0)
+            step->puts += plan_bytes(
+                &(t4_difference){.key = item[i].wanted.key, .after = &item[i].wanted});
+    return step->puts == 0 || node_has_room_for_unfinished(e, step->puts);
+}
+
 /* [commit role] Replaces the request's transaction with the real one. */
 static enum etcd_error
 admit(struct node_request *r, struct evaluation *e)
@@ -744,6 +763,8 @@ admit(struct node_request *r, struct evaluation *e)
     mvcc_read_end(&t.reader);
     buffer_free(&t.ikey);
     r->bytes = (uint32_t)parts_divide(p); /* for the quota */
+    if (status == T4_OK && !has_room(p, e))
+        return ETCD_NO_SPACE;
     if (status == T4_OK && !r->dry_run && p->operations.len > 0 &&
         (p->turns.len > 0 || (p->step != NULL && p->step->has_more)))
         status = travel_record_progress(p, e, revision, &p->failure);

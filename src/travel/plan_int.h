@@ -86,8 +86,9 @@ struct plan_step {
     struct plan_listed earlier_bytes, listed_bytes; /* before, and after it */
     bool spares_successors; /* a key that was created again stays as it is */
     bool is_one_of_many;
-    bool has_more;  /* further steps follow */
-    uint32_t stage; /* of its first key */
+    uint64_t earlier_puts, puts; /* bytes of a rehearsal: before this step, and with it */
+    bool has_more;               /* further steps follow */
+    uint32_t stage;              /* of its first key */
     /* Gets each key outside this step that triggers write in a probe.  May be NULL. */
     void (*note_triggered)(struct plan_step *step, struct t4_slice key);
 };

@@ -136,6 +136,12 @@ is_temporary(const struct travel_context *c, t4_status status)
     }
 }
 
+bool
+travel_lacks_space(const struct travel_context *c)
+{
+    return c->refusal != NULL && *c->refusal == ETCD_NO_SPACE;
+}
+
 static t4_status
 check_conflicts(const t4_report *report, t4_status status, struct error *error)
 {
@@ -147,8 +153,8 @@ check_conflicts(const t4_report *report, t4_status status, struct error *error)
 
 /* The usual errors would tell the caller that nothing was written. */
 static t4_status
-explain_stop(const struct travel_progress *g, bool goes_on, t4_status status,
-             struct error *error)
+explain_stop(const struct travel_progress *g, bool goes_on, bool lacks_space,
+             t4_status status, struct error *error)
 {
     bool is_unknown = goes_on || status == T4_E_UNKNOWN || status == T4_E_CANCELLED;
 
@@ -161,10 +167,11 @@ explain_stop(const struct travel_progress *g, bool goes_on, t4_status status,
     if (goes_on)
         return error_hint(error, "if any key was written, the server writes the rest by "
                                  "itself; --dry-run shows what is left");
-    return error_hint(error,
-                      "to finish it, repeat the command for the same moment; to go back, "
-                      "restore the same keys to revision %" PRId64,
-                      g->began);
+    return error_hint(
+        error,
+        "to finish it, %srepeat the command for the same moment; to go back, "
+        "restore the same keys to revision %" PRId64,
+        lacks_space ? TRAVEL_MAKE_ROOM "; then disarm the alarm, and " : "", g->began);
 }
 
 t4_status
@@ -172,7 +179,7 @@ travel_end_progress(const struct travel_context *c, const t4_report *report,
                     t4_status status, struct error *error)
 {
     const struct travel_request *q = &c->progress->request;
-    bool goes_on = c->progress->is_recorded;
+    bool goes_on = c->progress->is_recorded, lacks_space = travel_lacks_space(c);
     struct travel_leader leader;
 
     if (goes_on) {
@@ -187,7 +194,9 @@ travel_end_progress(const struct travel_context *c, const t4_report *report,
     if (c->refusal != NULL)
         *c->refusal = ETCD_OK;
     status = check_conflicts(report, status, error);
-    return status == T4_OK ? T4_OK : explain_stop(c->progress, goes_on, status, error);
+    return status == T4_OK
+               ? T4_OK
+               : explain_stop(c->progress, goes_on, lacks_space, status, error);
 }
 
 /* --- resuming ----------------------------------------------------------------------- */

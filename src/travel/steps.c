@@ -7,6 +7,7 @@
  */
 #include "travel/steps.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/env/task.h"
@@ -525,6 +526,7 @@ run_step(struct passes *g, struct sort *file, const struct travel_request *q,
 
     step->earlier = *report;
     step->earlier_bytes = step->listed_bytes;
+    step->earlier_puts = step->puts;
     step->stage = file != g->left_out ? k->order.stage : s->context->progress->stage;
     begin_plan(s, &plan, q, report);
     plan.step = step;
@@ -580,6 +582,7 @@ run_pass(struct passes *g, bool is_dry, t4_report *report, struct error *error)
     q.dry_run = is_dry;
     q.count_only |= report != s->report;
     g->step.listed_bytes = (struct plan_listed){0};
+    g->step.puts = 0;
     revival_count(s->revival, false);
     task_step(task_current(), is_dry ? "trying the keys" : "writing the keys",
               TASK_RECORDS, s->keys);
@@ -604,6 +607,18 @@ note_triggered(struct plan_step *step, struct t4_slice key)
         g->failure.status = sort_add(g->triggered, key, NONE, &g->failure);
 }
 
+static t4_status
+refuse_for_space(const struct steps *s, struct error *error)
+{
+    *s->context->refusal = ETCD_OK;
+    error_set(error, T4_E_NOSPACE,
+              "the %s does not fit: the database's quota or its disk has too little room "
+              "for %" PRIu64 " keys with %.1f MiB",
+              travel_operations[s->request->op].origin, s->keys,
+              (double)s->bytes / (1 << 20));
+    return error_hint(error, "nothing was written; " TRAVEL_MAKE_ROOM ", and try again");
+}
+
 /* Tries all steps, without showing them to the caller. */
 static t4_status
 try_all(struct passes *g, bool *has_conflicts, struct error *error)
@@ -618,6 +633,8 @@ try_all(struct passes *g, bool *has_conflicts, struct error *error)
     g->step.note_triggered = NULL;
     *has_conflicts = trial->unresolved > 0;
     owned_free(trial);
+    if (status != T4_OK && travel_lacks_space(g->steps->context))
+        return refuse_for_space(g->steps, error);
     if (status == T4_OK && g->failure.status != T4_OK)
         status = (*error = g->failure).status;
     return status;

@@ -160,6 +160,10 @@ bool travel_has_written(const struct travel_context *c, struct t4_slice key,
 /* Removes the record unless the change will go on, and explains a failure. */
 t4_status travel_end_progress(const struct travel_context *c, const t4_report *report,
                               t4_status status, struct error *error);
+/* Was the last write refused for the database's quota or disk? */
+bool travel_lacks_space(const struct travel_context *c);
+#define TRAVEL_MAKE_ROOM                                                                 \
+    "run t4 compact, which loses nothing that an undo needs, or raise the quota"
 /* Ends early if the server stops. */
 void travel_pause(const struct travel_context *c, uint64_t ns);
 
