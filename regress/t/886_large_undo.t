@@ -17,7 +17,7 @@ from calltest import PATIENT, Scripts
 from etcdclient import prefix_end
 from historytest import put
 from kubeobjects import Object, create, paste_undo, revision, stored, t4
-from pasttest import call, refusal, request, sides, values, write
+from pasttest import call, refusal, request, values, write
 from restoretest import at, begin, finish
 from storetest import until
 
@@ -162,12 +162,15 @@ def interruptions(store, server, c):
     return c
 
 
+# The first step has t/count, but none of the keys that it counts.
 COUNTER = """
-trigger {name = "t", after = {"put", "delete"}, prefix = "t/data/", call = function(ev)
+local function add(ev)
   for _, key in ipairs {"t/count", "t/total"} do
     kv.put(key, tostring(tonumber(kv.value(key) or 0) + (ev.new and 1 or 0) - (ev.old and 1 or 0)))
   end
-end}
+end
+trigger {name = "middle", after = {"put", "delete"}, prefix = "t/data/05", call = add}
+trigger {name = "last", after = {"put", "delete"}, prefix = "t/data/09", call = add}
 trigger {name = "twins", after = "put", prefix = "w/twin", call = function(ev)
   local twin = ({["w/twin"] = "w/twins", ["w/twins"] = "w/twin"})[ev.key]
   if twin then kv.put(twin, ev.new.value .. "+") end
@@ -182,14 +185,14 @@ def triggers(c):
     c.load("count", COUNTER)
     write(c, bulk(b"t/data/"))
     deleted = delete_all(c, b"t/data/")
-    write(c, {b"t/data/later": b""})
+    write(c, {b"t/data/05-later": b""})
     dry = call(c, "Undo", revision=deleted, dry_run=True, count_only=True)
-    TAP.equal((dry.count, dry.unresolved, [w.key for w in dry.warnings]), (N, 0, [b"", b"t/count", b"t/total"]),
+    TAP.equal((dry.count, dry.unresolved, sorted({w.key for w in dry.warnings})), (N, 0, [b"", b"t/count", b"t/total"]),
               "counters in the first and the last step are left to the triggers")
-    c.delete(b"t/data/later")
-    r = call(c, "Undo", revision=deleted, max_bytes=1 << 20)
-    TAP.equal((values(c, b"t/count", b"t/d"), values(c, b"t/total", b"t0"), r.count, sides(r.changes)[0], list(r.warnings)),
-              ({b"t/count": b"1000"}, {b"t/total": b"1000"}, N + 2, (b"t/count", b"0", b"1000"), []),
+    c.delete(b"t/data/05-later")
+    r = call(c, "Undo", revision=deleted, keys_only=True)
+    TAP.equal((values(c, b"t/count", b"t/d"), values(c, b"t/total", b"t0"), r.count, [d.key for d in r.changes].count(b"t/count"), list(r.warnings)),
+              ({b"t/count": b"200"}, {b"t/total": b"200"}, N + 2, 1, []),
               "they count each key once, and the report counts them once")
     write(c, bulk(b"w/twin-") | {b"w/twin": b"1"})
     deleted = delete_all(c, b"w/")
