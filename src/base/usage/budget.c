@@ -17,6 +17,8 @@
 #define AHEAD_PART 16u
 /* From this size on, a request goes on only while the system could give it as much again. */
 #define LARGE_BYTES (4u << 20)
+/* The rest is for the response's head, and for what needs no charge. */
+#define RESPONDED_MAX (RESPONSE_BYTES_MAX - HEAD_ROOM - BUDGET_FREE_BYTES)
 #define POLL_NS (5 * MILLISECOND)
 
 const struct usage_refusal budget_too_large = {
@@ -50,6 +52,12 @@ charge_delete(const struct budget *b, uint64_t more)
     return NULL;
 }
 
+static uint64_t
+response_bytes(const struct budget *b)
+{
+    return b->responded / (1u + b->cost.copies);
+}
+
 static const struct usage_refusal *
 charge(const struct budget *b, uint64_t more)
 {
@@ -57,7 +65,7 @@ charge(const struct budget *b, uint64_t more)
 
     if (b->account == NULL)
         return NULL;
-    if (b->responded / (1u + b->cost.copies) > RESPONSE_BYTES_MAX)
+    if (response_bytes(b) > RESPONDED_MAX)
         return &response_too_large;
     /* Or a client could queue many such requests, and never read their responses. */
     if (b->adds_to_unread && b->responded > SMALL_RESPONSE_BYTES &&
@@ -79,7 +87,7 @@ charge(const struct budget *b, uint64_t more)
 bool
 budget_extend(struct budget *b)
 {
-    uint64_t more = b->bytes - b->charged + b->bytes / AHEAD_PART;
+    uint64_t ahead = b->bytes / AHEAD_PART, more = b->bytes - b->charged;
 
     if (b->refusal != NULL)
         return false;
@@ -88,6 +96,9 @@ budget_extend(struct budget *b)
             b->refusal = usage_refusal_of(USAGE_WORK_MEMORY, true);
         return b->refusal == NULL;
     }
+    /* Only a charge looks at the size of the response. */
+    if (response_bytes(b) + ahead <= RESPONDED_MAX)
+        more += ahead;
     if (b->reserved != 0)
         budget_release_room(b, more);
     b->refusal = charge(b, more);

@@ -45,7 +45,7 @@ lease_exists(const struct txn *t, int64_t lease)
 static bool
 may_return(struct txn *t, struct t4_slice key, const struct version *v)
 {
-    return budget_respond(t->budget, 1, key.len + v->value.len);
+    return budget_respond(t->budget, 1, KEY_VALUE_OVERHEAD + key.len + v->value.len);
 }
 
 /* --- operations: each appends a whole response with the given header ---------------- */
@@ -209,7 +209,9 @@ do_range(struct txn *t, const struct range_request *r,
     if (e != ETCD_OK)
         return e;
     if (live && !r->count_only &&
-        !budget_respond(t->budget, 1, r->key.len + (r->keys_only ? 0 : v.value.len)))
+        !budget_respond(t->budget, 1,
+                        KEY_VALUE_OVERHEAD + r->key.len +
+                            (r->keys_only ? 0 : v.value.len)))
         return ETCD_OVER_LIMIT;
     if (live)
         kv = key_value_of(r->key, &v, source.newest);

@@ -19,8 +19,6 @@
 
 /* If a read has a limit of keys, it also stops after this many bytes per allowed key. */
 #define BYTES_PER_KEY 1024u
-/* An encoded key has about this many bytes besides the key and the value. */
-#define KEY_VALUE_OVERHEAD 24u
 /* A sort with a limit drops the keys beyond it whenever there are this many more. */
 #define SORT_SURPLUS 1024u
 #define SORT_STEPS 8u /* comparisons per key */

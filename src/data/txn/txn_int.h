@@ -26,6 +26,9 @@ steps_of(size_t bytes)
     return 1 + bytes / STEP_BYTES;
 }
 
+/* In a response, a key takes at most this many bytes besides itself and its value. */
+#define KEY_VALUE_OVERHEAD 48u
+
 /* A write is held by the workspace, the entry, the log's buffer and the memtable. */
 static inline uint64_t
 write_memory(size_t bytes)
