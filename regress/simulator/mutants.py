@@ -307,6 +307,7 @@ SERVER_MUTANTS = {
         ("src/doctor/background.c", "examine_scrub(e, fleet);", "")],
     "doctor-misses-hung-disk": [(SELF_TEST, "(status = write_to_disk(t, error)) == T4_OK", "true")],
     "doctor-misses-full-disk": [("src/doctor/background.c", "lacks_room && !e->status.disk_full", "false")],
+    "entry-of-any-size": [("src/node/apply.c", "(error = check_size(e, f)) != ETCD_OK ||", "")],
 }
 
 # These need a rare mix of faults, so their seeds are told which to use.

@@ -55,6 +55,8 @@ with tempfile.NamedTemporaryFile() as record:
     passes("seeds whose bucket loses objects pass", ["losses that the servers repaired", "re-seeds from"],
            2000, 14, "--rate=3", "--losses=100")
     passes("seeds that elect by majority pass", ["switch", "sick"], 3000, 8, "--rate=5", "--majority=1", "--losses=25")
+    passes("seeds that cross the limits on size pass", ["refusals for size", "sized revocations", "sized undos"], 6000, 2,
+           "--rate=1", "--servers=1", "--only=sizes,crash")
     passes("seeds with outside branches pass", ["verified jobs", "verified detached jobs"], 5000, 3,
            "--rate=2", "--outside=1", "--servers=1", "--only=gc,checkpoint,compact,flaky-store")
     passes("when doctor is content, the next failure costs what the guide says",

@@ -18,6 +18,8 @@
 #define RESTORABLE "/p/"
 /* Keys with leases sort last, so that a check can leave them out. */
 #define LEASED "/z/"
+/* After them come those of sizes.c, which may be too large for one response. */
+#define LARGE "/zz/"
 
 struct clients {
     bool has_auth, has_scripts;
@@ -48,6 +50,7 @@ bool log_in_by(struct call c, const char *user, const char *password,
 /* Logs in there if it must.  NULL: authentication is off. */
 const char *token_of_root(struct server *s);
 bool some_server_is_damaged(void);
+bool some_disk_was_full(void);
 /* The value of a metric on a server's page, or -1. */
 int64_t metric_in(const struct buffer *page, const char *name);
 /* The same, but it gets the page. */
@@ -62,8 +65,11 @@ struct value put_begin(struct call *c, const char *key, size_t padding, int64_t 
 int64_t put_end(struct call *c, const char *key, struct value *v);
 /* `r` is the question, and then has the answer, until the caller waits. */
 bool get(struct call *c, struct reading *r, bool is_serializable);
+/* Reads a whole span in pages, at r->revision or the newest, without asking the model. */
+bool get_pages(struct call *c, struct reading *r, bool is_serializable);
 bool delete_span(struct call *c, struct span span);
 Etcdserverpb__RangeRequest range_request(const struct reading *r);
+Etcdserverpb__RequestOp put_op(Etcdserverpb__PutRequest *q);
 bool write_many(void);
 
 /* --- workloads: each function does one step ------------------------------------------ */
@@ -83,6 +89,9 @@ void rest_step(struct server *home);
 
 /* A task that watches all keys on one server. */
 void watch_everything(void *server);
+/* Returns the revision at which it was canceled as compacted, or 0. */
+int64_t watch_with_previous(struct span span, int64_t from, uint64_t duration_ns);
+bool load_module(const char *module);
 void scripts_set_up(void);
 void scripts_check_events(const struct row *events, size_t n);
 void users_set_up(void);
@@ -222,6 +231,7 @@ bool raise_format(void);
 bool switch_elections(void);
 bool recover_alone(void);
 bool work_in_background(void);
+bool aim_at_limits(void);
 
 /* Calls `run` for each database in the bucket: every branch and tenant has a lock of its own. */
 void for_each_lock(void (*run)(const char *store_flag));

@@ -218,7 +218,7 @@ save_snapshot(void)
 static int64_t
 serve_and_compare(const char *dir, const char *store, const char *flag, int64_t revision)
 {
-    struct reading r = {.span = {"/", LEASED}};
+    struct reading r = {.span = {"/", LEASED}}, large = {.span = span_of_prefix(LARGE)};
     Etcdserverpb__RangeRequest q = range_request(&r);
     const Etcdserverpb__RangeResponse *a;
     struct call c;
@@ -237,6 +237,10 @@ serve_and_compare(const char *dir, const char *store, const char *flag, int64_t 
     newest = strtoll(strstr(ready, " revision=") + strlen(" revision="), NULL, 10);
     history_read(&c, &(struct reading){r.span, revision != 0 ? revision : newest,
                                        .count = a->count, .kvs = a->kvs, .n = a->n_kvs});
+    if (!get_pages(&c, &large, false))
+        sim_fail("does-not-serve", "the server of the %s answers \"%s\"", dir, c.message);
+    large.revision = revision != 0 ? revision : newest;
+    history_read(&c, &large);
     server_end(checker.server, SIGKILL);
     disk_remove(checker.server->machine->disk, span_of_key("/data/%s", dir).key);
     sim_count("checked copies");

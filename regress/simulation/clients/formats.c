@@ -9,6 +9,7 @@
 
 #include "clients/clients.h"
 #include "format/objects.h"
+#include "format/segment.h"
 #include "format/sst/sst.h"
 #include "os/disk.h"
 #include "os/store.h"
@@ -25,6 +26,7 @@ see_object(const char *key, struct t4_slice body)
 {
     const char *own = world.has_bucket ? strstr(world.store_url, "://") + 3 : NULL;
     struct lock_object lock;
+    struct segment segment;
 
     if (own == NULL || strncmp(key, own, strlen(own)) != 0)
         return;
@@ -41,9 +43,12 @@ see_object(const char *key, struct t4_slice body)
             faults_see_switch();
         has_votes = lock_has_votes(&lock);
     }
-    if (strncmp(key, "sst/", 4) == 0 && locked != 0 &&
-        locked < DATA_FORMAT_INDEX_HASHES &&
-        get_u32le(body.data + body.len - SST_FORMAT_FROM_END) == SST_HASHES_INDEX)
+    if (locked == 0)
+        return;
+    if ((strncmp(key, "sst/", 4) == 0 && locked < DATA_FORMAT_INDEX_HASHES &&
+         get_u32le(body.data + body.len - SST_FORMAT_FROM_END) == SST_HASHES_INDEX) ||
+        (locked < DATA_FORMAT_LARGE_ENTRIES && segment_decode(body, &segment) == T4_OK &&
+         segment.raw_bytes > SMALL_SEGMENT_MAX))
         sim_fail("wrong-format", "%s is too new for a store of format %u", key, locked);
 }
 

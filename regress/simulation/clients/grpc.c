@@ -15,6 +15,7 @@
 #include <sys/param.h>
 
 #include "base/assert.h"
+#include "base/bounds.h"
 #include "base/crc32c.h"
 #include "base/memory.h"
 #include "clients/grpc.h"
@@ -303,6 +304,8 @@ unpack(struct call *c)
     from = c->in.data + c->in_at;
     for (int i = 1; i < PREFIX_BYTES; i++)
         n = n << 8 | from[i];
+    if (n > RESPONSE_BYTES_MAX)
+        sim_fail("bad-response", "%s: no gRPC client accepts its %zu bytes", c->name, n);
     if (left - PREFIX_BYTES < n)
         return NULL;
     protobuf_c_message_free_unpacked(response, NULL);

@@ -87,6 +87,12 @@ row_of(const Mvccpb__KeyValue *kv)
     return r;
 }
 
+static struct row
+row_in(const struct reading *r, size_t i)
+{
+    return r->rows != NULL ? r->rows[i] : row_of(r->kvs[i]);
+}
+
 static bool
 rows_equal(const struct row *a, const struct row *b)
 {
@@ -307,6 +313,24 @@ history_deleted_at(const char *key)
     return k != NULL ? k->deleted_at : SIM_NEVER;
 }
 
+int
+history_changes(const struct span *span, int64_t from, int64_t to)
+{
+    const struct revision *r;
+    int n = 0;
+
+    for (; (r = revision_from(from + 1)) != NULL && r->number <= to; from = r->number) {
+        size_t i = 0;
+
+        if (r->is_base)
+            return -1;
+        while (i < r->n && !span_has(span, r->events[i].key))
+            i++;
+        n += i < r->n;
+    }
+    return n;
+}
+
 const char *
 history_difference(const struct span *span, int64_t a, int64_t b, bool values_only)
 {
@@ -332,8 +356,8 @@ claim_new(const struct call *from, void (*check)(const struct claim *c),
 
     *c = (struct claim){.check = check, .reading = *r};
     memcpy(c->who, from->name, sizeof c->who);
-    for (size_t i = 0; r->kvs != NULL && i < r->n; i++)
-        c->rows[i] = row_of(r->kvs[i]);
+    for (size_t i = 0; (r->kvs != NULL || r->rows != NULL) && i < r->n; i++)
+        c->rows[i] = row_in(r, i);
     c->reading.kvs = NULL;
     return c;
 }
@@ -531,7 +555,7 @@ history_add_base(const struct call *c, const struct reading *r)
         if (row_at(ITEMS(keys, struct key *)[i], known) != NULL)
             add_version(ITEMS(keys, struct key *)[i], r->revision, &(struct row){0});
     for (size_t i = 0; i < r->n; i++) {
-        struct row row = row_of(r->kvs[i]);
+        struct row row = row_in(r, i);
         const struct write *w = write_of(row.value);
 
         if (w != NULL && w->was_refused)

@@ -33,6 +33,7 @@ struct reading {
     int64_t revision, limit, count;
     bool count_only, keys_only;
     Mvccpb__KeyValue *const *kvs;
+    const struct row *rows; /* instead of `kvs`, after several responses */
     size_t n;
 };
 
@@ -79,6 +80,8 @@ int64_t history_past(void);
 const struct row *history_row(const char *key, int64_t revision);
 /* When did a watch first report a deletion of this key?  SIM_NEVER if none has. */
 uint64_t history_deleted_at(const char *key);
+/* How many revisions after `from`, up to `to`, change the span?  -1: a base hides that. */
+int history_changes(const struct span *span, int64_t from, int64_t to);
 /* Returns the first key of the span that differs between two revisions, or NULL. */
 const char *history_difference(const struct span *span, int64_t a, int64_t b,
                                bool values_only);

@@ -13,6 +13,7 @@
 #define REGISTERS 20
 #define SET_SIZE 1000
 #define MANY 100
+#define PAGE_KEYS 24 /* of the largest size fit into a response */
 
 static Etcdserverpb__PutRequest
 put_request(const char *key, const struct value *v)
@@ -38,7 +39,7 @@ range_request(const struct reading *r)
     return q;
 }
 
-static Etcdserverpb__RequestOp
+Etcdserverpb__RequestOp
 put_op(Etcdserverpb__PutRequest *q)
 {
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
@@ -118,6 +119,39 @@ put(struct call *c, const char *key, size_t padding, int64_t lease)
 }
 
 bool
+get_pages(struct call *c, struct reading *r, bool is_serializable)
+{
+    static struct buffer kept;
+    struct buffer rows = {0}, next = {0};
+    Etcdserverpb__RangeRequest q = range_request(r);
+    const Etcdserverpb__RangeResponse *a;
+
+    q.serializable = is_serializable;
+    q.limit = PAGE_KEYS;
+    for (;;) {
+        *c = (struct call){c->server, c->patience_ns, .token = c->token};
+        if ((a = ask(c, "KV/Range", &q)) == NULL)
+            break;
+        r->revision = q.revision = q.revision != 0 ? q.revision : a->header->revision;
+        for (size_t i = 0; i < a->n_kvs; i++)
+            buffer_append(&rows, (struct row[]){row_of(a->kvs[i])}, sizeof(struct row));
+        if (!a->more)
+            break;
+        buffer_clear(&next);
+        buffer_append(&next, a->kvs[a->n_kvs - 1]->key.data,
+                      a->kvs[a->n_kvs - 1]->key.len);
+        buffer_append_u8(&next, 0);
+        q.key = (ProtobufCBinaryData){next.len, next.data};
+    }
+    buffer_free(&next);
+    buffer_free(&kept);
+    kept = rows;
+    r->rows = (const void *)rows.data;
+    r->count = (int64_t)(r->n = rows.len / sizeof *r->rows);
+    return a != NULL;
+}
+
+bool
 get(struct call *c, struct reading *r, bool is_serializable)
 {
     Etcdserverpb__RangeRequest q = range_request(r);
@@ -128,6 +162,12 @@ get(struct call *c, struct reading *r, bool is_serializable)
     if (call_says(c, "future revision") && !is_serializable && r->revision <= c->floor &&
         !may_have_lost(0))
         sim_fail("stale", "%s does not have revision %" PRId64, c->name, r->revision);
+    if (call_says(c, "response would exceed") && r->limit == 0 &&
+        get_pages(c, r, is_serializable)) {
+        history_saw(c, r->revision);
+        history_read(c, r);
+        return true;
+    }
     if (a == NULL)
         return false;
     if (is_serializable)

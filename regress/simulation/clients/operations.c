@@ -235,6 +235,7 @@ const struct action operations[] = {
     {"compact", 4, compact},
     {"compact-physically", 3, compact_physically},
     {"write-many", 4, write_many},
+    {"sizes", 8, aim_at_limits},
     {"defragment", 2, defragment},
     {"checkpoint", 2, checkpoint},
     {"hash", 2, compare_hashes},

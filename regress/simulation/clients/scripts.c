@@ -28,6 +28,15 @@ load_request(ProtobufCBinaryData *source)
     return q;
 }
 
+bool
+load_module(const char *module)
+{
+    ProtobufCBinaryData source = bytes_of(module);
+    T4__V1__LoadRequest q = load_request(&source);
+
+    return ask(&(struct call){.server = client_server()}, "Script/Load", &q) != NULL;
+}
+
 void
 scripts_set_up(void)
 {

@@ -67,7 +67,7 @@ some_server_is_damaged(void)
     return false;
 }
 
-static bool
+bool
 some_disk_was_full(void)
 {
     for (unsigned i = 0; i < world.n_servers; i++) {
@@ -82,7 +82,8 @@ some_disk_was_full(void)
 static bool
 is_unexplained(const struct call *c)
 {
-    if (call_says(c, "database space exceeded"))
+    if (call_says(c, "database space exceeded") ||
+        call_says(c, "no room for such a large"))
         return !some_disk_was_full();
     switch (c->code) {
     case CODE_DATA_LOSS:

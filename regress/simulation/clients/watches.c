@@ -137,6 +137,15 @@ watch_everything(void *server)
     }
 }
 
+int64_t
+watch_with_previous(struct span span, int64_t from, uint64_t duration_ns)
+{
+    struct watch w = {span, from, .is_roaming = true};
+
+    follow(&w, client_server(), duration_ns);
+    return w.compacted;
+}
+
 void
 watcher_step(struct server *home)
 {

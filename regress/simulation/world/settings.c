@@ -10,8 +10,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/bounds.h"
 #include "base/memory.h"
-#include "base/scale.h"
 #include "format/data_format.h"
 #include "os/disk.h"
 #include "os/sockets.h"
@@ -35,7 +35,7 @@ struct wishes wishes;
 
 static struct words common, clustered; /* flags of all servers; of world.servers */
 static struct machine *machines[SIM_MACHINES];
-static bool is_sealed;
+static bool is_sealed, is_roomy;
 static unsigned current_key;
 static uint64_t link_ns;
 
@@ -67,13 +67,26 @@ add_all(struct words *w, const char *const *more)
         add(w, "%s", *more);
 }
 
+/* The largest limits take much CPU time, memory and disk, so few seeds go that far. */
+static void
+choose_scale(void)
+{
+    scale_shift = is_chosen("sizes", 0) ? SIM_PICK(unsigned, 8, 9, 9, 9)
+                                        : SIM_PICK(unsigned, 0, 0, 6, 8, 9, 9);
+    lmdb_small_file_bytes = scaled(lmdb_small_file_bytes);
+    if (scale_shift == 0)
+        return;
+    is_roomy = scale_shift == SCALE_SHIFT_MAX && sim_percent(50);
+    world.sized_bytes = is_roomy ? 6 * MIB : 3 * MIB / 2;
+    add(&common, "--max-request-bytes=%" PRIu64, REQUEST_BYTES_MAX);
+    add(&common, "--max-txn-ops=%u", TXN_OPS_MAX);
+}
+
 static void
 choose_storage(void)
 {
     const char *scrub;
 
-    scale_shift = SIM_PICK(unsigned, 0, 0, 6, 8, 9);
-    lmdb_small_file_bytes = scaled(lmdb_small_file_bytes);
     add(&common, "--segment-size=1MiB");
     add(&common, "--plugin-option=lmdb.map_size=64MB");
     add(&common, "--plugin-option=lmdb.copy_step=%s", PICK_TEXT("4kB", "64kB", "4MB"));
@@ -81,7 +94,8 @@ choose_storage(void)
     add(&common, "--engine-check-interval=%s", PICK_TEXT("0", "5s", "1m", "10m", "10m"));
     add(&common, "--wal-keep-bytes=%s", PICK_TEXT("0", "0", "1GiB"));
     add(&common, "--segment-max-age-sec=%s", PICK_TEXT("0", "1", "2", "10"));
-    add(&common, "--memory-limit=%s", PICK_TEXT("64MiB", "64MiB", "256MiB"));
+    add(&common, "--memory-limit=%s",
+        is_roomy ? "256MiB" : PICK_TEXT("64MiB", "64MiB", "256MiB"));
     add(&common, "--checkpoint-interval=%s",
         PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
     add(&common, "--checkpoint-bytes=%s", PICK_TEXT("64KiB", "64MiB"));
@@ -184,6 +198,8 @@ void
 settings_prepare(struct machine *m)
 {
     machines[m->index] = m;
+    if (is_roomy && m != world.operator)
+        disk_health(m->disk)->volume_bytes = 256 * MIB;
     for (unsigned i = 0; i < m->index; i++)
         link_between(m, machines[i])->delay_ns = link_between(machines[i], m)->delay_ns =
             link_ns;
@@ -253,6 +269,7 @@ settings_choose(void)
     is_sealed = world.has_bucket && sim_percent(25);
     link_ns = SIM_PICK(uint64_t, 0, 500000, 5 * MILLISECOND);
 
+    choose_scale();
     choose_storage();
     choose_service();
     if (world.has_bucket)
@@ -275,7 +292,7 @@ settings_choose(void)
         snprintf(name, sizeof name, "n%u", i + 1);
         world.servers[i] = server_new(name);
         /* A fleet frees a tenth of it, and a new database needs 10 MiB. */
-        if (world.is_fleet)
+        if (world.is_fleet && !is_roomy)
             disk_health(world.servers[i]->machine->disk)->volume_bytes = 160u << 20;
     }
     world.servers[world.n_servers - 1]->is_replica =

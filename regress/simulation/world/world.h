@@ -80,6 +80,7 @@ struct world {
         history_retention_ns;
     uint64_t store_latency_ns, disk_latency_ns; /* at most, without a fault */
     uint64_t chaos_ns;                          /* how long faults and operations go on */
+    uint64_t sized_bytes;                       /* that clients/sizes.c may still write */
     unsigned request_rate;                      /* of all clients together, per second */
 
     uint64_t
