@@ -196,6 +196,21 @@ test_responses_that_wait_for_a_repair(void **unused)
     }
 }
 
+/* The request was queued while its server led.  A follower hears of no upload. */
+static void
+test_a_former_leader_refuses_at_once(void **unused)
+{
+    struct node_request r = {.object_durable = true, .done = count_answer};
+
+    (void)unused;
+    begin_server(MEMBER, false);
+    reach(PUBLISHED);
+    publication_roll_back(&p);
+    publication_answer(&p, &r, entry, ETCD_NO_LEADER);
+    assert_int_equal(answers, 1);
+    assert_int_equal(r.error, ETCD_NO_LEADER);
+}
+
 /* A rollback forgets the accounts of entries that never commit, whose indexes are used again. */
 static void
 test_accounts_and_leases_come_with_their_entry(void **unused)
@@ -275,6 +290,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_response_leaves_when_it_may),
         cmocka_unit_test(test_responses_that_wait_for_a_repair),
+        cmocka_unit_test(test_a_former_leader_refuses_at_once),
         cmocka_unit_test(test_accounts_and_leases_come_with_their_entry),
         cmocka_unit_test(test_a_checkpoint_brings_its_accounts),
         cmocka_unit_test(test_threads_are_woken_for_their_work),

@@ -288,6 +288,9 @@ static bool
 waits_for_store(struct publication *p, struct node_request *r)
 {
     ASSERT(mutex_is_held(&p->lock));
+    /* That refusal reveals nothing, and a follower would never hear of the upload. */
+    if (r->error == ETCD_NO_LEADER)
+        return false;
     if (!r->object_durable || (atomic_load(&p->stored_index) >= r->release_index &&
                                !leadership_store_is_lost(p->core->leadership)))
         return false;
