@@ -829,8 +829,6 @@ http_perform(struct http_client *c, struct t4_call *call,
     CURLcode code;
     t4_status st;
 
-    if (request->detached)
-        call = NULL;
     end = end_of(c->host, call, request->timeout_ns);
     st = perform(&t, call, end, &code);
     if (st != T4_E_UNAVAILABLE || t.skipped == 0 || out->sent ||

@@ -74,11 +74,6 @@ struct http_request {
      */
     bool once;
     bool direct; /* no proxy, whatever the environment says */
-    /*
-     * For cleaning up: ignore the call's deadline and cancellation; only timeout_ns
-     * counts.
-     */
-    bool detached;
     size_t limit; /* how much of the answer's body to keep; 0: HTTP_DEFAULT_LIMIT */
     /* In addition to the call's deadline.  0: none, and a body that keeps moving may pass that. */
     uint64_t timeout_ns;

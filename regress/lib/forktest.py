@@ -9,7 +9,7 @@ from sitetest import pair
 
 MANIFEST = "manifest+/latest"
 OLD_FORMAT = "--data-format=5"
-FORMATS = {"format 6": (), "format 5": (OLD_FORMAT,)}
+FORMATS = {"the newest format": (), "format 5": (OLD_FORMAT,)}
 GIVEN_UP = ("owner=east", *("gone%d=1" % i for i in range(12)))
 
 

@@ -27,7 +27,7 @@ IN_SCRIPT = re.compile(r"\.(?:message|detail|hint|reason|title)\??\.(?:includes|
                        r'(?:\.test\(|" in |" not in )\w+\.(?:message|detail|hint|reason|title)\b')
 # file: (how many, why)
 ALLOWED = {
-    "src/api/client/client.c": (2, "gRPC tells why it cannot connect only in words"),
+    "src/api/client/client.c": (5, "gRPC tells only in words why it cannot connect, and whose limit a message exceeds"),
     "src/api/client/login.c": (1, "etcd's text"),
     "src/api/core/library.c": (1, "gRPC's log"),
     "src/base/log.c": (1, "the key of a log line, not an error"),

@@ -71,19 +71,21 @@ def expire(client, lease):
     wait_for("the expiry", lambda: not any(each.ID == lease for each in client.leases().leases), 300)
 
 
-def remove(name, client, watching, how, keys=KEYS, length=LENGTH):
+def remove(name, client, watching, how, keys=KEYS, length=LENGTH, asking=None):
     """Fills the range, and empties it.  Returns how many revisions a watcher saw that take."""
     lease = 0 if how is delete else client.lease_grant(8 if how is expire else 3600).ID
     last = fill(client, keys, length, lease)
     stream = watch(watching, start_revision=last + 1)
-    how(client, lease)
-    TAP.equal(count(client), 0, "%s: no key is left after the %s" % (name, how.__name__))
+    term = client.status().raftTerm
+    how(asking or client, lease)
+    TAP.equal((count(client), count(watching), client.status().raftTerm), (0, 0, term),
+              "%s: no key is left after the %s, and the leader has stayed" % (name, how.__name__))
     return revisions_of_deletions(stream, keys)
 
 
-def remove_at_once(name, client, watching, how):
+def remove_at_once(name, client, watching, how, asking=None):
     keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
-    TAP.equal(remove(name, client, watching, how, keys), 1, "... and a watcher gets them all in one revision")
+    TAP.equal(remove(name, client, watching, how, keys, asking=asking), 1, "... and a watcher gets them all in one revision")
     if IS_LONG:  # the history of both would exceed the default quota
         client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
 
@@ -104,11 +106,9 @@ def single():
 def three(*options):
     with Cluster(*options) as cluster:
         leader, second, third = cluster.start(3)
-        term = leader.client.status().raftTerm
         for how in (delete, expire) if IS_LONG else (revoke,):
-            remove_at_once("a cluster", second.client, third.client, how)
+            remove_at_once("a cluster", leader.client, third.client, how, second.client)
         upload(second.client)
-        TAP.ok(leader.leads() and leader.client.status().raftTerm == term, "the leader has stayed", leader.log_tail(30))
         fourth = cluster.add().start()
         TAP.ok(count(fourth.client) == 0 and retry(fourth.client.range, b"uploaded").kvs, "a server with an empty disk joins")
 

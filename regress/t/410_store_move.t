@@ -602,7 +602,7 @@ def resumed(name, source, target, want):
     TAP.ok(code == 0, name + ": the same command goes on", code, out, err)
     equal_stores(source, target, name + ": every object is there")
     lock = text_of(target.path + "/leader-lock")
-    TAP.ok(b"t4-lock 6\n" in lock and b"\nmoved \n" in lock, name + ": the lock is not marked", lock)
+    TAP.ok(b"t4-lock 7\n" in lock and b"\nmoved \n" in lock, name + ": the lock is not marked", lock)
     TAP.ok(counter(target) >= counter(source), name + ": its counter is not below the source's",
            counter(target), counter(source))
     serves(target, want, name + ": the server at the target has everything")
