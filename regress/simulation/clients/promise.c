@@ -37,7 +37,8 @@ is_about_set_up(const json_t *finding)
     return strcmp(text_in(finding, "severity"), "note") == 0 ||
            strstr(" no_tls open_access catalog_open database_unprotected same_disk ",
                   check) != NULL ||
-           (strcmp(check, " one_member ") == 0 && servers_that_may_vote() == 1) ||
+           (strstr(" one_member database_alone ", check) != NULL &&
+            servers_that_may_vote() == 1) ||
            (strcmp(check, " few_voters ") == 0 && !world.may_have_votes) ||
            (strcmp(check, " clock ") == 0 &&
             (world.drift_ppm > 100 || trouble_since(TROUBLE_CLOCK, 0)));

@@ -83,7 +83,12 @@ had_to_stop(const struct life *life)
          trouble_since(TROUBLE_MISS, life->began)) &&
         strstr(log, " INFO ready ") == NULL && life->process->exit_status == 1)
         return true;
-    /* So does the winner of an election, if the bucket was set back. */
+    /* Or a full disk, if it has missed more than the log's reserve holds. */
+    if (trouble_since(TROUBLE_FULL_DISK, life->began) &&
+        strstr(log, " INFO ready ") == NULL &&
+        strstr(why, "for the log from the object store") != NULL)
+        return true;
+    /* The winner of an election refuses a bucket that was set back. */
     if (trouble_since(TROUBLE_BUCKET, asked_at) &&
         strstr(why, "is older than this data directory remembers") != NULL)
         return true;
