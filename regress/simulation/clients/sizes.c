@@ -602,19 +602,23 @@ aim_at_limit(void)
     struct round r = {&kinds[sim_below(sizeof kinds / sizeof *kinds)], .began = sim_now(),
                       .format = stored_format()};
     uint64_t size = any_size(&r);
+    /* A script that goes far beyond an entry leaves nothing behind, so it is cheap. */
+    bool is_kept = !(r.kind->traits & WRITES && r.kind->limit == ENTRY &&
+                     size > ENTRY_BYTES_MAX / 2 * 3 && size < 10 * MIB);
 
     r.is_leased =
         r.kind->traits & LEASES || (r.kind->traits & MAY_LEASE && sim_percent(20));
-    if (size > world.sized_bytes || n_rounds == UINT8_MAX)
+    if ((is_kept && size > world.sized_bytes) || n_rounds == UINT8_MAX)
         return false;
     r.number = ++n_rounds;
     r.span = span_of_prefix("%s%02x/", r.is_leased ? LEASED "y" : LARGE, r.number);
     if (count_keys(&r) != 0 || (r.is_leased && !grant(&r, TTL)))
         return false;
-    for (int tries = 0; !shape(&r, size) || !fits_run_index(&r); tries++)
+    for (int tries = 0; !shape(&r, size) || (is_kept && !fits_run_index(&r)); tries++)
         if (tries == 20)
             return false;
-    world.sized_bytes -= MIN(size, world.sized_bytes);
+    if (is_kept)
+        world.sized_bytes -= MIN(size, world.sized_bytes);
     sim_note("%s: %u keys of %zu bytes in %s, with values of %zu", r.kind->name, r.n,
              r.key_bytes, r.span.key, r.value_bytes);
     if (!(r.kind->traits & WRITES) && !fill(&r))
