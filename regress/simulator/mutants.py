@@ -314,6 +314,7 @@ SERVER_MUTANTS = {
 VOTERS = "--majority=1 --servers=3 --rate=5 --only="
 PROMISE = "--promise=1 --servers=3 --rate=2 --only=promise-"
 WISHES = {
+    "entry-of-any-size": "--only=sizes",  # an old data format would fail first, with wrong-format
     "doctor-misses-second-database": PROMISE + "prefix",
     "doctor-misses-unstarted-server": PROMISE + "unstarted",
     "doctor-trusts-followers": PROMISE + "bucket",
