@@ -256,7 +256,7 @@ SERVER_MUTANTS = {
         ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],
     "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
-    "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
+    "missed-segment-spoils-restore": [("src/data/history/find.c", "is_short && !has_arrived(r)", "false")],
     "missed-fence-ends-server": [("src/log/objectlog/log.c", "&& denies_fence", "&& false")],
     "missed-run-index-ends-server": [("src/log/leadership/joint.c", "l->is_clustered && j->had > 0", "false")],
     "missed-object-denies-database": [("src/fleet/instance.c", "if (status != T4_E_NOTFOUND)", "if (true)")],
