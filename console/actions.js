@@ -44,8 +44,8 @@ export const announceChange = () => dispatchEvent(new Event("t4-changed"));
 export const skippedNote = plan =>
   (plan.skipped ? ` Skipped: ${count(plan.skipped, "key")} whose lease is not available.` : "") +
   (plan.missing ? ` This is only a part: ${count(plan.missing, "object")} cannot come back with it.` : "");
-export const writtenAs = ({ steps, transactions = steps?.length, revision }) =>
-  steps ? `in ${num(transactions)} transactions up to revision ${revision}` : `as revision ${revision}`;
+export const writtenAs = ({ steps, transactions: n = steps?.length, revision }) =>
+  steps ? `in ${num(n)} transactions up to revision ${revision}` : `as revision ${revision}`;
 
 // A `target` is {keys}, or has any of {prefix, object, namespace}. An empty one means all keys.
 const scopeOf = ({ keys, prefix, object, namespace }) => [

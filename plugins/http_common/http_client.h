@@ -73,7 +73,7 @@ struct http_request {
      * repeated.  Set this for every conditional write.
      */
     bool once;
-    bool direct; /* no proxy, whatever the environment says */
+    bool direct;  /* no proxy, whatever the environment says */
     size_t limit; /* how much of the answer's body to keep; 0: HTTP_DEFAULT_LIMIT */
     /* In addition to the call's deadline.  0: none, and a body that keeps moving may pass that. */
     uint64_t timeout_ns;

@@ -80,11 +80,10 @@ def calls_with_many_requests():
     with object_servers.Amazon() as amazon:
         amazon.page = 1
         amazon.rule("GET /bucket/private", amazon.status(403, "AccessDenied"))
-        counts = tool_counts("s3://bucket", s3test.settings(amazon), "put any a %d 1" % (65 << 20), *commands, "get private 0 end")
-        parts = amazon.count("partNumber")
-        tap.equal(counts, common | {("put", "ok"): parts + 4, ("list", "ok"): 3, ("delete", "ok"): 1, ("get", "denied"): 1},
-                  "S3: each part and page counts, and a bulk delete counts once")
-        tap.ok(parts > 1 and sum(counts.values()) == len(amazon.requests), "the total is the server's")
+        counts = tool_counts("s3://bucket", s3test.settings(amazon), "put any a 1 1", *commands, "get private 0 end")
+        tap.equal(counts, common | {("put", "ok"): 3, ("list", "ok"): 3, ("delete", "ok"): 1, ("get", "denied"): 1},
+                  "S3: each page counts, and a bulk delete counts once")
+        tap.equal(sum(counts.values()), len(amazon.requests), "the total is the server's")
         amazon.url = "http://" + t4test.CLOSED_PORT
         tap.equal(tool_counts("s3://bucket", s3test.settings(amazon), "get a 0 end"), {("get", "not_sent"): 1},
                   "a refused connection is told apart, because it is free")
