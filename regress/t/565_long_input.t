@@ -13,8 +13,8 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import pki
-import t4test
+import pki  # noqa: E402
+import t4test  # noqa: E402
 
 TAP = t4test.Tap()
 MIB = 1 << 20

@@ -69,22 +69,23 @@
 #define SNAPSHOT_RECORD_MAX scaled(128 * MIB)
 #define SNAPSHOT_PAGE_MAX scaled(256 * MIB)
 
+#define IN_ORDER(condition) _Static_assert(condition, #condition)
 #define CHECK_BOUNDS                                                                     \
-    static_assert(REQUEST_BYTES_MAX <= PAIR_BYTES_MAX);                                  \
-    static_assert(PAIR_BYTES_MAX + HEAD_ROOM <= ENTRY_BYTES_MAX);                        \
-    static_assert(SMALL_ENTRY_MAX < ENTRY_BYTES_MAX);                                    \
-    static_assert(LOG_GROUP_MAX <= UINT32_MAX);                                          \
-    static_assert(ENTRY_BYTES_MAX + SMALL_SEGMENT_MAX <= SEGMENT_RAW_MAX);               \
-    static_assert(PEER_MESSAGE_FULL + SEGMENT_RAW_MAX + HEAD_ROOM <= PEER_MESSAGE_MAX);  \
-    static_assert(SEGMENT_OBJECT_MAX < ARCHIVE_OBJECT_MAX);                              \
-    static_assert(ARCHIVE_OBJECT_MAX <= STORE_OBJECT_MAX);                               \
-    static_assert(SST_FILE_FULL + SST_BLOCK_MAX + SST_BLOCK_MAX / 8 <= SST_OBJECT_MAX);  \
-    static_assert(SST_OBJECT_MAX <= STORE_OBJECT_MAX);                                   \
-    static_assert(SMALL_RUN_MAX <= RUN_OBJECT_MAX);                                      \
-    static_assert(ENTRY_BYTES_MAX < RESPONSE_BYTES_MAX);                                 \
-    static_assert(RESPONSE_BYTES_MAX + HEAD_ROOM <= PEER_MESSAGE_MAX);                   \
-    static_assert(SST_BLOCK_MAX + HEAD_ROOM <= SNAPSHOT_RECORD_MAX);                     \
-    static_assert(SNAPSHOT_RECORD_MAX < SNAPSHOT_PAGE_MAX)
+    IN_ORDER(REQUEST_BYTES_MAX <= PAIR_BYTES_MAX);                                       \
+    IN_ORDER(PAIR_BYTES_MAX + HEAD_ROOM <= ENTRY_BYTES_MAX);                             \
+    IN_ORDER(SMALL_ENTRY_MAX < ENTRY_BYTES_MAX);                                         \
+    IN_ORDER(LOG_GROUP_MAX <= UINT32_MAX);                                               \
+    IN_ORDER(ENTRY_BYTES_MAX + SMALL_SEGMENT_MAX <= SEGMENT_RAW_MAX);                    \
+    IN_ORDER(PEER_MESSAGE_FULL + SEGMENT_RAW_MAX + HEAD_ROOM <= PEER_MESSAGE_MAX);       \
+    IN_ORDER(SEGMENT_OBJECT_MAX < ARCHIVE_OBJECT_MAX);                                   \
+    IN_ORDER(ARCHIVE_OBJECT_MAX <= STORE_OBJECT_MAX);                                    \
+    IN_ORDER(SST_FILE_FULL + SST_BLOCK_MAX + SST_BLOCK_MAX / 8 <= SST_OBJECT_MAX);       \
+    IN_ORDER(SST_OBJECT_MAX <= STORE_OBJECT_MAX);                                        \
+    IN_ORDER(SMALL_RUN_MAX <= RUN_OBJECT_MAX);                                           \
+    IN_ORDER(ENTRY_BYTES_MAX < RESPONSE_BYTES_MAX);                                      \
+    IN_ORDER(RESPONSE_BYTES_MAX + HEAD_ROOM <= PEER_MESSAGE_MAX);                        \
+    IN_ORDER(SST_BLOCK_MAX + HEAD_ROOM <= SNAPSHOT_RECORD_MAX);                          \
+    IN_ORDER(SNAPSHOT_RECORD_MAX < SNAPSHOT_PAGE_MAX)
 
 /* The order holds in t4 itself, and at the simulation's smallest scale. */
 #define scale_shift 0
