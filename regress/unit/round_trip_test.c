@@ -796,8 +796,14 @@ run_index(void)
         f->last = slice_of(last, key_bytes);
         f->records %= f->raw_bytes / 100;
         f->min_stamp %= f->max_stamp;
-        keys += f->keys = run->counted ? ANY_OF(100, 200) : 0;
-        f->live = run->counted ? ANY_OF(0, 99) : 0;
+        f->continues = i == 1 && OPTION();
+        if (f->continues) {
+            f->first = f->last = run->sst[0].info.last;
+            f->max_stamp = run->sst[0].info.min_stamp / 2;
+            f->min_stamp = f->max_stamp / 2;
+        }
+        keys += f->keys = run->counted && !f->continues ? ANY_OF(100, 200) : 0;
+        f->live = f->keys > 0 ? ANY_OF(0, 99) : 0;
         sst_filter_add(&builder, sst_hash(f->first));
     }
     if (OPTION())
