@@ -15,18 +15,6 @@ AC_PROG_RANLIB
 AC_CHECK_TOOL([AR],[ar],[ar])
 AC_CHECK_TOOL([OBJCOPY],[objcopy],[objcopy])
 
-dnl t4 is written in C23. Debian 12's compiler, which builds the packages, knows it by its draft's name.
-AC_MSG_CHECKING([for C23])
-T4_SAVED=$CFLAGS
-for C_STANDARD in gnu23 gnu2x no; do
-  CFLAGS="$T4_SAVED -std=$C_STANDARD"
-  AC_COMPILE_IFELSE([AC_LANG_PROGRAM([])],[break])
-done
-CFLAGS=$T4_SAVED
-AC_MSG_RESULT([$C_STANDARD])
-AS_IF([test "$C_STANDARD" = no],[AC_MSG_ERROR([t4 is written in C23, which $CC does not compile. Use GCC 16])])
-AC_SUBST([C_STANDARD])
-
 dnl T4_REQUIRE(what, a condition of the preprocessor, why it is needed)
 AC_DEFUN([T4_REQUIRE],[
 AC_MSG_CHECKING([for $1])
@@ -37,6 +25,8 @@ AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[#include <stdlib.h>
   [AC_MSG_RESULT([no])
    AC_MSG_ERROR([t4 needs $1, because $3])])
 ])
+T4_REQUIRE([GCC 16 or later],[__GNUC__ >= 16],[it uses all of C23, and $CC is older or another compiler.
+Name a GCC 16 in the variable CC. sql-like-docs/guide/install.md says where to get one])
 T4_REQUIRE([Linux],[defined __linux__],[it uses epoll and Linux's file locks])
 T4_REQUIRE([glibc],[defined __GLIBC__],[it uses glibc's extensions, and controls its allocator])
 T4_REQUIRE([a 64-bit processor],[__SIZEOF_POINTER__ == 8],[it maps its whole database into memory])

@@ -56,7 +56,7 @@ if os.path.isdir(BUILD_DIR + "/go/bin"):
 SPARSE_RESERVE = os.path.join(BUILD_DIR, "regress", "preload", "sparse_reserve.so")
 # A test that builds an environment from nothing adds these, or a sanitizer's report would be lost.
 SANITIZER_OPTIONS = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
-C_STANDARD = "-std=" + os.environ.get("T4_C_STANDARD", "gnu23")
+C_STANDARD = "-std=gnu23"
 START_SECONDS = 120
 STOP_SECONDS = 60
 

@@ -42,7 +42,7 @@ my $SYSTEM_CALLS = qr/^(?:time|clock_gettime|gettimeofday|nanosleep|usleep|sleep
 my $src_dir = $ENV{T4_SRC_DIR};
 my $build_dir = $ENV{T4_BUILD_DIR};
 my $cc = $ENV{CC} // 'cc';
-my $c_standard = $ENV{T4_C_STANDARD} // 'gnu23';
+my $c_standard = 'gnu23';
 my $cxx = $ENV{CXX} // 'c++';
 
 sub slurp_lines {
@@ -331,18 +331,6 @@ sub compile_problem {
     return $? == 0 ? () : ("$header as $standard: " . ($lines[0] // 'fails'));
 }
 
-# gcc 14.2 compiles `flag ? p->n + 1 : 1` and `(flag ? p->n : 0) + 1` as `flag * p->n + 1`, which
-# reads p even if it is NULL. It does that for a bool, and not for a comparison.
-sub miscompiled_lines {
-    my ($root) = @_;
-    my $reads = qr/(?:\w|\.|->)+ \? [\w.]*(?:->|\[|\*)[^?:;]*/;
-    my $wrong = qr/(?:(?:[^=!<>]=|,|return) |\()$reads [+|^] (\w+) : \1\b|\($reads : 0\) [+|^] /;
-    return map {
-        my $path = $_;
-        map { substr($path, length "$root/") . ": use `if` for $_" } grep { / \? / && /$wrong/ } slurp_lines($path)
-    } map { files_below("$root/$_", qr/\.[ch]$/) } grep { -d "$root/$_" } qw(src plugins contrib regress);
-}
-
 my $RISKY = qr/(?<!because[ ]of[ ])--(?:alone|accept-loss|take-over-now|discard-divergent-tail|moved|no-fence|member-wait=)
     |store[ ](?:reseed|repair[ ]--force)|standby[ ]promote|drop[ ]--force/x;
 my $MAY_RISK = qr{^src/(?:recover/|reseed/|tools/(?:repair|backup)/|switchover/pass\.c|log/leadership/recovery\.h
@@ -448,15 +436,12 @@ subtest 'broken rules are detected' => sub {
     my $root = toy_tree('src/low/bad.h' => "size_t low_size(void);\n");
     like(join('', compile_problem($root, "$root/src/low/bad.h", $cc, 'c', $c_standard)),
         qr/size_t/, 'a header that needs another one before it');
-    like(join('', miscompiled_lines(toy_tree('src/low/low.c' => "n = $_;\n"))), qr/low\.c/, "gcc 14 gets $_ wrong")
-        for 'there ? old->n + 1 : 1', '(s->there ? old->n : 0) + 1';
     is_deeply([ risky_advice(toy_tree('src/low/low.c' => qq{/* "--moved" */ f('"', "run t4 store "\n    "reseed");\n})) ],
         ['src/low/low.c: use RECOVER_HINT in place of "run t4 store reseed"'], 'a hint that can fork the data');
 };
 
 none('the sources follow src/LAYERS', source_problems($src_dir));
 none('every folder has a README.md, and every source a description', readme_problems($src_dir));
-none('no expression is one that gcc 14 gets wrong', miscompiled_lines($src_dir));
 none('no hint advises what can lose or fork data', risky_advice($src_dir));
 none('the functions that pages name exist', function_problems($src_dir));
 

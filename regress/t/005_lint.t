@@ -150,14 +150,6 @@ def mypy(paths):
             "--cache-dir", os.path.join(TOOLS, "mypy"), *paths]
 
 
-def packages_compiler(paths):
-    """Debian's own compiler builds the packages, and knows only a part of C23."""
-    libraries = run(["pkg-config", "--cflags-only-I", "libxml-2.0", "luajit"])[1].split()
-    return ["/usr/bin/gcc", "-std=gnu2x", "-fsyntax-only", "-D_GNU_SOURCE", *libraries,
-            *(f'-DT4_{name}=""' for name in ("VERSION", "PLUGIN_DIR", "LIBRARY_DIR")),
-            "-Isrc", "-Isrc/include", "-Iplugins", f"-I{t4test.BUILD_DIR}/src", f"-iquote{t4test.BUILD_DIR}/src/pb", *paths]
-
-
 def biome(paths):
     return [os.path.join(TOOLS, "node_modules", ".bin", "biome"), "check", "--error-on-warnings",
             "--reporter=github", "--config-path=biome.json", *paths]
@@ -172,8 +164,6 @@ LINTERS = [
     ("cppcheck", "Cppcheck 2.10", "Debian's package cppcheck", cppcheck,
      lambda: since_release(files(C_FOLDERS, lambda path: path.endswith(".c"))),
      ("x.c", "int\nf(void)\n{\n    int a[2] = {0};\n    return a[2];\n}\n")),
-    ("the packages' compiler", "(Debian 12.", "Debian's package gcc", packages_compiler,
-     lambda: since_release(files(["src", "plugins"], lambda path: path.endswith(".c"))), ("x.c", "void *p = nullptr;\n")),
     ("shellcheck", "version: 0.9", "Debian's package shellcheck",
      lambda paths: ["shellcheck", "-f", "gcc", *paths],
      lambda: files(["."], is_shell), ("x.sh", "#!/bin/sh\nrm $1\n")),

@@ -73,6 +73,8 @@ with tempfile.TemporaryDirectory() as scratch:
     TAP.equal(missing.count("Debian package"), 1, "nothing else is missing")
     status, said = configure(scratch, CPPFLAGS="-U__SIZEOF_POINTER__ -D__SIZEOF_POINTER__=4")
     TAP.ok(status != 0 and "needs a 64-bit processor, because" in said, "32 bits are refused", said[-2000:])
+    status, said = configure(scratch, CPPFLAGS="-U__GNUC__ -D__GNUC__=15")
+    TAP.ok(status != 0 and "needs GCC 16 or later, because" in said, "an older compiler is refused", said[-2000:])
 
     TAP.equal(server_headers_in_library(scratch + "/library"), [], "the library builds without the server")
 
