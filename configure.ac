@@ -67,6 +67,7 @@ dnl Its headers are below a folder that only Cflags names.
 AS_IF([test -n "$XML2_LIBS"],[XML2_CFLAGS=`"$PKG_CONFIG" --cflags-only-I libxml-2.0`])
 T4_LIBRARY([JANSSON],[jansson],[2.13],[-ljansson],[libjansson-dev])
 T4_LIBRARY([ZLIB],[zlib],[1.2.13],[-lz],[zlib1g-dev])
+T4_LIBRARY([ISAL],[libisal],[2.30],[-lisal],[libisal-dev])
 
 AC_ARG_ENABLE([server],[AS_HELP_STRING([--disable-server],[build only libt4 and the plugins])],
   [],[enable_server=yes])
@@ -81,6 +82,7 @@ T4_LIBRARY([SSL],[libssl],[3.0],[-lssl],[libssl-dev])
 T4_LIBRARY([NGHTTP2],[libnghttp2],[1.52],[-lnghttp2],[libnghttp2-dev])
 T4_LIBRARY([SNAPPY],[snappy],[1.1],[-lsnappy],[libsnappy-dev])
 T4_LIBRARY([YAML],[yaml-0.1],[0.2.5],[-lyaml],[libyaml-dev])
+T4_LIBRARY([SYSTEMD],[libsystemd],[252],[-lsystemd],[libsystemd-dev])
 dnl protobuf-c 1.5 deprecates protoc-c in favour of protoc with its plugin.
 AC_PATH_PROG([PROTOC_GEN_C],[protoc-gen-c],[no])
 AS_IF([test "$PROTOC_GEN_C" != no],[AC_PATH_PROGS([PROTOC_C],[protoc protoc-c],[no])],[PROTOC_C=no])
@@ -98,6 +100,10 @@ AC_CHECK_HEADER([lmdb.h],
      [T4_MISSING([library lmdb],[liblmdb-dev])])],
   [T4_MISSING([header lmdb.h],[liblmdb-dev])])
 AC_SUBST([LMDB_LIBS])
+dnl libunistring has none at all.
+AC_CHECK_LIB([unistring],[u8_check],[UNISTRING_LIBS=-lunistring],
+  [T4_MISSING([library unistring],[libunistring-dev])])
+AC_SUBST([UNISTRING_LIBS])
 
 AS_IF([test -n "$missing"],
   [AC_MSG_ERROR([this is missing:$missing
