@@ -15,6 +15,10 @@
 
 enum { LINT_INSTRUCTIONS = 10000000 };
 
+static const unsigned char lint_source[] = {
+#embed "lint.lua" suffix(, 0)
+};
+
 static void
 give_up(lua_State *linter, lua_Debug *frame)
 {
@@ -97,7 +101,7 @@ run_linter(lua_State *linter)
 
     luaL_openlibs(linter);
     luaJIT_setmode(linter, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
-    if (luaL_loadstring(linter, lint_source) != 0 ||
+    if (luaL_loadstring(linter, (const char *)lint_source) != 0 ||
         luaL_loadbufferx(linter, (const char *)source.data, source.len, "=module", "t") !=
             0)
         lua_error(linter);

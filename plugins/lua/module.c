@@ -9,6 +9,10 @@
 
 enum { REQUIRE_DEPTH = 16, SOURCE_PIECE = 1024, STRINGS_MAX = 4096 };
 
+static const uint8_t t4test_source[] = {
+#embed "t4test.lua"
+};
+
 /* The parser runs no hook.  Feeding it in pieces lets the limits stop it. */
 static const char *
 read_source(lua_State *L, void *arg, size_t *size)
@@ -145,9 +149,7 @@ push_dependency(lua_State *L, const char *name)
     t4_status status;
 
     if ((c->flags & T4_COMPILE_TESTS) && strcmp(name, "t4test") == 0) {
-        push_chunk(
-            L, name,
-            (struct t4_slice){(const uint8_t *)t4test_source, strlen(t4test_source)});
+        push_chunk(L, name, (struct t4_slice){t4test_source, sizeof t4test_source});
         lua_pushcfunction(L, test_declare);
         lua_pushcfunction(L, test_request);
         return 2;

@@ -111,8 +111,6 @@ vm_of(lua_State *L)
     return vm;
 }
 
-extern const char lint_source[], t4test_source[]; /* the .lua files of this folder */
-
 /* --- limits.c ----------------------------------------------------------------------- */
 
 /*
