@@ -69,6 +69,7 @@ struct site_watch {
     bool is_open, is_stopping;            /* [lock] */
     uint64_t since_ns, fence_ns, open_ns; /* [thread] */
     bool has_complained;                  /* [thread] about this version */
+    bool is_unsaved; /* [thread] the data directory has an older version */
 };
 
 /* --- the two stores ----------------------------------------------------------------- */
@@ -491,10 +492,26 @@ check_may_serve(const struct site_watch *w, const struct site_object *site,
                             USE_SERVE, error);
 }
 
+/* A start without the store and a re-seed take the role from this copy. */
+static void
+save_site(struct site_watch *w, struct site_object *site)
+{
+    const char *dir = w->options->set.place.data_dir;
+    struct env *env = w->objects.env;
+    struct error error = {0};
+    t4_status status = env->mkdir(env->state, dir, &error);
+
+    if (status == T4_OK)
+        status = env_replace_file(env, dir, SITE_KEY, fill_copy, site, &error);
+    if (status != T4_OK && !w->is_unsaved)
+        LOG_WARN("cannot save the role of this site in the data directory; retrying",
+                 "reason", error.message, NULL);
+    w->is_unsaved = status != T4_OK;
+}
+
 static void
 adopt_site(struct site_watch *w, struct site_object *site)
 {
-    const char *dir = w->options->set.place.data_dir;
     struct env *env = w->objects.env;
     bool is_news = !site_is_same(site, &w->site), was_open, must_reopen;
     struct error error = {0};
@@ -503,8 +520,8 @@ adopt_site(struct site_watch *w, struct site_object *site)
         w->since_ns = env_now_ns(env);
         w->has_complained = false;
     }
-    if (is_news && env->mkdir(env->state, dir, NULL) == T4_OK)
-        env_replace_file(env, dir, SITE_KEY, fill_copy, site, NULL);
+    if (is_news || w->is_unsaved)
+        save_site(w, site);
     if (is_news && site->counter > 0)
         LOG_INFO("the role of this site", "role", site_role_name(site->role), "other",
                  site->other, NULL);
