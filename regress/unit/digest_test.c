@@ -142,7 +142,7 @@ flushes_and_compactions_do_not_count(void **state)
         write_entry(&eager, i, same, s.compacted);
         write_entry(&lazy, i, same, s.compacted);
         mvcc_compact(eager.mvcc, s.compacted);
-        mvcc_work(eager.mvcc, &pause, NULL);
+        (void)mvcc_work(eager.mvcc, &pause, NULL);
         if (i % 1000 != 0)
             continue;
         s.index = i;

@@ -201,7 +201,7 @@ test_a_stuck_flush_keeps_the_room_of_the_reserve(void **unused)
     look(PLENTY, true, 0);
     AWAIT(wal_nospace(wal));
     look(PLENTY, false, 0);
-    wal_prepare(wal, &(struct error){0});
+    (void)wal_prepare(wal, &(struct error){0});
     assert_false(wal_nospace(wal));
     look(RESERVE, false, 0);
     assert_true(wal_nospace(wal));

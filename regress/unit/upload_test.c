@@ -164,7 +164,7 @@ change_lock(enum change change)
     lock.holder += change == RIVAL;
     lock.data_format += change == NEWER_FORMAT ? 100 : 0;
     if (change == DELETED)
-        object_remove(bucket, (struct t4_slice[]){slice_str(LOCK_KEY)}, 1, 0, NULL);
+        (void)object_remove(bucket, (struct t4_slice[]){slice_str(LOCK_KEY)}, 1, 0, NULL);
     else if (change == DAMAGED)
         store_object(LOCK_KEY, slice_str("damage"));
     else if (change != NOTHING)

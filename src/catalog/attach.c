@@ -227,7 +227,7 @@ take(struct work *w, const struct record *old, struct record *r, struct family *
         return status;
     status = place_claim(&f->place, w->in.attach->force, &w->error);
     if (status == T4_E_PRECONDITION && old == NULL) /* another fleet was faster */
-        keys_replace(&(struct work){.catalog = w->catalog}, r, NULL, 0);
+        (void)keys_replace(&(struct work){.catalog = w->catalog}, r, NULL, 0);
     if (status != T4_OK)
         return status == T4_E_PRECONDITION ? status : T4_E_UNKNOWN;
     LOG_INFO("attached a database", "name", r->name, "url", object_url(f->place.store),

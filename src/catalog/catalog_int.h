@@ -183,16 +183,18 @@ t4_status keys_get_owner(struct work *w, const char *name, const char *id,
  * Replaces a record in one transaction, which moves it if its state has another key.  Either
  * may be NULL.  Unless `unchanged_since` is 0, no database may have been written after it.
  */
-t4_status keys_replace(struct work *w, const struct record *old, struct record *next,
-                       int64_t unchanged_since);
+[[nodiscard]] t4_status keys_replace(struct work *w, const struct record *old,
+                                     struct record *next, int64_t unchanged_since);
 /* The same, and `heir` takes the key that `old` leaves. */
 t4_status keys_succeed(struct work *w, const struct record *old, struct record *next,
                        struct record *heir, int64_t unchanged_since);
 /* For a key that is not a record.  A missing one reads as empty. */
 t4_status keys_get_plain(struct catalog *c, const char *key, struct buffer *out,
                          struct error *error);
-t4_status keys_create_plain(struct work *w, const char *key, struct t4_slice value);
-t4_status keys_put_plain(struct work *w, const char *key, struct t4_slice value);
+[[nodiscard]] t4_status keys_create_plain(struct work *w, const char *key,
+                                          struct t4_slice value);
+[[nodiscard]] t4_status keys_put_plain(struct work *w, const char *key,
+                                       struct t4_slice value);
 
 /* --- place.c: where a database lies in the bucket ----------------------------------- */
 
@@ -222,18 +224,19 @@ t4_status place_check_complete(struct place *p, struct error *error);
 void place_set_lineage(json_t *record, uint64_t cluster_id, uint64_t lineage);
 t4_status place_read_lineage(struct place *p, json_t *record, struct error *error);
 /* erase.c.  Deletes its own objects.  With `keeps_locks`, the locks and the seal stay. */
-t4_status place_erase(struct place *p, bool keeps_locks, struct error *error);
+[[nodiscard]] t4_status place_erase(struct place *p, bool keeps_locks,
+                                    struct error *error);
 /* The object `fleet` names the fleet that serves the database.  PRECONDITION: another. */
-t4_status place_claim(struct place *p, bool force, struct error *error);
+[[nodiscard]] t4_status place_claim(struct place *p, bool force, struct error *error);
 /* The same for a creation.  PRECONDITION also means that the database was detached since. */
-t4_status place_claim_first(struct place *p, struct error *error);
+[[nodiscard]] t4_status place_claim_first(struct place *p, struct error *error);
 t4_status place_refuse_claim(struct error *error);
 /* As fleet_catalog.check_claim(). */
 t4_status place_judge_claim(void *catalog, struct object_store *store,
                             struct t4_slice text, struct error *error);
 /* PRECONDITION: it names another fleet.  NOTFOUND: no fleet has the database. */
 t4_status place_check_claim(struct place *p, struct error *error);
-t4_status place_disclaim(struct place *p, struct error *error);
+[[nodiscard]] t4_status place_disclaim(struct place *p, struct error *error);
 
 /* --- follow.c: this server's list of the databases ---------------------------------- */
 
@@ -404,8 +407,8 @@ void losses_save(struct catalog *c);
 
 /* *out is NULL if the object is missing or damaged. */
 t4_status awake_read(struct object_store *catalog, json_t **out, struct error *error);
-t4_status awake_write(struct object_store *catalog, const json_t *list,
-                      struct error *error);
+[[nodiscard]] t4_status awake_write(struct object_store *catalog, const json_t *list,
+                                    struct error *error);
 void awake_note_closing(struct catalog *c, const char *name); /* [lock] */
 /* These are chores. */
 void awake_publish(struct catalog *c);

@@ -68,7 +68,7 @@ make_ready(struct work *w, struct record *r, struct place *p)
     if (status == T4_OK)
         status = keys_replace(w, r, &next, 0);
     else if (status == T4_E_PRECONDITION) /* a restored record; it has moved on since */
-        keys_replace(&(struct work){.catalog = w->catalog}, r, NULL, 0);
+        (void)keys_replace(&(struct work){.catalog = w->catalog}, r, NULL, 0);
     record_free(r);
     *r = next;
     return status;
@@ -112,7 +112,7 @@ fill(struct work *w, struct record *r, struct snapshot_file *snapshot)
     t4_status status = place_open(w->catalog, r, &p, &w->error);
 
     if (status != T4_OK)
-        keys_replace(&own, r, NULL, 0);
+        (void)keys_replace(&own, r, NULL, 0);
     else if ((status = seed_database(w, r, &p, snapshot)) == T4_OK)
         status = make_ready(w, r, &p);
     else if (!w->catalog->is_stopping)
@@ -476,7 +476,7 @@ create_instead(struct work *w, struct record *r, const struct record *old,
         status = drop_record(w, old, r, 0);
     /* Once its record was sent, only a lost race proves that nothing names the prefix. */
     if (status != T4_OK && p.store != NULL && (r->stored.len == 0 || w->has_lost_race))
-        place_erase(&p, false, &(struct error){0});
+        (void)place_erase(&p, false, &(struct error){0});
     place_close(&p);
     return status;
 }

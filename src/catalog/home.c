@@ -37,7 +37,7 @@ home_check(struct catalog *c, bool may_write)
             c->home = strtoull((const char *)text.data, NULL, 16) | 1;
         } else if (may_write) {
             buffer_printf(&text, "%016" PRIx64, here);
-            keys_create_plain(&w, HOME_KEY, buffer_slice(&text));
+            (void)keys_create_plain(&w, HOME_KEY, buffer_slice(&text));
         }
     }
     buffer_free(&text);

@@ -255,7 +255,7 @@ use_context(struct invocation *v)
     if (contexts_lock(v, &all, &error) == T4_OK &&
         (f->none || (c = contexts_find(&all, v->word[0], &error)) != NULL)) {
         all.current = v->word[0];
-        contexts_save(&all, &error);
+        (void)contexts_save(&all, &error);
     }
     contexts_unlock(&all);
     if (error.status != T4_OK)

@@ -52,7 +52,7 @@ t4_status contexts_lock(const struct invocation *v, struct contexts *out,
                         struct error *error);
 void contexts_unlock(struct contexts *all);
 /* Replaces the file atomically. */
-t4_status contexts_save(struct contexts *all, struct error *error);
+[[nodiscard]] t4_status contexts_save(struct contexts *all, struct error *error);
 /* After that, deletes the private files of `old` that no context uses, except a password. */
 void contexts_delete_files(const struct contexts *all, const struct context *old);
 

@@ -148,8 +148,8 @@ crashes_check(struct fleet_database *d, struct error *error)
     if (status == T4_OK && n > 0 && record[n - 1] != 0) {
         status = doom_engine(d, error);
         if (status == T4_OK) /* if this fails, the engine is only rebuilt once more */
-            env->pwrite(env->state, file, &handled, sizeof handled,
-                        count * sizeof handled, &ignored);
+            (void)!env->pwrite(env->state, file, &handled, sizeof handled,
+                               count * sizeof handled, &ignored);
     }
     env->close(env->state, file);
     return status == T4_OK && has_crashed_twice(record, n) ? refuse(d, error) : status;

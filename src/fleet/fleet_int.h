@@ -150,7 +150,8 @@ const char *name_branch(const struct fleet *f, const char *name);
 
 /* --- marks.c: which databases may hold the only copy of a write --------------------- */
 
-t4_status mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error);
+[[nodiscard]] t4_status mark_set(struct fleet *f, const char *name, bool *is_new,
+                                 struct error *error);
 bool mark_is_set(struct fleet *f, const char *name);
 void mark_clear(struct fleet *f, const char *name);
 typedef void fleet_name_fn(void *arg, const char *name);

@@ -142,7 +142,7 @@ store_divergence(struct mirror *m)
     struct error ignored;
 
     if (!mirror_is_over(m) && node_mirror_record(m->node).has_diverged != m->has_diverged)
-        mirror_set_phase(m, MIRROR_FOLLOWING, &ignored);
+        (void)mirror_set_phase(m, MIRROR_FOLLOWING, &ignored);
 }
 
 /* Returns why the session has ended. */

@@ -84,10 +84,10 @@ t4_status line_open(struct mirror *m, struct line *line, uint64_t session,
                     struct error *error);
 void line_close(struct line *line);
 /* Waits for the commit.  PRECONDITION stands for ETCD_NOT_LEADER of struct mirror_change. */
-t4_status mirror_commit(struct mirror *m, struct mirror_change *change,
-                        struct error *error);
-t4_status mirror_set_phase(struct mirror *m, enum mirror_phase phase,
-                           struct error *error);
+[[nodiscard]] t4_status mirror_commit(struct mirror *m, struct mirror_change *change,
+                                      struct error *error);
+[[nodiscard]] t4_status mirror_set_phase(struct mirror *m, enum mirror_phase phase,
+                                         struct error *error);
 
 /* copy.c */
 enum copy_what { COPY_CHANGED_USERS, COPY_PASSWORDS, COPY_EVERYTHING };

@@ -64,16 +64,16 @@ struct staged_log {
 /* Opens or creates it, and ends it after d->last at the latest. */
 t4_status staged_log_open(struct core *c, const struct copy_description *d,
                           struct staged_log *out, struct error *error);
-t4_status staged_log_add(struct staged_log *s, struct t4_slice entry,
-                         struct error *error);
-t4_status staged_log_sync(struct staged_log *s, struct error *error);
+[[nodiscard]] t4_status staged_log_add(struct staged_log *s, struct t4_slice entry,
+                                       struct error *error);
+[[nodiscard]] t4_status staged_log_sync(struct staged_log *s, struct error *error);
 void staged_log_close(struct staged_log *s);
 /* Declares the staged files complete. */
-t4_status catchup_stage(struct core *c, const struct copy_description *d,
-                        struct error *error);
+[[nodiscard]] t4_status catchup_stage(struct core *c, const struct copy_description *d,
+                                      struct error *error);
 void catchup_discard(struct core *c);
 /* Before the engine, the log and the store's memory are opened. */
-t4_status catchup_switch(struct core *c, struct error *error);
+[[nodiscard]] t4_status catchup_switch(struct core *c, struct error *error);
 
 /* catchup_source.c */
 /* False: the peer is not connected. */

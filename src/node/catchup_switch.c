@@ -112,7 +112,7 @@ catchup_discard(struct core *c)
 {
     if (core_has_file(c, DESCRIPTION)) { /* it must not come back for half of a copy */
         core_remove_file(c, DESCRIPTION);
-        core_sync_folder(c, NULL, NULL);
+        (void)core_sync_folder(c, NULL, NULL);
     }
     if (core_has_file(c, STAGED_LOG))
         core_remove_file(c, STAGED_LOG);

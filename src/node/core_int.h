@@ -175,15 +175,16 @@ core_header(const struct core *c, int64_t revision)
 /* identity.c */
 /* Reads the identity, or generates one (identity.fresh) for identity_write() to save. */
 t4_status identity_open(struct core *c, struct error *error);
-t4_status identity_write(struct core *c, struct error *error);
+[[nodiscard]] t4_status identity_write(struct core *c, struct error *error);
 /* Durably marks the directory with this data format, unless it has it or a higher one. */
 t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
 /* Brings the directory's files up to date after a successful start. */
 t4_status identity_upgrade(struct core *c, struct error *error);
 /* Records that the log is new.  Until it has caught up, it vouches for nothing in a re-seed. */
-t4_status identity_note_new_log(struct core *c, struct error *error);
+[[nodiscard]] t4_status identity_note_new_log(struct core *c, struct error *error);
 /* Records that the directory has lost entries, and takes a new incarnation. */
-t4_status identity_renew(struct core *c, uint64_t lost_index, struct error *error);
+[[nodiscard]] t4_status identity_renew(struct core *c, uint64_t lost_index,
+                                       struct error *error);
 /* True from then until the next function has run, also across restarts. */
 bool identity_has_lost_entries(struct core *c);
 /* Returns the highest `lost_index` since the directory last caught up, or 0. */
@@ -202,7 +203,8 @@ void identity_close(struct core *c);
 /* These take a name in the data directory; the last also NULL, for that directory. */
 bool core_has_file(const struct core *c, const char *name);
 void core_remove_file(const struct core *c, const char *name); /* or a whole folder */
-t4_status core_sync_folder(const struct core *c, const char *name, struct error *error);
+[[nodiscard]] t4_status core_sync_folder(const struct core *c, const char *name,
+                                         struct error *error);
 #define ENGINE_INCOMING "engine/incoming"
 enum old_engine {
     OLD_ENGINE_KEEP,      /* unless it is damaged: then it is set aside */
@@ -215,8 +217,8 @@ void core_delete_engine_aside(struct core *c);
 /* For catchup_int.h.  The last two replace the closed engine with the incoming one. */
 t4_status core_open_incoming_engine(struct core *c, struct engine **out,
                                     struct error *error);
-t4_status core_delete_engine(struct core *c, struct error *error);
-t4_status core_adopt_engine(struct core *c, struct error *error);
+[[nodiscard]] t4_status core_delete_engine(struct core *c, struct error *error);
+[[nodiscard]] t4_status core_adopt_engine(struct core *c, struct error *error);
 /* Adds what the operator should know of such an engine to the failure of a start. */
 void core_explain_engine_aside(const struct core *c, struct error *error);
 /* Returns mvcc_options.hash_epoch. */

@@ -73,8 +73,8 @@ void divergence_show(struct core *c, struct node_cluster_view *view);
 t4_status divergence_open(struct core *c, bool *is_wrong, struct error *error);
 t4_status divergence_emptied(struct core *c, struct error *error);
 /* Writes the file.  One thread at a time. */
-t4_status divergence_save(struct core *c, const struct divergence_state *s,
-                          struct error *error);
+[[nodiscard]] t4_status divergence_save(struct core *c, const struct divergence_state *s,
+                                        struct error *error);
 /* Passes the state from the file on to the new hub, the metrics and `is_raised`. */
 void divergence_show_to_parts(struct core *c);
 

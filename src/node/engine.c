@@ -282,7 +282,7 @@ core_delete_engine_aside(struct core *c)
 
     core_remove_file(c, NODE_ASIDE_IS_SOUND);
     is_renamed = env->rename(env->state, from, to, NULL) == T4_OK;
-    env->sync_dir(env->state, dir, NULL);
+    (void)!env->sync_dir(env->state, dir, NULL);
     temporary_remove(env, is_renamed ? to : from);
     LOG_INFO("deleted the old storage engine, which is no longer needed", NULL);
     note_aside(c, false);
@@ -330,7 +330,7 @@ core_hash_epoch(struct core *c)
     }
     if (got != sizeof epoch && c->identity.format < DATA_FORMAT_ENGINE_HASH) {
         env->random(env->state, epoch, sizeof epoch);
-        env_replace_file(env, dir, TEMPORARY_EPOCH, epoch_bytes, epoch, NULL);
+        (void)env_replace_file(env, dir, TEMPORARY_EPOCH, epoch_bytes, epoch, NULL);
     }
     mem_free(path);
     mem_free(dir);

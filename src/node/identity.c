@@ -182,7 +182,7 @@ sync_parent(const struct core *c)
 {
     char *parent = env_path(c->data_dir, "..");
 
-    c->options.env->sync_dir(c->options.env->state, parent, NULL);
+    (void)!c->options.env->sync_dir(c->options.env->state, parent, NULL);
     mem_free(parent);
 }
 
@@ -287,12 +287,12 @@ identity_record_catching_up(struct core *c, uint64_t incarnation)
 
         /* If a power failure brought the file back, a whole log would count as a bad one. */
         if (env->unlink(env->state, path, NULL) == T4_OK)
-            env->sync_dir(env->state, c->data_dir, NULL);
+            (void)!env->sync_dir(env->state, c->data_dir, NULL);
         mem_free(path);
     }
     if (c->identity.format <= DATA_FORMAT_MEMBERS) {
         c->identity.process = incarnation;
-        identity_write(c, &(struct error){0});
+        (void)identity_write(c, &(struct error){0});
     }
 }
 

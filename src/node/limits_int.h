@@ -98,7 +98,7 @@ void limits_free(struct limits *l);
 /* Brackets such a wait. */
 void limits_wait_for_disk(struct limits *l, enum disk_waiter who, bool waits);
 /* As wal_sync(), and notes how long it took. */
-t4_status limits_sync_log(struct limits *l, struct error *error);
+[[nodiscard]] t4_status limits_sync_log(struct limits *l, struct error *error);
 /* As node_look_at_disk(). */
 void limits_look_at_disk(struct limits *l, struct disk_view *out);
 /* Sets or clears log_is_gone, and returns false while it is set.  [keeper] */

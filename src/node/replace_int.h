@@ -28,8 +28,8 @@ struct replacement {
  * and above the end of the local log, which then continues after it.  No response may be
  * waiting for a commit.  Any failure but CANCELLED (the node is stopping) is fatal.  [role]
  */
-t4_status replace_state(struct replacement *r, struct evaluation *e,
-                        struct hydration *next, struct error *error);
+[[nodiscard]] t4_status replace_state(struct replacement *r, struct evaluation *e,
+                                      struct hydration *next, struct error *error);
 /* Waits for a replacement, and refuses later ones.  Returns whether the threads run. */
 bool replace_close(struct replacement *r);
 

@@ -632,8 +632,8 @@ continue_alone(struct restore *r, struct evaluation *e, struct hydration *next,
     if (r->paused != NULL)
         checkpointer_restored(r->paused, &r->checkpoint);
     e->core->identity.generation = r->checkpoint.generation;
-    identity_write(e->core,
-                   &(struct error){0}); /* a start also reads it from the manifest */
+    /* A start also reads it from the manifest. */
+    (void)identity_write(e->core, &(struct error){0});
     return T4_OK;
 }
 
@@ -693,7 +693,7 @@ commit(struct restore *r, struct error *error)
     if (status == T4_OK)
         status = switch_over(r, e, error);
     if (status != T4_E_UNKNOWN) /* the log and the manifest agree again */
-        leadership_expect_restore(e->core->leadership, false, &(struct error){0});
+        (void)leadership_expect_restore(e->core->leadership, false, &(struct error){0});
     if (status != T4_OK) /* keepalives had to wait */
         leases_excuse(e, began);
     node_leave_role(r->node);

@@ -47,7 +47,8 @@ void self_test_stop(struct self_test *t);
 void self_test_free(struct self_test *t);
 
 /* Creates and deletes this server's scratch object. */
-t4_status self_test_write(const struct core *c, struct object_store *store,
-                          const struct object_policy *policy, struct error *error);
+[[nodiscard]] t4_status self_test_write(const struct core *c, struct object_store *store,
+                                        const struct object_policy *policy,
+                                        struct error *error);
 
 #endif

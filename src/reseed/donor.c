@@ -404,7 +404,7 @@ restore_seal(struct object_store *store)
     struct t4_put put = {.size = sizeof put, .key = slice_str(SEAL_NAMES_KEY)};
 
     if (object_head(root, put.key, OBJECT_RETRY(GLANCE_NS), NULL, NULL) == T4_E_NOTFOUND)
-        object_put(root, &put, OBJECT_RETRY(GLANCE_NS), NULL, NULL);
+        (void)object_put(root, &put, OBJECT_RETRY(GLANCE_NS), NULL, NULL);
     object_close(root);
 }
 

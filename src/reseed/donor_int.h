@@ -81,8 +81,8 @@ struct moved {
 };
 t4_status moved_decode(struct t4_slice text, struct moved *out);
 bool url_is_directory(const char *url);
-t4_status moved_record(const struct donor *d, struct error *error);
-t4_status moved_record_online(const struct donor *d, struct error *error);
+[[nodiscard]] t4_status moved_record(const struct donor *d, struct error *error);
+[[nodiscard]] t4_status moved_record_online(const struct donor *d, struct error *error);
 /* False: the directory's store has not moved to `to`. */
 bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]);
 /* Opens a store without creating its folder. */
@@ -91,9 +91,10 @@ t4_status moved_open(const struct donor *d, const char *url, struct object_store
 t4_status moved_get_lock(struct object_store *store, struct lock_object *lock,
                          struct t4_object_info *info, struct error *error);
 /* Marks the lock of `old`.  With `creates`, also if there is none.  `found` may be NULL. */
-t4_status moved_fence(const struct donor *d, struct object_store *old,
-                      struct object_store *current, const char *to, bool creates,
-                      struct lock_object *found, struct error *error);
+[[nodiscard]] t4_status moved_fence(const struct donor *d, struct object_store *old,
+                                    struct object_store *current, const char *to,
+                                    bool creates, struct lock_object *found,
+                                    struct error *error);
 
 /* target.c */
 struct target_state {
@@ -171,7 +172,8 @@ struct log_extent {
 struct log_extent extent_of(const struct subject *subject, const struct copy *c);
 
 /* seed.c */
-t4_status seed_write(struct subject *s, int64_t *revision, struct error *error);
+[[nodiscard]] t4_status seed_write(struct subject *s, int64_t *revision,
+                                   struct error *error);
 t4_status seed_bury(struct subject *s, struct error *error);
 t4_status seed_retire_parent(struct subject *s, struct error *error);
 

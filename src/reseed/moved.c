@@ -214,7 +214,7 @@ fence_chain(const struct donor *d, struct object_store *old)
 
     if (objectlog_open(&options, &log, &found, &ignored) == T4_OK &&
         found == OBJECTLOG_COMPLETE)
-        objectlog_take_from_members(log, &(uint64_t){0}, &ignored);
+        (void)objectlog_take_from_members(log, &(uint64_t){0}, &ignored);
     objectlog_close(log);
 }
 

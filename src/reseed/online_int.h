@@ -49,8 +49,8 @@ void shipment_close(struct shipment *s);
 void shipment_free(struct shipment *s);
 /* Reads s->transit, and stores it with another phase.  BUSY: it has changed meanwhile. */
 t4_status shipment_read(struct shipment *s, struct error *error);
-t4_status shipment_write(struct shipment *s, enum transit_phase phase,
-                         struct error *error);
+[[nodiscard]] t4_status shipment_write(struct shipment *s, enum transit_phase phase,
+                                       struct error *error);
 /* Claims the target, and makes this run the only one.  The phase is then OPEN or MOVED. */
 t4_status shipment_take(struct shipment *s, struct error *error);
 /* Fails as shipment_mark() would if a branch has a server of its own.  It only reads. */
@@ -58,9 +58,10 @@ t4_status shipment_check_branches(struct shipment *s, struct error *error);
 /* Copies until little is left. */
 t4_status shipment_copy(struct shipment *s, struct error *error);
 /* Edits all locks of the source, as transit_mark() does.  It fails if a stranger holds one. */
-t4_status shipment_mark(struct shipment *s, enum move_state mark, struct error *error);
+[[nodiscard]] t4_status shipment_mark(struct shipment *s, enum move_state mark,
+                                      struct error *error);
 /* Freezes the marked source, copies the rest, and decides.  BUSY: take it, and try again. */
-t4_status shipment_switch(struct shipment *s, struct error *error);
+[[nodiscard]] t4_status shipment_switch(struct shipment *s, struct error *error);
 t4_status shipment_finish(struct shipment *s, struct error *error);
 /* CANCELLED: the server stops, or an abort waits. */
 t4_status online_pause(const struct online *o, uint64_t ns, struct error *error);

@@ -97,7 +97,7 @@ fence_hosted(struct reseeder *r, const T4__V1__ReseedDatabase *h, const char *fr
         url_address(object_url(current), false, address);
         old = object_view(old, folder);
         current = object_view(current, folder);
-        moved_fence(d, old, current, address, false, NULL, &(struct error){0});
+        (void)moved_fence(d, old, current, address, false, NULL, &(struct error){0});
         object_close(old);
         object_close(current);
     }

@@ -168,7 +168,7 @@ claim_target(struct shipment *s, struct error *error)
         (status = copier_create(s->copier, key, buffer_slice(&text), false, error)) ==
             T4_OK &&
         (status = check_target_is_empty(s, error)) != T4_OK)
-        copier_remove(s->copier, &key, 1, &(struct error){0});
+        (void)copier_remove(s->copier, &key, 1, &(struct error){0});
     buffer_free(&text);
     return status;
 }

@@ -145,8 +145,8 @@ first_start_finish(const struct run_options *o)
     if (directory_has(o->own_dir, "identity")) {
         env->unlink(env->state, path, NULL);
         if (!directory_has(o->set.place.data_dir, ETCD_GUARD)) /* each start tries */
-            env_replace_file(env, o->set.place.data_dir, ETCD_GUARD, fill_guard, NULL,
-                             &(struct error){0});
+            (void)env_replace_file(env, o->set.place.data_dir, ETCD_GUARD, fill_guard,
+                                   NULL, &(struct error){0});
     }
     mem_free(path);
 }

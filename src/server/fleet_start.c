@@ -37,7 +37,7 @@ fleet_check_directory(const struct run_options *o, struct error *error)
         return error_hint(error,
                           "create the directory, or choose another data directory");
     above = env_path(dir, "..");
-    env->sync_dir(env->state, above, NULL); /* it need not be readable */
+    (void)!env->sync_dir(env->state, above, NULL); /* it need not be readable */
     mem_free(above);
     return status;
 }

@@ -182,7 +182,8 @@ record_source(struct standby *s, struct site_object site)
 
     site_set_other(&next, s->source_url);
     if (strcmp(object_url_inner(next.other), object_url_inner(site.other)) != 0)
-        site_swap(s->site, &site, &next, &(struct error){0}); /* or the next round does */
+        (void)site_swap(s->site, &site, &next,
+                        &(struct error){0}); /* or the next round does */
 }
 
 static t4_status

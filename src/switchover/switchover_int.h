@@ -59,7 +59,8 @@ t4_status hold_open(const struct sites *s, struct object_store *store,
                     struct site_hold *h, struct error *error);
 /* CANCELLED: the site has changed.  Call it between the read of an object and its swap. */
 t4_status hold_check(const struct site_hold *h, struct error *error);
-t4_status hold_set_role(struct site_hold *h, enum site_role role, struct error *error);
+[[nodiscard]] t4_status hold_set_role(struct site_hold *h, enum site_role role,
+                                      struct error *error);
 /* Says that the site is not a standby.  EXISTS: it is a primary. */
 t4_status refuse_role(const struct site_hold *h, struct error *error);
 void sites_pause(const struct sites *s, uint64_t ns, const char *what);

@@ -48,6 +48,9 @@ struct env_stat {
     uint64_t volume_bytes; /* size of the file system; 0: unknown */
 };
 
+/* [[nodiscard]] for a pointer to a function.  `(void)!` discards the result on purpose. */
+#define MUST_CHECK [[gnu::warn_unused_result]]
+
 struct env {
     void *state; /* belongs to the implementation; first argument of each function */
 
@@ -59,20 +62,24 @@ struct env {
     t4_status (*pread)(void *, struct env_file *, void *data, size_t n, uint64_t offset,
                        size_t *got, struct error *);
     /* Writes all n bytes, or fails. */
-    t4_status (*pwrite)(void *, struct env_file *, const void *data, size_t n,
-                        uint64_t offset, struct error *);
-    t4_status (*datasync)(void *, struct env_file *, struct error *); /* fdatasync */
-    t4_status (*sync)(void *, struct env_file *, struct error *);     /* fsync */
-    t4_status (*truncate)(void *, struct env_file *, uint64_t size, struct error *);
+    MUST_CHECK t4_status (*pwrite)(void *, struct env_file *, const void *data, size_t n,
+                                   uint64_t offset, struct error *);
+    MUST_CHECK t4_status (*datasync)(void *, struct env_file *,
+                                     struct error *); /* fdatasync */
+    MUST_CHECK t4_status (*sync)(void *, struct env_file *, struct error *); /* fsync */
+    MUST_CHECK t4_status (*truncate)(void *, struct env_file *, uint64_t size,
+                                     struct error *);
     /* Extends a file to `size` bytes that read as zeros, and reserves their disk space. */
-    t4_status (*allocate)(void *, struct env_file *, uint64_t size, struct error *);
+    MUST_CHECK t4_status (*allocate)(void *, struct env_file *, uint64_t size,
+                                     struct error *);
     t4_status (*stat)(void *, const char *path, struct env_stat *, struct error *);
     /* Takes an exclusive lock; BUSY if another process holds it. */
     t4_status (*lock)(void *, struct env_file *, struct error *);
-    t4_status (*rename)(void *, const char *from, const char *to, struct error *);
+    MUST_CHECK t4_status (*rename)(void *, const char *from, const char *to,
+                                   struct error *);
     t4_status (*unlink)(void *, const char *path, struct error *);
     t4_status (*mkdir)(void *, const char *path, struct error *); /* 0700; EXISTS is OK */
-    t4_status (*sync_dir)(void *, const char *path, struct error *);
+    MUST_CHECK t4_status (*sync_dir)(void *, const char *path, struct error *);
     /* Calls fn for each entry of a directory except . and .., in no particular order. */
     t4_status (*list)(void *, const char *path, void (*fn)(void *arg, const char *name),
                       void *arg, struct error *);

@@ -16,8 +16,9 @@
  * those of env.h.
  */
 typedef void env_fill_fn(void *arg, const struct env_stat *st, struct buffer *text);
-t4_status env_replace_file(struct env *env, const char *dir, const char *name,
-                           env_fill_fn *fill, void *arg, struct error *error);
+[[nodiscard]] t4_status env_replace_file(struct env *env, const char *dir,
+                                         const char *name, env_fill_fn *fill, void *arg,
+                                         struct error *error);
 
 /* Appends such a file to *out.  CORRUPT: it has more than `limit` bytes. */
 t4_status env_read_file(struct env *env, const char *dir, const char *name, size_t limit,

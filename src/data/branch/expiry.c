@@ -269,7 +269,7 @@ branch_set_expiry(const struct branch_options *o, const char *name, uint64_t exp
      * rest has to be measured, whatever the clock says.  If this fails, the branch goes late.
      */
     if (status == T4_OK && c.until_ms != 0)
-        ages_credit(
+        (void)ages_credit(
             c.parent.log, AGES_OF_BRANCHES,
             (struct age){.id = age_id(&c.line), .ms = c.now_ms - c.line.created_ms},
             &(struct error){0});

@@ -170,6 +170,6 @@ hold_release(struct branch_hold *h)
     if (h == NULL)
         return;
     /* If this fails, the hold lapses by itself. */
-    objectlog_edit_registry(h->database.log, remove_hold, h, &(struct error){0});
+    (void)objectlog_edit_registry(h->database.log, remove_hold, h, &(struct error){0});
     hold_free(h);
 }

@@ -76,7 +76,7 @@ database_unlist(struct database *d)
         struct database above;
 
         database_at(d->options, folder, &above);
-        objectlog_edit_hosted(above.log, remove_line, &id, &list, &ignored);
+        (void)objectlog_edit_hosted(above.log, remove_line, &id, &list, &ignored);
         database_close(&above);
         hosted_list_free(&list);
         folder = (struct branch_folder){folder.id, a->step[i].id};

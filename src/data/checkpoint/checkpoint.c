@@ -530,7 +530,8 @@ open_log(struct checkpointer *c, struct error *error)
     status = look_back(c, error);
     if (status != T4_OK)
         return status;
-    publish_eras(c, &(struct error){0}); /* if this fails, the next manifest has them */
+    /* If this fails, the next manifest has them. */
+    (void)publish_eras(c, &(struct error){0});
     folding_follow_manifest(c);
     forgetting_open(c);
     checkpointer_tell_covered(c);

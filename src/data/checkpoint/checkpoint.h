@@ -253,14 +253,16 @@ struct checkpoint_seed {
 };
 #define CHECKPOINT_SEED_INDEX 1 /* the index for records from a snapshot */
 struct objectlog;
-t4_status checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
-                          struct sst_source records, struct error *error);
+[[nodiscard]] t4_status checkpoint_seed(struct objectlog *log,
+                                        const struct checkpoint_seed *seed,
+                                        struct sst_source records, struct error *error);
 /* The eras of a database that begins with this checkpoint. */
 void checkpoint_found_eras(const struct checkpoint_object *first, struct era_list *out);
 /* Writes only the base of such a checkpoint, and enters it in *c, which has all else. */
-t4_status checkpoint_write_base(struct objectlog *log, uint32_t data_format,
-                                struct sst_source records, struct checkpoint_object *c,
-                                struct error *error);
+[[nodiscard]] t4_status checkpoint_write_base(struct objectlog *log, uint32_t data_format,
+                                              struct sst_source records,
+                                              struct checkpoint_object *c,
+                                              struct error *error);
 /* Returns the key, the bytes and the hash of the object that stores `c`. */
 void checkpoint_pack(const struct checkpoint_object *c, char key[CHECKPOINT_KEY_BYTES],
                      struct buffer *object, uint8_t sha[HASH_BYTES]);
@@ -309,6 +311,7 @@ t4_status checkpoint_gc_standby(const struct gc_options *o,
 t4_status checkpoint_gc(const struct gc_options *options, struct gc_result *result,
                         struct error *error);
 /* Deletes every object of options->store, a branch that is no longer registered. */
-t4_status checkpoint_erase(const struct gc_options *options, struct error *error);
+[[nodiscard]] t4_status checkpoint_erase(const struct gc_options *options,
+                                         struct error *error);
 
 #endif

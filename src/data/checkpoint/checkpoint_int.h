@@ -97,26 +97,28 @@ struct run_target {
 };
 
 /* The key contains the hash of the body, so anything else under it is damaged and replaced. */
-t4_status uploads_put(const struct run_target *t, const char *key, struct t4_slice body,
-                      struct error *error);
+[[nodiscard]] t4_status uploads_put(const struct run_target *t, const char *key,
+                                    struct t4_slice body, struct error *error);
 /* Exchanges *object for a spare buffer.  A failure is that of an earlier upload. */
-t4_status uploads_begin(struct run_target *t, const char key[SST_KEY_BYTES],
-                        struct buffer *object, struct error *error);
+[[nodiscard]] t4_status uploads_begin(struct run_target *t, const char key[SST_KEY_BYTES],
+                                      struct buffer *object, struct error *error);
 /* Waits for all uploads.  Returns `status`, or if that is OK, the first failure. */
-t4_status uploads_end(struct run_target *t, t4_status status, struct error *error);
+[[nodiscard]] t4_status uploads_end(struct run_target *t, t4_status status,
+                                    struct error *error);
 
 /*
  * Writes reduced records as a run.  The caller sets the members of `run` from first_index
  * to is_base, and the function adds the files.  *out describes the run for the
  * checkpoint.  NOTFOUND: there are no records, and so no run.
  */
-t4_status run_write(struct run_target *t, struct sst_source *records,
-                    struct run_index *run, struct checkpoint_run *out,
-                    struct error *error);
+[[nodiscard]] t4_status run_write(struct run_target *t, struct sst_source *records,
+                                  struct run_index *run, struct checkpoint_run *out,
+                                  struct error *error);
 /* Writes all records of a state as the only run of *o. */
-t4_status seed_write_base(struct run_target *target, const struct checkpoint_seed *seed,
-                          struct sst_source records, struct checkpoint_object *o,
-                          struct error *error);
+[[nodiscard]] t4_status seed_write_base(struct run_target *target,
+                                        const struct checkpoint_seed *seed,
+                                        struct sst_source records,
+                                        struct checkpoint_object *o, struct error *error);
 
 /* --- reading the log ---------------------------------------------------------------- */
 
@@ -524,14 +526,17 @@ void lag_describe(const struct checkpointer *c, struct checkpoint_view *out);
  * publish.c: turns the log up to the mark into a checkpoint.  It continues the index and the runs
  * of `base`, or if that is NULL, of the newest checkpoint.
  */
-t4_status publish(struct checkpointer *c, const struct checkpoint_mark *mark,
-                  const struct checkpoint_object *base, struct error *error);
+[[nodiscard]] t4_status publish(struct checkpointer *c,
+                                const struct checkpoint_mark *mark,
+                                const struct checkpoint_object *base,
+                                struct error *error);
 t4_status publish_survey(struct checkpointer *c, uint64_t last, struct error *error);
 /* Writes `next` as the manifest, with our term and generation. */
-t4_status publish_manifest(struct checkpointer *c, struct manifest_object *next,
-                           struct error *error);
+[[nodiscard]] t4_status publish_manifest(struct checkpointer *c,
+                                         struct manifest_object *next,
+                                         struct error *error);
 /* Each new manifest gets the eras.  One that may have lost writes does not wait for that. */
-t4_status publish_eras(struct checkpointer *c, struct error *error);
+[[nodiscard]] t4_status publish_eras(struct checkpointer *c, struct error *error);
 
 /*
  * If the newest checkpoint has lost its object or the index of a run, it is useless, and
@@ -539,11 +544,13 @@ t4_status publish_eras(struct checkpointer *c, struct error *error);
  * this takes off the newest and everything in between, and the next checkpoint starts
  * from the older one.  publish.c
  */
-t4_status publish_without_damaged(struct checkpointer *c, struct error *error);
+[[nodiscard]] t4_status publish_without_damaged(struct checkpointer *c,
+                                                struct error *error);
 
 /* Writes the object of a checkpoint; *sha: its hash. */
-t4_status checkpoint_put(struct objectlog *log, const struct checkpoint_object *o,
-                         uint8_t sha[SHA256_BYTES], struct error *error);
+[[nodiscard]] t4_status checkpoint_put(struct objectlog *log,
+                                       const struct checkpoint_object *o,
+                                       uint8_t sha[SHA256_BYTES], struct error *error);
 
 /* window.c */
 struct window {
@@ -573,8 +580,8 @@ t4_status window_check_last(struct checkpointer *c, const struct manifest_object
 void window_explain(struct checkpointer *c, const struct window *w, t4_status status);
 
 /* Retires checkpoints in the manifest, and the log below them.  It measures *w.  publish.c */
-t4_status publish_retirement(struct checkpointer *c, struct window *w,
-                             struct error *error);
+[[nodiscard]] t4_status publish_retirement(struct checkpointer *c, struct window *w,
+                                           struct error *error);
 /*
  * The same after something on the list was found damaged.  Nothing is removed while it is
  * on the list, so it must come off with age like any other.
@@ -582,8 +589,9 @@ t4_status publish_retirement(struct checkpointer *c, struct window *w,
 void publish_retirement_of_damaged(struct checkpointer *c);
 
 /* The same for t4 gc, as far as the retention allows, and even in a store that refuses all writes. */
-t4_status publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
-                                     struct error *error);
+[[nodiscard]] t4_status publish_retirement_by_hand(struct collector *g,
+                                                   const struct gc_options *o,
+                                                   struct error *error);
 
 /* --- repairs ------------------------------------------------------------------------ */
 
@@ -635,7 +643,8 @@ void archive_note_floor(struct checkpointer *c);
 struct chain_floor archive_place_after(void *c, uint64_t slot);
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */
 /* Makes one archive that ends with this listed checkpoint at the latest.  NOTFOUND: it cannot. */
-t4_status archive_up_to(struct checkpointer *c, uint64_t index, struct error *error);
+[[nodiscard]] t4_status archive_up_to(struct checkpointer *c, uint64_t index,
+                                      struct error *error);
 t4_status archive_step(struct checkpointer *c, struct error *error);
 
 #endif

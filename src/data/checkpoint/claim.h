@@ -28,7 +28,7 @@ struct store_claim {
  * EXISTS: the store is not empty.  PRECONDITION: another restore is unfinished, and `mark`
  * describes it.  The caller explains these two.  Other errors fill *error.
  */
-t4_status store_claim(struct store_claim *c, struct error *error);
-t4_status store_claim_release(struct store_claim *c, struct error *error);
+[[nodiscard]] t4_status store_claim(struct store_claim *c, struct error *error);
+[[nodiscard]] t4_status store_claim_release(struct store_claim *c, struct error *error);
 
 #endif

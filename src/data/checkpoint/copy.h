@@ -36,7 +36,7 @@ struct copy_result {
 };
 
 /* Needs only read access to the source.  After a failure, repeat it with the same moment. */
-t4_status checkpoint_copy(const struct copy_request *q, struct copy_result *out,
-                          struct error *error);
+[[nodiscard]] t4_status checkpoint_copy(const struct copy_request *q,
+                                        struct copy_result *out, struct error *error);
 
 #endif

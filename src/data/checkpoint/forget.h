@@ -44,7 +44,9 @@ bool forget_is_done(struct objectlog *log);
  * Writes the report on the store.  An empty `problem` says that it is done; the saved bytes of
  * damaged slots are then listed, or deleted if the request says so.  Find `is_pinned` before the deletion.
  */
-t4_status forget_write_report(struct objectlog *log, const struct forgetting *f,
-                              const char *problem, bool is_pinned, struct error *error);
+[[nodiscard]] t4_status forget_write_report(struct objectlog *log,
+                                            const struct forgetting *f,
+                                            const char *problem, bool is_pinned,
+                                            struct error *error);
 
 #endif

@@ -44,8 +44,9 @@ void moment_close(struct moment *m);
  * Writes the log up to the moment as runs, with `term` and `index` in their keys.  `to`
  * must be able to read the base's files, because too many runs are folded.
  */
-t4_status moment_write_runs(struct moment *m, struct objectlog *to, uint64_t term,
-                            uint64_t index, struct error *error);
+[[nodiscard]] t4_status moment_write_runs(struct moment *m, struct objectlog *to,
+                                          uint64_t term, uint64_t index,
+                                          struct error *error);
 /* A state from another database.  Its records are those of checkpoint_seed(). */
 struct foreign_state {
     struct sst_source records; /* without space 's' */
@@ -53,22 +54,25 @@ struct foreign_state {
     struct system_records system; /* complete once `records` has ended */
 };
 /* Replaces moment_open() and moment_write_runs() for such a state. */
-t4_status moment_write_foreign(struct moment *m, const struct foreign_state *state,
-                               struct objectlog *to, uint64_t term, uint64_t index,
-                               struct error *error);
+[[nodiscard]] t4_status moment_write_foreign(struct moment *m,
+                                             const struct foreign_state *state,
+                                             struct objectlog *to, uint64_t term,
+                                             uint64_t index, struct error *error);
 /*
  * Writes the checkpoint, with `system` as its system records.  The caller sets all members
  * of *c except the runs.  c->index must be above the moment's index.  This function
  * records c->compacted in `system`, and returns the object's hash in `sha`.
  */
-t4_status moment_write_checkpoint(struct moment *m, struct objectlog *to,
-                                  struct system_records *system,
-                                  struct checkpoint_object *c, uint8_t sha[HASH_BYTES],
-                                  struct error *error);
+[[nodiscard]] t4_status moment_write_checkpoint(struct moment *m, struct objectlog *to,
+                                                struct system_records *system,
+                                                struct checkpoint_object *c,
+                                                uint8_t sha[HASH_BYTES],
+                                                struct error *error);
 /* Writes only the run of system records, for a caller that stores *c itself. */
-t4_status moment_write_system(struct moment *m, struct objectlog *to,
-                              struct system_records *system, struct checkpoint_object *c,
-                              struct error *error);
+[[nodiscard]] t4_status moment_write_system(struct moment *m, struct objectlog *to,
+                                            struct system_records *system,
+                                            struct checkpoint_object *c,
+                                            struct error *error);
 /* Returns the records of that last run, for a caller that merges them itself. */
 void moment_system_changes(struct moment *m, struct system_records *system,
                            uint64_t index, int64_t compacted, struct sst_sorter *out);
@@ -78,9 +82,9 @@ void moment_system_changes(struct moment *m, struct system_records *system,
 /* Checks that the leader of `term` can add a restore to the manifest. */
 t4_status moment_check_restore(struct objectlog *log, uint64_t term, struct error *error);
 /* Swaps the manifest.  After any error but UNKNOWN, the swap has not happened. */
-t4_status moment_publish_restore(struct objectlog *log, const struct checkpoint_object *c,
-                                 const uint8_t sha[HASH_BYTES],
-                                 struct checkpoint_restore facts,
-                                 const struct era_list *eras, struct error *error);
+[[nodiscard]] t4_status
+moment_publish_restore(struct objectlog *log, const struct checkpoint_object *c,
+                       const uint8_t sha[HASH_BYTES], struct checkpoint_restore facts,
+                       const struct era_list *eras, struct error *error);
 
 #endif

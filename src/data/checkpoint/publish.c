@@ -391,8 +391,8 @@ publish_retirement_of_damaged(struct checkpointer *c)
      */
     if (look_at_runs(c, &objectlog_manifest(c->log)->newest, &error) != T4_OK)
         return;
-    publish_retirement(c, &(struct window){0},
-                       &error); /* if this fails, the next round tries again */
+    (void)publish_retirement(c, &(struct window){0},
+                             &error); /* if this fails, the next round tries again */
 }
 
 /*

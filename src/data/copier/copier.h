@@ -56,10 +56,11 @@ struct copier_object {
 /* Checks as much as its kind allows. */
 bool copier_object_is_good(const struct copier_object *o, struct t4_slice body);
 /* Has a thread read, check and create it.  An error may be that of an earlier object. */
-t4_status copier_add(struct copier *c, const struct copier_object *o,
-                     struct error *error);
+[[nodiscard]] t4_status copier_add(struct copier *c, const struct copier_object *o,
+                                   struct error *error);
 /* Waits for them, or drops them if `status` is a failure.  Returns the first failure. */
-t4_status copier_wait(struct copier *c, t4_status status, struct error *error);
+[[nodiscard]] t4_status copier_wait(struct copier *c, t4_status status,
+                                    struct error *error);
 
 /* --- single requests, repeated for about ten seconds -------------------------------- */
 
@@ -69,13 +70,14 @@ t4_status copier_get_tagged(struct copier *c, struct object_store *s, struct t4_
                             uint64_t limit, struct buffer *out,
                             struct t4_object_info *info, struct error *error);
 /* Creates it at the target, or compares it if it is `there`.  PRECONDITION: the bytes differ. */
-t4_status copier_create(struct copier *c, struct t4_slice key, struct t4_slice body,
-                        bool there, struct error *error);
+[[nodiscard]] t4_status copier_create(struct copier *c, struct t4_slice key,
+                                      struct t4_slice body, bool there,
+                                      struct error *error);
 /* Replaces whatever the target has.  PRECONDITION: it has changed meanwhile. */
-t4_status copier_replace(struct copier *c, struct t4_slice key, struct t4_slice body,
-                         struct error *error);
-t4_status copier_remove(struct copier *c, const struct t4_slice *keys, size_t n,
-                        struct error *error);
+[[nodiscard]] t4_status copier_replace(struct copier *c, struct t4_slice key,
+                                       struct t4_slice body, struct error *error);
+[[nodiscard]] t4_status copier_remove(struct copier *c, const struct t4_slice *keys,
+                                      size_t n, struct error *error);
 t4_status copier_list_next(struct copier *c, struct object_cursor *l,
                            struct error *error);
 

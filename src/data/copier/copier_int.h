@@ -59,8 +59,9 @@ struct target_object {
 /* request.c.  A version without a tag stands for no object. */
 t4_status copier_get_version(struct copier *c, struct t4_slice key, struct buffer *out,
                              struct t4_object_info *version, struct error *error);
-t4_status copier_swap(struct copier *c, struct t4_slice key, struct t4_slice body,
-                      struct t4_object_info *version, struct error *error);
+[[nodiscard]] t4_status copier_swap(struct copier *c, struct t4_slice key,
+                                    struct t4_slice body, struct t4_object_info *version,
+                                    struct error *error);
 
 /* sync.c */
 t4_status sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
@@ -76,15 +77,16 @@ void known_forget(struct copier *c);
 t4_status copier_check(const struct copier *c, const struct copier_object *o,
                        struct t4_slice body, struct error *error);
 t4_status round_get(struct round *r, struct branch_folder folder, const char *key);
-t4_status round_put(struct round *r, struct branch_folder folder, const char *key);
-t4_status round_copy(struct round *r, const char *key);
+[[nodiscard]] t4_status round_put(struct round *r, struct branch_folder folder,
+                                  const char *key);
+[[nodiscard]] t4_status round_copy(struct round *r, const char *key);
 enum presence round_presence(const struct round *r, const char *key);
 t4_status round_damaged(const struct round *r, const char *key);
 t4_status round_diverged(const struct round *r);
 
 /* queue.c.  Takes over a body that is checked. */
-t4_status copier_add_body(struct copier *c, const struct copier_object *o,
-                          struct buffer *body, struct error *error);
+[[nodiscard]] t4_status copier_add_body(struct copier *c, const struct copier_object *o,
+                                        struct buffer *body, struct error *error);
 /* Ends the threads of an empty queue. */
 void copier_rest(struct copier *c);
 /* Ends the pauses between tries, for good.  Any thread. */

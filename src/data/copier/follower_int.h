@@ -106,14 +106,14 @@ struct objectlog *follower_open_log(const struct follower *f,
                                     struct branch_folder folder);
 void follower_close_log(struct objectlog *log);
 /* Replaces the version *o.  NOTFOUND: another copier was faster, so look at the target again. */
-t4_status follower_swap(struct follower *f, struct branch_folder folder, const char *key,
-                        struct target_object *o, struct t4_slice text,
-                        struct error *error);
-t4_status follower_publish_registry(struct follower *f, struct followed *b,
-                                    struct error *error);
+[[nodiscard]] t4_status follower_swap(struct follower *f, struct branch_folder folder,
+                                      const char *key, struct target_object *o,
+                                      struct t4_slice text, struct error *error);
+[[nodiscard]] t4_status follower_publish_registry(struct follower *f, struct followed *b,
+                                                  struct error *error);
 /* Only marks the target's lines that b->registry shows as removed. */
-t4_status follower_publish_removals(struct follower *f, struct followed *b,
-                                    struct error *error);
+[[nodiscard]] t4_status follower_publish_removals(struct follower *f, struct followed *b,
+                                                  struct error *error);
 t4_status follower_copy_bound_names(struct follower *f, struct error *error);
 t4_status follower_copy_endpoints(struct follower *f, struct error *error);
 

@@ -197,7 +197,7 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
         char key[SAVED_KEY_BYTES];
         struct t4_slice name = slice_str(saved_key(key, saved.at[i].id));
 
-        objectlog_remove(log, &name, 1, &(struct error){0});
+        (void)objectlog_remove(log, &name, 1, &(struct error){0});
     }
     mem_free(saved.at);
     mem_free(old);

@@ -190,7 +190,7 @@ void counts_free(struct counts *c);
 /* The engine is another one, or has become complete: look at the whole table again. */
 void counts_restart(struct counts *c);
 /* Adds the counts' part to the slice that completes the flush of this memtable. */
-t4_status counts_flush(struct mvcc *m, const struct memtable *t);
+[[nodiscard]] t4_status counts_flush(struct mvcc *m, const struct memtable *t);
 bool counts_are_due(struct mvcc *m);
 /* Does one slice of revising the table.  NOTFOUND: there was nothing to do after all. */
 t4_status counts_work(struct mvcc *m, struct error *error);

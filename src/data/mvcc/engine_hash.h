@@ -56,7 +56,8 @@ t4_status engine_hash_read(struct mvcc_reader *r, struct engine_hash *h);
 /* Makes m->hashing current. */
 t4_status hashing_load(struct mvcc *m, struct error *error);
 /* Writes the slice's operations with the new hash.  The slice must have room for one more. */
-t4_status hashing_write(struct mvcc *m, uint64_t flushed, struct error *error);
+[[nodiscard]] t4_status hashing_write(struct mvcc *m, uint64_t flushed,
+                                      struct error *error);
 /* Frees it, and leaves it ready for another engine. */
 void hashing_reset(struct hashing *h);
 

@@ -315,7 +315,8 @@ bool mvcc_compaction_needs_flush(struct mvcc *m);
  * else: the engine failed, and *error says how.  `pause_ns`: how long to wait before the
  * next slice.
  */
-t4_status mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error);
+[[nodiscard]] t4_status mvcc_work(struct mvcc *m, uint64_t *pause_ns,
+                                  struct error *error);
 bool mvcc_has_work(struct mvcc *m);
 /* True between two slices of a flush.  [engine thread, or while it does not run] */
 bool mvcc_is_flushing(const struct mvcc *m);
@@ -360,9 +361,9 @@ void mvcc_piece_add(struct mvcc_piece *p, struct t4_slice key, struct t4_slice v
  * to state->flushed.  Call it before anything else.  After a crash, the engine still says
  * that it is empty: discard it.
  */
-t4_status mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
-                    const struct mvcc_piece *records, struct t4_slice mark,
-                    struct error *error);
+[[nodiscard]] t4_status mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
+                                  const struct mvcc_piece *records, struct t4_slice mark,
+                                  struct error *error);
 /* Appends the engine's mark to *out; NOTFOUND: it has none, so the engine is complete. */
 t4_status mvcc_read_mark(struct mvcc *m, struct buffer *out, struct error *error);
 /*

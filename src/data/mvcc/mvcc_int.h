@@ -148,9 +148,10 @@ void mvcc_slice_put(struct mvcc_job *job, struct t4_slice key, struct t4_slice v
 void mvcc_slice_delete(struct mvcc_job *job, struct t4_slice key);
 /* The same for a record whose digest the caller has, which saves a search. */
 void mvcc_slice_delete_known(struct mvcc_job *job, struct t4_slice key, uint64_t digest);
-t4_status mvcc_slice_write(struct mvcc *m, uint64_t flushed, struct error *error);
-t4_status mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed,
-                                    struct error *error);
+[[nodiscard]] t4_status mvcc_slice_write(struct mvcc *m, uint64_t flushed,
+                                         struct error *error);
+[[nodiscard]] t4_status mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed,
+                                                  struct error *error);
 
 /* compact.c */
 void compact_begin(struct mvcc *m, int64_t revision);

@@ -30,7 +30,7 @@ t4_status mvcc_sweep(struct mvcc *m, struct sweep_slice *out, struct error *erro
 /* True if the next start would continue the sweep elsewhere.  [engine thread] */
 bool mvcc_sweep_is_unsaved(const struct mvcc *m);
 /* Stores the hash and the sweep's position, as every other write does.  [engine thread] */
-t4_status mvcc_sweep_save(struct mvcc *m, struct error *error);
+[[nodiscard]] t4_status mvcc_sweep_save(struct mvcc *m, struct error *error);
 
 /*
  * Checks one snapshot of the engine, and copies its records for mvcc_import().  One thread at a
@@ -44,7 +44,8 @@ t4_status mvcc_export_next(struct mvcc_export *e, struct buffer *out, uint64_t *
                            struct error *error);
 void mvcc_export_close(struct mvcc_export *e); /* NULL is allowed */
 /* Writes such records into a new engine that nothing else uses, and returns its hash so far. */
-t4_status mvcc_import(struct mvcc *m, struct t4_slice records, uint64_t flushed,
-                      uint64_t *hash, struct error *error);
+[[nodiscard]] t4_status mvcc_import(struct mvcc *m, struct t4_slice records,
+                                    uint64_t flushed, uint64_t *hash,
+                                    struct error *error);
 
 #endif

@@ -59,7 +59,7 @@ void scrub_close_folder(struct objectlog *log);
 t4_status scrub_get_hint(const struct scrub_options *options, struct branch_folder folder,
                          const char *key, struct buffer *out, struct error *error);
 /* Does not retry.  Returns NOTFOUND without writing if the store has no manifest. */
-t4_status scrub_put(struct object_store *store, const char *key, struct t4_slice body,
-                    uint64_t timeout_ns);
+[[nodiscard]] t4_status scrub_put(struct object_store *store, const char *key,
+                                  struct t4_slice body, uint64_t timeout_ns);
 
 #endif

@@ -170,7 +170,8 @@ save(struct scrub *s)
          at += SCRUB_KEY_BYTES)
         memcpy(r.suspect[r.n++], s->suspects.data + at, SCRUB_KEY_BYTES);
     scrub_record_encode(&text, &r);
-    scrub_put(s->options.store, SCRUB_KEY, buffer_slice(&text), s->options.timeout_ns);
+    (void)scrub_put(s->options.store, SCRUB_KEY, buffer_slice(&text),
+                    s->options.timeout_ns);
     buffer_free(&text);
     s->must_save = false;
     s->saved_ns = env_now_ns(s->options.env);
@@ -195,7 +196,7 @@ repair(struct scrub *s, const struct store_damage *d)
     struct object_store *root = object_view(o->store, (struct branch_folder){0, 0});
 
     if (strcmp(d->key, SEAL_NAMES_KEY) == 0)
-        scrub_put(root, d->key, slice_str(""), o->timeout_ns);
+        (void)scrub_put(root, d->key, slice_str(""), o->timeout_ns);
     else if (o->repair != NULL)
         o->repair(o->arg, d);
     object_close(root);

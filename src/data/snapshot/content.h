@@ -29,7 +29,8 @@ t4_status snapshot_read(struct snapshot_file *f, struct snapshot_content *out,
 t4_status snapshot_count(struct snapshot_file *f, const char *bucket, uint64_t *n,
                          struct error *error);
 /* Writes a snapshot and its hash into an empty file, without syncing it. */
-t4_status snapshot_create(struct env *env, struct env_file *file,
-                          const struct snapshot_content *content, struct error *error);
+[[nodiscard]] t4_status snapshot_create(struct env *env, struct env_file *file,
+                                        const struct snapshot_content *content,
+                                        struct error *error);
 
 #endif

@@ -98,9 +98,11 @@ struct snapshot_facts {
  * Writes a snapshot as a bbolt file, into a temporary file without a name.  The caller
  * closes it.
  */
-t4_status snapshot_write(struct env *env, const char *dir, struct revisions *h,
-                         const struct snapshot_facts *facts, struct env_file **out,
-                         uint64_t *size, struct error *error);
+[[nodiscard]] t4_status snapshot_write(struct env *env, const char *dir,
+                                       struct revisions *h,
+                                       const struct snapshot_facts *facts,
+                                       struct env_file **out, uint64_t *size,
+                                       struct error *error);
 /* CRC-32C of the same, without facts that differ between etcd's members (schema.h). */
 t4_status snapshot_hash(struct revisions *h, const struct snapshot_facts *facts,
                         uint32_t *hash, struct error *error);

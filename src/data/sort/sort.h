@@ -28,8 +28,8 @@ struct sort;
 struct sort *sort_new(struct env *env, const char *dir, size_t memory);
 void sort_free(struct sort *s); /* NULL is allowed */
 /* Adds a copy of a record.  INVALID: it is above SNAPSHOT_RECORD_MAX. */
-t4_status sort_add(struct sort *s, struct t4_slice key, struct t4_slice value,
-                   struct error *error);
+[[nodiscard]] t4_status sort_add(struct sort *s, struct t4_slice key,
+                                 struct t4_slice value, struct error *error);
 /*
  * Returns the records in order.  After the first call, nothing more can be added.
  * NOTFOUND at the end.  Key and value are valid until the next call.

@@ -118,8 +118,8 @@ void sst_writer_split_keys(struct sst_writer *w);
  * the one before it, or is larger than SST_BLOCK_MAX.  After a failure, only call
  * sst_writer_free().
  */
-t4_status sst_writer_add(struct sst_writer *w, struct t4_slice key, struct t4_slice value,
-                         struct error *error);
+[[nodiscard]] t4_status sst_writer_add(struct sst_writer *w, struct t4_slice key,
+                                       struct t4_slice value, struct error *error);
 /*
  * Returns true if the file should end here; `key` is the encoded key of the next record.
  * Then finish the file and add the record to the next one.  This depends only on the
@@ -134,8 +134,8 @@ uint64_t sst_writer_bytes(const struct sst_writer *w); /* of that file's object 
  * The keys in *info are valid until the next call on the writer, which is then empty.
  * INVALID: no records.
  */
-t4_status sst_writer_finish(struct sst_writer *w, struct buffer *object,
-                            struct sst_info *info, struct error *error);
+[[nodiscard]] t4_status sst_writer_finish(struct sst_writer *w, struct buffer *object,
+                                          struct sst_info *info, struct error *error);
 
 /* --- reading (reader.c) ------------------------------------------------------------- */
 

@@ -443,7 +443,7 @@ note_later_leader(struct leadership *l)
     m->lock_counter = lock->counter;
     m->joining = true;
     m->taken = (struct previous_lock){.rule = RULE_LOCAL};
-    store_memory_write(l, &(struct error){0});
+    (void)store_memory_write(l, &(struct error){0});
 }
 
 /* A start heals its log only from the remembered place on, and doubt_place() has gone further back. */
@@ -560,7 +560,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     /* The lock was an old one and proves nothing, so the next start must jump (I10). */
     if (status == T4_E_CORRUPT && objectlog_term_was_used(l->chain)) {
         l->memory.taken = (struct previous_lock){.rule = RULE_LOCAL};
-        store_memory_write(l, NULL);
+        (void)store_memory_write(l, NULL);
     }
     return status == T4_E_IO ? T4_E_INTERNAL
                              : status; /* a local disk error: do not retry */

@@ -179,7 +179,7 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
         status = join_clustered(l, l->memory.led_term, out, error);
     /* A new disk may be the only witness, if the damaged store is then set back (I16). */
     if (status == T4_E_CORRUPT && l->memory.lock_counter == 0)
-        acquire_note_counters(l, &(struct error){0});
+        (void)acquire_note_counters(l, &(struct error){0});
     if (status != T4_OK)
         return status;
     l->memory.rule = RULE_OBJECT;
@@ -412,7 +412,7 @@ attach(struct leadership *l, struct error *error)
                 return T4_E_CANCELLED;
     }
     leadership_note_degraded(l, NULL);
-    acquire_note_counters(l, NULL);
+    (void)acquire_note_counters(l, NULL);
     mutex_lock(&l->lock);
     l->object_index = l->uploaded;
     l->object_revision = l->revision;
@@ -561,7 +561,7 @@ leadership_end(struct leadership *l)
 {
     join_thread(l, true);
     if (l->is_clustered && l->memory.place.next_slot != l->stored.place.next_slot)
-        store_memory_write(l, NULL); /* it only saves the next start some reading */
+        (void)store_memory_write(l, NULL); /* it only saves the next start some reading */
 }
 
 /* --- reading the chain -------------------------------------------------------------- */
@@ -589,7 +589,7 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
         strncmp(l->stored.url, url, sizeof l->stored.url - 1) != 0) {
         snprintf(l->memory.url, sizeof l->memory.url, "%s", url);
         l->memory.probed = false;
-        store_memory_write(l, NULL);
+        (void)store_memory_write(l, NULL);
     }
     if (save || now - l->stored_ns > MEMORY_NS || l->stored.place.next_slot == 0)
         leadership_end(l);
@@ -660,7 +660,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     store_memory_note_verdict(l, status, error);
     leadership_check(l);
     if (status == T4_OK) /* a full disk must not prevent an election */
-        acquire_note_counters(l, NULL);
+        (void)acquire_note_counters(l, NULL);
     if (status == T4_E_NOTFOUND && error->op == FILE_OP_NONE) /* a 404 may be wrong */
         return error->status = T4_E_UNAVAILABLE;
     return simplify(loss_pass_damage(l, status, !leads));

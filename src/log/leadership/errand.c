@@ -39,7 +39,7 @@ skip(struct leadership *l, const struct checkpoint_object *c)
     if (l->memory.manifest_counter < counter)
         l->memory.manifest_counter = counter;
     /* If this fails, the next start only reads more of the chain. */
-    store_memory_write(l, &(struct error){0});
+    (void)store_memory_write(l, &(struct error){0});
 }
 
 void

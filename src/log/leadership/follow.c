@@ -46,7 +46,7 @@ tell_node(struct leadership *l, const struct leadership_acquired *a, struct erro
     wal_set_object_frontier(l->wal, a->object_frontier);
     /* The next start must not look for a part of the log that is about to be deleted. */
     if (l->stored.place.last_index < covered)
-        store_memory_write(l, NULL);
+        (void)store_memory_write(l, NULL);
     status = l->options.followed(l->options.arg, a, covered, error);
     if (status == T4_OK && !is_news && wal_mark(l->wal, error) == T4_E_IO)
         status = T4_E_IO;

@@ -71,22 +71,23 @@ t4_status join_own_state(const struct leadership *l, uint64_t index,
 /* The same, but the newest checkpoint can stand in for the entry. */
 t4_status join_state_at(struct leadership *l, uint64_t index, struct entry_state *out,
                         struct error *error);
-t4_status join_start_log(struct join *j, struct error *error);
-t4_status join_append(struct join *j, uint64_t index, int64_t revision,
-                      struct t4_slice entry, struct error *error);
-t4_status join_flush(struct join *j, struct error *error);
+[[nodiscard]] t4_status join_start_log(struct join *j, struct error *error);
+[[nodiscard]] t4_status join_append(struct join *j, uint64_t index, int64_t revision,
+                                    struct t4_slice entry, struct error *error);
+[[nodiscard]] t4_status join_flush(struct join *j, struct error *error);
 void join_describe(const struct join *j, bool was_reset, struct leadership_acquired *out);
 
 /* join_tail.c.  Each concerns the entries after `keep`. */
-t4_status join_save_tail(struct join *j, uint64_t keep, struct error *error);
+[[nodiscard]] t4_status join_save_tail(struct join *j, uint64_t keep,
+                                       struct error *error);
 /* Logs what was saved, if anything. */
 void join_report_tail(struct join *j, const char *message);
 t4_status join_refuse_tail(struct join *j, uint64_t keep, struct error *error);
 /* For writes that we cannot find in the log, and so can neither save nor cut off. */
 t4_status join_refuse_state(const struct leadership *l, struct error *error);
 /* Saves and truncates them.  If they were `acknowledged`, it refuses unless the operator has asked. */
-t4_status join_cut_tail(struct join *j, uint64_t keep, bool acknowledged,
-                        struct error *error);
+[[nodiscard]] t4_status join_cut_tail(struct join *j, uint64_t keep, bool acknowledged,
+                                      struct error *error);
 bool join_tail_was_acknowledged(const struct leadership *l, uint64_t keep);
 /* The store contradicts them. */
 t4_status join_diverge(struct join *j, uint64_t keep, struct error *error);
@@ -113,6 +114,7 @@ t4_status join_compare_entry(struct join *j, uint64_t index, struct t4_slice ent
 /* join_reset.c */
 void join_report_jump(const char *why, const struct entry *reset);
 /* The chain ends at `tail_end`. */
-t4_status join_append_reset(struct join *j, uint64_t tail_end, struct error *error);
+[[nodiscard]] t4_status join_append_reset(struct join *j, uint64_t tail_end,
+                                          struct error *error);
 
 #endif

@@ -204,9 +204,10 @@ t4_status leadership_check_log(const struct leadership *l, struct wal *wal,
  * lacks the entries. *keeps_engine: the new log continues from `flushed`. *folder has the old
  * log; always free it.
  */
-t4_status leadership_heal_log(struct leadership *l, const struct wal_options *options,
-                              uint64_t flushed, bool *keeps_engine, char **folder,
-                              struct error *error);
+[[nodiscard]] t4_status leadership_heal_log(struct leadership *l,
+                                            const struct wal_options *options,
+                                            uint64_t flushed, bool *keeps_engine,
+                                            char **folder, struct error *error);
 /*
  * Hands over a log that is open but not started. `whole` is false if recovery found signs
  * that it has lost its end. Returns false if it has, by those signs or by the memory.
@@ -263,8 +264,8 @@ void leadership_skip(struct leadership *l, const struct checkpoint_object *resto
  * Brackets the time in which the manifest may have a restore that the log lacks, so that a start
  * after a crash asks the store.  It waits for the store thread.  Do not swap after a failure.
  */
-t4_status leadership_expect_restore(struct leadership *l, bool expects,
-                                    struct error *error);
+[[nodiscard]] t4_status leadership_expect_restore(struct leadership *l, bool expects,
+                                                  struct error *error);
 
 /*
  * True if this server certainly leads at this moment.  Under OBJECT that is the lease; asking
@@ -330,13 +331,13 @@ struct leadership_recollection {
 t4_status leadership_recall(struct env *env, const char *data_dir,
                             struct leadership_recollection *out, struct error *error);
 /* Replaces the memory of a directory that is not open, and now has a copy of a peer's log. */
-t4_status leadership_adopt_memory(struct env *env, const char *data_dir,
-                                  const struct leadership_ids *ids,
-                                  const struct leadership_recollection *from,
-                                  struct error *error);
+[[nodiscard]] t4_status
+leadership_adopt_memory(struct env *env, const char *data_dir,
+                        const struct leadership_ids *ids,
+                        const struct leadership_recollection *from, struct error *error);
 /* Makes the next start of a directory that is not open wait for its store. */
-t4_status leadership_disown_lock(struct env *env, const char *data_dir,
-                                 struct error *error);
+[[nodiscard]] t4_status leadership_disown_lock(struct env *env, const char *data_dir,
+                                               struct error *error);
 /* Makes one request.  It waits for five seconds at most. */
 bool leadership_store_answers(struct object_store *store);
 
@@ -345,7 +346,7 @@ bool leadership_store_answers(struct object_store *store);
 /* These replace leadership_start() and _stop(). One thread at a time, except where noted. */
 
 /* Sets up the store that leadership_identify() found empty. Another server may be faster. */
-t4_status leadership_create(struct leadership *l, struct error *error);
+[[nodiscard]] t4_status leadership_create(struct leadership *l, struct error *error);
 /*
  * Makes the store and a directory of this data format fit for a cluster, waiting for the
  * store if it must. out->term is the term to promise.
@@ -371,9 +372,10 @@ bool leadership_is_latecomer(const struct leadership *l);
  * a reset entry (I10). `once_had` is the last entry of a log that this directory has lost,
  * or 0. Errors are as for the fetch.
  */
-t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
-                                uint64_t once_had, struct leadership_acquired *out,
-                                struct error *error);
+[[nodiscard]] t4_status leadership_begin_term(struct leadership *l, uint64_t term,
+                                              bool alone, uint64_t once_had,
+                                              struct leadership_acquired *out,
+                                              struct error *error);
 /* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);
 /*

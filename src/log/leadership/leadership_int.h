@@ -264,7 +264,7 @@ void leadership_check_locked(const struct leadership *l);
 
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);
-t4_status store_memory_write(struct leadership *l, struct error *error);
+[[nodiscard]] t4_status store_memory_write(struct leadership *l, struct error *error);
 bool store_memory_was_standby(const struct store_memory *m);
 /* Records whether a join with the chain has refused a voter's writes. */
 void store_memory_note_verdict(struct leadership *l, t4_status status,
@@ -289,7 +289,7 @@ t4_status acquire_check_role(const struct leadership *l, const struct lock_objec
                              enum store_use use, struct error *error);
 t4_status acquire_check_store(struct leadership *l, struct error *error);
 /* Writes down what the store showed: its counters, and that it is this directory's. */
-t4_status acquire_note_counters(struct leadership *l, struct error *error);
+[[nodiscard]] t4_status acquire_note_counters(struct leadership *l, struct error *error);
 /* Records what we are waiting for. Logs it on a change, and rarely otherwise. */
 void leadership_seek(struct leadership *l, t4_status status, const struct error *why);
 
@@ -314,8 +314,10 @@ struct slots_restored {
     uint64_t left_end; /* the slot after the highest one that is still damaged, or 0 */
 };
 /* Restores the damaged ones among our newest slots, as far as our log has their entries. */
-t4_status own_slots_restore(const struct leadership *l, struct objectlog *chain,
-                            struct slots_restored *out, struct error *error);
+[[nodiscard]] t4_status own_slots_restore(const struct leadership *l,
+                                          struct objectlog *chain,
+                                          struct slots_restored *out,
+                                          struct error *error);
 /* True if the notes prove that this disk went back to before it filled that slot. */
 bool own_slots_are_older(const struct leadership *l, uint64_t slot);
 /* For a directory that leaves its history: the other one may use the same terms and slots. */
@@ -419,7 +421,7 @@ bool kept_lock_is_valid(const struct leadership *l);
 bool kept_lock_is_in_store(const struct leadership *l);
 void kept_lock_read(struct leadership *l);
 /* Both remove the record.  The second only logs a failure. */
-t4_status kept_lock_drop(struct leadership *l, struct error *error);
+[[nodiscard]] t4_status kept_lock_drop(struct leadership *l, struct error *error);
 void kept_lock_forget(struct leadership *l);
 /* These remove it if the store that was just opened, or the thread's end, speaks against it. */
 void kept_lock_meet_store(struct leadership *l);
@@ -461,12 +463,13 @@ t4_status lead(struct leadership *l, struct error *error);
 /* The chain ends with this entry; nothing is in flight. */
 void upload_from(struct leadership *l, uint64_t uploaded);
 /* Uploads the whole log, and a reset entry that the log does not have yet. */
-t4_status upload_with_reset(struct leadership *l, const struct entry *reset,
-                            struct t4_slice bytes, struct error *error);
+[[nodiscard]] t4_status upload_with_reset(struct leadership *l, const struct entry *reset,
+                                          struct t4_slice bytes, struct error *error);
 /* Uploads the log up to `last`, without sending events. */
-t4_status upload_all(struct leadership *l, uint64_t last, struct error *error);
+[[nodiscard]] t4_status upload_all(struct leadership *l, uint64_t last,
+                                   struct error *error);
 
 /* Uploads the rest, and releases the lock. */
-t4_status upload_finish(struct leadership *l, struct error *error);
+[[nodiscard]] t4_status upload_finish(struct leadership *l, struct error *error);
 
 #endif

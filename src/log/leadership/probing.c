@@ -115,7 +115,7 @@ probing_refusal(struct leadership *l, struct error *error)
     if (!l->probe.has_refused)
         return T4_OK;
     l->memory.probed = false;
-    store_memory_write(l, NULL);
+    (void)store_memory_write(l, NULL);
     *error = l->probe.error;
     return T4_E_UNSUPPORTED;
 }

@@ -36,8 +36,8 @@ struct recovery {
 };
 
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
-t4_status recovery_run(const struct recovery_options *o, struct recovery *out,
-                       struct error *error);
+[[nodiscard]] t4_status recovery_run(const struct recovery_options *o,
+                                     struct recovery *out, struct error *error);
 /* True if recovery_run() has taken this lock, and has not released it. */
 bool recovery_is_unfinished(const struct lock_object *lock);
 
@@ -48,14 +48,15 @@ struct objectlog;
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
 /* The same up to a damaged slot.  The handle's next fence gives up the rest of the log. */
-t4_status recovery_give_up_damage(struct objectlog *chain, struct recovery *r,
-                                  struct error *error);
+[[nodiscard]] t4_status recovery_give_up_damage(struct objectlog *chain,
+                                                struct recovery *r, struct error *error);
 /* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision and eras. */
-t4_status recovery_append_reset(struct objectlog *chain, enum era_cause cause,
-                                struct jump jump, struct recovery *r,
-                                struct error *error);
+[[nodiscard]] t4_status recovery_append_reset(struct objectlog *chain,
+                                              enum era_cause cause, struct jump jump,
+                                              struct recovery *r, struct error *error);
 /* Puts the eras of that entry into the manifest. */
-t4_status recovery_publish_eras(struct objectlog *chain, const struct recovery *r,
-                                struct error *error);
+[[nodiscard]] t4_status recovery_publish_eras(struct objectlog *chain,
+                                              const struct recovery *r,
+                                              struct error *error);
 
 #endif

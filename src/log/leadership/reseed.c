@@ -91,7 +91,7 @@ reseed_continue(struct leadership *l, struct error *error)
     CHECK(end.last >= l->uploaded);
     l->options.reseeding(l->options.arg);
     use_chain(l, chain, &end);
-    acquire_note_counters(l, NULL); /* a start can do without */
+    (void)acquire_note_counters(l, NULL); /* a start can do without */
     leadership_note_degraded(l, NULL);
     store_check_begin(l);
     LOG_INFO("the object store was re-seeded; uploads resume", "store",

@@ -437,7 +437,7 @@ store_check(struct leadership *l, struct error *error)
     if (manifest.verdict == INTACT && k->findings == 0 && !l->options.built_in &&
         strncmp(l->stored.url, object_url(l->options.store), sizeof l->stored.url - 1) !=
             0)
-        acquire_note_counters(l, NULL);
+        (void)acquire_note_counters(l, NULL);
     return judge(l, &lock, &manifest, error);
 }
 

@@ -242,7 +242,7 @@ respect_own_server(struct leadership *l, struct turn *t, struct error *error)
     if (!is_half_taken && (!lock->is_watched || lock->n_members > 0))
         return refuse_in_use(l, error);
     if (!is_half_taken && lock->claimant == 0)
-        objectlog_claim(l->chain, error);
+        (void)objectlog_claim(l->chain, error);
     else if (object_head(l->options.store, slice_str(LOCK_KEY),
                          OBJECT_ONCE(l->options.set.timeout_ns), &info, error) == T4_OK &&
              info.modified_ms > 0 && info.date_ms - info.modified_ms > patience_ms)

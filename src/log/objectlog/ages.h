@@ -31,12 +31,12 @@ t4_status ages_measure(struct objectlog *log, const char *key, struct age *thing
                        size_t n, struct error *error);
 
 /* Lets one thing begin with this age, or raises its age to that.  It forgets no other. */
-t4_status ages_credit(struct objectlog *log, const char *key, struct age thing,
-                      struct error *error);
+[[nodiscard]] t4_status ages_credit(struct objectlog *log, const char *key,
+                                    struct age thing, struct error *error);
 
 /* For a caller that counts by itself while it runs.  Neither repeats a request. */
-t4_status ages_store(const struct objectlog_options *o, const char *key,
-                     const struct age_list *present, struct error *error);
+[[nodiscard]] t4_status ages_store(const struct objectlog_options *o, const char *key,
+                                   const struct age_list *present, struct error *error);
 /* The stored ages, brought up to the present.  After a failure they are lower, or missing. */
 struct age_list ages_recall(const struct objectlog_options *o, const char *key);
 

@@ -280,8 +280,8 @@ objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor, uint64_t time
     put.body = buffer_slice(&last->body);
     if (object_head(c->options.store, put.key, OBJECT_ONCE(timeout_ns), NULL, &ignored) ==
         T4_E_NOTFOUND)
-        object_put(c->options.store, &put, OBJECT_ONCE(c->options.timeout_ns), NULL,
-                   &ignored);
+        (void)object_put(c->options.store, &put, OBJECT_ONCE(c->options.timeout_ns), NULL,
+                         &ignored);
 }
 
 bool

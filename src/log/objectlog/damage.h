@@ -24,9 +24,9 @@ t4_status objectlog_read_slot(struct objectlog *c, uint64_t slot, enum slot_stat
  * Saves a damaged slot under DAMAGED_SLOT_PREFIX, and swaps it for `body`.  An intact or free
  * slot stays as it is.  PRECONDITION: the manifest does not have this term.
  */
-t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
-                              struct t4_slice body, bool *is_swapped,
-                              struct error *error);
+[[nodiscard]] t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term,
+                                            uint64_t slot, struct t4_slice body,
+                                            bool *is_swapped, struct error *error);
 
 /* No segment with entries is this short, so a listing tells fences from the rest. */
 #define FENCE_OBJECT_BYTES 140u
@@ -34,8 +34,8 @@ t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
  * Swaps what a slot below the manifest's `archive` holds for a fence.  It leaves a free slot, and
  * an object of another database or a newer release.  UNAVAILABLE: it has changed.
  */
-t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
-                                   struct error *error);
+[[nodiscard]] t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
+                                                 struct error *error);
 
 /* The slots after the last intact segment, the newest checkpoint and the archives. */
 struct chain_end {

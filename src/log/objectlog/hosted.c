@@ -91,7 +91,7 @@ ask_voters(struct objectlog *c, uint64_t *ask_at)
         return "waiting for you to stop the servers, which now elect through the lock";
     if (next.claimant != HANDOVER_CLAIMANT && env_now_ns(c->options.env) >= *ask_at) {
         next.claimant = HANDOVER_CLAIMANT;
-        objectlog_swap_lock(c, &next, TRY, &(struct error){0});
+        (void)objectlog_swap_lock(c, &next, TRY, &(struct error){0});
         *ask_at = env_now_ns(c->options.env) + ASK_AGAIN_NS;
     }
     return "waiting for the servers to suspend --elections=majority, which takes up to a "

@@ -26,8 +26,8 @@ t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
  * Like objectlog_take_over(), for a command.  The lock still counts as hosted, so a host takes it
  * back if the command is killed or aborted.  Under the rule LOCAL, that needs --take-over-now.
  */
-t4_status objectlog_take_from_host(struct objectlog *c, uint64_t *term,
-                                   struct error *error);
+[[nodiscard]] t4_status objectlog_take_from_host(struct objectlog *c, uint64_t *term,
+                                                 struct error *error);
 /* `news` is for the operator, or NULL.  Returns false to give up. */
 typedef bool objectlog_waiting_fn(void *arg, const char *news);
 /*
@@ -37,7 +37,8 @@ typedef bool objectlog_waiting_fn(void *arg, const char *news);
 t4_status objectlog_await_voters(struct objectlog *c, objectlog_waiting_fn *waiting,
                                  void *arg, struct error *error);
 /* Like objectlog_keep(), and tells whether the lock had such a request. */
-t4_status objectlog_keep_hosted(struct objectlog *c, bool *is_asked, struct error *error);
+[[nodiscard]] t4_status objectlog_keep_hosted(struct objectlog *c, bool *is_asked,
+                                              struct error *error);
 
 /* Returns true if it has changed the list.  It may be called again, with a newer one. */
 typedef bool hosted_edit_fn(void *arg, struct hosted_list *l);
@@ -45,7 +46,8 @@ typedef bool hosted_edit_fn(void *arg, struct hosted_list *l);
  * Reads `endpoints` into *l, and swaps it if `edit` changes it.  A missing or damaged object
  * counts as empty, because its servers have copies.
  */
-t4_status objectlog_edit_hosted(struct objectlog *c, hosted_edit_fn *edit, void *arg,
-                                struct hosted_list *l, struct error *error);
+[[nodiscard]] t4_status objectlog_edit_hosted(struct objectlog *c, hosted_edit_fn *edit,
+                                              void *arg, struct hosted_list *l,
+                                              struct error *error);
 
 #endif

@@ -119,9 +119,10 @@ void objectlog_close(struct objectlog *c);
  * this lock and manifest (counter and put id are filled in), and with lock->holder as the
  * holder.
  */
-t4_status objectlog_bootstrap_as(struct objectlog *c, const struct lock_object *lock,
-                                 const struct manifest_object *manifest,
-                                 struct error *error);
+[[nodiscard]] t4_status objectlog_bootstrap_as(struct objectlog *c,
+                                               const struct lock_object *lock,
+                                               const struct manifest_object *manifest,
+                                               struct error *error);
 /* The lock and the manifest as they were last read or written. */
 const struct lock_object *objectlog_lock(const struct objectlog *c);
 const struct manifest_object *objectlog_manifest(const struct objectlog *c);
@@ -134,8 +135,9 @@ void objectlog_stop(struct objectlog *c);
  * and manifest get term 1, and the lock this incarnation as its holder.  Resumes a
  * bootstrap of our own.  PRECONDITION: another server was faster.
  */
-t4_status objectlog_bootstrap(struct objectlog *c, uint64_t cluster_id, uint64_t lineage,
-                              enum commit_rule rule, struct error *error);
+[[nodiscard]] t4_status objectlog_bootstrap(struct objectlog *c, uint64_t cluster_id,
+                                            uint64_t lineage, enum commit_rule rule,
+                                            struct error *error);
 
 /*
  * For a server that continues without a part of the log; call it before
@@ -175,8 +177,8 @@ void objectlog_want_format(struct objectlog *c, uint32_t data_format);
 t4_status objectlog_data_format(struct objectlog *c, uint32_t *data_format,
                                 struct error *error);
 /* The holder raises the store's data format, if it is lower.  Errors: as for a renewal. */
-t4_status objectlog_raise_format(struct objectlog *c, uint32_t data_format,
-                                 struct error *error);
+[[nodiscard]] t4_status objectlog_raise_format(struct objectlog *c, uint32_t data_format,
+                                               struct error *error);
 
 /*
  * Takes the next term: CAS of the lock, CAS of the manifest, fence, and a second look at
@@ -185,7 +187,8 @@ t4_status objectlog_raise_format(struct objectlog *c, uint32_t data_format,
  * and the mark of a release.  PRECONDITION: another server is ahead, and the lock was
  * read again.  *term: in: at least this term (0: the next one); out: the new one.
  */
-t4_status objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error);
+[[nodiscard]] t4_status objectlog_take_over(struct objectlog *c, uint64_t *term,
+                                            struct error *error);
 
 /* CORRUPT if an older lock was put back.  PRECONDITION: it has only changed since we read it. */
 t4_status objectlog_refuse_old_lock(struct objectlog *c, struct error *error);
@@ -194,7 +197,8 @@ t4_status objectlog_find_free_slot(struct objectlog *c, uint64_t floor, uint64_t
                                    struct error *error);
 
 /* The same without the first step, for a caller that has put `term` into the lock itself. */
-t4_status objectlog_fence(struct objectlog *c, uint64_t term, struct error *error);
+[[nodiscard]] t4_status objectlog_fence(struct objectlog *c, uint64_t term,
+                                        struct error *error);
 
 /*
  * INVALID if the lock has members, whose disks may hold the only copies of acknowledged
@@ -202,11 +206,11 @@ t4_status objectlog_fence(struct objectlog *c, uint64_t term, struct error *erro
  */
 t4_status objectlog_refuse_members(struct objectlog *c, struct error *error);
 /* Like objectlog_take_over(), but drops the members, and marks the loss by the rule LOCAL. */
-t4_status objectlog_take_from_members(struct objectlog *c, uint64_t *term,
-                                      struct error *error);
+[[nodiscard]] t4_status objectlog_take_from_members(struct objectlog *c, uint64_t *term,
+                                                    struct error *error);
 
 /* Lets any voter take the lock alone.  PRECONDITION: the lock has changed. */
-t4_status objectlog_end_votes(struct objectlog *c, struct error *error);
+[[nodiscard]] t4_status objectlog_end_votes(struct objectlog *c, struct error *error);
 
 /*
  * Gets the entries of the chain in order of their index, from the place's last index + 1
@@ -259,9 +263,9 @@ bool objectlog_append_fits(struct objectlog *c);
  * segment_entry_append() made, and is copied.  The entries have indexes first to last,
  * and first = the last index sent or read + 1.
  */
-t4_status objectlog_append_begin(struct objectlog *c, uint64_t first, uint64_t last,
-                                 uint64_t committed, struct t4_slice raw,
-                                 struct error *error);
+[[nodiscard]] t4_status objectlog_append_begin(struct objectlog *c, uint64_t first,
+                                               uint64_t last, uint64_t committed,
+                                               struct t4_slice raw, struct error *error);
 /* True if objectlog_append_wait() would return at once. */
 bool objectlog_append_is_decided(struct objectlog *c);
 /*
@@ -271,10 +275,12 @@ bool objectlog_append_is_decided(struct objectlog *c);
  * these, everything still in flight is given up (it may yet be stored), and nothing more
  * can be appended.
  */
-t4_status objectlog_append_wait(struct objectlog *c, uint64_t *last, struct error *error);
+[[nodiscard]] t4_status objectlog_append_wait(struct objectlog *c, uint64_t *last,
+                                              struct error *error);
 /* Does both, for a caller that has nothing in flight and wants one segment stored. */
-t4_status objectlog_append(struct objectlog *c, uint64_t first, uint64_t last,
-                           uint64_t committed, struct t4_slice raw, struct error *error);
+[[nodiscard]] t4_status objectlog_append(struct objectlog *c, uint64_t first,
+                                         uint64_t last, uint64_t committed,
+                                         struct t4_slice raw, struct error *error);
 /*
  * Makes one attempt to put back the newest segment that this handle has stored, if the store
  * lacks it.  A slot below `floor` stays free, because it may have been deleted on purpose.
@@ -292,9 +298,9 @@ void objectlog_repeat_last_segment(struct objectlog *c, uint64_t floor,
  * writes the manifest.
  */
 t4_status objectlog_refresh_manifest(struct objectlog *c, struct error *error);
-t4_status objectlog_write_manifest(struct objectlog *c, uint64_t term,
-                                   const struct manifest_object *next,
-                                   struct error *error);
+[[nodiscard]] t4_status objectlog_write_manifest(struct objectlog *c, uint64_t term,
+                                                 const struct manifest_object *next,
+                                                 struct error *error);
 
 /*
  * Makes an archive of the raw slots from the manifest's floor on.  It has at most `slots`
@@ -305,15 +311,16 @@ t4_status objectlog_write_manifest(struct objectlog *c, uint64_t term,
  * NOTFOUND: no accepted segment is there.
  */
 struct archive;
-t4_status objectlog_archive(struct objectlog *c, const struct chain_floor *newest,
-                            uint64_t slots, struct archive *a, uint64_t *bytes,
-                            struct error *error);
+[[nodiscard]] t4_status objectlog_archive(struct objectlog *c,
+                                          const struct chain_floor *newest,
+                                          uint64_t slots, struct archive *a,
+                                          uint64_t *bytes, struct error *error);
 
 /* The same below the floor, for the leader of `term`.  It replaces an archive of that name. */
-t4_status objectlog_archive_again(struct objectlog *c, uint64_t term,
-                                  const struct chain_floor *begin,
-                                  const struct chain_floor *end, struct archive *a,
-                                  struct error *error);
+[[nodiscard]] t4_status objectlog_archive_again(struct objectlog *c, uint64_t term,
+                                                const struct chain_floor *begin,
+                                                const struct chain_floor *end,
+                                                struct archive *a, struct error *error);
 
 /* Reads the manifest again.  PRECONDITION: it has another term. */
 t4_status objectlog_check_term(struct objectlog *c, uint64_t term, struct error *error);
@@ -321,8 +328,9 @@ t4_status objectlog_check_term(struct objectlog *c, uint64_t term, struct error 
  * Replaces a missing or damaged object of the log, but never one that a later term has written.
  * UNAVAILABLE: the store has something else by now.
  */
-t4_status objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
-                           struct t4_slice body, struct error *error);
+[[nodiscard]] t4_status objectlog_refill(struct objectlog *c, uint64_t term,
+                                         const char *key, struct t4_slice body,
+                                         struct error *error);
 
 /*
  * Objects that are written once.  Requests are tried a few times; after an ambiguous
@@ -344,14 +352,14 @@ void objectlog_prefetch(struct objectlog *c, const char *key, size_t limit);
 t4_status objectlog_fetch_checkpoint(struct objectlog *c,
                                      const struct checkpoint_name *name,
                                      struct checkpoint_object *out, struct error *error);
-t4_status objectlog_create(struct objectlog *c, const char *key, struct t4_slice body,
-                           struct error *error);
+[[nodiscard]] t4_status objectlog_create(struct objectlog *c, const char *key,
+                                         struct t4_slice body, struct error *error);
 /* `hash` is the body's SHA-256, or NULL. */
-t4_status objectlog_create_hashed(struct objectlog *c, const char *key,
-                                  struct t4_slice body, const uint8_t *hash,
-                                  struct error *error);
-t4_status objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
-                            struct error *error);
+[[nodiscard]] t4_status objectlog_create_hashed(struct objectlog *c, const char *key,
+                                                struct t4_slice body, const uint8_t *hash,
+                                                struct error *error);
+[[nodiscard]] t4_status objectlog_replace(struct objectlog *c, const char *key,
+                                          struct t4_slice body, struct error *error);
 /*
  * For an object that may be lost.  fetch_version also gets the tag of a CORRUPT one, and says
  * NOTFOUND only if a listing agrees (I8).  replace_version replaces that version, or with NULL
@@ -360,12 +368,14 @@ t4_status objectlog_replace(struct objectlog *c, const char *key, struct t4_slic
 t4_status objectlog_fetch_version(struct objectlog *c, const char *key, size_t limit,
                                   struct buffer *out, struct t4_object_info *version,
                                   struct error *error);
-t4_status objectlog_replace_version(struct objectlog *c, const char *key,
-                                    const struct t4_object_info *old,
-                                    struct t4_slice body, struct error *error);
+[[nodiscard]] t4_status objectlog_replace_version(struct objectlog *c, const char *key,
+                                                  const struct t4_object_info *old,
+                                                  struct t4_slice body,
+                                                  struct error *error);
 /* Replaces a text record.  PRECONDITION: it is no longer `old`. */
-t4_status objectlog_exchange(struct objectlog *c, const char *key, struct t4_slice old,
-                             struct t4_slice body, struct error *error);
+[[nodiscard]] t4_status objectlog_exchange(struct objectlog *c, const char *key,
+                                           struct t4_slice old, struct t4_slice body,
+                                           struct error *error);
 t4_status objectlog_walk(struct objectlog *c, const char *prefix, const char *after,
                          t4_list_fn *fn, void *arg, struct error *error);
 /* Walks log/.  It also names the archives that a directory store finds too damaged to list. */
@@ -373,8 +383,8 @@ t4_status objectlog_walk_archives(struct objectlog *c, t4_list_fn *fn, void *arg
                                   struct error *error);
 /* For an object that a listing has not reached because of damage.  Does the store vouch for it? */
 bool objectlog_would_list(struct objectlog *c, const char *key);
-t4_status objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
-                           struct error *error);
+[[nodiscard]] t4_status objectlog_remove(struct objectlog *c, const struct t4_slice *keys,
+                                         size_t n, struct error *error);
 
 /* Lists one page, where objectlog_walk() lists them all.  object_list() has the rules. */
 t4_status objectlog_list(struct objectlog *c, const char *prefix, const char *after,
@@ -388,8 +398,9 @@ t4_status objectlog_list(struct objectlog *c, const char *prefix, const char *af
 typedef t4_status registry_edit_fn(void *arg, struct registry *r, struct error *error);
 t4_status objectlog_read_registry(struct objectlog *c, const struct registry **out,
                                   struct error *error);
-t4_status objectlog_edit_registry(struct objectlog *c, registry_edit_fn *edit, void *arg,
-                                  struct error *error);
+[[nodiscard]] t4_status objectlog_edit_registry(struct objectlog *c,
+                                                registry_edit_fn *edit, void *arg,
+                                                struct error *error);
 /* store_role_check() for the lock that was read last. */
 t4_status objectlog_check_role(const struct objectlog *c, enum store_use use,
                                struct error *error);
@@ -405,7 +416,7 @@ t4_status objectlog_keep(struct objectlog *c, struct error *error);
  * Asks the holder whether it is alive; if so, it changes the lock.  PRECONDITION: another
  * server was faster; objectlog_lock() shows what is there.
  */
-t4_status objectlog_claim(struct objectlog *c, struct error *error);
+[[nodiscard]] t4_status objectlog_claim(struct objectlog *c, struct error *error);
 /*
  * Each of these makes one attempt to replace the lost object `old`, or with NULL to create a
  * missing one.  EXISTS: the store has something else by now.
@@ -414,14 +425,16 @@ t4_status objectlog_claim(struct objectlog *c, struct error *error);
  * up to here.  The holder must then take it again.  rewrite_lock: a holder under the rule
  * LOCAL keeps its term.  rewrite_manifest: *m is the newest version, and gets a new put id.
  */
-t4_status objectlog_put_lock_back(struct objectlog *c, const struct t4_object_info *old,
-                                  uint64_t last_index, int64_t last_revision,
-                                  struct error *error);
-t4_status objectlog_rewrite_lock(struct objectlog *c, const struct t4_object_info *old,
-                                 struct error *error);
-t4_status objectlog_rewrite_manifest(struct objectlog *c,
-                                     const struct t4_object_info *old,
-                                     struct manifest_object *m, struct error *error);
+[[nodiscard]] t4_status
+objectlog_put_lock_back(struct objectlog *c, const struct t4_object_info *old,
+                        uint64_t last_index, int64_t last_revision, struct error *error);
+[[nodiscard]] t4_status objectlog_rewrite_lock(struct objectlog *c,
+                                               const struct t4_object_info *old,
+                                               struct error *error);
+[[nodiscard]] t4_status objectlog_rewrite_manifest(struct objectlog *c,
+                                                   const struct t4_object_info *old,
+                                                   struct manifest_object *m,
+                                                   struct error *error);
 /* If the lock and `cluster` are gone, tries to create `cluster`, so no start finds the prefix empty. */
 void objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id,
                            uint64_t lineage, uint64_t timeout_ns);
@@ -431,17 +444,19 @@ void objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id,
  * UNAVAILABLE: the store keeps reporting the lock as missing, or the lock is
  * damaged or older.
  */
-t4_status objectlog_renew(struct objectlog *c, uint64_t lease_ms, struct error *error);
-t4_status objectlog_change_rule(struct objectlog *c, enum commit_rule rule,
-                                struct error *error);
-t4_status objectlog_release(struct objectlog *c, uint64_t last_index,
-                            int64_t last_revision, struct error *error);
+[[nodiscard]] t4_status objectlog_renew(struct objectlog *c, uint64_t lease_ms,
+                                        struct error *error);
+[[nodiscard]] t4_status objectlog_change_rule(struct objectlog *c, enum commit_rule rule,
+                                              struct error *error);
+[[nodiscard]] t4_status objectlog_release(struct objectlog *c, uint64_t last_index,
+                                          int64_t last_revision, struct error *error);
 /*
  * Swaps the lock for `t4 store move`, which does not hold it.  *next is what was read,
  * with changes (counter and put id are filled in).  PRECONDITION: another writer was
  * faster; objectlog_lock() shows what is there.
  */
-t4_status objectlog_write_lock(struct objectlog *c, const struct lock_object *next,
-                               struct error *error);
+[[nodiscard]] t4_status objectlog_write_lock(struct objectlog *c,
+                                             const struct lock_object *next,
+                                             struct error *error);
 
 #endif

@@ -120,15 +120,17 @@ t4_status objectlog_get(struct objectlog *c, const char *key, size_t limit,
  * *new_tag is its tag.  PRECONDITION: the precondition failed, and *current holds the
  * existing object.  `mine` recognises our own body by its put id.
  */
-t4_status objectlog_put(struct objectlog *c, const char *key, struct t4_slice body,
-                        const struct tag *tag,
-                        bool (*mine)(struct t4_slice object, void *arg), void *arg,
-                        enum persistence how, struct buffer *current, struct tag *new_tag,
-                        struct error *error);
+[[nodiscard]] t4_status objectlog_put(struct objectlog *c, const char *key,
+                                      struct t4_slice body, const struct tag *tag,
+                                      bool (*mine)(struct t4_slice object, void *arg),
+                                      void *arg, enum persistence how,
+                                      struct buffer *current, struct tag *new_tag,
+                                      struct error *error);
 /* The same for a new object that its bytes identify.  `hash` is their SHA-256, or NULL. */
-t4_status objectlog_put_new(struct objectlog *c, const char *key, struct t4_slice body,
-                            const uint8_t *hash, enum persistence how,
-                            struct buffer *current, struct error *error);
+[[nodiscard]] t4_status objectlog_put_new(struct objectlog *c, const char *key,
+                                          struct t4_slice body, const uint8_t *hash,
+                                          enum persistence how, struct buffer *current,
+                                          struct error *error);
 
 /* For objectlog_put(): return whether the object has this put id. */
 bool objectlog_is_my_lock(struct t4_slice object, void *put_id);
@@ -151,15 +153,17 @@ t4_status objectlog_adopt_lock(struct objectlog *c, const struct tag *tag,
 t4_status objectlog_adopt_manifest(struct objectlog *c, const struct tag *tag,
                                    struct object_version known, struct error *error);
 t4_status objectlog_read_lock(struct objectlog *c, struct error *error);
-t4_status objectlog_create_lock(struct objectlog *c, const struct lock_object *first,
-                                struct error *error);
+[[nodiscard]] t4_status objectlog_create_lock(struct objectlog *c,
+                                              const struct lock_object *first,
+                                              struct error *error);
 /* For a listing: adds all objects but a probe's to the uint32_t. */
 t4_status objectlog_count_objects(void *arg, struct t4_slice key,
                                   const struct t4_object_info *info);
 t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /* Swaps the lock to `next`, which becomes the current one if that succeeds. */
-t4_status objectlog_swap_lock(struct objectlog *c, const struct lock_object *next,
-                              enum persistence how, struct error *error);
+[[nodiscard]] t4_status objectlog_swap_lock(struct objectlog *c,
+                                            const struct lock_object *next,
+                                            enum persistence how, struct error *error);
 /*
  * Checks one object of the chain against what was accepted before it (*t).  Passes the
  * entries of an accepted segment to fn, and counts objects to skip.  CORRUPT, or

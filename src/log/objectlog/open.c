@@ -486,7 +486,7 @@ objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id, uint64_t 
         return;
     cluster_encode(&text, &(struct cluster_object){cluster_id, lineage, WINDOW_MAX});
     put.body = buffer_slice(&text);
-    object_put(store, &put, OBJECT_ONCE(timeout_ns), NULL, &ignored);
+    (void)object_put(store, &put, OBJECT_ONCE(timeout_ns), NULL, &ignored);
     buffer_free(&text);
 }
 

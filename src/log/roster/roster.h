@@ -45,8 +45,8 @@ uint64_t roster_announced_id(struct object_store *store, uint64_t timeout_ns,
                              roster_address_test *is_own_address, void *arg);
 
 /* Gives a new data directory the list that a peer has sent. */
-t4_status roster_save_copy(struct env *env, const char *data_dir,
-                           struct server_list *list, struct error *error);
+[[nodiscard]] t4_status roster_save_copy(struct env *env, const char *data_dir,
+                                         struct server_list *list, struct error *error);
 
 /* Reads the copy in the data directory.  A missing or damaged one reads as empty. */
 void roster_read_copy(struct env *env, const char *data_dir, struct server_list *out);
@@ -59,7 +59,7 @@ t4_status roster_open(const struct roster_options *o, struct roster **out,
  * server leaves that to the thread. INVALID: this server was removed, the list is full, or the
  * store holds another database.
  */
-t4_status roster_register(struct roster *r, struct error *error);
+[[nodiscard]] t4_status roster_register(struct roster *r, struct error *error);
 /* Starts the thread. */
 void roster_start(struct roster *r);
 /* Ends the thread and fails further changes. Cancel the store first. */

@@ -122,10 +122,11 @@ t4_status wal_open(const struct wal_options *options, uint64_t flushed,
  * wal_save_tail() copies the segments that hold a damaged tail.  wal_set_aside() moves a
  * whole log that does not open, except for the segments that the object store has.
  */
-t4_status wal_save_tail(struct wal *w, const char *parent, char **folder,
-                        struct error *error);
-t4_status wal_set_aside(const struct wal_options *options, const char *parent,
-                        char **folder, struct error *error);
+[[nodiscard]] t4_status wal_save_tail(struct wal *w, const char *parent, char **folder,
+                                      struct error *error);
+[[nodiscard]] t4_status wal_set_aside(const struct wal_options *options,
+                                      const char *parent, char **folder,
+                                      struct error *error);
 
 /* True for a bad sector.  File systems with checksums report a flipped bit this way too. */
 bool wal_is_unreadable(t4_status status, const struct error *error);
@@ -155,10 +156,11 @@ struct wal_repair {
  * Builds a new log, and sets the old one aside as above.  `parent` holds options->dir.  Call
  * wal_finish_repair() before each wal_open(): it completes or undoes an interrupted repair.
  */
-t4_status wal_repair(const struct wal_options *options, const char *parent,
-                     const struct wal_repair *plan, char **folder, struct error *error);
-t4_status wal_finish_repair(const struct wal_options *options, const char *parent,
-                            struct error *error);
+[[nodiscard]] t4_status wal_repair(const struct wal_options *options, const char *parent,
+                                   const struct wal_repair *plan, char **folder,
+                                   struct error *error);
+[[nodiscard]] t4_status wal_finish_repair(const struct wal_options *options,
+                                          const char *parent, struct error *error);
 
 /*
  * Call wal_start() after it, before any write.  It ends the log at `index` (at least
@@ -166,9 +168,9 @@ t4_status wal_finish_repair(const struct wal_options *options, const char *paren
  * of the segment that wal_start() begins declares them void.  Open readers must not have
  * passed `index`.
  */
-t4_status wal_cut(struct wal *w, uint64_t index, struct error *error);
+[[nodiscard]] t4_status wal_cut(struct wal *w, uint64_t index, struct error *error);
 /* Makes the cut durable now, with a start frame of the log's present generation and term. */
-t4_status wal_sync_cut(struct wal *w, struct error *error);
+[[nodiscard]] t4_status wal_sync_cut(struct wal *w, struct error *error);
 /*
  * Call it between wal_open() and wal_start(): the log will continue above `index`, which
  * is above its end.  The entries in between are elsewhere (in a checkpoint).  From then
@@ -201,8 +203,8 @@ void wal_set_object_frontier(struct wal *w, uint64_t index);
  * given to wal_open()) + 1.  Call it again after NOSPACE, or to record a new term
  * once everything is synced.
  */
-t4_status wal_start(struct wal *w, uint64_t generation, uint64_t term,
-                    struct error *error);
+[[nodiscard]] t4_status wal_start(struct wal *w, uint64_t generation, uint64_t term,
+                                  struct error *error);
 
 void wal_close(struct wal *w);
 
@@ -233,7 +235,7 @@ size_t wal_frame_size(size_t n);
  * segments have room.  Return unused promises with wal_release(); wal_write() subtracts
  * what it writes.  Any thread.
  */
-t4_status wal_reserve(struct wal *w, size_t bytes, bool urgent);
+[[nodiscard]] t4_status wal_reserve(struct wal *w, size_t bytes, bool urgent);
 void wal_release(struct wal *w, size_t bytes);
 
 /*
@@ -258,21 +260,22 @@ void wal_grow_to(struct wal *w, uint64_t bytes);
  * NOSPACE: nothing of the group is in the log; write it again or drop it.  INVALID: its
  * first index does not follow the last one.
  */
-t4_status wal_write(struct wal *w, struct wal_group *g, struct error *error);
+[[nodiscard]] t4_status wal_write(struct wal *w, struct wal_group *g,
+                                  struct error *error);
 /* Makes everything written so far durable.  *synced: the last durable index. */
-t4_status wal_sync(struct wal *w, uint64_t *synced, struct error *error);
+[[nodiscard]] t4_status wal_sync(struct wal *w, uint64_t *synced, struct error *error);
 /*
  * Syncs, then writes and syncs an empty frame with the final synced_through.  For
  * shutdown, and after a quiet second.  Does nothing if the newest frame already is such a
  * mark.
  */
-t4_status wal_mark(struct wal *w, struct error *error);
+[[nodiscard]] t4_status wal_mark(struct wal *w, struct error *error);
 /*
  * True if zeros after the log's end would make the next syncs faster.  Any thread.  The sync
  * thread then writes and syncs them.  That takes milliseconds, so send the responses first.
  */
 bool wal_wants_zeros(struct wal *w);
-t4_status wal_zero_ahead(struct wal *w, struct error *error);
+[[nodiscard]] t4_status wal_zero_ahead(struct wal *w, struct error *error);
 /* Lets the next write begin a new segment, because this one is old.  Any thread. */
 void wal_roll(struct wal *w);
 
@@ -281,7 +284,7 @@ void wal_roll(struct wal *w);
  * creates, fills and syncs them.  NOSPACE: see wal_nospace().
  */
 bool wal_wants_segment(struct wal *w);
-t4_status wal_prepare(struct wal *w, struct error *error);
+[[nodiscard]] t4_status wal_prepare(struct wal *w, struct error *error);
 
 uint64_t wal_segments(struct wal *w); /* the number of files */
 
@@ -291,8 +294,8 @@ uint64_t wal_segments(struct wal *w); /* the number of files */
  * what the engine has flushed, or above what a checkpoint holds: recovery does not read
  * entries up to it again.  IO: the rest is kept.  Any thread, but only one at a time.
  */
-t4_status wal_drop_below(struct wal *w, uint64_t index, uint64_t keep_bytes,
-                         struct error *error);
+[[nodiscard]] t4_status wal_drop_below(struct wal *w, uint64_t index, uint64_t keep_bytes,
+                                       struct error *error);
 
 /*
  * Completes wal_drop_below() for the same `index`, which must be below the newest committed
@@ -301,7 +304,7 @@ t4_status wal_drop_below(struct wal *w, uint64_t index, uint64_t keep_bytes,
  * log is changing; try again.  After NOSPACE or a read error the log is as before.  Any thread,
  * but only one at a time.
  */
-t4_status wal_trim(struct wal *w, uint64_t index, struct error *error);
+[[nodiscard]] t4_status wal_trim(struct wal *w, uint64_t index, struct error *error);
 
 /*
  * Opens a reader at the first entry with a revision >= `revision`.  From there on, it

@@ -240,11 +240,12 @@ t4_status segment_load(struct wal *w, uint64_t number, struct segment **out,
  * it into place (over a spare segment of that number), and syncs the directory.  After that
  * it is clean, and open for writing.  NOSPACE: nothing remains of it.  [create_lock]
  */
-t4_status segment_create(struct wal *w, uint64_t number, uint64_t bytes,
-                         struct segment **out, struct error *error);
+[[nodiscard]] t4_status segment_create(struct wal *w, uint64_t number, uint64_t bytes,
+                                       struct segment **out, struct error *error);
 t4_status segment_open(struct wal *w, struct segment *s, struct error *error);
 /* Gives s->file its size and its header, and syncs it. */
-t4_status segment_fill(struct wal *w, const struct segment *s, struct error *error);
+[[nodiscard]] t4_status segment_fill(struct wal *w, const struct segment *s,
+                                     struct error *error);
 
 /* Reads the frames of one segment in order, a chunk at a time. */
 struct cursor {
@@ -301,9 +302,9 @@ struct progress {
 struct progress progress_read(struct wal *w, uint64_t term);
 /* `writing` is the last index of the write that follows, or 0. */
 void progress_write(struct wal *w, uint64_t writing);
-t4_status progress_start(struct wal *w, struct error *error);
-t4_status progress_before_cut(struct wal *w, struct error *error);
-t4_status progress_after_sync(struct wal *w, struct error *error);
+[[nodiscard]] t4_status progress_start(struct wal *w, struct error *error);
+[[nodiscard]] t4_status progress_before_cut(struct wal *w, struct error *error);
+[[nodiscard]] t4_status progress_after_sync(struct wal *w, struct error *error);
 void progress_close(struct wal *w);
 
 /* reader.c */
@@ -324,7 +325,8 @@ struct wal_reader {
 t4_status wal_dead(struct wal *w, struct error *error);
 t4_status wal_check_alive(struct wal *w, struct error *error);
 /* [write_lock] Syncs, and leaves that segment if it is the current one.  BUSY: not now. */
-t4_status segment_finish(struct wal *w, size_t position, struct error *error);
+[[nodiscard]] t4_status segment_finish(struct wal *w, size_t position,
+                                       struct error *error);
 
 /* space.c */
 #define RESERVE_NAME "reserve"
@@ -332,8 +334,8 @@ t4_status segment_finish(struct wal *w, size_t position, struct error *error);
  * Makes sure that the segment at `position` (at most `count`) is clean, has at least
  * `bytes`, and is open for writing.  Takes create_lock.
  */
-t4_status segment_ready(struct wal *w, size_t position, uint64_t bytes,
-                        struct segment **out, struct error *error);
+[[nodiscard]] t4_status segment_ready(struct wal *w, size_t position, uint64_t bytes,
+                                      struct segment **out, struct error *error);
 /* Counts bytes that were found in the log, or written to it. */
 void space_count(struct wal *w, uint64_t bytes);
 void reserve_check(struct wal *w); /* looks whether the reserve file exists */

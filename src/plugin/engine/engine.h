@@ -38,14 +38,15 @@ void engine_close(struct engine *e);
 const char *engine_name(const struct engine *e);
 uint64_t engine_max_key(const struct engine *e);
 
-t4_status engine_write(struct engine *e, const struct t4_op *ops, size_t n,
-                       uint64_t flushed, struct error *error);
-t4_status engine_sync(struct engine *e, struct error *error);
+[[nodiscard]] t4_status engine_write(struct engine *e, const struct t4_op *ops, size_t n,
+                                     uint64_t flushed, struct error *error);
+[[nodiscard]] t4_status engine_sync(struct engine *e, struct error *error);
 /*
  * Does one step; does nothing if the engine cannot defragment.  Only on the writer's
  * thread.
  */
-t4_status engine_defragment(struct engine *e, bool *more, struct error *error);
+[[nodiscard]] t4_status engine_defragment(struct engine *e, bool *more,
+                                          struct error *error);
 /* Keeps its files readable by the releases of that data format.  On the writer's thread. */
 void engine_keep_format(struct engine *e, uint32_t data_format);
 /*

@@ -123,13 +123,15 @@ t4_status object_set_ancestry(struct object_store *s, struct t4_slice text,
  * UNAVAILABLE, DENIED, INVALID, NOSPACE, UNSUPPORTED), or UNKNOWN; any other status of a
  * plugin becomes UNKNOWN.  Only a put that was certainly not done is tried again.
  */
-t4_status object_put(struct object_store *s, const struct t4_put *put,
-                     const struct object_policy *policy, struct t4_object_info *info,
-                     struct error *error);
+[[nodiscard]] t4_status object_put(struct object_store *s, const struct t4_put *put,
+                                   const struct object_policy *policy,
+                                   struct t4_object_info *info, struct error *error);
 /* The same with the body's SHA-256 or NULL, which a store may need for its signature. */
-t4_status object_put_hashed(struct object_store *s, const struct t4_put *put,
-                            const uint8_t *sha256, const struct object_policy *policy,
-                            struct t4_object_info *info, struct error *error);
+[[nodiscard]] t4_status object_put_hashed(struct object_store *s,
+                                          const struct t4_put *put, const uint8_t *sha256,
+                                          const struct object_policy *policy,
+                                          struct t4_object_info *info,
+                                          struct error *error);
 /* Appends the bytes to *out.  More than `limit` bytes are CORRUPT. */
 t4_status object_get(struct object_store *s, struct t4_slice key, uint64_t offset,
                      uint64_t length, size_t limit, const struct object_policy *policy,
@@ -145,8 +147,9 @@ void object_ahead_end(struct object_store *s);
 t4_status object_head(struct object_store *s, struct t4_slice key,
                       const struct object_policy *policy, struct t4_object_info *info,
                       struct error *error);
-t4_status object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
-                        const struct object_policy *policy, struct error *error);
+[[nodiscard]] t4_status object_remove(struct object_store *s, const struct t4_slice *keys,
+                                      size_t n, const struct object_policy *policy,
+                                      struct error *error);
 /*
  * Passes the first `max` keys after `after` to fn, each once, and fewer only if the listing
  * ends.  Even so, a key that is not listed may exist (I8).  fn may end the call with

@@ -306,7 +306,7 @@ attempt_check(struct check *c)
         c->status = c->steps[i](&p);
     c->flaw = p.flaw;
     if (c->status != T4_OK) /* its result does not change the verdict */
-        object_remove(c->store, &p.key, 1, OBJECT_ONCE(0), NULL);
+        (void)object_remove(c->store, &p.key, 1, OBJECT_ONCE(0), NULL);
     buffer_free(&key);
     return c->status == T4_E_UNKNOWN || (c->status == T4_E_UNAVAILABLE && p.is_reachable);
 }

@@ -168,7 +168,7 @@ finisher_main(void *arg)
 
     join_writers(&round->create);
     join_writers(&round->replace);
-    object_remove(round->race->store, &key, 1, OBJECT_ONCE(0), NULL);
+    (void)object_remove(round->race->store, &key, 1, OBJECT_ONCE(0), NULL);
     return NULL;
 }
 

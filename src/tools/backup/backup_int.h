@@ -58,8 +58,8 @@ t4_status pair_replay(struct backup_pair *p, const struct backup_entry *e,
 struct name_list pair_outside_branches(const struct backup_pair *p);
 void pair_close(struct backup_pair *p);
 /* Objects that are named after their hashes. */
-t4_status backup_put_state(struct copier *c, struct t4_slice body,
-                           uint8_t hash[HASH_BYTES], struct error *error);
+[[nodiscard]] t4_status backup_put_state(struct copier *c, struct t4_slice body,
+                                         uint8_t hash[HASH_BYTES], struct error *error);
 t4_status backup_get_state(struct backup *b, struct object_store *s,
                            const uint8_t hash[HASH_BYTES], struct buffer *out,
                            struct error *error);
@@ -74,7 +74,8 @@ void backup_index_sort(struct backup_index *x);
 const struct backup_entry *backup_index_find(const struct backup_index *x, uint64_t id);
 t4_status backup_read_index(struct backup *b, uint64_t number, struct backup_index *out,
                             struct error *error);
-t4_status backup_write_index(struct backup *b, uint64_t number, struct error *error);
+[[nodiscard]] t4_status backup_write_index(struct backup *b, uint64_t number,
+                                           struct error *error);
 t4_status backup_find_last(struct backup *b, uint64_t *last, struct error *error);
 /* *out: the newest that can be read, or zeros.  *last: the highest number in use. */
 t4_status backup_read_newest(struct backup *b, struct backup_index *out, uint64_t *last,
@@ -90,8 +91,10 @@ t4_status backup_revive(struct backup_pair *p, const struct restoring_object *ma
 t4_status independent_choose(const struct backup_pair *p, const char *name,
                              const struct database_image **out, struct error *error);
 /* Fills the target, which has this mark, with a new database that has the state of that image. */
-t4_status independent_write(struct backup_pair *p, const struct database_image *d,
-                            struct object_store *target,
-                            const struct restoring_object *mark, struct error *error);
+[[nodiscard]] t4_status independent_write(struct backup_pair *p,
+                                          const struct database_image *d,
+                                          struct object_store *target,
+                                          const struct restoring_object *mark,
+                                          struct error *error);
 
 #endif

@@ -237,7 +237,7 @@ release_prefix(struct restoration *z, struct backup_pair *p)
     struct t4_slice key = slice_str(RESTORING_KEY);
 
     z->backup->result.revision = (int64_t)z->mark.holder;
-    copier_remove(p->copier, &key, 1, &(struct error){0});
+    (void)copier_remove(p->copier, &key, 1, &(struct error){0});
 }
 
 /* --- a fleet ------------------------------------------------------------------------ */

@@ -226,7 +226,7 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
         s->noted_ns = env_now_ns(b->env);
     mutex_unlock(&b->lock);
     if (is_due) /* it only saves the next run some reads */
-        backup_write_index(b, 0, error);
+        (void)backup_write_index(b, 0, error);
     return T4_OK;
 }
 

@@ -62,13 +62,13 @@ use(struct object_store *s)
     struct t4_object_info info;
     struct buffer body = {0};
 
-    object_put(s, &put, OBJECT_ONCE(0), NULL, NULL);
+    (void)object_put(s, &put, OBJECT_ONCE(0), NULL, NULL);
     put.condition = T4_PUT_IF_ABSENT;
-    object_put(s, &put, OBJECT_ONCE(0), NULL, NULL);
+    (void)object_put(s, &put, OBJECT_ONCE(0), NULL, NULL);
     object_get(s, key, 0, T4_TO_THE_END, 100, OBJECT_ONCE(0), &body, NULL, NULL);
     object_head(s, key, OBJECT_ONCE(0), &info, NULL);
     object_list(s, key, slice_of(NULL, 0), 10, OBJECT_ONCE(0), ignore, NULL, NULL);
-    object_remove(s, &key, 1, OBJECT_ONCE(0), NULL);
+    (void)object_remove(s, &key, 1, OBJECT_ONCE(0), NULL);
     object_head(s, key, OBJECT_ONCE(0), &info, NULL);
     buffer_free(&body);
 }

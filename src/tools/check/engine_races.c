@@ -110,7 +110,7 @@ write_turn(struct race *r, struct t4_op *ops, uint64_t turn)
             i % 3 == turn % 3 ? delete_op(r->keys.key[i]) : put_op(r->keys.key[i], value);
     ops[r->keys.n] = put_op(TURN_KEY, value);
     bench_write(r->bench, ops, r->keys.n + 1, turn, turn % 4 == 0);
-    engine_defragment(r->bench->engine, &more, NULL);
+    (void)engine_defragment(r->bench->engine, &more, NULL);
 }
 
 void

@@ -63,9 +63,9 @@ bool move_is_special(struct t4_slice key);
 
 struct copier *move_new_copier(struct move *m);
 /* As copier_create(), with a hint. */
-t4_status move_create(struct move *m, const char *key, const struct buffer *body,
-                      struct error *error);
+[[nodiscard]] t4_status move_create(struct move *m, const char *key,
+                                    const struct buffer *body, struct error *error);
 /* Step 3.  m->result has the totals. */
-t4_status move_copy(struct move *m, struct error *error);
+[[nodiscard]] t4_status move_copy(struct move *m, struct error *error);
 
 #endif

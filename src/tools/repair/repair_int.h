@@ -83,10 +83,11 @@ t4_status repair_read(struct repair *r, const char *key, size_t limit, struct st
 t4_status repair_judge(struct repair *r, struct stored *s, t4_status decoded,
                        struct error *error);
 /* Replaces that version, except in a dry run, and reports it: "KEY is missing: `how`". */
-t4_status repair_write(struct repair *r, const struct stored *old, struct t4_slice body,
-                       const char *how, struct error *error);
-t4_status repair_remove(struct repair *r, const char *key, const char *why,
-                        struct error *error);
+[[nodiscard]] t4_status repair_write(struct repair *r, const struct stored *old,
+                                     struct t4_slice body, const char *how,
+                                     struct error *error);
+[[nodiscard]] t4_status repair_remove(struct repair *r, const char *key, const char *why,
+                                      struct error *error);
 struct fault *repair_fault(const struct repair *r, const char *key); /* or NULL */
 /* After repair_read_roots().  It points into *r. */
 struct role_facts repair_role_facts(const struct repair *r);
