@@ -1,4 +1,4 @@
-"""largetest.py - fills a range with so many bytes of keys that their deletion is a large entry.
+"""largetest.py - fills a range with so many bytes of keys that their deletion is a large entry, and empties it.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -8,9 +8,12 @@ import os
 
 import grpc
 
+from clustertest import retry, wait_for
 from etcdclient import api
 
 LARGE = b"large/", b"large0"
+IS_LONG = bool(os.environ.get("T4_EXHAUSTIVE"))
+KEYS, LENGTH = (2_000_000, 100) if IS_LONG else (4400, 16000)
 
 
 def fill(client, keys, length, lease=0):
@@ -30,3 +33,58 @@ def fill(client, keys, length, lease=0):
                 keep.send(api.LeaseKeepAliveRequest(ID=lease))
     keep.cancel()
     return revision
+
+
+def count(client):
+    return retry(client.range, *LARGE, count_only=True).count
+
+
+def upload(client):
+    client.call("KV/Put", api.PutRequest(key=b"uploaded"), 300, metadata=[("t4-durability", "object")])
+
+
+def watch(client, **fields):
+    stream = client.watch_stream()
+    stream.created(*LARGE, **fields)
+    return stream
+
+
+def revisions_of_deletions(stream, number):
+    """Returns None unless it gets exactly that many deletions."""
+    revisions = []
+    while number > 0 and (response := stream.next(300)):
+        number -= len(response.events)
+        revisions += {event.kv.mod_revision if event.type == event.DELETE else 0 for event in response.events}
+    stream.cancel()
+    return len(revisions) if number == 0 and all(revisions) else None
+
+
+def delete(client, _lease=0):
+    return client.call("KV/DeleteRange", api.DeleteRangeRequest(key=LARGE[0], range_end=LARGE[1]), 300)
+
+
+def revoke(client, lease):
+    client.call("Lease/LeaseRevoke", api.LeaseRevokeRequest(ID=lease), 300)
+
+
+def expire(client, lease):
+    wait_for("the expiry", lambda: not any(each.ID == lease for each in client.leases().leases), 300)
+
+
+def remove(tap, name, client, watching, how, keys=KEYS, length=LENGTH, asking=None):
+    """Fills the range, and empties it.  Returns how many revisions a watcher saw that take."""
+    lease = 0 if how is delete else client.lease_grant(8 if how is expire else 3600).ID
+    last = fill(client, keys, length, lease)
+    stream = watch(watching, start_revision=last + 1)
+    term = client.status().raftTerm
+    how(asking or client, lease)
+    tap.equal((count(client), count(watching), client.status().raftTerm), (0, 0, term),
+              "%s: no key is left after the %s, and the leader has stayed" % (name, how.__name__))
+    return revisions_of_deletions(stream, keys)
+
+
+def remove_at_once(tap, name, client, watching, how, asking=None):
+    keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
+    tap.equal(remove(tap, name, client, watching, how, keys, asking=asking), 1, "... and a watcher gets them all in one revision")
+    if IS_LONG:  # the history of both would exceed the default quota
+        client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)

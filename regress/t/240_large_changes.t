@@ -19,23 +19,13 @@ from calltest import PATIENT, Scripts  # noqa: E402
 from clustertest import Cluster, retry, wait_for  # noqa: E402
 from diskfault import Disk, error_of  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
-from largetest import LARGE, fill  # noqa: E402
+from largetest import LARGE, count, delete, expire, fill, remove, remove_at_once, revisions_of_deletions, revoke, upload, watch  # noqa: E402
 from storetest import DirStore, metric  # noqa: E402
 from upgrade import command, identity, settle, unpack  # noqa: E402
 
 TAP = t4test.Tap()
 MIB = 1 << 20
-IS_LONG = bool(os.environ.get("T4_EXHAUSTIVE"))
-KEYS, LENGTH = (2_000_000, 100) if IS_LONG else (4400, 16000)
 FIXTURES = os.path.join(HERE, "..", "upgrade")
-
-
-def count(client):
-    return retry(client.range, *LARGE, count_only=True).count
-
-
-def upload(client):
-    client.call("KV/Put", api.PutRequest(key=b"uploaded"), 300, metadata=[("t4-durability", "object")])
 
 
 def verify(place):
@@ -43,74 +33,17 @@ def verify(place):
     TAP.ok(result.returncode == 0, "t4 verify finds its store whole", result)
 
 
-def watch(client, **fields):
-    stream = client.watch_stream()
-    stream.created(*LARGE, **fields)
-    return stream
-
-
-def revisions_of_deletions(stream, number):
-    """Returns None unless it gets exactly that many deletions."""
-    revisions = []
-    while number > 0 and (response := stream.next(300)):
-        number -= len(response.events)
-        revisions += {event.kv.mod_revision if event.type == event.DELETE else 0 for event in response.events}
-    stream.cancel()
-    return len(revisions) if number == 0 and all(revisions) else None
-
-
-def delete(client, _lease=0):
-    return client.call("KV/DeleteRange", api.DeleteRangeRequest(key=LARGE[0], range_end=LARGE[1]), 300)
-
-
-def revoke(client, lease):
-    client.call("Lease/LeaseRevoke", api.LeaseRevokeRequest(ID=lease), 300)
-
-
-def expire(client, lease):
-    wait_for("the expiry", lambda: not any(each.ID == lease for each in client.leases().leases), 300)
-
-
-def remove(name, client, watching, how, keys=KEYS, length=LENGTH, asking=None):
-    """Fills the range, and empties it.  Returns how many revisions a watcher saw that take."""
-    lease = 0 if how is delete else client.lease_grant(8 if how is expire else 3600).ID
-    last = fill(client, keys, length, lease)
-    stream = watch(watching, start_revision=last + 1)
-    term = client.status().raftTerm
-    how(asking or client, lease)
-    TAP.equal((count(client), count(watching), client.status().raftTerm), (0, 0, term),
-              "%s: no key is left after the %s, and the leader has stayed" % (name, how.__name__))
-    return revisions_of_deletions(stream, keys)
-
-
-def remove_at_once(name, client, watching, how, asking=None):
-    keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
-    TAP.equal(remove(name, client, watching, how, keys, asking=asking), 1, "... and a watcher gets them all in one revision")
-    if IS_LONG:  # the history of both would exceed the default quota
-        client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
-
-
 def single():
     with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url]) as server:
         client = Client(server.start().address)
         for how in delete, expire:
-            remove_at_once("one server", client, client, how)
+            remove_at_once(TAP, "one server", client, client, how)
         upload(client)
         server.kill()
         shutil.rmtree(server.data_dir)
         server.start()
         TAP.ok(count(client) == 0 and client.range(b"uploaded").kvs, "it starts with an empty disk")
         verify("--object-store=" + store.plain_url)
-
-
-def three(*options):
-    with Cluster(*options) as cluster:
-        leader, second, third = cluster.start(3)
-        for how in (delete, expire) if IS_LONG else (revoke,):
-            remove_at_once("a cluster", leader.client, third.client, how, second.client)
-        upload(second.client)
-        fourth = cluster.add().start()
-        TAP.ok(count(fourth.client) == 0 and retry(fourth.client.range, b"uploaded").kvs, "a server with an empty disk joins")
 
 
 def format_6():
@@ -125,7 +58,7 @@ def format_6():
         upload(client)
         delete(client)
         for how in revoke, expire:
-            TAP.ok(remove("format 6", client, client, how, 2200, 16000) in (2, 3), "... which takes several revisions")
+            TAP.ok(remove(TAP, "format 6", client, client, how, 2200, 16000) in (2, 3), "... which takes several revisions")
         upload(client)
         TAP.equal((server.stop(), identity(server)[0]), (0, "t4-identity 6"), "the format has stayed")
         heads = [entry.read_bytes()[:12] for entry in Path(store.path).glob("wal*/**") if entry.is_file()]
@@ -135,7 +68,7 @@ def format_6():
 def little_memory():
     with t4test.T4(["--memory-limit=128MiB"]) as server:
         client = Client(server.start().address)
-        TAP.ok(remove("little memory", client, client, revoke, 600, 16000) > 1, "... which takes several revisions")
+        TAP.ok(remove(TAP, "little memory", client, client, revoke, 600, 16000) > 1, "... which takes several revisions")
         for i in range(40):
             client.put(LARGE[0] + b"%d" % i, bytes(MIB))
         plain, previous = watch(client), watch(client, prev_kv=True)
@@ -214,9 +147,8 @@ def fixture_of_format_7():
         TAP.ok(has_all_writes(Client(server.start().address)), "a store with a large segment opens")
 
 
-CASES = {"single": single, "lock": three, "majority": lambda: three("--elections=majority"), "format_6": format_6,
-         "memory": little_memory, "stubborn": stubborn_lease, "disk": little_disk, "value": largest_value, "old": stopped_by_0_6_0,
-         "fixture": fixture_of_format_7}
-for case in sys.argv[1:] or [name for name in CASES if IS_LONG or name != "majority"]:
+CASES = {"single": single, "format_6": format_6, "memory": little_memory, "stubborn": stubborn_lease, "disk": little_disk,
+         "value": largest_value, "old": stopped_by_0_6_0, "fixture": fixture_of_format_7}
+for case in sys.argv[1:] or CASES:
     CASES[case]()
 TAP.done()

@@ -53,6 +53,13 @@ sub summary {
     print substr($_, 0, 200), "\n" for splice(@failures, 0, 14);
 }
 
+# Tests named *_alone.t run first, one at a time.
+sub make_scheduler {
+    my ($self, @tests) = @_;
+    $self->rules({ seq => ['**_alone.t', { par => '**' }] });
+    return $self->SUPER::make_scheduler(@tests);
+}
+
 sub make_parser {
     my ($self, @args) = @_;
     my $test = $args[0]->filename;
