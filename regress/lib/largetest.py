@@ -10,10 +10,10 @@ import grpc
 
 from clustertest import retry, wait_for
 from etcdclient import api
+from t4test import EXHAUSTIVE
 
 LARGE = b"large/", b"large0"
-IS_LONG = bool(os.environ.get("T4_EXHAUSTIVE"))
-KEYS, LENGTH = (2_000_000, 100) if IS_LONG else (4400, 16000)
+KEYS, LENGTH = (2_000_000, 100) if EXHAUSTIVE else (4400, 16000)
 
 
 def fill(client, keys, length, lease=0):
@@ -84,7 +84,7 @@ def remove(tap, name, client, watching, how, keys=KEYS, length=LENGTH, asking=No
 
 
 def remove_at_once(tap, name, client, watching, how, asking=None):
-    keys = KEYS if IS_LONG or how is delete else KEYS // 2  # a leased key counts twice
+    keys = KEYS if EXHAUSTIVE or how is delete else KEYS // 2  # a leased key counts twice
     tap.equal(remove(tap, name, client, watching, how, keys, asking=asking), 1, "... and a watcher gets them all in one revision")
-    if IS_LONG:  # the history of both would exceed the default quota
+    if EXHAUSTIVE:  # the history of both would exceed the default quota
         client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)

@@ -42,6 +42,7 @@ import grpc
 
 import explain
 
+EXHAUSTIVE = bool(os.environ.get("T4_EXHAUSTIVE"))  # make check-exhaustive
 SRC_DIR = os.environ.get("T4_SRC_DIR") or os.path.dirname(
     os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 if not os.environ.get("T4_BUILD_DIR"):  # started by hand, so set what make would

@@ -86,31 +86,30 @@ def chosen_by_name():
 def all_targets(scratch):
     in_makefile = set(re.findall(r"\bcheck-[\w-]+", " ".join(re.findall(
         r"^(check-[\w -]+):", Path(t4test.SRC_DIR, "Makefile.in").read_text(), re.M))))
-    parts_of_check = {"check-quick", "check-unit", "check-tests"}
     listed = {target for target in runpy.run_path(CHECK_ALL)["targets"]() if target.startswith("check-")}
-    TAP.equal(listed ^ in_makefile - parts_of_check - {"check-all"}, set(), "CONTRIBUTING.md has a row for each test target")
+    TAP.equal(listed ^ in_makefile - {"check-quick", "check-all"}, set(), "CONTRIBUTING.md has a row for each test target")
 
-    (scratch / "Makefile").write_text("check-crash: ; echo the reason; false\ncheck-http: ; true\n"
+    (scratch / "Makefile").write_text("check-flips: ; echo the reason; false\ncheck-bucket: ; true\n"
                                       "check-mirror: ; @echo 'skipped: back.t: no etcd'; echo 'Result: NOTESTS'\n")
     for program in ("make", "python3", "true"):
         (scratch / program).symlink_to(shutil.which(program))
-    status, output = run(CHECK_ALL, "check-crash", "check-helm", "check-mirror", "check-http", folder=scratch, PATH=str(scratch))
+    status, output = run(CHECK_ALL, "check-flips", "check-helm", "check-mirror", "check-bucket", folder=scratch, PATH=str(scratch))
     TAP.equal((status, re.findall(r"^check-(\w+) +(\w+)", output, re.M)),
-              (1, [("crash", "failed"), ("helm", "skipped"), ("mirror", "skipped"), ("http", "passed")]),
+              (1, [("flips", "failed"), ("helm", "skipped"), ("mirror", "skipped"), ("bucket", "passed")]),
               "check-all goes on after a failure")
     TAP.ok("micromamba" in output and "no etcd" in output, "it says why it skips")
-    TAP.ok("the reason" in (scratch / "check-logs/check-crash.log").read_text(), "and keeps the output")
+    TAP.ok("the reason" in (scratch / "check-logs/check-flips.log").read_text(), "and keeps the output")
 
     def again(*words):
-        status, output = run(CHECK_ALL, *words, "check-http", "check-crash", folder=scratch, PATH=str(scratch))
+        status, output = run(CHECK_ALL, *words, "check-bucket", "check-flips", folder=scratch, PATH=str(scratch))
         return status, re.findall(r"^check-(\w+) +(\w+)", output, re.M)
 
-    (scratch / "Makefile").write_text("check-crash: ; true\ncheck-http: ; false\n")
-    TAP.equal(again(), (0, [("crash", "passed"), ("http", "passed")]), "a second run repeats only what has not passed")
-    record = scratch / "check-logs/check-http.json"
+    (scratch / "Makefile").write_text("check-flips: ; true\ncheck-bucket: ; false\n")
+    TAP.equal(again(), (0, [("flips", "passed"), ("bucket", "passed")]), "a second run repeats only what has not passed")
+    record = scratch / "check-logs/check-bucket.json"
     record.write_text(record.read_text().replace('"commit": "', '"commit": "old'))
-    TAP.equal(again("--minutes=0"), (1, [("http", "passed"), ("crash", "passed")]), "a pass on another commit is shown, but is not enough")
-    TAP.equal(again(), (1, [("http", "failed"), ("crash", "passed")]), "and its target runs again")
+    TAP.equal(again("--minutes=0"), (1, [("bucket", "passed"), ("flips", "passed")]), "a pass on another commit is shown, but is not enough")
+    TAP.equal(again(), (1, [("bucket", "failed"), ("flips", "passed")]), "and its target runs again")
 
 
 with tempfile.TemporaryDirectory() as folder:

@@ -2,7 +2,7 @@
 """100_differential.t - the same requests to the server under test and to a real etcd.
 
 Every answer is compared field by field; the first difference ends the run and is shown whole.
-  T4_DIFF_REQUESTS  number of requests (default 2500)
+  T4_DIFF_REQUESTS  number of requests (default 2500; with T4_EXHAUSTIVE=1, 10000)
   T4_DIFF_SEED      seed (default: fixed, so that runs are repeatable; "random" picks one)
   T4_DIFF_NOTE=1    go on after a differing answer; each kind of difference is shown once
 
@@ -23,7 +23,7 @@ sys.path[:0] = [os.path.join(HERE, "..", "lib"), os.path.join(HERE, "..", "diffe
 import t4test  # noqa: E402
 
 TAP = t4test.Tap()
-REQUESTS = int(os.environ.get("T4_DIFF_REQUESTS", "2500"))
+REQUESTS = int(os.environ.get("T4_DIFF_REQUESTS") or (10000 if t4test.EXHAUSTIVE else 2500))
 SEED = os.environ.get("T4_DIFF_SEED", "3")
 FAST = "--bcrypt-cost=4"
 

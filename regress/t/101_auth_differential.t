@@ -27,10 +27,10 @@ from recording import Caller, Playback, Recorder  # noqa: E402
 from run import Difference, Pair  # noqa: E402
 
 TAP = t4test.Tap()
-REQUESTS = int(os.environ.get("T4_DIFF_REQUESTS", "500"))
+REQUESTS = int(os.environ.get("T4_DIFF_REQUESTS") or (10000 if t4test.EXHAUSTIVE else 500))
 SEED = os.environ.get("T4_DIFF_SEED", "3")
 SEED = random.SystemRandom().randrange(1 << 32) if SEED == "random" else int(SEED)
-IS_LIVE = any(name.startswith("T4_DIFF_") for name in os.environ)
+IS_LIVE = t4test.EXHAUSTIVE or any(name.startswith("T4_DIFF_") for name in os.environ)
 FOLDER = os.path.join(HERE, "..", "differential")
 SECRET = b"the key of both servers\n"
 

@@ -4,8 +4,8 @@
 Each command line runs against both; standard output, the error line and the exit status must be
 the same once the names that servers choose (ids, addresses, lease numbers) are replaced.
 
-The newest etcdctl runs every line.  An older one runs each sub-command, and every line only in
-`make check-etcdctl`.
+The newest etcdctl runs every line.  An older one runs each sub-command, and every line only with
+T4_EXHAUSTIVE=1.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -331,7 +331,7 @@ role delete r
 # Flags for make-mirror.  Only 3.6 supports the last set.
 MIRRORS = ["--prefix=m{side}", "--dest-prefix=copy/{side}/ --prefix=m{side}/",
            "--prefix=m{side} --rev=1 --max-txn-ops=1"]
-# Checks that take a minute each run only in `make check-etcdctl`.
+# Checks that take a minute each run only with T4_EXHAUSTIVE=1.
 CHECKS = ["check datascale --auto-compact --auto-defrag --prefix=/d/"]
 LONG_CHECKS = ["check perf --auto-compact --auto-defrag --prefix=/p/", "check datascale --load=m"]
 NO_SERVER = ("help", "completion", "migrate")
@@ -505,7 +505,7 @@ class AllCommands(Comparison):
         missing = []
         for name in help_lines(self.sides[0], "", r"^\s+(\w[\w-]*(?: [a-z][\w-]*)?)\t+\s*[A-Z]"):
             if name.startswith(NO_SERVER) or name.startswith("check perf" if with_flags else "check"):
-                continue    # make check-etcdctl
+                continue    # see CHECKS
             if name not in given:
                 missing.append(name)
             if name not in given or not with_flags:
@@ -656,7 +656,7 @@ def main():
     if t4test.reference().is_old():
         # Later etcdctl versions print fields that an old etcd does not return.
         binaries = [(version, path) for version, path in binaries if version == t4test.reference().version]
-    is_long = bool(os.environ.get("T4_ETCDCTL_CHECKS"))
+    is_long = t4test.EXHAUSTIVE
     for version, binary in binaries:
         fast = ["--bcrypt-cost=4"]
         if is_long:

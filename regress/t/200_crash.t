@@ -8,7 +8,7 @@ fifth time without its engine's folder.  Then these must hold:
   - an unanswered write is applied entirely or not at all (a transaction's three keys agree);
   - the revisions have no gaps: a watch from the start of the round shows each of them;
   - each acknowledged write appears in the watch exactly once, and no unsent write appears.
-T4_CRASH_ROUNDS (20) sets the length, and T4_CRASH_SEED the seed (default: the length).
+It runs 20 rounds, or 200 with T4_EXHAUSTIVE=1. T4_CRASH_SEED sets the seed (default: the rounds).
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -26,12 +26,12 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import t4test  # noqa: E402
 
 TAP = t4test.Tap()
-ROUNDS = int(os.environ.get("T4_CRASH_ROUNDS") or 20)
+ROUNDS = 200 if t4test.EXHAUSTIVE else 20
 SEED = int(os.environ.get("T4_CRASH_SEED") or ROUNDS)
 CLIENTS = 4
 # Small segments make the log roll often, and large values cause frequent flushes.
 OPTIONS = ["--segment-max-size-mb", "1", "--log-level", "warn"]
-if "T4_CRASH_ROUNDS" not in os.environ:  # a short run needs small memtables to fill several
+if not t4test.EXHAUSTIVE:  # a short run needs small memtables to fill several
     OPTIONS.append("--memory-limit=256MiB")
 
 

@@ -2,9 +2,8 @@
 """222_volumes.t - a data directory's volume: a changed device number, copies, and file systems
 that the storage engine does not support, or that lack inodes.
 
-regress/preload/volume.c imitates other file systems. T4_VOLUMES=xfs,btrfs,ext4 (`make
-check-volumes`) uses real ones in image files, and also fills them to the last block. That needs
-root and each mkfs.
+regress/preload/volume.c imitates other file systems. T4_EXHAUSTIVE=1 also uses XFS, btrfs and ext4
+in image files, and fills them to the last block. That needs root and each mkfs.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -300,15 +299,16 @@ def real_volume(place, kind):
 
 def main():
     with t4test.T4() as scratch:
-        if os.environ.get("T4_VOLUMES"):
-            for kind in os.environ["T4_VOLUMES"].split(","):
+        volumes_come_back(scratch.directory)
+        snapshots_are_copies(scratch.directory)
+        network_disks(scratch.directory)
+        without_memory(scratch.directory)
+        shortages()
+        for kind in ("xfs", "btrfs", "ext4") if t4test.EXHAUSTIVE else ():
+            if os.geteuid() == 0 and shutil.which("mkfs." + kind):
                 real_volume(scratch.directory, kind)
-        else:
-            volumes_come_back(scratch.directory)
-            snapshots_are_copies(scratch.directory)
-            network_disks(scratch.directory)
-            without_memory(scratch.directory)
-            shortages()
+            else:
+                TAP.skip(f"{kind} needs root and mkfs.{kind}")
     TAP.done()
 
 

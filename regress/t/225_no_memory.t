@@ -7,7 +7,7 @@ case the request is atomic and agrees with its response, and the server works af
 repeat with the later allocations failing too, for a moment. This covers every kind of request, and
 libt4 through regress/tools/lib_calls.c.
 
-T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200, and every request on both engines.
+T4_EXHAUSTIVE=1 tries every n up to 200, and every request on both engines.
 Otherwise n skips ahead from 3, and the memory engine gets only the requests in ENGINE_WORK.
 
 SPDX-License-Identifier: Apache-2.0
@@ -32,7 +32,7 @@ import t4test  # noqa: E402
 from nomemory import NoMemory  # noqa: E402
 
 TAP = t4test.Tap()
-EVERY = os.environ.get("T4_NOMEM_ROUNDS") == "all"
+EVERY = t4test.EXHAUSTIVE
 LEASE, KEYS, CORRUPT = 77, 1000, 2
 READY = "ready endpoints="
 ENDS = re.compile("std::bad_alloc|t4: ended by abort")  # the last message, if a library ends the process

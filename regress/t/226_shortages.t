@@ -4,8 +4,8 @@
 A wake or a request may fail with an error that clients retry. The server must not exit, lose a
 write, or take the shortage for damage. 225_no_memory.t covers each kind of request.
 
-We fail the n-th call of each piece of work, for a few n. T4_NOMEM_ROUNDS=all (make check-memory)
-tries every n, and a number tries that many. Arguments select parts by their names. Most rounds wait
+We fail the n-th call of each piece of work, for a few n. T4_EXHAUSTIVE=1 tries every n.
+Arguments select parts by their names. Most rounds wait
 for a retry, so several processes can share them: T4_NOMEM_SHARD=0/8 is the first of eight.
 
 SPDX-License-Identifier: Apache-2.0
@@ -37,7 +37,6 @@ from nomemory import KINDS, NoMemory
 from resttest import Rest
 
 TAP = t4test.Tap()
-ROUNDS = os.environ.get("T4_NOMEM_ROUNDS", "3")
 SHARD, SHARDS = map(int, os.environ.get("T4_NOMEM_SHARD", "0/1").split("/"))
 MOMENT, FOREVER = 0.02, 3600  # seconds
 WORDS = {"allocation": "out of memory", "thread start": "cannot start a thread", "open": "out of file descriptors"}
@@ -98,7 +97,7 @@ def fail_each(server, name, work, prepare=lambda: None):
 
     for kind in KINDS:
         calls = run(kind, 0)
-        step = 1 if ROUNDS == "all" else calls // int(ROUNDS) + 1
+        step = 1 if t4test.EXHAUSTIVE else calls // 3 + 1
         sample = range(step // 2 + 1, calls + 1, step)[SHARD::SHARDS]
         for nth in sample:
             run(kind, nth)
@@ -316,7 +315,7 @@ def starts():
 
 
 def endless():
-    if ROUNDS != "all":
+    if not t4test.EXHAUSTIVE:
         return
     with limited(Fleet("--shutdown-grace=100ms")) as fleet:
         write = tenant(fleet, "shop")

@@ -14,14 +14,14 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from clustertest import Cluster, retry
-from largetest import IS_LONG, count, delete, expire, remove_at_once, revoke, upload
+from largetest import count, delete, expire, remove_at_once, revoke, upload
 
 TAP = t4test.Tap()
 
-for elections in sys.argv[1:] or (["lock", "majority"] if IS_LONG else ["lock"]):
+for elections in sys.argv[1:] or (["lock", "majority"] if t4test.EXHAUSTIVE else ["lock"]):
     with Cluster("--elections=" + elections) as cluster:
         leader, second, third = cluster.start(3)
-        for how in (delete, expire) if IS_LONG else (revoke,):
+        for how in (delete, expire) if t4test.EXHAUSTIVE else (revoke,):
             remove_at_once(TAP, elections, leader.client, third.client, how, second.client)
         upload(second.client)
         fourth = cluster.add().start()

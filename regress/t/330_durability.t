@@ -6,8 +6,8 @@ Several clients write. We kill the server, delete its data directory and start w
 Google Cloud Storage. A second server on the prefix must fence the first. Further cases: outages
 in both modes, a restart during an outage, revoked keys, old disks that return, copied
 directories and rolled-back stores.
-T4_DURABILITY_ROUNDS (2) sets the rounds for each kind of store.  T4_OUTAGE_SECONDS (6) sets the
-length of an outage; `make check-outage` uses two minutes.
+T4_DURABILITY_ROUNDS (2) sets the rounds for each kind of store.  An outage lasts 6 seconds, or two
+minutes with T4_EXHAUSTIVE=1.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -32,7 +32,7 @@ from storetest import DirStore, GcsStore, Load, S3Store, metric, server, until  
 TAP = t4test.Tap()
 ROUNDS = int(os.environ.get("T4_DURABILITY_ROUNDS") or 2)
 GAP = 1 << 36
-OUTAGE_SECONDS = float(os.environ.get("T4_OUTAGE_SECONDS") or 6)
+OUTAGE_SECONDS = 120 if t4test.EXHAUSTIVE else 6
 
 
 def api():
@@ -696,22 +696,18 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     windows = {DirStore: 4, S3Store: 2, GcsStore: 1}
-    for kind in windows if not os.environ.get("T4_DURABILITY_ONLY") else ():
+    for kind in windows:
         with kind() as store:
             store.window = windows[kind]
             lost_disks(store)
             fencing(store)
-    only = os.environ.get("T4_DURABILITY_ONLY", "").split()
     for part in (outage_sync, outage_async, refusals_in_between, restart_in_outage,
                  uploads_for_a_reason, old_disk, failed_take_over, own_disk, copied_disk,
                  other_stores, per_request, compacted_before_outage, long_tail, unused_lease):
-        if only and part.__name__ not in only:
-            continue
         with DirStore() as store:
             part(store)
-    for part in (invalid_keys, refused_stores):
-        if not only or part.__name__ in only:
-            part()
+    invalid_keys()
+    refused_stores()
     TAP.done()
 
 

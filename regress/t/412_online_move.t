@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """412_online_move.t - t4 store move --online changes the bucket of running servers.
 
-Arguments select cases by name. `faults` and `pause` run only then, as in `make check-online-move`.
+Arguments select cases by name. `faults` and `pause` run only then, or with T4_EXHAUSTIVE=1.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -362,7 +362,7 @@ def run(case):
 
 
 CASES = [branches, interrupted, fleet, late_write, providers, setbacks, setbacks_of_fleet]
-CASES = [case for case in [*CASES, faults, pause] if case.__name__ in sys.argv] or CASES
+CASES = [case for case in [*CASES, faults, pause] if case.__name__ in sys.argv] or CASES + [faults, pause] * t4test.EXHAUSTIVE
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(3) as pool:
     for test, failure in zip(CASES, pool.map(run, CASES), strict=True):

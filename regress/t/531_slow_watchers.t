@@ -8,8 +8,7 @@ readers then resume in three groups. Those that stopped halfway catch up from th
 the others catch up from the engine, because their part of the log is gone. The rest resume after
 a compaction, which cancels them. Each gets every event once and in order, with revisions
 unsplit.
-  T4_SLOW_READERS, T4_SLOW_MB   readers, and megabytes written (make check-slow-watchers: 1,000
-                                and 1,000; otherwise 50 and 25, with a quarter of the server's buffers)
+There are 50 readers and 25 MB, with a quarter of the server's buffers. T4_EXHAUSTIVE=1 takes 1,000 of each.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -28,9 +27,7 @@ import t4test  # noqa: E402
 
 TAP = t4test.Tap()
 MIB = 1 << 20
-SHRINK = 1 if "T4_SLOW_MB" in os.environ else 4
-READERS = int(os.environ.get("T4_SLOW_READERS", "50"))
-WRITTEN = int(os.environ.get("T4_SLOW_MB", "25")) * MIB
+SHRINK, READERS, WRITTEN = (1, 1000, 1000 * MIB) if t4test.EXHAUSTIVE else (4, 50, 25 * MIB)
 FAMILIES = min(READERS // 5, WRITTEN // (5 * MIB))
 VALUE = 10 * 1024
 AT_ONCE = 50

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """543_connections.t - thousands of idle connections cost little and disturb nobody.
 
-T4_CONNECTIONS sets their number (default 2,000; `make check-connections`: 10,000), if the open file
+There are 2,000, or 10,000 with T4_EXHAUSTIVE=1, if the open file
 limit allows it.  Each has sent the HTTP/2 preface and settings, and received the server's.
 
 SPDX-License-Identifier: Apache-2.0
@@ -34,7 +34,7 @@ def wanted():
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     room = (2000000 if hard == resource.RLIM_INFINITY else hard) - 400
-    return min(int(os.environ.get("T4_CONNECTIONS") or LEAST), room)
+    return min(10000 if t4test.EXHAUSTIVE else LEAST, room)
 
 
 def cost_of_puts(server, client):

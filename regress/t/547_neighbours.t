@@ -5,7 +5,7 @@ Each abuse of regress/lib/abuses.py runs against a server with 256 MiB. Meanwhil
 kind of request, keeps a lease alive, and must lose nothing that he stored. Root must get in on a
 new connection, and the probes must respond. contrib/bench/neighbours measures the delays.
 
-T4_NEIGHBOURS=long   every abuse in every scene, at full size (make check-neighbours)
+T4_EXHAUSTIVE=1      every abuse in every scene, at full size
 T4_ABUSES=REGEX      only the abuses whose "scene: name" matches
 
 SPDX-License-Identifier: Apache-2.0
@@ -29,7 +29,7 @@ from etcdclient import CALL_SECONDS, Closed, api
 from flood import OK
 
 TAP = t4test.Tap()
-IS_LONG = os.environ.get("T4_NEIGHBOURS") == "long"
+IS_LONG = t4test.EXHAUSTIVE
 LEASE_SECONDS = 2 if IS_LONG else 5  # the short test shares its machine with others
 CPU_SECONDS = 10 if IS_LONG else 0.1
 # These would mean that the abuse never reached what it aims at.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """862_http_hostile.t - slow, greedy and malformed HTTP clients hurt nobody else.
 
-T4_HTTP_STREAMS sets the number of streams. `make check-http` opens 10,000.
+It opens 90 streams, or 10,000 with T4_EXHAUSTIVE=1.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -24,7 +24,7 @@ from clustertest import wait_for  # noqa: E402
 from gatewaytest import SECONDS, Gateway, b64, next_line  # noqa: E402
 
 TAP = t4test.Tap()
-STREAMS = int(os.environ.get("T4_HTTP_STREAMS", "90"))
+STREAMS = 10000 if t4test.EXHAUSTIVE else 90
 # HTTP gets three quarters of all connections, and streams get three quarters of those.
 CONNECTIONS = -(-STREAMS // 9) * 16
 PUT = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n"
@@ -145,7 +145,7 @@ def many_streams(t, kind, watch):
     TAP.ok(all(any(key in line for line in stream for key in spellings) for stream in streams),
            "all get an event")
     TAP.diag("in %.2f s" % (time.monotonic() - began))
-    if kind == "REST" and "T4_HTTP_STREAMS" in os.environ:  # takes 15 s
+    if kind == "REST" and t4test.EXHAUSTIVE:  # takes 15 s
         TAP.ok(all(any(line.startswith(b":") for line in stream) for stream in streams),
                "all get a ping")
     t.close_all(streams)

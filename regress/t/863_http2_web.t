@@ -2,12 +2,13 @@
 """863_http2_web.t - pages, REST and the gateway share an HTTP/2 connection with gRPC calls.
 
 861_gateway_access.t checks the guards and certificates over both protocols, and 891_console.t
-the console. `make check-http` runs the other tests of these APIs over HTTP/2.
+the console. T4_EXHAUSTIVE=1 runs the other tests of these APIs over HTTP/2.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import glob
 import hashlib
 import json
 import os
@@ -179,6 +180,10 @@ def main():
         session.read_until(stalled.is_over)
         TAP.equal(stalled.reset, REFUSED_STREAM, "an upload that stalls is reset")
         shutdown(server, session)
+    for name in ("gateway", "rest_keys", "rest_access", "rest_admin", "rest_server") if t4test.EXHAUSTIVE else ():
+        path, = glob.glob(f"{HERE}/???_{name}.t")
+        done = subprocess.run([path], capture_output=True, text=True, check=False, env={**os.environ, "T4_HTTP": "2"})
+        TAP.ok(done.returncode == 0, f"{os.path.basename(path)} passes over HTTP/2", done.stdout, done.stderr)
     TAP.done()
 
 

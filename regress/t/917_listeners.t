@@ -2,7 +2,7 @@
 """917_listeners.t - with the same flags, t4 etcd opens no more than a real etcd.
 
 Both start in turn on the same loopback addresses.  Each caller tries each way in at each socket, with
-users off and on.  etcd's answers are the only expectations.  `make check-listeners` tries all set-ups.
+users off and on.  etcd's answers are the only expectations.  T4_EXHAUSTIVE=1 tries all set-ups.
 
 SPDX-License-Identifier: Apache-2.0
 """

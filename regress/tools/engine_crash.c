@@ -15,7 +15,7 @@
  * index), nor less than a flush that it reported as done. Nothing that a compaction
  * removed may come back.
  *
- * `make check-crash` sets T4_CRASH_ROUNDS, and gets every point. Other runs get a sample,
+ * With T4_EXHAUSTIVE=1, it tries every point. Other runs get a sample,
  * which must find the same faults when syncs are ignored.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -505,7 +505,7 @@ main(int argc, char **argv)
     static const char *const mutant[] = {NULL, "sync", "dsync"};
     /* Keep the images in memory, where the syncs of each reopening cost nothing. */
     char dir[SCRATCH_ROOM], worked[PATH_MAX], image[PATH_MAX], log[PATH_MAX];
-    unsigned stride = getenv("T4_CRASH_ROUNDS") != NULL ? 1 : SAMPLE_STRIDE;
+    unsigned stride = getenv("T4_EXHAUSTIVE") != NULL ? 1 : SAMPLE_STRIDE;
 
     make_plan();
     if (argc == 3 && strcmp(argv[1], "work") == 0)
