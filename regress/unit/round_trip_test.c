@@ -31,7 +31,9 @@
 #include "format/standby_report.h"
 #include "format/transit.h"
 #include "format/travel/travel.h"
+#include "format/unfinished.h"
 #include "format/voters.h"
+#include "log/wal/wal_int.h"
 #include "node/catchup_message_int.h"
 #include "node/check_message_int.h"
 #include "node/peer_message_int.h"
@@ -1093,6 +1095,69 @@ bound_names(void)
     THERE_AND_BACK(text_set, s, T4_OK, text_set_free(&got));
 }
 
+static void
+unfinished(void)
+{
+    struct unfinished *u = SOME(struct unfinished);
+
+    FLAGS(&u->is_limited);
+    u->operation = BYTES();
+    u->user = bytes_if(OPTION());
+    u->caller = bytes_if(OPTION());
+    u->request = bytes_if(OPTION());
+    THERE_AND_BACK(unfinished, u, true);
+}
+
+/* --- the local log ------------------------------------------------------------------ */
+
+static void
+log_header(void)
+{
+    struct segment_header *h = SOME(struct segment_header), got;
+    uint8_t block[SEGMENT_HEADER_BYTES];
+
+    header_encode(block, h);
+    OK(header_decode(block, &got, &(struct error){0}));
+    SAME(h, &got);
+}
+
+static void
+log_frame(void)
+{
+    struct frame *f = SOME(struct frame), got;
+    uint64_t salt = chance_next(&dice);
+    struct buffer entry = {0};
+
+    f->kind = EACH_OF(FRAME_ENTRY, FRAME_MARK);
+    f->offset -= f->offset % FRAME_ALIGN;
+    f->log_end %= f->first_index;
+    f->synced_through %= f->kind == FRAME_ENTRY ? f->index : f->first_index;
+    f->entry = bytes_if(false);
+    ONLY_IF(f->kind == FRAME_ENTRY, f->index);
+    ONLY_IF(f->kind != FRAME_MARK, f->term), ONLY_IF(f->kind != FRAME_MARK, f->revision);
+    if (f->kind == FRAME_START) {
+        frame_append_start(&wire, f);
+    } else {
+        ABSENT(f->generation), ABSENT(f->log_end), ABSENT(f->first_index);
+        if (f->kind == FRAME_MARK) {
+            frame_append_mark(&wire);
+        } else {
+            entry_encode_head(&entry,
+                              &(struct entry){f->index, f->term, .kind = ENTRY_NORMAL,
+                                              .revision = f->revision});
+            buffer_append_slice(&entry, BYTES());
+            f->entry = slice_of(
+                memcpy(new_block("entry", entry.len), entry.data, entry.len), entry.len);
+            frame_append_entry(&wire, f->entry);
+            buffer_free(&entry);
+        }
+    }
+    f->size = wire.len;
+    frame_finish(wire.data, salt, f->offset, f->synced_through, f->object_frontier);
+    assert_true(frame_parse(wire.data, wire.len, salt, f->offset, &got));
+    SAME(f, &got);
+}
+
 /* --- backups ------------------------------------------------------------------------ */
 
 static void
@@ -1152,6 +1217,7 @@ main(void)
         CASE(forgotten_report), CASE(scrub_records), CASE(ages),
         CASE(registry), CASE(hosted_branches), CASE(ancestry), CASE(trail_and_sizes),
         CASE(bound_names), CASE(backup_index), CASE(backup_image),
+        CASE(unfinished), CASE(log_header), CASE(log_frame),
     };
     /* clang-format on */
 

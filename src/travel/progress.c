@@ -65,7 +65,7 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
     const struct travel_context *c = p->context;
     struct travel_progress *g = c->progress;
     struct travel_request q = pinned_request(p);
-    struct buffer caller = {0};
+    struct buffer caller = {0}, request = {0};
 
     p->write.request.record = NULL; /* a merge moves its base at the end */
     if (g->has_begun)
@@ -81,17 +81,21 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
         g->planned = p->report->count;
     /* Only a caller may make a server read an outside branch, so the next leader cannot. */
     g->is_recorded = c->outside == NULL && node_can_record_unfinished(e);
-    buffer_clear(&g->record);
-    buffer_append_counted(&g->record, slice_str(travel_op_name(q.op)));
-    buffer_append_varint(&g->record, (uint64_t)revision);
-    buffer_append_varint(&g->record, travel_is_limited(c));
-    buffer_append_counted(&g->record,
-                          c->origin.user.len > 0 ? c->origin.user : c->origin.certified);
     if (c->save_caller != NULL && p->node == c->node) /* a branch has other users */
         c->save_caller(c->arg, e, &caller);
-    buffer_append_counted(&g->record, buffer_slice(&caller));
+    travel_request_encode(&request, &q);
+    buffer_clear(&g->record);
+    unfinished_encode(&g->record,
+                      &(struct unfinished){.operation = slice_str(travel_op_name(q.op)),
+                                           .began = revision,
+                                           .is_limited = travel_is_limited(c),
+                                           .user = c->origin.user.len > 0
+                                                       ? c->origin.user
+                                                       : c->origin.certified,
+                                           .caller = buffer_slice(&caller),
+                                           .request = buffer_slice(&request)});
     buffer_free(&caller);
-    travel_request_encode(&g->record, &q);
+    buffer_free(&request);
     g->record_change = (struct mutation){.space = SPACE_SYSTEM,
                                          .key = slice_str(UNFINISHED_KEY),
                                          .value = buffer_slice(&g->record)};
@@ -237,22 +241,17 @@ static t4_status
 decode_record(struct resumption *s, struct error *error)
 {
     static const enum travel_op ops[] = {TRAVEL_RESTORE, TRAVEL_UNDO, TRAVEL_MERGE};
-    struct t4_slice record = buffer_slice(&s->progress.record);
-    struct byte_reader r = reader_of(record);
-    struct t4_slice name = reader_counted(&r);
+    struct unfinished u;
+    bool is_whole = unfinished_decode(buffer_slice(&s->progress.record), &u) &&
+                    s->context.load_caller(s->context.arg, u.user, u.caller);
 
-    s->progress.began = s->progress.present = (int64_t)reader_varint(&r);
-    s->is_limited = reader_varint(&r) != 0;
-    s->context.origin.user = reader_counted(&r);
-    if (!s->context.load_caller(s->context.arg, s->context.origin.user,
-                                reader_counted(&r)))
-        r.bad = true;
-    for (size_t i = 0; i < sizeof ops / sizeof ops[0] && !r.bad; i++)
-        if (slice_equal(name, slice_str(travel_op_name(ops[i]))))
-            s->request = travel_request_decode(
-                ops[i],
-                slice_of(record.data + record.len - reader_left(&r), reader_left(&r)));
-    if (s->request == NULL || s->progress.began <= 0)
+    s->progress.began = s->progress.present = u.began;
+    s->is_limited = u.is_limited;
+    s->context.origin.user = u.user;
+    for (size_t i = 0; i < sizeof ops / sizeof ops[0] && is_whole; i++)
+        if (slice_equal(u.operation, slice_str(travel_op_name(ops[i]))))
+            s->request = travel_request_decode(ops[i], u.request);
+    if (s->request == NULL)
         return error_set(error, T4_E_CORRUPT, "its record is damaged");
     return T4_OK;
 }
