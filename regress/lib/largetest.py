@@ -71,20 +71,22 @@ def expire(client, lease):
     wait_for("the expiry", lambda: not any(each.ID == lease for each in client.leases().leases), 300)
 
 
-def remove(tap, name, client, watching, how, keys=KEYS, length=LENGTH, asking=None):
-    """Fills the range, and empties it.  Returns how many revisions a watcher saw that take."""
+def remove(tap, name, client, how, keys=KEYS, length=LENGTH, grow=None):
+    """Fills the range, and empties it.  Returns how many revisions a watcher saw that take.
+
+    In between, grow() may start more servers.  It returns the clients to ask, and to watch at.
+    """
     lease = 0 if how is delete else client.lease_grant(8 if how is expire else 3600).ID
     last = fill(client, keys, length, lease)
+    asking, watching = grow() if grow else (client, client)
     stream = watch(watching, start_revision=last + 1)
-    term = client.status().raftTerm
-    how(asking or client, lease)
-    tap.equal((count(client), count(watching), client.status().raftTerm), (0, 0, term),
+    term = watching.status().raftTerm
+    how(asking, lease)
+    tap.equal((count(asking), count(watching), watching.status().raftTerm), (0, 0, term),
               "%s: no key is left after the %s, and the leader has stayed" % (name, how.__name__))
     return revisions_of_deletions(stream, keys)
 
 
-def remove_at_once(tap, name, client, watching, how, asking=None):
+def remove_at_once(tap, name, client, how, grow=None):
     keys = KEYS if EXHAUSTIVE or how is delete else KEYS // 2  # a leased key counts twice
-    tap.equal(remove(tap, name, client, watching, how, keys, asking=asking), 1, "... and a watcher gets them all in one revision")
-    if EXHAUSTIVE:  # the history of both would exceed the default quota
-        client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
+    tap.equal(remove(tap, name, client, how, keys, grow=grow), 1, "... and a watcher gets them all in one revision")

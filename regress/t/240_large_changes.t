@@ -37,7 +37,9 @@ def single():
     with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url]) as server:
         client = Client(server.start().address)
         for how in delete, expire:
-            remove_at_once(TAP, "one server", client, client, how)
+            remove_at_once(TAP, "one server", client, how)
+            if t4test.EXHAUSTIVE:  # the history of both would exceed the default quota
+                client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
         upload(client)
         server.kill()
         shutil.rmtree(server.data_dir)
@@ -58,7 +60,7 @@ def format_6():
         upload(client)
         delete(client)
         for how in revoke, expire:
-            TAP.ok(remove(TAP, "format 6", client, client, how, 2200, 16000) in (2, 3), "... which takes several revisions")
+            TAP.ok(remove(TAP, "format 6", client, how, 2200, 16000) in (2, 3), "... which takes several revisions")
         upload(client)
         TAP.equal((server.stop(), identity(server)[0]), (0, "t4-identity 6"), "the format has stayed")
         heads = [entry.read_bytes()[:12] for entry in Path(store.path).glob("wal*/**") if entry.is_file()]
@@ -68,7 +70,7 @@ def format_6():
 def little_memory():
     with t4test.T4(["--memory-limit=128MiB"]) as server:
         client = Client(server.start().address)
-        TAP.ok(remove(TAP, "little memory", client, client, revoke, 600, 16000) > 1, "... which takes several revisions")
+        TAP.ok(remove(TAP, "little memory", client, revoke, 600, 16000) > 1, "... which takes several revisions")
         for i in range(40):
             client.put(LARGE[0] + b"%d" % i, bytes(MIB))
         plain, previous = watch(client), watch(client, prev_kv=True)
