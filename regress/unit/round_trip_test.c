@@ -33,7 +33,7 @@
 #include "format/travel/travel.h"
 #include "format/unfinished.h"
 #include "format/voters.h"
-#include "log/wal/wal_int.h"
+#include "log/wal/frame_int.h"
 #include "node/catchup_message_int.h"
 #include "node/check_message_int.h"
 #include "node/peer_message_int.h"
