@@ -21,18 +21,17 @@
 
 #include "base/env/pages.h"
 #include "base/env/thread.h"
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/memory.h"
 #include "base/usage/tally.h"
 
 #define CACHE_BYTES (8u << 20) /* about 50,000 simple tokens */
 #define SCHEME "Bearer "
-#define BUCKETS 32768u
-#define GUEST_PART 32u  /* of both, since thousands of guests may be awake */
+#define GUEST_PART 32u  /* of the cache, since thousands of guests may be awake */
 #define BLOCK_BYTES 16u /* no token is shorter */
 
 struct verified {
-    LIST_ENTRY(verified) in_bucket;
+    struct hash_link link;
     TAILQ_ENTRY(verified) by_use;
     uint32_t owner; /* in the tally */
     uint64_t revision, expires_ms, issued_ms;
@@ -45,8 +44,6 @@ struct verified {
     uint8_t bytes[];
 };
 
-LIST_HEAD(bucket, verified);
-
 struct tokens {
     const struct token_format *format;
     struct verifiers *verifiers; /* NULL: no foreign tokens */
@@ -56,27 +53,24 @@ struct tokens {
     const struct tokens *host; /* or itself */
     _Atomic uint64_t salt;
     size_t max_bytes;
-    uint32_t n_buckets; /* a power of two */
     token_clock *now_ms;
     uint64_t seed;
     struct mutex lock;
     /* [lock] For each owner, least recently used first. */
     TAILQ_HEAD(use_order, verified) by_use[TALLY_OWNERS];
-    struct tally tally;     /* [lock] in bytes */
-    size_t bytes;           /* [lock] */
-    struct bucket *buckets; /* [lock] NULL until the first token arrives */
+    struct tally tally;      /* [lock] in bytes */
+    size_t bytes;            /* [lock] */
+    struct hash_table cache; /* [lock] */
 };
 
 /* --- the cache [lock] --------------------------------------------------------------- */
 
-static struct bucket *
-bucket_of(struct tokens *t, struct t4_slice token)
+static uint64_t
+hash_of(const struct tokens *t, struct t4_slice token)
 {
     const uint8_t *signature = token.data + token.len - BLOCK_BYTES;
 
-    if (t->buckets == NULL)
-        t->buckets = mem_zalloc(t->n_buckets * sizeof *t->buckets);
-    return &t->buckets[hash_bytes(t->seed, signature, BLOCK_BYTES) & (t->n_buckets - 1)];
+    return hash_bytes(t->seed, signature, BLOCK_BYTES);
 }
 
 /* Takes the same time wherever they differ.  CRYPTO_memcmp() is too slow for a JWT. */
@@ -103,17 +97,17 @@ is_same_secret(struct t4_slice a, struct t4_slice b)
 static struct verified *
 find(struct tokens *t, struct t4_slice token)
 {
-    struct verified *v = LIST_FIRST(bucket_of(t, token));
+    struct verified *v = hash_table_find(&t->cache, hash_of(t, token));
 
     while (v != NULL && !is_same_secret(v->token, token))
-        v = LIST_NEXT(v, in_bucket);
+        v = hash_table_find_next(&v->link);
     return v;
 }
 
 static void
 evict(struct tokens *t, struct verified *v)
 {
-    LIST_REMOVE(v, in_bucket);
+    hash_table_remove(&t->cache, &v->link);
     TAILQ_REMOVE(&t->by_use[v->owner], v, by_use);
     t->bytes -= v->size;
     t->tally.amount[v->owner] -= v->size;
@@ -148,7 +142,6 @@ static struct verified *
 find_or_add(struct tokens *t, struct t4_slice token, const struct token_claims *claims,
             struct foreign_identity *foreign)
 {
-    struct bucket *bucket = bucket_of(t, token);
     struct verified *v = find(t, token);
     uint32_t owner = tally_owner(buffer_slice(&claims->user));
     size_t own = sizeof *v + token.len + claims->user.len;
@@ -174,7 +167,7 @@ find_or_add(struct tokens *t, struct t4_slice token, const struct token_claims *
     memcpy(v->bytes, token.data, token.len);
     if (v->name.len > 0)
         memcpy(v->bytes + token.len, claims->user.data, v->name.len);
-    LIST_INSERT_HEAD(bucket, v, in_bucket);
+    hash_table_add(&t->cache, v, hash_of(t, token));
     TAILQ_INSERT_TAIL(&t->by_use[v->owner], v, by_use);
     t->bytes += size;
     t->tally.amount[v->owner] += size;
@@ -291,7 +284,6 @@ tokens_new(const struct token_format *format, const char *database, token_clock 
     t->database = mem_strdup(database);
     t->now_ms = now_ms;
     t->max_bytes = CACHE_BYTES;
-    t->n_buckets = BUCKETS;
     env->random(env->state, &t->seed, sizeof t->seed);
     mutex_init(&t->lock);
     for (uint32_t i = 0; i < TALLY_OWNERS; i++)
@@ -318,7 +310,6 @@ tokens_make_guest(struct tokens *t, struct tokens *host, const char *name)
     t->host = host;
     t->guest = name;
     t->max_bytes = CACHE_BYTES / GUEST_PART;
-    t->n_buckets = BUCKETS / GUEST_PART;
 }
 
 void
@@ -344,7 +335,7 @@ tokens_free(struct tokens *t)
             evict(t, v);
         }
     mutex_destroy(&t->lock);
-    mem_free(t->buckets);
+    hash_table_free(&t->cache, NULL);
     mem_free(t->database);
     mem_free(t);
 }

@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/memory.h"
 #include "format/wire/failure.h"
 
@@ -545,14 +545,13 @@ remote_history(struct remote *r, struct t4_slice key, uint64_t limit,
 
 /* A changed key. It owns key, before and after. */
 struct changed {
+    struct hash_link link;
     struct inspected_change c;
-    struct changed *next; /* with the same hash */
 };
 
 struct diff {
     struct selection *selection;
-    struct changed **bucket;
-    uint64_t mask, n;
+    struct hash_table changed;
     uint64_t bytes;
     bool too_much;
 };
@@ -576,41 +575,19 @@ drop(struct diff *d, struct t4_slice *s)
     *s = slice_of(NULL, 0);
 }
 
-static void
-grow(struct diff *d)
-{
-    uint64_t mask = d->mask * 4 + 3;
-    struct changed **bucket = mem_zalloc((mask + 1) * sizeof(struct changed *));
-
-    for (uint64_t i = 0; d->bucket != NULL && i <= d->mask; i++)
-        for (struct changed *c = d->bucket[i], *next; c != NULL; c = next) {
-            struct changed **to =
-                &bucket[hash_bytes(1, c->c.key.data, c->c.key.len) & mask];
-
-            next = c->next;
-            c->next = *to;
-            *to = c;
-        }
-    mem_free(d->bucket);
-    d->bucket = bucket;
-    d->mask = mask;
-}
-
 static struct changed *
 find_or_add(struct diff *d, const Mvccpb__Event *e)
 {
     struct t4_slice key = slice_of_data(&e->kv->key);
-    struct changed **at, *c;
+    uint64_t hash = hash_bytes(1, key.data, key.len);
+    struct changed *c;
 
-    if (d->bucket == NULL || d->n > d->mask)
-        grow(d);
-    at = &d->bucket[hash_bytes(1, key.data, key.len) & d->mask];
-    for (c = *at; c != NULL; c = c->next)
+    for (c = hash_table_find(&d->changed, hash); c != NULL;
+         c = hash_table_find_next(&c->link))
         if (slice_equal(c->c.key, key))
             return c;
     c = mem_zalloc(sizeof *c);
-    c->next = *at;
-    *at = c;
+    hash_table_add(&d->changed, c, hash);
     c->c.key = copy_of(d, &e->kv->key);
     c->c.first = e->kv->mod_revision;
     if (e->prev_kv != NULL) {
@@ -618,7 +595,6 @@ find_or_add(struct diff *d, const Mvccpb__Event *e)
         c->c.was_created = e->prev_kv->create_revision;
         c->c.before = copy_of(d, &e->prev_kv->value);
     }
-    d->n++;
     d->bytes += sizeof *c + 2 * sizeof(struct changed *);
     return c;
 }
@@ -655,12 +631,11 @@ by_key(const void *a, const void *b)
 static void
 give_changes(struct diff *d, bool wanted, inspect_change_fn *give, void *arg)
 {
-    struct changed **all = mem_alloc((d->n + 1) * sizeof(struct changed *));
+    struct changed **all = mem_alloc((d->changed.n + 1) * sizeof(struct changed *));
     uint64_t n = 0;
 
-    for (uint64_t i = 0; d->bucket != NULL && i <= d->mask; i++)
-        for (struct changed *c = d->bucket[i]; c != NULL; c = c->next)
-            all[n++] = c;
+    for (struct changed *c = NULL; (c = hash_table_after(&d->changed, c)) != NULL;)
+        all[n++] = c;
     qsort(all, n, sizeof(struct changed *), by_key);
     for (uint64_t i = 0; i < n; i++) {
         if (wanted)
@@ -671,7 +646,7 @@ give_changes(struct diff *d, bool wanted, inspect_change_fn *give, void *arg)
         mem_free(all[i]);
     }
     mem_free(all);
-    mem_free(d->bucket);
+    hash_table_free(&d->changed, NULL);
 }
 
 t4_status

@@ -15,7 +15,7 @@
 #include <stdio.h>
 
 #include "base/env/lazy.h"
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "fleet/endpoints_int.h"
@@ -30,7 +30,7 @@
 enum key_kind { KEY_NAME, KEY_ADDRESS, KEY_CERTIFICATE };
 
 struct key {
-    struct key *same_hash;
+    struct hash_link link;
     struct key *owner; /* the name */
     struct key *next;  /* the name's further keys, in the order given */
     enum key_kind kind;
@@ -52,16 +52,15 @@ struct endpoints {
 
     struct mutex lock;
     uint64_t seed;
-    struct key **table;
-    size_t n_slots, n_keys;
+    struct hash_table keys;
 };
 
 /* --- keys --------------------------------------------------------------------------- */
 
-static struct key **
-slot_of(const struct endpoints *e, struct t4_slice text)
+static uint64_t
+hash_of(const struct endpoints *e, struct t4_slice text)
 {
-    return &e->table[hash_bytes(e->seed, text.data, text.len) & (e->n_slots - 1)];
+    return hash_bytes(e->seed, text.data, text.len);
 }
 
 /* The next match after `after`, or the first if that is NULL. */
@@ -69,50 +68,12 @@ static struct key *
 find(const struct endpoints *e, enum key_kind kind, struct t4_slice text,
      const struct key *after)
 {
-    struct key *k = after != NULL ? after->same_hash : *slot_of(e, text);
+    struct key *k = after != NULL ? hash_table_find_next(&after->link)
+                                  : hash_table_find(&e->keys, hash_of(e, text));
 
     while (k != NULL && (k->kind != kind || !slice_equal(slice_str(k->text), text)))
-        k = k->same_hash;
+        k = hash_table_find_next(&k->link);
     return k;
-}
-
-static void
-link_key(struct endpoints *e, struct key *k)
-{
-    struct key **slot = slot_of(e, slice_str(k->text));
-
-    k->same_hash = *slot;
-    *slot = k;
-}
-
-static void
-insert(struct endpoints *e, struct key *k)
-{
-    struct key **old = e->table;
-    size_t n = e->n_slots;
-
-    if (++e->n_keys > n) {
-        e->n_slots *= 2;
-        e->table = mem_zalloc(e->n_slots * sizeof *e->table);
-        for (size_t i = 0; i < n; i++)
-            for (struct key *o = old[i], *next; o != NULL; o = next) {
-                next = o->same_hash;
-                link_key(e, o);
-            }
-        mem_free(old);
-    }
-    link_key(e, k);
-}
-
-static void
-unlink_key(struct endpoints *e, const struct key *k)
-{
-    struct key **link = slot_of(e, slice_str(k->text));
-
-    while (*link != k)
-        link = &(*link)->same_hash;
-    *link = k->same_hash;
-    e->n_keys--;
 }
 
 static struct key *
@@ -343,9 +304,8 @@ open_address(struct endpoints *e, struct key *k)
 static void
 each_key(struct endpoints *e, void (*fn)(struct endpoints *e, struct key *k))
 {
-    for (size_t i = 0; i < e->n_slots; i++)
-        for (struct key *k = e->table[i]; k != NULL; k = k->same_hash)
-            fn(e, k);
+    for (struct key *k = NULL; (k = hash_table_after(&e->keys, k)) != NULL;)
+        fn(e, k);
 }
 
 static uint64_t
@@ -376,11 +336,11 @@ replace(struct fleet *f, const char *name, struct key *made)
 
     mutex_lock(&e->lock);
     for (struct key *k = old; k != NULL; k = k->next)
-        unlink_key(e, k);
+        hash_table_remove(&e->keys, &k->link);
     for (struct key *k = made; k != NULL; k = k->next) {
         struct key *same = find_in_set(old, k->kind, k->text);
 
-        insert(e, k);
+        hash_table_add(&e->keys, k, hash_of(e, slice_str(k->text)));
         if (same != NULL) {
             k->socket = same->socket;
             k->has_failed = same->has_failed;
@@ -460,10 +420,9 @@ endpoints_list(struct fleet *f, void (*fn)(void *arg, const char *name), void *a
     struct buffer names = {0};
 
     mutex_lock(&e->lock);
-    for (size_t i = 0; i < e->n_slots; i++)
-        for (const struct key *k = e->table[i]; k != NULL; k = k->same_hash)
-            if (k->kind == KEY_NAME)
-                buffer_append(&names, k->text, strlen(k->text) + 1);
+    for (const struct key *k = NULL; (k = hash_table_after(&e->keys, k)) != NULL;)
+        if (k->kind == KEY_NAME)
+            buffer_append(&names, k->text, strlen(k->text) + 1);
     mutex_unlock(&e->lock);
     for (size_t at = 0; at < names.len; at += strlen((const char *)names.data + at) + 1)
         fn(arg, (const char *)names.data + at);
@@ -534,8 +493,6 @@ endpoints_new(struct fleet *f, const struct fleet_network *network)
 
     e->network = *network;
     e->seed = f->seed;
-    e->n_slots = 16;
-    e->table = mem_zalloc(e->n_slots * sizeof *e->table);
     mutex_init(&e->changing);
     mutex_init(&e->lock);
     lazy_init(&e->retries);
@@ -570,12 +527,7 @@ endpoints_free(struct fleet *f)
     struct endpoints *e = f->endpoints;
 
     lazy_destroy(&e->retries);
-    for (size_t i = 0; i < e->n_slots; i++)
-        for (struct key *k = e->table[i], *next; k != NULL; k = next) {
-            next = k->same_hash;
-            mem_free(k);
-        }
-    mem_free(e->table);
+    hash_table_free(&e->keys, mem_free);
     mutex_destroy(&e->lock);
     mutex_destroy(&e->changing);
     mem_free(e);

@@ -10,6 +10,7 @@
 #define FLEET_FLEET_INT_H
 
 #include "base/env/thread.h"
+#include "base/hash_table.h"
 #include "base/log.h"
 #include "base/usage/guests.h"
 #include "fleet/branches_int.h"
@@ -58,8 +59,8 @@ struct instance {
 };
 
 struct fleet_database {
+    struct hash_link link; /* [lock] */
     struct fleet *fleet;
-    struct fleet_database *same_hash;       /* [lock] */
     struct fleet_database *next, *previous; /* [lock] in fleet.busy */
     bool is_listed;                         /* [lock] there */
     enum fleet_state state;                 /* [lock] see fleet_set_state() */
@@ -122,12 +123,11 @@ struct fleet {
     struct branches *branches;              /* [const] */
 
     struct mutex lock;
-    struct condition changed;      /* a state, or the number of uses of a closing one */
-    struct fleet_database **table; /* [lock] by the hash of the name */
-    size_t n_slots, n_entries;     /* [lock] */
-    struct fleet_database *busy;   /* [lock] those that the timer must look at */
-    uint32_t n_open;               /* [lock] entries with an instance */
-    uint32_t n_waiting;            /* [lock] uses, of all entries */
+    struct condition changed;    /* a state, or the number of uses of a closing one */
+    struct hash_table table;     /* [lock] of databases, by name */
+    struct fleet_database *busy; /* [lock] those that the timer must look at */
+    uint32_t n_open;             /* [lock] entries with an instance */
+    uint32_t n_waiting;          /* [lock] uses, of all entries */
     bool is_started, is_stopping, is_deposed; /* [lock] */
     bool branches_rest;                       /* [lock] */
 

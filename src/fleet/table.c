@@ -10,7 +10,6 @@
 #include <stdio.h>
 
 #include "base/env/pages.h"
-#include "base/hash.h"
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "base/units.h"
@@ -39,46 +38,21 @@ static void advance(struct fleet_database *d);
 
 /* --- entries ------------------------------------------------------------------------ */
 
-static struct fleet_database **
-slot_of(const struct fleet *f, const char *name)
+static uint64_t
+hash_of(const struct fleet *f, const char *name)
 {
-    return &f->table[hash_bytes(f->seed, name, strlen(name)) & (f->n_slots - 1)];
+    return hash_bytes(f->seed, name, strlen(name));
 }
 
 static struct fleet_database *
 find(const struct fleet *f, const char *name)
 {
-    struct fleet_database *d = *slot_of(f, name);
+    struct fleet_database *d = hash_table_find(&f->table, hash_of(f, name));
 
     ASSERT(mutex_is_held(&f->lock));
     while (d != NULL && strcmp(d->name, name) != 0)
-        d = d->same_hash;
+        d = hash_table_find_next(&d->link);
     return d;
-}
-
-static void
-insert(struct fleet *f, struct fleet_database *d)
-{
-    struct fleet_database **slot = slot_of(f, d->name);
-
-    d->same_hash = *slot;
-    *slot = d;
-}
-
-static void
-grow(struct fleet *f)
-{
-    struct fleet_database **old = f->table;
-    size_t n = f->n_slots;
-
-    f->n_slots *= 2;
-    f->table = mem_zalloc(f->n_slots * sizeof *f->table);
-    for (size_t i = 0; i < n; i++)
-        for (struct fleet_database *d = old[i], *next; d != NULL; d = next) {
-            next = d->same_hash;
-            insert(f, d);
-        }
-    mem_free(old);
 }
 
 /* Call advance() before the lock is released: it removes an entry that is of no use. */
@@ -95,24 +69,25 @@ find_or_add(struct fleet *f, const char *name)
     d->fleet = f;
     d->waiting_end = &d->waiting;
     d->patience_ns = f->options.set->fleet.sleep_after_ns;
-    if (++f->n_entries > f->n_slots)
-        grow(f);
-    insert(f, d);
+    hash_table_add(&f->table, d, hash_of(f, name));
     return d;
+}
+
+static void
+free_entry(void *entry)
+{
+    struct fleet_database *d = entry;
+
+    mem_free(d->last_failure);
+    mem_free(d->failure);
+    mem_free(d);
 }
 
 static void
 forget(struct fleet_database *d)
 {
-    struct fleet_database **link = slot_of(d->fleet, d->name);
-
-    while (*link != d)
-        link = &(*link)->same_hash;
-    *link = d->same_hash;
-    d->fleet->n_entries--;
-    mem_free(d->last_failure);
-    mem_free(d->failure);
-    mem_free(d);
+    hash_table_remove(&d->fleet->table, &d->link);
+    free_entry(d);
 }
 
 static void
@@ -1167,7 +1142,7 @@ fleet_list(struct fleet *f, fleet_view_fn *fn, void *arg)
     size_t n = 0;
 
     mutex_lock(&f->lock);
-    found = mem_alloc((f->n_entries + 1) * sizeof *found);
+    found = mem_alloc((f->table.n + 1) * sizeof *found);
     for (struct fleet_database *d = f->busy; d != NULL; d = d->next)
         if (d->state != FLEET_ASLEEP) {
             d->n_pins++;
@@ -1185,10 +1160,10 @@ fleet_list_failed_branches(struct fleet *f, fleet_view_fn *fn, void *arg)
     struct buffer names = {0};
 
     mutex_lock(&f->lock);
-    for (size_t i = 0; i < f->n_slots; i++)
-        for (const struct fleet_database *d = f->table[i]; d != NULL; d = d->same_hash)
-            if (d->last_failure != NULL && name_branch(f, d->name) != NULL)
-                buffer_append(&names, d->name, strlen(d->name) + 1);
+    for (const struct fleet_database *d = NULL;
+         (d = hash_table_after(&f->table, d)) != NULL;)
+        if (d->last_failure != NULL && name_branch(f, d->name) != NULL)
+            buffer_append(&names, d->name, strlen(d->name) + 1);
     mutex_unlock(&f->lock);
     for (size_t at = 0; at < names.len; at += strlen((char *)names.data + at) + 1)
         fleet_look(f, (char *)names.data + at, fn, arg);
@@ -1200,10 +1175,10 @@ fleet_find_forked(struct fleet *f, char name[FLEET_NAME_BYTES])
 {
     name[0] = '\0';
     mutex_lock(&f->lock);
-    for (size_t i = 0; i < f->n_slots && name[0] == '\0'; i++)
-        for (const struct fleet_database *d = f->table[i]; d != NULL; d = d->same_hash)
-            if (d->has_forked)
-                snprintf(name, FLEET_NAME_BYTES, "%s", d->name);
+    for (const struct fleet_database *d = NULL;
+         name[0] == '\0' && (d = hash_table_after(&f->table, d)) != NULL;)
+        if (d->has_forked)
+            snprintf(name, FLEET_NAME_BYTES, "%s", d->name);
     mutex_unlock(&f->lock);
     if (name[0] != '\0') /* it may have been dropped, or its directory moved away */
         table_wake(f, name);
@@ -1221,8 +1196,6 @@ fleet_new(const struct fleet_options *o)
     f->env = o->node.env;
     f->env->random(f->env->state, &f->seed, sizeof f->seed);
     f->meters = meters_new();
-    f->n_slots = 16;
-    f->table = mem_zalloc(f->n_slots * sizeof *f->table);
     mutex_init(&f->lock);
     mutex_init(&f->cache_lock);
     condition_init(&f->changed);
@@ -1350,10 +1323,7 @@ fleet_free(struct fleet *f)
         workers_free(f->wakers);
         workers_free(f->closers);
     }
-    for (size_t i = 0; i < f->n_slots; i++)
-        while (f->table[i] != NULL)
-            forget(f->table[i]);
-    mem_free(f->table);
+    hash_table_free(&f->table, free_entry);
     meters_free(f->meters);
     expirer_free(f->expirer);
     sleepers_free(f->sleepers);

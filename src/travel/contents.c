@@ -8,7 +8,7 @@
  */
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/memory.h"
 #include "node/sample.h"
 #include "plugin/formats/formats.h"
@@ -17,7 +17,6 @@
 #define DEFAULT_LIMIT 20
 #define DEFAULT_PERIOD_MS 60000
 #define GROUPS_MAX 50000
-#define SLOTS (1u << 16)
 #define NAME_BYTES 256           /* of a prefix, a user or a key; longer ones are cut */
 #define EXAMINED_BYTES (8 << 20) /* of values, to find their managers */
 #define CANDIDATES 3
@@ -35,6 +34,7 @@ struct writers {
 };
 
 struct key_group {
+    struct hash_link link;
     struct t4_slice id; /* four counted strings: kind, group, namespace, prefix */
     t4_contents figures;
     struct writers *writers; /* NULL: no writes */
@@ -52,7 +52,8 @@ struct survey {
     size_t prefix_length; /* of the range, if it is a prefix */
 
     struct owned *memory;
-    struct key_group **slot, **group, *recent;
+    struct hash_table by_id;
+    struct key_group **group, *recent;
     size_t n_groups;
     struct key_group rest; /* has the keys for which we had no room */
     uint64_t seed, calls;
@@ -110,24 +111,27 @@ hold(struct survey *s, size_t bytes)
 static struct key_group *
 group_of(struct survey *s, struct t4_slice key)
 {
-    struct key_group **slot;
+    struct key_group *g;
     struct t4_slice id;
+    uint64_t hash;
 
     buffer_clear(&s->id);
     write_id(s, key, s->by, &s->id);
     id = buffer_slice(&s->id);
     if (s->recent != NULL && slice_equal(s->recent->id, id))
         return s->recent;
-    for (uint64_t i = hash_bytes(s->seed, id.data, id.len);
-         *(slot = &s->slot[i % SLOTS]) != NULL; i++)
-        if (slice_equal((*slot)->id, id))
-            return s->recent = *slot;
+    hash = hash_bytes(s->seed, id.data, id.len);
+    for (g = hash_table_find(&s->by_id, hash); g != NULL;
+         g = hash_table_find_next(&g->link))
+        if (slice_equal(g->id, id))
+            return s->recent = g;
     if (s->n_groups == GROUPS_MAX || s->rest.figures.keys + s->rest.figures.writes > 0 ||
-        !hold(s, sizeof **slot + id.len))
+        !hold(s, sizeof *g + id.len))
         return &s->rest;
-    *slot = s->group[s->n_groups++] = owned_add(s->memory, sizeof **slot);
-    (*slot)->id = owned_copy(s->memory, id);
-    return s->recent = *slot;
+    g = s->group[s->n_groups++] = owned_add(s->memory, sizeof *g);
+    g->id = owned_copy(s->memory, id);
+    hash_table_add(&s->by_id, g, hash);
+    return s->recent = g;
 }
 
 /* --- keys and bytes ----------------------------------------------------------------- */
@@ -404,7 +408,8 @@ survey_free(struct survey *s)
         }
     }
     buffer_free(&s->id);
-    owned_free(s->slot);
+    hash_table_free(&s->by_id, NULL);
+    owned_free(s->group);
 }
 
 static bool
@@ -460,8 +465,7 @@ travel_contents(const struct travel_context *c, const struct travel_request *req
     report->at.time_ms = now;
     report->before.time_ms = q.period_ms < now ? now - q.period_ms : 1;
     c->env->random(c->env->state, &s.seed, sizeof s.seed);
-    s.slot = owned_new((SLOTS + GROUPS_MAX) * sizeof *s.slot, &s.memory);
-    s.group = s.slot + SLOTS;
+    s.group = owned_new(GROUPS_MAX * sizeof *s.group, &s.memory);
 
     failure = node_sample(c->node, q.key, q.range_end, &s.sample, &report->at.revision);
     if (failure == ETCD_OK) {

@@ -11,15 +11,14 @@
 
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/memory.h"
 
 #define MEMORY_MAX (16u << 20)
-#define BUCKET_BYTES 512u /* of that memory, for each bucket of the hash table */
 #define PREFIX_MAX 256u
 
 struct recent {
-    struct recent *next; /* in its bucket */
+    struct hash_link link;
     struct recent *older, *newer;
     int64_t create_revision, mod_revision, version;
     uint64_t time_ms;
@@ -35,8 +34,7 @@ struct routine {
     const struct formats *formats;
     struct past *past;
     uint64_t seed;
-    struct recent **bucket;
-    size_t n_buckets;
+    struct hash_table by_key;
     struct recent *oldest, *newest;
     size_t bytes, max_bytes, held;
 };
@@ -49,25 +47,17 @@ key_of(const struct recent *k)
     return slice_of(k->bytes, k->key_length);
 }
 
-static struct recent **
-place_of(const struct routine *r, struct t4_slice key)
-{
-    struct recent **place =
-        &r->bucket[hash_bytes(r->seed, key.data, key.len) % r->n_buckets];
-
-    while (*place != NULL && !slice_equal(key_of(*place), key))
-        place = &(*place)->next;
-    return place;
-}
-
 /* Removes the key from the table.  The caller frees the result, which may be NULL. */
 static struct recent *
 take(struct routine *r, struct t4_slice key)
 {
-    struct recent **place = place_of(r, key), *k = *place;
+    struct recent *k =
+        hash_table_find(&r->by_key, hash_bytes(r->seed, key.data, key.len));
 
+    while (k != NULL && !slice_equal(key_of(k), key))
+        k = hash_table_find_next(&k->link);
     if (k != NULL) {
-        *place = k->next;
+        hash_table_remove(&r->by_key, &k->link);
         *(k->older != NULL ? &k->older->newer : &r->oldest) = k->newer;
         *(k->newer != NULL ? &k->newer->older : &r->newest) = k->older;
         r->bytes -= sizeof *k + k->key_length + k->value_length;
@@ -93,7 +83,7 @@ keep(struct routine *r, const struct recent *head, struct t4_slice key,
     if (bytes > r->max_bytes)
         return T4_OK;
     shrink(r, r->max_bytes - bytes);
-    total = r->bytes + bytes + r->n_buckets * sizeof *r->bucket;
+    total = r->bytes + bytes + r->by_key.n_buckets * sizeof *r->by_key.bucket;
     if (total > r->held && past_hold(r->past, &r->held, total, error) != T4_OK)
         return error->status;
     k = memcpy(mem_alloc(bytes), head, sizeof *head);
@@ -102,7 +92,7 @@ keep(struct routine *r, const struct recent *head, struct t4_slice key,
     memcpy(k->bytes, key.data, key.len);
     if (value.len > 0)
         memcpy(k->bytes + key.len, value.data, value.len);
-    *place_of(r, key) = k;
+    hash_table_add(&r->by_key, k, hash_bytes(r->seed, key.data, key.len));
     k->older = r->newest;
     *(k->older != NULL ? &k->older->newer : &r->oldest) = k;
     r->newest = k;
@@ -120,8 +110,6 @@ routine_new(const struct formats *formats, struct past *p)
     r->past = p;
     p->env->random(p->env->state, &r->seed, sizeof r->seed);
     r->max_bytes = share < MEMORY_MAX ? (size_t)share : MEMORY_MAX;
-    r->n_buckets = r->max_bytes / BUCKET_BYTES + 1;
-    r->bucket = mem_zalloc(r->n_buckets * sizeof *r->bucket);
     return r;
 }
 
@@ -138,7 +126,7 @@ routine_free(struct routine *r)
         return;
     routine_forget(r);
     past_hold(r->past, &r->held, 0, NULL);
-    mem_free(r->bucket);
+    hash_table_free(&r->by_key, NULL);
     mem_free(r);
 }
 

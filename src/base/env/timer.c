@@ -9,6 +9,7 @@
 
 #include "base/env/defer.h"
 #include "base/env/thread.h"
+#include "base/heap.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -48,41 +49,27 @@ timer_now_ns(void)
 
 /* --- the heap [lock] ---------------------------------------------------------------- */
 
-static void
-place(struct timers *s, struct timer *t, size_t at)
+static bool
+is_earlier(const struct timer *a, const struct timer *b)
 {
-    s->heap[at] = t;
-    t->position = at;
+    return a->due_ns < b->due_ns;
 }
 
-/* Puts t into the free place `at`, or above or below it. */
-static void
-sift(struct timers *s, struct timer *t, size_t at)
-{
-    for (; at > 0 && t->due_ns < s->heap[(at - 1) / 2]->due_ns; at = (at - 1) / 2)
-        place(s, s->heap[(at - 1) / 2], at);
-    for (size_t child; (child = 2 * at + 1) < s->n_set; at = child) {
-        if (child + 1 < s->n_set && s->heap[child + 1]->due_ns < s->heap[child]->due_ns)
-            child++;
-        if (t->due_ns <= s->heap[child]->due_ns)
-            break;
-        place(s, s->heap[child], at);
-    }
-    place(s, t, at);
-}
+#define PLACED(t, at) ((t)->position = (at))
+DEFINE_HEAP(heap, struct timer *, is_earlier, PLACED);
 
 static void
 unset(struct timers *s, struct timer *t)
 {
-    if (t->due_ns != UNSET && !t->is_firing && t->position < --s->n_set)
-        sift(s, s->heap[s->n_set], t->position);
+    if (t->due_ns != UNSET && !t->is_firing)
+        heap_remove(s->heap, --s->n_set, t->position);
     t->due_ns = UNSET;
 }
 
 static void
 enter(struct timers *s, struct timer *t, size_t at)
 {
-    sift(s, t, at);
+    heap_settle(s->heap, s->n_set, at, t);
     if (t->position == 0 && !s->is_busy)
         condition_signal(&s->wake);
 }

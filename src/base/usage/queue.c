@@ -9,7 +9,7 @@
 #include "base/usage/queue.h"
 
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/heap.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
 
@@ -25,27 +25,8 @@ precedes(const struct fair_lane *a, const struct fair_lane *b)
                                   : a->turn < b->turn;
 }
 
-static void
-place(struct fair_queue *q, uint32_t i, struct fair_lane *l)
-{
-    q->heap[i] = l;
-    l->position = i;
-}
-
-/* Puts l where it belongs, starting from the free position i. */
-static void
-settle(struct fair_queue *q, uint32_t i, struct fair_lane *l)
-{
-    for (; i > 0 && precedes(l, q->heap[(i - 1) / 2]); i = (i - 1) / 2)
-        place(q, i, q->heap[(i - 1) / 2]);
-    for (uint32_t child; (child = 2 * i + 1) < q->n_ready; i = child) {
-        child += child + 1 < q->n_ready && precedes(q->heap[child + 1], q->heap[child]);
-        if (!precedes(q->heap[child], l))
-            break;
-        place(q, i, q->heap[child]);
-    }
-    place(q, i, l);
-}
+#define PLACED(l, at) ((l)->position = (uint32_t)(at))
+DEFINE_HEAP(heap, struct fair_lane *, precedes, PLACED);
 
 static bool
 is_ready(const struct fair_lane *l)
@@ -59,91 +40,48 @@ enter(struct fair_queue *q, struct fair_lane *l)
     if ((int64_t)(l->served - q->served) < 0)
         l->served = q->served;
     l->turn = q->turns++;
-    settle(q, q->n_ready++, l);
-}
-
-static void
-leave(struct fair_queue *q, const struct fair_lane *l)
-{
-    struct fair_lane *last = q->heap[--q->n_ready];
-
-    if (last != l)
-        settle(q, l->position, last);
+    heap_push(q->heap, q->n_ready++, l);
 }
 
 /* --- the hash ----------------------------------------------------------------------- */
 
-static struct fair_lane **
-bucket_of(const struct fair_queue *q, const struct usage_account *account)
+static void
+free_idle_lanes(struct fair_queue *q)
 {
-    return &q->buckets[hash_u64((uintptr_t)account) & (q->capacity - 1)];
-}
-
-/* Frees the idle lanes, and returns a list of the others. */
-static struct fair_lane *
-sweep(struct fair_queue *q)
-{
-    struct fair_lane *kept = NULL;
-
-    for (uint32_t i = 0; i < q->capacity; i++)
-        for (struct fair_lane *l = q->buckets[i], *next; l != NULL; l = next) {
-            next = l->hash_next;
-            if (l->head != NULL || l->running > 0 || l->paused_until_ns != 0) {
-                l->hash_next = kept;
-                kept = l;
-            } else {
-                usage_account_unref(l->account);
-                mem_free(l);
-                q->n_lanes--;
-            }
+    for (struct fair_lane *l = hash_table_after(&q->lanes, NULL), *next; l != NULL;
+         l = next) {
+        next = hash_table_after(&q->lanes, l);
+        if (l->head == NULL && l->running == 0 && l->paused_until_ns == 0) {
+            hash_table_remove(&q->lanes, &l->link);
+            usage_account_unref(l->account);
+            mem_free(l);
         }
-    mem_free(q->buckets);
-    q->recent = NULL;
-    return kept;
-}
-
-static void
-add_to_hash(struct fair_queue *q, struct fair_lane *l)
-{
-    struct fair_lane **bucket = bucket_of(q, l->account);
-
-    l->hash_next = *bucket;
-    *bucket = l;
-}
-
-static void
-make_room(struct fair_queue *q)
-{
-    struct fair_lane *kept = sweep(q);
-
-    for (q->capacity = CAPACITY_MIN; q->capacity < 2 * q->n_lanes;)
-        q->capacity *= 2;
-    q->buckets = mem_zalloc(q->capacity * sizeof *q->buckets);
-    q->heap = mem_realloc(q->heap, q->capacity * sizeof *q->heap);
-    for (struct fair_lane *next; kept != NULL; kept = next) {
-        next = kept->hash_next;
-        add_to_hash(q, kept);
     }
+    q->recent = NULL;
 }
 
 static __attribute__((noinline)) struct fair_lane *
 find_or_add(struct fair_queue *q, struct usage_account *account, bool is_express)
 {
-    struct fair_lane *l = q->capacity > 0 ? *bucket_of(q, account) : NULL;
+    uint64_t hash = hash_u64((uintptr_t)account);
+    struct fair_lane *l = hash_table_find(&q->lanes, hash);
 
     while (l != NULL && (l->account != account || l->is_express != is_express))
-        l = l->hash_next;
+        l = hash_table_find_next(&l->link);
     if (l != NULL)
         return l;
-    if (q->n_lanes == q->capacity)
-        make_room(q);
+    if (q->lanes.n == q->capacity) {
+        free_idle_lanes(q);
+        for (q->capacity = CAPACITY_MIN; q->capacity < 2 * q->lanes.n;)
+            q->capacity *= 2;
+        q->heap = mem_realloc(q->heap, q->capacity * sizeof *q->heap);
+    }
     l = mem_alloc(sizeof *l);
     *l = (struct fair_lane){.account = usage_account_ref(account),
                             .is_express = is_express,
                             .tail = &l->head,
                             .served = q->served};
-    add_to_hash(q, l);
-    q->n_lanes++;
+    hash_table_add(&q->lanes, l, hash);
     return l;
 }
 
@@ -152,11 +90,10 @@ find_or_add(struct fair_queue *q, struct usage_account *account, bool is_express
 void
 fair_free(struct fair_queue *q)
 {
-    const struct fair_lane *busy;
-
     fair_resume(q, UINT64_MAX);
-    busy = sweep(q);
-    CHECK(busy == NULL);
+    free_idle_lanes(q);
+    CHECK(q->lanes.n == 0);
+    hash_table_free(&q->lanes, NULL);
     mem_free(q->heap);
 }
 
@@ -221,9 +158,9 @@ fair_take(struct fair_queue *q, struct fair_lane *l, struct fair_item **link)
     l->running++;
     l->served++; /* until the cost is known, this lets its equals go first */
     if (is_ready(l))
-        settle(q, l->position, l);
+        heap_settle(q->heap, q->n_ready, l->position, l);
     else if (l->paused_until_ns == 0)
-        leave(q, l);
+        heap_remove(q->heap, --q->n_ready, l->position);
     return item;
 }
 
@@ -234,7 +171,7 @@ fair_done(struct fair_queue *q, struct fair_lane *l, uint64_t ns)
     l->running--;
     l->served += ns;
     if (q->n_ready > 1 && is_ready(l))
-        settle(q, l->position, l);
+        heap_settle(q->heap, q->n_ready, l->position, l);
 }
 
 void
@@ -242,7 +179,7 @@ fair_pause(struct fair_queue *q, struct fair_lane *l, uint64_t until_ns)
 {
     ASSERT(until_ns != 0);
     if (is_ready(l))
-        leave(q, l);
+        heap_remove(q->heap, --q->n_ready, l->position);
     if (l->paused_until_ns == 0) {
         l->paused_next = q->paused;
         q->paused = l;

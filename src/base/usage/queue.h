@@ -16,6 +16,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/hash_table.h"
+
 struct usage_account;
 
 /* Embed it in what waits. */
@@ -25,6 +27,7 @@ struct fair_item {
 
 /* It stays valid while it has items or `running` is not 0. */
 struct fair_lane {
+    struct hash_link link;         /* private */
     struct usage_account *account; /* a reference; NULL: the server's own work */
     bool is_express;               /* the account's second lane */
     struct fair_item *head, **tail;
@@ -35,7 +38,7 @@ struct fair_lane {
     /* The rest is private. */
     uint64_t served, turn; /* the order of lanes */
     uint32_t position;     /* in the heap, if it has items and is not paused */
-    struct fair_lane *hash_next, *paused_next;
+    struct fair_lane *paused_next;
 };
 
 /* Start with zeros. */
@@ -44,8 +47,9 @@ struct fair_queue {
     uint32_t n_ready; /* lanes that have items and are not paused */
 
     /* The rest is private. */
-    struct fair_lane **heap, **buckets; /* both have `capacity` elements */
-    uint32_t n_lanes, capacity;
+    struct hash_table lanes;
+    struct fair_lane **heap;
+    uint32_t capacity; /* of the heap; at this many lanes, the idle ones are freed */
     struct fair_lane *recent, *paused;
     uint64_t served, turns;
 };

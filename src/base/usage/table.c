@@ -4,7 +4,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/peer.h"
-#include "base/hash.h"
 #include "base/memory.h"
 #include "base/usage/usage_int.h"
 
@@ -51,10 +50,7 @@ create(struct usage *u, struct usage_account *parent, enum usage_kind kind,
     a->name_bytes = name.len;
     if (name.len > 0)
         memcpy(a->name, name.data, name.len);
-    a->hash = hash_of(u, parent, kind, name);
-    a->next = u->bucket[a->hash % USAGE_BUCKETS];
-    u->bucket[a->hash % USAGE_BUCKETS] = a;
-    u->n_accounts++;
+    hash_table_add(&u->accounts, a, hash_of(u, parent, kind, name));
     return a;
 }
 
@@ -95,13 +91,10 @@ unref_locked(struct usage *u, struct usage_account *a)
 static void
 forget_oldest(struct usage *u)
 {
-    struct usage_account *a = u->oldest_idle, **at = &u->bucket[a->hash % USAGE_BUCKETS];
+    struct usage_account *a = u->oldest_idle;
 
     end_idling(u, a);
-    while (*at != a)
-        at = &(*at)->next;
-    *at = a->next;
-    u->n_accounts--;
+    hash_table_remove(&u->accounts, &a->link);
     unref_locked(u, a->parent);
     mem_free(a->guest);
     mem_free(a);
@@ -115,12 +108,13 @@ tidy_and_unlock(struct usage *u)
 
     while (u->n_idle > (u->is_freed ? 0 : USAGE_IDLE_MAX))
         forget_oldest(u);
-    is_empty = u->n_accounts == 0;
+    is_empty = u->accounts.n == 0;
     mutex_unlock(&u->lock);
     if (is_empty) {
         for (int i = 0; i < USAGE_PERMITS; i++)
             gate_destroy(&u->permits[i]);
         mutex_destroy(&u->lock);
+        hash_table_free(&u->accounts, NULL);
         mem_free(u->connections);
         mem_free(u);
     }
@@ -184,14 +178,13 @@ usage_list(struct usage *u, size_t *n)
     struct usage_account **list;
 
     mutex_lock(&u->lock);
-    list = mem_alloc(u->n_accounts * sizeof(struct usage_account *));
+    list = mem_alloc(u->accounts.n * sizeof(struct usage_account *));
     list[0] = usage_account_ref(u->server);
     *n = 1;
     /* The idle ones go last and in order, so that releasing the list keeps their order. */
-    for (uint32_t i = 0; i < USAGE_BUCKETS; i++)
-        for (struct usage_account *a = u->bucket[i]; a != NULL; a = a->next)
-            if (a != u->server && a->references > 0)
-                list[(*n)++] = usage_account_ref(a);
+    for (struct usage_account *a = NULL; (a = hash_table_after(&u->accounts, a)) != NULL;)
+        if (a != u->server && a->references > 0)
+            list[(*n)++] = usage_account_ref(a);
     while (u->oldest_idle != NULL) {
         list[(*n)++] = u->oldest_idle;
         ref_locked(u, u->oldest_idle);
@@ -216,10 +209,10 @@ find_locked(struct usage *u, const struct usage_account *parent, enum usage_kind
 {
     uint64_t hash = hash_of(u, parent, kind, name);
 
-    for (struct usage_account *a = u->bucket[hash % USAGE_BUCKETS]; a != NULL;
-         a = a->next)
-        if (a->hash == hash && a->parent == parent && a->kind == kind &&
-            !usage_is_replaced(a) && slice_equal(usage_account_name(a), name)) {
+    for (struct usage_account *a = hash_table_find(&u->accounts, hash); a != NULL;
+         a = hash_table_find_next(&a->link))
+        if (a->parent == parent && a->kind == kind && !usage_is_replaced(a) &&
+            slice_equal(usage_account_name(a), name)) {
             ref_locked(u, a);
             return a;
         }
@@ -251,7 +244,7 @@ has_room_for(const struct usage_account *parent, enum usage_kind kind,
         (kind == USAGE_USER && slice_equal(name, slice_str("root"))))
         return true;
     if (!parent->is_guest)
-        return u->n_accounts - u->n_idle - u->n_of_guests < USAGE_ACCOUNTS_MAX / part;
+        return u->accounts.n - u->n_idle - u->n_of_guests < USAGE_ACCOUNTS_MAX / part;
     return parent->guest->n_clients < GUEST_ACCOUNTS_LEAST ||
            (parent->guest->n_clients < GUEST_ACCOUNTS_MAX / part &&
             u->n_of_guests < 2 * USAGE_ACCOUNTS_MAX / part);

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "base/env/thread.h"
+#include "base/hash_table.h"
 #include "base/usage/guests.h"
 
 struct usage_counter {
@@ -36,6 +37,7 @@ struct usage_guest {
 };
 
 struct usage_account {
+    struct hash_link link;        /* [lock] */
     struct usage *table;          /* [const] */
     struct usage_account *parent; /* [const] a reference; NULL for the server */
     enum usage_kind kind;         /* [const] */
@@ -48,8 +50,6 @@ struct usage_account {
     _Atomic uint64_t next_warn_ns; /* of a refusal */
     struct usage_counter counter[USAGE_POOL_COUNT];
 
-    uint64_t hash;                       /* [const] */
-    struct usage_account *next;          /* [lock] in its bucket */
     struct usage_account *older, *newer; /* [lock] among the idle ones */
     size_t name_bytes;                   /* [const] */
     char name[];
@@ -63,8 +63,6 @@ struct usage_connection {
     bool is_shared; /* it has carried a second user or database */
     uint64_t inode, since_ns;
 };
-
-#define USAGE_BUCKETS 4096u
 
 struct usage {
     uint64_t seed;                                 /* [const] */
@@ -82,13 +80,13 @@ struct usage {
 
     struct mutex lock; /* a leaf; protects the rest */
     struct usage_account *oldest_idle, *newest_idle;
-    uint32_t n_accounts, n_idle;
+    struct hash_table accounts;
+    uint32_t n_idle;
     uint32_t n_of_guests; /* accounts in use that are databases or below one */
     bool is_freed;        /* the last account frees the table */
     struct usage_connection *connections; /* by descriptor */
     size_t n_connections, hand, of_largest;
     uint64_t largest_until_ns;
-    struct usage_account *bucket[USAGE_BUCKETS];
 };
 
 void usage_count_refusal(struct usage_account *a, enum usage_pool pool);

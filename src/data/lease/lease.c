@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "base/hash.h"
+#include "base/heap.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "base/usage/usage.h"
@@ -31,8 +31,7 @@ lease_clock_run(struct lease_clock *c, uint64_t boot_ns, uint64_t ns)
 
 struct lease_table {
     uint64_t hash_seed;
-    struct lease **bucket;
-    uint64_t buckets;    /* power of two */
+    struct hash_table by_id;
     struct lease **heap; /* heap[0] expires first */
     uint64_t n, heap_capacity;
 };
@@ -43,8 +42,6 @@ lease_table_new(uint64_t hash_seed)
     struct lease_table *t = mem_zalloc(sizeof *t);
 
     t->hash_seed = hash_seed;
-    t->buckets = 64;
-    t->bucket = mem_zalloc(t->buckets * sizeof *t->bucket);
     return t;
 }
 
@@ -72,7 +69,7 @@ lease_table_free(struct lease_table *t)
     for (uint64_t i = 0; i < t->n; i++)
         lease_free(t->heap[i]);
     mem_free(t->heap);
-    mem_free(t->bucket);
+    hash_table_free(&t->by_id, NULL);
     mem_free(t);
 }
 
@@ -82,70 +79,32 @@ lease_table_count(const struct lease_table *t)
     return t->n;
 }
 
-static struct lease **
-bucket_of(struct lease_table *t, int64_t id)
+static uint64_t
+hash_of(const struct lease_table *t, int64_t id)
 {
-    return &t->bucket[hash_u64((uint64_t)id ^ t->hash_seed) & (t->buckets - 1)];
+    return hash_u64((uint64_t)id ^ t->hash_seed);
 }
 
 struct lease *
 lease_find(struct lease_table *t, int64_t id)
 {
-    struct lease *l = *bucket_of(t, id);
+    struct lease *l = hash_table_find(&t->by_id, hash_of(t, id));
 
     while (l != NULL && l->id != id)
-        l = l->hash_next;
+        l = hash_table_find_next(&l->link);
     return l;
 }
 
 /* --- heap --------------------------------------------------------------------------- */
 
-static void
-heap_set(struct lease_table *t, uint64_t i, struct lease *l)
+static bool
+expires_before(const struct lease *a, const struct lease *b)
 {
-    t->heap[i] = l;
-    l->heap_index = (uint32_t)i;
+    return a->expires_ns < b->expires_ns;
 }
 
-static void
-heap_up(struct lease_table *t, uint64_t i)
-{
-    struct lease *l = t->heap[i];
-
-    while (i > 0 && t->heap[(i - 1) / 2]->expires_ns > l->expires_ns) {
-        heap_set(t, i, t->heap[(i - 1) / 2]);
-        i = (i - 1) / 2;
-    }
-    heap_set(t, i, l);
-}
-
-static void
-heap_down(struct lease_table *t, uint64_t i)
-{
-    struct lease *l = t->heap[i];
-
-    for (;;) {
-        uint64_t child = 2 * i + 1;
-
-        if (child >= t->n)
-            break;
-        if (child + 1 < t->n &&
-            t->heap[child + 1]->expires_ns < t->heap[child]->expires_ns)
-            child++;
-        if (t->heap[child]->expires_ns >= l->expires_ns)
-            break;
-        heap_set(t, i, t->heap[child]);
-        i = child;
-    }
-    heap_set(t, i, l);
-}
-
-static void
-heap_moved(struct lease_table *t, struct lease *l)
-{
-    heap_up(t, l->heap_index);
-    heap_down(t, l->heap_index);
-}
+#define PLACED(l, at) ((l)->heap_index = (uint32_t)(at))
+DEFINE_HEAP(heap, struct lease *, expires_before, PLACED);
 
 /* No lease expires before the one above it. */
 static bool
@@ -159,20 +118,6 @@ heap_is_sound(const struct lease_table *t)
 }
 
 /* --- table -------------------------------------------------------------------------- */
-
-static void
-grow(struct lease_table *t)
-{
-    t->buckets *= 2;
-    t->bucket = mem_realloc(t->bucket, t->buckets * sizeof *t->bucket);
-    memset(t->bucket, 0, t->buckets * sizeof *t->bucket);
-    for (uint64_t i = 0; i < t->n; i++) {
-        struct lease **b = bucket_of(t, t->heap[i]->id);
-
-        t->heap[i]->hash_next = *b;
-        *b = t->heap[i];
-    }
-}
 
 static uint64_t
 expiry(const struct lease *l, uint64_t now_ns, int64_t seconds)
@@ -195,11 +140,9 @@ struct lease *
 lease_add(struct lease_table *t, int64_t id, int64_t ttl, int64_t remaining,
           struct t4_slice owner, uint64_t now_ns)
 {
-    struct lease *l = mem_zalloc(sizeof *l + owner.len), **b;
+    struct lease *l = mem_zalloc(sizeof *l + owner.len);
 
     ASSERT(lease_find(t, id) == NULL);
-    if (t->n >= t->buckets)
-        grow(t);
     if (t->n == t->heap_capacity) {
         t->heap_capacity = t->heap_capacity > 0 ? 2 * t->heap_capacity : 64;
         t->heap = mem_realloc(t->heap, t->heap_capacity * sizeof *t->heap);
@@ -211,29 +154,17 @@ lease_add(struct lease_table *t, int64_t id, int64_t ttl, int64_t remaining,
     if (owner.len > 0)
         l->owner = slice_of(memcpy(l + 1, owner.data, owner.len), owner.len);
     l->expires_ns = expiry(l, now_ns, remaining);
-    b = bucket_of(t, id);
-    l->hash_next = *b;
-    *b = l;
-    t->n++;
-    heap_set(t, t->n - 1, l);
-    heap_up(t, t->n - 1);
+    hash_table_add(&t->by_id, l, hash_of(t, id));
+    heap_push(t->heap, t->n++, l);
     return l;
 }
 
 void
 lease_remove(struct lease_table *t, struct lease *l)
 {
-    struct lease **link = bucket_of(t, l->id), *last = t->heap[t->n - 1];
-
     CHECK(t->heap[l->heap_index] == l);
-    while (*link != l)
-        link = &(*link)->hash_next;
-    *link = l->hash_next;
-    t->n--;
-    if (last != l) {
-        heap_set(t, l->heap_index, last);
-        heap_moved(t, last);
-    }
+    hash_table_remove(&t->by_id, &l->link);
+    heap_remove(t->heap, --t->n, l->heap_index);
     lease_free(l);
 }
 
@@ -241,7 +172,7 @@ void
 lease_renew(struct lease_table *t, struct lease *l, uint64_t now_ns)
 {
     l->expires_ns = expiry(l, now_ns, l->ttl);
-    heap_moved(t, l);
+    heap_settle(t->heap, t->n, l->heap_index, l);
 }
 
 void
@@ -267,10 +198,9 @@ lease_restart_all(struct lease_table *t, uint64_t now_ns, uint64_t doubtful_inde
         bool is_full = doubtful_index > 0 && l->logged_index <= doubtful_index;
 
         l->expires_ns = expiry(l, now_ns, is_full ? l->ttl : l->logged_remaining);
-        l->unanswered = 0; /* it failed with its term */
+        l->unanswered = 0;        /* it failed with its term */
+        heap_push(t->heap, i, l); /* it moves none of the later ones */
     }
-    for (uint64_t i = t->n; i-- > 0;)
-        heap_down(t, i);
     ASSERT(heap_is_sound(t));
 }
 

@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "base/buffer.h"
+#include "base/hash_table.h"
 
 /* seconds; as in etcd, 1.5 election timeouts rounded up. */
 #define LEASE_TTL_MIN 2
@@ -37,6 +38,7 @@
 struct usage_account;
 
 struct lease {
+    struct hash_link link;
     int64_t id;
     int64_t ttl;              /* as granted, in seconds */
     int64_t logged_remaining; /* in seconds; equals ttl unless less was logged */
@@ -46,8 +48,7 @@ struct lease {
     uint64_t unanswered;    /* identifies a keepalive whose response still waits, or 0 */
     uint32_t heap_index;
     bool rests;
-    bool is_ending; /* it has expired, and some of its keys are gone */
-    struct lease *hash_next;
+    bool is_ending;        /* it has expired, and some of its keys are gone */
     struct t4_slice owner; /* the user who asked for it; empty: nobody was logged in */
     struct usage_account *account; /* see lease_charge() */
 };

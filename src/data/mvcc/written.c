@@ -8,6 +8,7 @@
  */
 #include "data/mvcc/written.h"
 
+#include "base/heap.h"
 #include "base/memory.h"
 #include "format/entry.h"
 
@@ -109,20 +110,7 @@ precedes(const struct written_list *a, const struct written_list *b)
     return slice_compare(buffer_slice(&a->key), buffer_slice(&b->key)) < 0;
 }
 
-static void
-sift_down(struct written *w, size_t at)
-{
-    struct written_list *l = w->heap[at];
-
-    for (size_t child; (child = 2 * at + 1) < w->n_heap; at = child) {
-        if (child + 1 < w->n_heap && precedes(w->heap[child + 1], w->heap[child]))
-            child++;
-        if (!precedes(w->heap[child], l))
-            break;
-        w->heap[at] = w->heap[child];
-    }
-    w->heap[at] = l;
-}
+DEFINE_HEAP(heap, struct written_list *, precedes, HEAP_UNTRACKED);
 
 void
 written_begin(struct written *w, int64_t revision)
@@ -137,10 +125,8 @@ written_begin(struct written *w, int64_t revision)
     for (l = w->first; w->n_heap < n; l = l->next) {
         l->unread = reader_of(slice_of(l->bytes, l->length));
         read_key(l);
-        w->heap[w->n_heap++] = l;
+        heap_push(w->heap, w->n_heap++, l);
     }
-    for (size_t i = n / 2; i-- > 0;)
-        sift_down(w, i);
 }
 
 bool
@@ -154,11 +140,11 @@ written_seek(struct written *w, struct t4_slice from, struct t4_slice *ikey)
             return true;
         if (reader_left(&l->unread) > 0) {
             read_key(l);
+            heap_settle(w->heap, w->n_heap, 0, l);
         } else {
             buffer_free(&l->key);
-            w->heap[0] = w->heap[--w->n_heap];
+            heap_remove(w->heap, --w->n_heap, 0);
         }
-        sift_down(w, 0);
     }
     return false;
 }

@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "base/heap.h"
 #include "base/memory.h"
 
 #define PARTS_LEAST 64u /* that are merged at once, however little memory there is */
@@ -311,22 +312,13 @@ part_next(struct sort *s, struct part *p, struct error *error)
     return value_len < LARGE_VALUE ? T4_OK : skip_large_value(s, p, error);
 }
 
-/* Moves the part at place i of the heap down to where it belongs. */
-static void
-sift(struct sort *s, uint32_t i)
+static bool
+precedes(const struct part *a, const struct part *b)
 {
-    struct part *p = s->heap[i];
-
-    for (uint32_t child; (child = 2 * i + 1) < s->n_heap; i = child) {
-        if (child + 1 < s->n_heap &&
-            slice_compare(s->heap[child + 1]->key, s->heap[child]->key) < 0)
-            child++;
-        if (slice_compare(p->key, s->heap[child]->key) <= 0)
-            break;
-        s->heap[i] = s->heap[child];
-    }
-    s->heap[i] = p;
+    return slice_compare(a->key, b->key) < 0;
 }
+
+DEFINE_HEAP(heap, struct part *, precedes, HEAP_UNTRACKED);
 
 static t4_status
 begin_merge(struct sort *s, struct error *error)
@@ -340,12 +332,10 @@ begin_merge(struct sort *s, struct error *error)
         s->part[i].at = s->part[i].raw.len = 0;
         status = part_next(s, &s->part[i], error);
         if (status == T4_OK)
-            s->heap[s->n_heap++] = &s->part[i];
+            heap_push(s->heap, s->n_heap++, &s->part[i]);
         else if (status != T4_E_NOTFOUND)
             return status;
     }
-    for (uint32_t i = s->n_heap / 2; i-- > 0;)
-        sift(s, i);
     return T4_OK;
 }
 
@@ -358,11 +348,11 @@ merge_next(void *state, struct t4_slice *key, struct t4_slice *value, struct err
     if (s->moved) {
         status = part_next(s, s->heap[0], error);
         if (status == T4_E_NOTFOUND)
-            s->heap[0] = s->heap[--s->n_heap];
-        else if (status != T4_OK)
+            heap_remove(s->heap, --s->n_heap, 0);
+        else if (status == T4_OK)
+            heap_settle(s->heap, s->n_heap, 0, s->heap[0]);
+        else
             return status;
-        if (s->n_heap > 0)
-            sift(s, 0);
         s->moved = false;
     }
     if (s->n_heap == 0)

@@ -21,6 +21,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/heap.h"
 #include "base/memory.h"
 #include "data/txn/txn_int.h"
 
@@ -142,35 +143,13 @@ merge_equal_puts(struct items *puts, size_t start)
 
 /* --- heap of open deletes; the one that counts first is on top ---------------------- */
 
-static void
-heap_push(struct items *heap, struct item item)
+static bool
+counts_before(struct item a, struct item b)
 {
-    size_t i = heap->n;
-
-    items_add(heap, item);
-    while (i > 0 && heap->item[(i - 1) / 2].group > item.group) {
-        heap->item[i] = heap->item[(i - 1) / 2];
-        i = (i - 1) / 2;
-    }
-    heap->item[i] = item;
+    return a.group < b.group;
 }
 
-static void
-heap_pop(struct items *heap)
-{
-    struct item last = heap->item[--heap->n];
-    size_t i = 0, child;
-
-    while ((child = 2 * i + 1) < heap->n) {
-        if (child + 1 < heap->n && heap->item[child + 1].group < heap->item[child].group)
-            child++;
-        if (heap->item[child].group >= last.group)
-            break;
-        heap->item[i] = heap->item[child];
-        i = child;
-    }
-    heap->item[i] = last;
-}
+DEFINE_HEAP(heap, struct item, counts_before, HEAP_UNTRACKED);
 
 static bool
 is_over(const struct item *delete, struct t4_slice key)
@@ -192,10 +171,12 @@ put_inside_delete(const struct level_lists *l, size_t puts_start, size_t deletes
         const struct item *put = &l->puts.item[i];
 
         for (; d < l->deletes.n && slice_compare(l->deletes.item[d].key, put->key) <= 0;
-             d++)
-            heap_push(heap, l->deletes.item[d]);
+             d++) {
+            items_add(heap, l->deletes.item[d]);
+            heap_push(heap->item, heap->n - 1, l->deletes.item[d]);
+        }
         while (heap->n > 0 && is_over(&heap->item[0], put->key))
-            heap_pop(heap);
+            heap_remove(heap->item, --heap->n, 0);
         if (heap->n > 0 && heap->item[0].group < put->group)
             return true;
     }

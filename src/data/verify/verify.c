@@ -499,8 +499,8 @@ verify_store(const struct verify_options *options, struct verify_result *result,
     mem_free(v->kept);
     mem_free(v->run);
     mem_free(v->mark);
-    name_set_free(&v->runs);
-    name_set_free(&v->files);
+    hash_table_free(&v->runs, mem_free);
+    hash_table_free(&v->files, mem_free);
     mutex_destroy(&v->lock);
     mem_free(v);
     return status;

@@ -20,6 +20,7 @@
 #include "base/bounds.h"
 #include "base/env/task.h"
 #include "base/env/thread.h"
+#include "base/hash_table.h"
 #include "data/sort/sort.h"
 #include "data/verify/verify.h"
 #include "format/archive.h"
@@ -35,29 +36,18 @@
 
 /* An object of sst/ or run/ by its name. */
 struct name {
+    struct hash_link link;
     uint8_t sha256[SHA256_BYTES];
     uint64_t term, index;
     uint64_t facts; /* hash of what the index said about it when it was checked */
-    bool used;      /* this place of the table is taken */
     bool bad;
 };
 
-/* A hash table with open addressing.  Start with zeros. */
-struct name_set {
-    struct name *at;
-    size_t n, capacity;
-};
-
-/*
- * The entry of that name, which is added when it is missing (*fresh).  Valid until the
- * next call.
- */
-struct name *name_set_put(struct name_set *s, const uint8_t sha256[SHA256_BYTES],
+/* The entry of that name, which is added when it is missing (*fresh).  mem_free() frees it. */
+struct name *name_set_put(struct hash_table *s, const uint8_t sha256[SHA256_BYTES],
                           uint64_t term, uint64_t index, bool *fresh);
-const struct name *name_set_find(const struct name_set *s,
-                                 const uint8_t sha256[SHA256_BYTES], uint64_t term,
-                                 uint64_t index);
-void name_set_free(struct name_set *s);
+struct name *name_set_find(const struct hash_table *s, const uint8_t sha256[SHA256_BYTES],
+                           uint64_t term, uint64_t index);
 
 /* --- what the store holds ----------------------------------------------------------- */
 
@@ -136,7 +126,7 @@ struct verify {
     struct kept *kept; /* as in manifest.checkpoint */
     struct known_run *run;
     size_t n_runs, run_capacity;
-    struct name_set runs, files; /* that a kept checkpoint refers to */
+    struct hash_table runs, files; /* the names that a kept checkpoint refers to */
 
     struct place_mark *mark; /* ascending by slot, each once */
     size_t n_marks;

@@ -33,6 +33,7 @@
  */
 #include <stdlib.h>
 
+#include "base/heap.h"
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "data/watch/watch_int.h"
@@ -61,32 +62,13 @@ found_bytes(const struct found *f)
  * -----------------------
  */
 
-static void
-heap_push(struct scan *s, struct found f)
+static bool
+is_newer(struct found a, struct found b)
 {
-    size_t at = s->n++;
-
-    for (size_t up; at > 0 && s->window[up = (at - 1) / 2].revision < f.revision; at = up)
-        s->window[at] = s->window[up];
-    s->window[at] = f;
+    return a.revision > b.revision;
 }
 
-static struct found
-heap_pop(struct scan *s)
-{
-    struct found top = s->window[0], last = s->window[--s->n];
-    size_t at = 0;
-
-    for (size_t child; (child = 2 * at + 1) < s->n; at = child) {
-        if (child + 1 < s->n && s->window[child + 1].revision > s->window[child].revision)
-            child++;
-        if (s->window[child].revision <= last.revision)
-            break;
-        s->window[at] = s->window[child];
-    }
-    s->window[at] = last;
-    return top;
-}
+DEFINE_HEAP(heap, struct found, is_newer, HEAP_UNTRACKED);
 
 /* Drops the newest revision of the window; the next scan will find it again. */
 static void
@@ -95,8 +77,9 @@ cut_newest(struct scan *s)
     int64_t revision = s->window[0].revision;
 
     while (s->n > 0 && s->window[0].revision == revision) {
-        struct found f = heap_pop(s);
+        struct found f = s->window[0];
 
+        heap_remove(s->window, --s->n, 0);
         s->bytes -= found_bytes(&f);
         mem_free(f.key);
     }
@@ -117,7 +100,7 @@ window_add(struct scan *s, struct t4_slice key, const struct version *v, size_t 
         s->capacity = s->capacity > 0 ? 2 * s->capacity : 64;
         s->window = mem_realloc(s->window, s->capacity * sizeof *s->window);
     }
-    heap_push(s, f);
+    heap_push(s->window, s->n++, f);
     s->bytes += found_bytes(&f);
     if (f.revision < s->lowest)
         s->lowest = f.revision;

@@ -8,6 +8,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/heap.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "format/record.h"
@@ -20,10 +21,8 @@ struct input {
 
 struct sst_merge {
     struct input *input;
-    /*
-     * Numbers of inputs, smallest key first; without `given` and inputs that have ended.
-     */
-    size_t *heap;
+    struct input *
+        *heap; /* smallest key first; without `given` and those that have ended */
     size_t in_heap;
     size_t inputs, started; /* the first `started` inputs have been read from */
     struct input *given;
@@ -56,39 +55,14 @@ sst_merge_free(struct sst_merge *m)
 }
 
 static bool
-before(const struct sst_merge *m, size_t a, size_t b)
+before(const struct input *a, const struct input *b)
 {
-    int order = slice_compare(m->input[a].key, m->input[b].key);
+    int order = slice_compare(a->key, b->key);
 
     return order != 0 ? order < 0 : a < b;
 }
 
-static void
-heap_push(struct sst_merge *m, size_t input)
-{
-    size_t at = m->in_heap++;
-
-    for (; at > 0 && before(m, input, m->heap[(at - 1) / 2]); at = (at - 1) / 2)
-        m->heap[at] = m->heap[(at - 1) / 2];
-    m->heap[at] = input;
-}
-
-static size_t
-heap_pop(struct sst_merge *m)
-{
-    size_t top = m->heap[0], moved = m->heap[--m->in_heap], at = 0;
-
-    for (size_t child = 1; child < m->in_heap; child = 2 * at + 1) {
-        if (child + 1 < m->in_heap && before(m, m->heap[child + 1], m->heap[child]))
-            child++;
-        if (!before(m, m->heap[child], moved))
-            break;
-        m->heap[at] = m->heap[child];
-        at = child;
-    }
-    m->heap[at] = moved;
-    return top;
-}
+DEFINE_HEAP(heap, struct input *, before, HEAP_UNTRACKED);
 
 /*
  * Reads the next record of an input, and puts the input into the heap unless it has
@@ -103,7 +77,7 @@ advance(struct sst_merge *m, struct input *input, struct error *error)
     if (status == T4_E_NOTFOUND)
         return T4_OK;
     if (status == T4_OK)
-        heap_push(m, (size_t)(input - m->input));
+        heap_push(m->heap, m->in_heap++, input);
     return status;
 }
 
@@ -115,8 +89,8 @@ skip_equal(struct sst_merge *m, struct error *error)
     char text[KEY_TEXT_BYTES];
 
     while (status == T4_OK && m->in_heap > 0 &&
-           slice_equal(m->input[m->heap[0]].key, m->given->key)) {
-        struct input *other = &m->input[m->heap[0]];
+           slice_equal(m->heap[0]->key, m->given->key)) {
+        struct input *other = m->heap[0];
 
         if (!slice_equal(other->value, m->given->value)) {
             sst_key_text(text, other->key);
@@ -125,7 +99,7 @@ skip_equal(struct sst_merge *m, struct error *error)
                 "two records have the same space, key and stamp but different bytes: %s",
                 text);
         }
-        heap_pop(m);
+        heap_remove(m->heap, --m->in_heap, 0);
         status = advance(m, other, error);
     }
     return status;
@@ -148,7 +122,8 @@ sst_merge_next(struct sst_merge *m, struct t4_slice *key, struct t4_slice *value
         return status;
     if (m->in_heap == 0)
         return T4_E_NOTFOUND;
-    m->given = &m->input[heap_pop(m)];
+    m->given = m->heap[0];
+    heap_remove(m->heap, --m->in_heap, 0);
     /*
      * Every later step relies on the order, so stop at the first source that breaks it.
      */
