@@ -48,9 +48,6 @@
 #define SHUN_AT 3 /* failures in a row; a timeout counts twice, because it took long */
 #define MAX_AGENT 64
 #define MAX_PATH 4096
-/* CURLMOPT_QUICK_EXIT, without which libcurl 8.20 and later wait for a stuck resolver.
- * A number, because the library may be newer than its headers. Older ones refuse it. */
-#define MULTI_QUICK_EXIT ((CURLMoption)21)
 
 struct connection {
     struct connection *next; /* [client.lock] in the pool */
@@ -152,7 +149,6 @@ connection_take(struct http_client *c)
         return NULL;
     }
     curl_multi_setopt(connection->multi, CURLMOPT_MAXCONNECTS, 4L);
-    curl_multi_setopt(connection->multi, MULTI_QUICK_EXIT, 1L);
     return connection;
 }
 

@@ -21,7 +21,7 @@ static bool
 nodes_fill_page(const struct page *p, size_t page_bytes)
 {
     uint8_t begins[(UINT16_MAX + 1) / 8];
-    size_t at = p->gap_end, end = page_bytes - OFFSET_BASE;
+    size_t at = p->gap_end, end = page_bytes;
     unsigned n = 0;
 
     memset(begins, 0, page_bytes / 8);
@@ -31,7 +31,7 @@ nodes_fill_page(const struct page *p, size_t page_bytes)
         bit_set(begins, p->offset[i]);
     }
     for (; at < end && bit_is_set(begins, at); n++)
-        at += node_bytes(p, (const void *)((const uint8_t *)p + OFFSET_BASE + at));
+        at += node_bytes(p, (const void *)((const uint8_t *)p + at));
     return at == end && n == page_nodes(p);
 }
 

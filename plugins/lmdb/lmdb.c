@@ -66,8 +66,8 @@ store_serious(int rc)
 }
 
 /*
- * LMDB 0.9 reports an incomplete write as EIO, and 1.0 as MDB_SHORT_WRITE.  If the disk is
- * full, or the process has reached its limit for file sizes, that is the real reason.
+ * LMDB reports an incomplete write as EIO.  If the disk is full, or the process has reached
+ * its limit for file sizes, that is the real reason.
  */
 int
 store_cause(const struct environment *environment, int rc)
@@ -77,10 +77,6 @@ store_cause(const struct environment *environment, int rc)
     struct stat st;
     int fd;
 
-#ifdef MDB_SHORT_WRITE
-    if (rc == MDB_SHORT_WRITE)
-        rc = EIO;
-#endif
     if (rc != EIO || environment == NULL || mdb_env_get_fd(environment->env, &fd) != 0)
         return rc;
     if (fstatvfs(fd, &fs) == 0 && (uint64_t)fs.f_bavail * fs.f_frsize < (1u << 20))
@@ -768,15 +764,9 @@ static t4_status
 load(const struct t4_host *host, struct t4_call *call, const struct t4_values *values,
      void **plugin)
 {
-    struct store *s;
-    int major;
-    const char *version = mdb_version(&major, NULL, NULL);
+    struct store *s = host->alloc(host, sizeof *s);
 
-    if (major != MDB_VERSION_MAJOR) /* page.h depends on it */
-        return host->fail(call, T4_E_UNSUPPORTED,
-                          "the plugin was built for another major version of LMDB",
-                          version, "build t4 again with the installed LMDB");
-    s = host->alloc(host, sizeof *s);
+    (void)call;
     if (s == NULL)
         return T4_E_NOMEM;
     s->host = host;

@@ -26,9 +26,6 @@ enum { NODE_OVERFLOWS = 1, NODE_TABLE = 2 };
 
 struct page {
     size_t number;
-#if MDB_VERSION_MAJOR > 0
-    size_t txn;
-#endif
     uint16_t unused, kind;
     union {
         struct {
@@ -39,17 +36,9 @@ struct page {
     uint16_t offset[];
 };
 
-#if MDB_VERSION_MAJOR > 0
-#define FILE_VERSION 3
-#define OFFSET_BASE sizeof(struct page)
-#define KEY_ALIGNMENT 2u
-#define OVERFLOW_LINK (3 * sizeof(size_t)) /* page number, transaction, pages */
-#else
+static_assert(MDB_VERSION_MAJOR == 0, "t4 knows only the pages of LMDB 0.9");
 #define FILE_VERSION 1
-#define OFFSET_BASE ((size_t)0)
-#define KEY_ALIGNMENT 1u
 #define OVERFLOW_LINK sizeof(size_t)
-#endif
 
 struct __attribute__((packed)) node {
     uint32_t size;
@@ -100,23 +89,19 @@ page_is(const struct view *v, size_t number, unsigned kind)
 {
     const struct page *p = page_at(v->environment, number);
 
-#if MDB_VERSION_MAJOR > 0
-    if (p->txn > v->txn) /* LMDB would take it for a page that it may change in place */
-        return false;
-#endif
     return p->number == number && p->kind == kind;
 }
 
 static inline unsigned
 page_nodes(const struct page *p)
 {
-    return (unsigned)(OFFSET_BASE + p->gap_begin - sizeof *p) / 2;
+    return (unsigned)(p->gap_begin - sizeof *p) / 2;
 }
 
 static inline const struct node *
 page_node(const struct page *p, unsigned i)
 {
-    return (const void *)((const uint8_t *)p + OFFSET_BASE + p->offset[i]);
+    return (const void *)((const uint8_t *)p + p->offset[i]);
 }
 
 static inline struct t4_slice
@@ -134,7 +119,7 @@ page_child(const struct page *p, unsigned i)
 static inline const uint8_t *
 node_data(const struct node *n)
 {
-    return n->bytes + roundup(n->key_size, KEY_ALIGNMENT);
+    return n->bytes + n->key_size;
 }
 
 static inline size_t
@@ -144,7 +129,7 @@ node_bytes(const struct page *p, const struct node *n)
                   : n->flags == NODE_OVERFLOWS ? OVERFLOW_LINK
                                                : n->size;
 
-    return roundup(sizeof *n + roundup(n->key_size, KEY_ALIGNMENT) + data, 2);
+    return roundup(sizeof *n + n->key_size + data, 2);
 }
 
 /* Does not touch an overflow page. */

@@ -41,9 +41,9 @@ hash_bytes(uint64_t seed, const void *data, size_t n)
 static uint32_t
 checksum(const struct page *p, size_t page_bytes, enum table table, unsigned height)
 {
-    size_t head = howmany(OFFSET_BASE + p->gap_begin, STRIDE);
-    const size_t part[2][2] = {
-        {0, head}, {MAX(head, (OFFSET_BASE + p->gap_end) / STRIDE), page_bytes / STRIDE}};
+    size_t head = howmany(p->gap_begin, STRIDE);
+    const size_t part[2][2] = {{0, head},
+                               {MAX(head, p->gap_end / STRIDE), page_bytes / STRIDE}};
     const vector(*line)[VECTORS] = (const void *)p;
     vector sum[VECTORS] = {0}, weighted[VECTORS] = {0};
     uint64_t hash = (uint64_t)table * TREE_DEPTH_MAX + height;
@@ -74,9 +74,8 @@ find_page(const struct view *v, size_t number, unsigned height)
         return NULL;
     p = page_at(v->environment, number);
     if (!page_is(v, number, height > 0 ? PAGE_BRANCH : PAGE_LEAF) ||
-        OFFSET_BASE + p->gap_begin <= sizeof *p || p->gap_begin % 2 != 0 ||
-        p->gap_begin > p->gap_end ||
-        OFFSET_BASE + p->gap_end >= v->environment->page_bytes)
+        p->gap_begin <= sizeof *p || p->gap_begin % 2 != 0 || p->gap_begin > p->gap_end ||
+        p->gap_end >= v->environment->page_bytes)
         return NULL;
     return p;
 }

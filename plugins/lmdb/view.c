@@ -184,12 +184,11 @@ tree_makes_sense(const struct view *v, enum table table)
                t->leaf_pages;
 }
 
-/* LMDB 1.0 stores a name with its NUL. */
 static struct t4_slice
 stored_name(enum table table)
 {
     return (struct t4_slice){(const uint8_t *)table_names[table],
-                             strlen(table_names[table]) + (MDB_VERSION_MAJOR > 0)};
+                             strlen(table_names[table])};
 }
 
 static enum table

@@ -332,7 +332,6 @@ def goodbye(server):
 
 
 def late_data(server):
-    """nghttp2 1.67 and 1.68 count such frames, and give up after 1,000."""
     peer = Peer(server)
     peer.call(PUT, b"\0" + u32(1 << 30), end=False)
     peer.sync()

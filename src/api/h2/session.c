@@ -7,7 +7,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <dlfcn.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -299,21 +298,6 @@ session_callbacks(void)
     return c;
 }
 
-/*
- * nghttp2 1.67 closes a connection after some frames for streams that have ended.  But every
- * refused upload has such frames in flight.  The library may be newer than its headers were.
- */
-static void
-lift_glitch_limit(nghttp2_option *o)
-{
-    void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");
-    void (*set_limit)(nghttp2_option * o, uint64_t burst, uint64_t rate);
-
-    memcpy(&set_limit, &symbol, sizeof set_limit);
-    if (set_limit != NULL)
-        set_limit(o, UINT32_MAX, UINT32_MAX);
-}
-
 nghttp2_option *
 session_option(void)
 {
@@ -327,7 +311,6 @@ session_option(void)
     nghttp2_option_set_no_http_messaging(o, 1);
     /* on_reset() replaces this limit, whose GOAWAY disowns calls that still run. */
     nghttp2_option_set_stream_reset_rate_limit(o, UINT32_MAX, UINT32_MAX);
-    lift_glitch_limit(o);
     nghttp2_option_set_max_reserved_remote_streams(o, 0);
     nghttp2_option_set_max_deflate_dynamic_table_size(o, 1024);
     return o;

@@ -30,9 +30,6 @@
  * MHD_add_connection().  Version 0.9.75 ignores the flag.
  */
 #define SINGLE_THREADED (1U << 19)
-/* MHD_OPTION_ALLOW_BIN_ZERO_IN_URI_PATH, for keys with %00.  Older versions refuse it. */
-#define ALLOW_ZERO_IN_PATH ((enum MHD_OPTION)43)
-#define REFUSES_ZERO_SINCE "1.0.3"
 
 /*
  * An instance of the library.  Each resume scans all of its suspended connections, so a
@@ -416,14 +413,10 @@ library_log(void *arg, const char *format, va_list ap)
 static bool
 start_shard(struct http_loop *l, struct shard *shard)
 {
-    struct MHD_OptionItem newer[2] = {{.option = MHD_OPTION_END},
-                                      {.option = MHD_OPTION_END}};
     struct http1 *h = l->http1;
 
     if (shard->daemon != NULL)
         return true;
-    if (strverscmp(MHD_get_version(), REFUSES_ZERO_SINCE) >= 0)
-        newer[0] = (struct MHD_OptionItem){.option = ALLOW_ZERO_IN_PATH, .value = 1};
     /* Version 0.9.75 deadlocks at its own connection limit, so that is out of reach. */
     shard->daemon = MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_ERROR_LOG | MHD_USE_NO_LISTEN_SOCKET |
@@ -432,7 +425,7 @@ start_shard(struct http_loop *l, struct shard *shard)
         MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT32_MAX, MHD_OPTION_NOTIFY_CONNECTION,
         on_connection, h, MHD_OPTION_CONNECTION_MEMORY_LIMIT, HEADER_BYTES,
         MHD_OPTION_URI_LOG_CALLBACK, on_target, NULL, MHD_OPTION_NOTIFY_COMPLETED,
-        on_completed, NULL, MHD_OPTION_ARRAY, newer, MHD_OPTION_END);
+        on_completed, NULL, MHD_OPTION_END);
     if (shard->daemon == NULL)
         return false;
     if (http_loop_watch(

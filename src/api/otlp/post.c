@@ -17,16 +17,13 @@
 
 #define LIBRARY "libcurl.so.4"
 #define POLL_MS 1000
-/* CURLMOPT_QUICK_EXIT, without which libcurl 8.20 and later wait for a stuck resolver.
- * A number, because the library may be newer than its headers. Older ones refuse it. */
-#define MULTI_QUICK_EXIT ((CURLMoption)21)
 
 /* clang-format off */
 #define FUNCTIONS(F) \
     F(global_init) F(slist_append) F(slist_free_all) F(url) F(url_set) F(url_cleanup) \
     F(easy_init) F(easy_setopt) F(easy_getinfo) F(easy_strerror) F(easy_cleanup) \
     F(multi_init) F(multi_add_handle) F(multi_perform) F(multi_poll) F(multi_wakeup) \
-    F(multi_setopt) F(multi_info_read) F(multi_remove_handle) F(multi_cleanup)
+    F(multi_info_read) F(multi_remove_handle) F(multi_cleanup)
 /* clang-format on */
 
 static struct {
@@ -104,7 +101,6 @@ set_options(struct otlp_client *c, const struct otlp_config *config)
     curl.easy_setopt(c->easy, CURLOPT_TIMEOUT_MS, (long)config->timeout_ms);
     curl.easy_setopt(c->easy, CURLOPT_NOSIGNAL, 1L);
     curl.easy_setopt(c->easy, CURLOPT_QUICK_EXIT, 1L); /* abandon a stuck resolver */
-    curl.multi_setopt(c->multi, MULTI_QUICK_EXIT, 1L);
     curl.easy_setopt(c->easy, CURLOPT_WRITEFUNCTION, on_body);
     curl.easy_setopt(c->easy, CURLOPT_SSLCERT, config->cert_file);
     curl.easy_setopt(c->easy, CURLOPT_SSLKEY, config->key_file);
