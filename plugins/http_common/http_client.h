@@ -41,6 +41,7 @@ struct http_client_options {
 struct http_bytes {
     char *data; /* a NUL follows the last byte; NULL while empty */
     size_t len, capacity;
+    bool failed; /* an append found no memory, so one check at the end is enough */
 };
 
 struct http_response {
@@ -156,6 +157,12 @@ bool http_bytes_encoded(struct http_bytes *b, struct t4_slice text, bool keep_sl
 /* Overwrites the content, then frees it. */
 void http_bytes_wipe(struct http_bytes *b);
 void http_bytes_free(struct http_bytes *b);
+
+static inline const char *
+http_bytes_string(const struct http_bytes *b)
+{
+    return b->data != NULL ? b->data : "";
+}
 
 static inline struct t4_slice
 http_bytes_slice(const struct http_bytes *b)

@@ -11,8 +11,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
+
+#include <curl/curl.h>
+#include <openssl/crypto.h>
 
 #define SECRET_LEAST 8u /* shorter ones are not secrets, and occur in normal text */
+
+static bool
+fail(struct http_bytes *b)
+{
+    b->failed = true;
+    return false;
+}
 
 static bool
 reserve(struct http_bytes *b, size_t n)
@@ -21,14 +32,14 @@ reserve(struct http_bytes *b, size_t n)
     char *data;
 
     if (n >= SIZE_MAX / 4 - b->len)
-        return false;
+        return fail(b);
     if (b->len + n + 1 <= b->capacity)
         return true;
     while (capacity < b->len + n + 1)
         capacity *= 2;
     data = malloc(capacity);
     if (data == NULL)
-        return false;
+        return fail(b);
     if (b->len > 0)
         memcpy(data, b->data, b->len);
     data[b->len] = '\0';
@@ -69,7 +80,7 @@ http_bytes_format(struct http_bytes *b, const char *format, ...)
     n = vsnprintf(NULL, 0, format, args);
     va_end(args);
     if (n < 0 || !reserve(b, (size_t)n))
-        return false;
+        return fail(b);
     va_start(args, format);
     vsnprintf(b->data + b->len, (size_t)n + 1, format, args);
     va_end(args);
@@ -77,13 +88,14 @@ http_bytes_format(struct http_bytes *b, const char *format, ...)
     return true;
 }
 
+/* curl_easy_escape() would leave copies of a secret in freed memory. */
 bool
 http_bytes_encoded(struct http_bytes *b, struct t4_slice text, bool keep_slash)
 {
     static const char hex[] = "0123456789ABCDEF";
 
     if (text.len > SIZE_MAX / 16 || !reserve(b, 3 * text.len))
-        return false;
+        return fail(b);
     for (size_t i = 0; i < text.len; i++) {
         unsigned char c = text.data[i];
         bool plain = (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') ||
@@ -128,18 +140,6 @@ http_compare(struct t4_slice a, struct t4_slice b)
     return r != 0 ? r : (a.len > b.len) - (a.len < b.len);
 }
 
-static int
-hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
-
 size_t
 http_decode(char *s, size_t n)
 {
@@ -147,9 +147,12 @@ http_decode(char *s, size_t n)
 
     for (size_t i = 0; i < n; i++) {
         if (s[i] == '%') {
-            if (n - i < 3 || hex_digit(s[i + 1]) < 0 || hex_digit(s[i + 2]) < 0)
+            int high = n - i < 3 ? -1 : OPENSSL_hexchar2int((uint8_t)s[i + 1]);
+            int low = high < 0 ? -1 : OPENSSL_hexchar2int((uint8_t)s[i + 2]);
+
+            if (low < 0)
                 return SIZE_MAX;
-            s[to++] = (char)(hex_digit(s[i + 1]) << 4 | hex_digit(s[i + 2]));
+            s[to++] = (char)(high << 4 | low);
             i += 2;
         } else {
             s[to++] = s[i] == '+' ? ' ' : s[i];
@@ -233,125 +236,36 @@ http_url_is_loopback(const char *url)
 
 /* --- dates -------------------------------------------------------------------------- */
 
-struct scan {
-    const char *next, *end;
-    bool bad;
-};
-
-/* Reads exactly n digits. */
-static int
-digits(struct scan *s, int n)
-{
-    int v = 0;
-
-    for (; n > 0; n--) {
-        if (s->bad || s->next == s->end || *s->next < '0' || *s->next > '9') {
-            s->bad = true;
-            return 0;
-        }
-        v = 10 * v + (*s->next++ - '0');
-    }
-    return v;
-}
-
-static void
-expect(struct scan *s, char c)
-{
-    if (s->bad || s->next == s->end || *s->next != c)
-        s->bad = true;
-    else
-        s->next++;
-}
-
-/* Returns the days from 1970-01-01 to a day of the Gregorian calendar. */
-static int64_t
-days_of(int year, int month, int day)
-{
-    static const int before[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334};
-    int leaps = year - (month <= 2); /* years whose 29 February may come before the day */
-
-    return 365 * (int64_t)(year - 1970) + (leaps / 4 - leaps / 100 + leaps / 400) -
-           (1969 / 4 - 1969 / 100 + 1969 / 400) + before[month - 1] + day - 1;
-}
-
-static int64_t
-milliseconds(int year, int month, int day, int hour, int minute, int second)
-{
-    if (year < 1970 || month < 1 || month > 12 || day < 1 || day > 31 || hour > 23 ||
-        minute > 59 || second > 60)
-        return 0;
-    return 1000 *
-           (86400 * days_of(year, month, day) + 3600 * hour + 60 * minute + second);
-}
+/* Both libraries accept dates with parts missing, so we check the lengths. */
 
 int64_t
 http_parse_date(struct t4_slice text)
 {
-    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    struct scan s = {(const char *)text.data, (const char *)text.data + text.len, false};
-    int year, month = 0, day, hour, minute, second;
+    char copy[sizeof "Sun, 06 Nov 1994 08:49:37 GMT"];
+    time_t seconds;
 
-    if (text.len != 29)
+    if (text.len != sizeof copy - 1 || !http_copy(text, copy, sizeof copy))
         return 0;
-    s.next += 5; /* "Sun, " */
-    day = digits(&s, 2);
-    expect(&s, ' ');
-    for (int i = 0; i < 12; i++)
-        if (strncasecmp(s.next, months + 3 * (size_t)i, 3) == 0)
-            month = i + 1;
-    s.next += 3;
-    expect(&s, ' ');
-    year = digits(&s, 4);
-    expect(&s, ' ');
-    hour = digits(&s, 2);
-    expect(&s, ':');
-    minute = digits(&s, 2);
-    expect(&s, ':');
-    second = digits(&s, 2);
-    return s.bad ? 0 : milliseconds(year, month, day, hour, minute, second);
+    seconds = curl_getdate(copy, NULL);
+    return seconds > 0 ? 1000 * seconds : 0;
 }
 
 int64_t
 http_parse_timestamp(struct t4_slice text)
 {
-    struct scan s = {(const char *)text.data, (const char *)text.data + text.len, false};
-    int year, month, day, hour, minute, second, sign = 0, zone = 0;
-    int64_t ms, fraction = 0;
+    char copy[64];
+    struct tm tm = {}, zone = {};
+    const char *p = copy + strlen("1994-11-06T08:49:37");
+    int64_t ms = 0;
 
-    if (text.len == 0)
+    if (!http_copy(text, copy, sizeof copy) || strptime(copy, "%FT%T", &tm) != p ||
+        tm.tm_year < 70)
         return 0;
-    year = digits(&s, 4);
-    expect(&s, '-');
-    month = digits(&s, 2);
-    expect(&s, '-');
-    day = digits(&s, 2);
-    expect(&s, 'T');
-    hour = digits(&s, 2);
-    expect(&s, ':');
-    minute = digits(&s, 2);
-    expect(&s, ':');
-    second = digits(&s, 2);
-    if (!s.bad && s.next < s.end && *s.next == '.') {
-        int factor = 100;
-
-        s.next++;
-        for (; s.next < s.end && *s.next >= '0' && *s.next <= '9'; s.next++) {
-            fraction += factor * (*s.next - '0');
-            factor /= 10;
-        }
-    }
-    if (!s.bad && s.next < s.end && (*s.next == '+' || *s.next == '-')) {
-        sign = *s.next++ == '+' ? 1 : -1;
-        zone = 60 * digits(&s, 2);
-        expect(&s, ':');
-        zone += digits(&s, 2);
-    } else {
-        expect(&s, 'Z');
-    }
-    if (s.bad || s.next != s.end)
-        return 0;
-    ms = milliseconds(year, month, day, hour, minute, second);
-    return ms == 0 ? 0 : ms + fraction - sign * zone * (int64_t)60000;
+    if (*p == '.')
+        for (int unit = 100; *++p >= '0' && *p <= '9'; unit /= 10)
+            ms += unit * (*p - '0');
+    p = strptime(p, "%z", &zone);
+    return p != NULL && *p == '\0' ? 1000 * (timegm(&tm) - zone.tm_gmtoff) + ms : 0;
 }
 
 void

@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <curl/curl.h>
+
 #define SCHEME "s3://"
 
 static bool
@@ -64,20 +66,6 @@ parse_url(struct t4_slice url, struct address *out, const char **hint)
     return NULL;
 }
 
-/* Does it contain only letters, digits and the characters of hosts and ports? */
-static bool
-is_authority(const char *s, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        char c = s[i];
-
-        if (!((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-              (c >= '0' && c <= '9') || strchr("-._:[]", c) != NULL))
-            return false;
-    }
-    return n > 0 && n < 200;
-}
-
 /* Is it this host, with any port? */
 static bool
 is_host(const char *authority, const char *host)
@@ -88,14 +76,6 @@ is_host(const char *authority, const char *host)
            (authority[n] == '\0' || authority[n] == ':');
 }
 
-static bool
-ends_with(const char *s, size_t n, const char *tail)
-{
-    size_t m = strlen(tail);
-
-    return n > m && memcmp(s + n - m, tail, m) == 0;
-}
-
 static void
 set_origin(struct address *out, const char *authority)
 {
@@ -104,11 +84,30 @@ set_origin(struct address *out, const char *authority)
              out->encrypted ? "https" : "http", authority);
 }
 
+/* Copies host and port as the Host header has them: without the default port. */
+static bool
+read_authority(const char *endpoint, char *out, size_t room)
+{
+    CURLU *url = curl_url();
+    char *host = NULL, *port = NULL;
+    bool is_valid = curl_url_set(url, CURLUPART_URL, endpoint, 0) == CURLUE_OK &&
+                    curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
+                    curl_url_get(url, CURLUPART_PORT, &port, CURLU_NO_DEFAULT_PORT) !=
+                        CURLUE_OUT_OF_MEMORY &&
+                    snprintf(out, room, "%s%s%s", host, port != NULL ? ":" : "",
+                             port != NULL ? port : "") < (int)room;
+
+    curl_free(host);
+    curl_free(port);
+    curl_url_cleanup(url);
+    return is_valid;
+}
+
 const char *
 address_endpoint(const char *endpoint, struct address *out, const char **hint)
 {
     const char *p = endpoint, *end;
-    char host[256];
+    char host[200];
     size_t n, path;
 
     memset(out, 0, sizeof *out);
@@ -124,19 +123,18 @@ address_endpoint(const char *endpoint, struct address *out, const char **hint)
     if (strchr(p, '@') != NULL)
         return "the endpoint contains a user name";
     n = strcspn(p, "/");
-    if (!is_authority(p, n))
+    if (strpbrk(p + n, "?# %") != NULL || !text_is_plain(http_slice(p + n)))
+        return "the endpoint has an invalid path";
+    /* libcurl would skip a third slash, and drop a query or an IPv6 zone. */
+    if (n == 0 || strpbrk(p, "?#%") != NULL ||
+        !read_authority(endpoint, host, sizeof host))
         return "the endpoint has no valid host";
     end = p + n;
     for (path = strlen(end); path > 0 && end[path - 1] == '/';)
         path--;
-    if (path > 200 || strpbrk(end, "?# %") != NULL ||
-        !text_is_plain(text_slice(end, path)))
+    if (path > 200)
         return "the endpoint has an invalid path";
     snprintf(out->path, sizeof out->path, "%.*s", (int)path, end);
-    /* The Host header leaves out the default port. */
-    if (ends_with(p, n, out->encrypted ? ":443" : ":80"))
-        n -= out->encrypted ? 4 : 3;
-    snprintf(host, sizeof host, "%.*s", (int)n, p);
     set_origin(out, host);
     out->loopback =
         is_host(out->authority, "localhost") || is_host(out->authority, "[::1]") ||

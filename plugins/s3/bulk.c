@@ -42,20 +42,20 @@ remove_one(struct t4_store *s, struct t4_call *call, struct t4_slice key)
 /* Returns false if XML cannot represent a key, or if there is no memory. */
 static bool
 list_keys(const struct t4_store *s, const struct t4_slice *keys, size_t n,
-          struct str *body)
+          struct http_bytes *body)
 {
     bool ok = true;
 
-    str_addz(
+    http_bytes_text(
         body,
         "<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Quiet>true</Quiet>");
     for (size_t i = 0; i < n && ok; i++) {
-        str_addz(body, "<Object><Key>");
+        http_bytes_text(body, "<Object><Key>");
         ok = xml_escape(body, text_slice(s->address.root, s->address.root_length)) &&
              xml_escape(body, keys[i]);
-        str_addz(body, "</Key></Object>");
+        http_bytes_text(body, "</Key></Object>");
     }
-    str_addz(body, "</Delete>");
+    http_bytes_text(body, "</Delete>");
     return ok && !body->failed;
 }
 
@@ -118,7 +118,7 @@ remove_some(struct t4_store *s, struct t4_call *call, const struct t4_slice *key
         .checksum = true,
         .limit = ANSWER_MOST,
     };
-    struct str body = {0};
+    struct http_bytes body = {0};
     struct reply reply;
     t4_status st;
 
@@ -127,10 +127,10 @@ remove_some(struct t4_store *s, struct t4_call *call, const struct t4_slice *key
         st = body.failed
                  ? s->host->fail(call, T4_E_NOMEM, "no memory for the keys", NULL, NULL)
                  : remove_each(s, call, keys, n);
-        str_free(&body);
+        http_bytes_free(&body);
         return st;
     }
-    r.body = text_slice(body.data, body.length);
+    r.body = http_bytes_slice(&body);
     st = request_run(s, call, &r, &reply);
     if (st == T4_OK) {
         st = removed(s, call, &reply);
@@ -145,7 +145,7 @@ remove_some(struct t4_store *s, struct t4_call *call, const struct t4_slice *key
         st = request_fail(s, call, st, &reply);
     }
     request_end(&reply);
-    str_free(&body);
+    http_bytes_free(&body);
     return st;
 }
 
@@ -170,22 +170,22 @@ store_remove(struct t4_store *s, struct t4_call *call, const struct t4_slice *ke
 /* --- list --------------------------------------------------------------------------- */
 
 struct listing {
-    struct str prefix, after; /* in the bucket, including the root */
-    struct str last;          /* the last key that was passed on or left out */
-    struct str token;         /* for the next page, if it is not empty */
-    uint32_t left;            /* how many more keys the caller wants */
-    bool more;                /* the store has more */
+    struct http_bytes prefix, after; /* in the bucket, including the root */
+    struct http_bytes last;          /* the last key that was passed on or left out */
+    struct http_bytes token;         /* for the next page, if it is not empty */
+    uint32_t left;                   /* how many more keys the caller wants */
+    bool more;                       /* the store has more */
     t4_list_fn *fn;
     void *arg;
 };
 
 static int
-compare(const struct str *a, const char *key, size_t n)
+compare(const struct http_bytes *a, const char *key, size_t n)
 {
-    size_t common = a->length < n ? a->length : n;
+    size_t common = a->len < n ? a->len : n;
     int r = common > 0 ? memcmp(a->data, key, common) : 0;
 
-    return r != 0 ? r : a->length < n ? -1 : a->length > n;
+    return r != 0 ? r : a->len < n ? -1 : a->len > n;
 }
 
 /* Handles one object of a page (1). */
@@ -203,19 +203,19 @@ pass_on(struct t4_store *s, struct t4_call *call, struct listing *l,
     const char *key = page->keys.data + o->key;
     size_t root = s->address.root_length;
 
-    if (l->last.length > 0 && compare(&l->last, key, o->key_length) >= 0)
+    if (l->last.len > 0 && compare(&l->last, key, o->key_length) >= 0)
         return s->host->fail(
             call, T4_E_UNSUPPORTED, "the store lists keys out of order, or twice", NULL,
             "on S3 Express, use a general purpose bucket instead; SeaweedFS lists a/b "
             "before a-b, so keep other files out of t4's prefix there");
-    l->last.length = 0;
-    str_add(&l->last, key, o->key_length);
+    l->last.len = 0;
+    http_bytes_add(&l->last, key, o->key_length);
     if (l->last.failed)
         return s->host->fail(call, T4_E_NOMEM, "no memory for a list", NULL, NULL);
-    if (o->key_length < l->prefix.length ||
-        memcmp(key, str_text(&l->prefix), l->prefix.length) != 0 ||
+    if (o->key_length < l->prefix.len ||
+        memcmp(key, http_bytes_string(&l->prefix), l->prefix.len) != 0 ||
         o->key_length == root ||
-        (l->after.length > root && compare(&l->after, key, o->key_length) >= 0))
+        (l->after.len > root && compare(&l->after, key, o->key_length) >= 0))
         return T4_OK;
     if (l->left == 0) {
         l->more = false;
@@ -242,13 +242,13 @@ list_page(struct t4_store *s, struct t4_call *call, struct listing *l)
     t4_status st;
 
     snprintf(most, sizeof most, "%u", l->left < PAGE_MOST ? l->left : PAGE_MOST);
-    if (l->prefix.length > 0)
+    if (l->prefix.len > 0)
         r.query[r.n_query++] = (struct sign_field){"prefix", l->prefix.data};
-    if (l->token.length > 0)
+    if (l->token.len > 0)
         r.query[r.n_query++] = (struct sign_field){"continuation-token", l->token.data};
-    else if (l->last.length > 0)
+    else if (l->last.len > 0)
         r.query[r.n_query++] = (struct sign_field){"start-after", l->last.data};
-    else if (l->after.length > s->address.root_length)
+    else if (l->after.len > s->address.root_length)
         r.query[r.n_query++] = (struct sign_field){"start-after", l->after.data};
     st = request_run(s, call, &r, &reply);
     if (st != T4_OK) {
@@ -264,16 +264,16 @@ list_page(struct t4_store *s, struct t4_call *call, struct listing *l)
                                             : "cannot read the store's listing",
                            NULL, NULL);
     l->more = page.truncated;
-    if (page.truncated && page.n == 0 && page.token.length == 0 && st == T4_OK)
+    if (page.truncated && page.n == 0 && page.token.len == 0 && st == T4_OK)
         st = s->host->fail(
             call, T4_E_CORRUPT,
             "the store's listing is incomplete and has no token for the next page", NULL,
             NULL);
     for (size_t i = 0; i < page.n && st == T4_OK; i++)
         st = pass_on(s, call, l, &page, &page.object[i], reply.http.date_ms);
-    str_free(&l->token);
+    http_bytes_free(&l->token);
     l->token = page.token;
-    page.token = (struct str){0};
+    page.token = (struct http_bytes){0};
     xml_list_free(&page);
     request_end(&reply);
     return st;
@@ -291,17 +291,17 @@ store_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
         return s->host->fail(call, T4_E_INVALID,
                              "the bounds of a listing are not UTF-8, or too long", NULL,
                              NULL);
-    str_add(&l.prefix, s->address.root, s->address.root_length);
-    str_add(&l.prefix, (const char *)prefix.data, prefix.len);
-    str_add(&l.after, s->address.root, s->address.root_length);
-    str_add(&l.after, (const char *)after.data, after.len);
+    http_bytes_add(&l.prefix, s->address.root, s->address.root_length);
+    http_bytes_add(&l.prefix, (const char *)prefix.data, prefix.len);
+    http_bytes_add(&l.after, s->address.root, s->address.root_length);
+    http_bytes_add(&l.after, (const char *)after.data, after.len);
     if (l.prefix.failed || l.after.failed)
         st = s->host->fail(call, T4_E_NOMEM, "no memory for a list", NULL, NULL);
     while (st == T4_OK && l.left > 0 && l.more)
         st = list_page(s, call, &l);
-    str_free(&l.prefix);
-    str_free(&l.after);
-    str_free(&l.last);
-    str_free(&l.token);
+    http_bytes_free(&l.prefix);
+    http_bytes_free(&l.after);
+    http_bytes_free(&l.last);
+    http_bytes_free(&l.token);
     return st;
 }

@@ -122,7 +122,7 @@ read_document(struct fetch *f, const char *url, const struct http_response *answ
         text_json_string(json, "SecretAccessKey", out->secret, sizeof out->secret) &&
         text_json_string(json, "Token", out->token, sizeof out->token) &&
         text_json_string(json, "Expiration", date, sizeof date) &&
-        text_iso_date(text_slice(date, strlen(date)), &out->expires_ms) &&
+        (out->expires_ms = http_parse_timestamp(http_slice(date))) != 0 &&
         text_is_header(out->id, strlen(out->id)) &&
         text_is_header(out->token, strlen(out->token)))
         return T4_OK;
@@ -232,21 +232,23 @@ find_instance_role(struct fetch *f, const char *header, char *path, size_t room)
 {
     static const char base[] = "/latest/meta-data/iam/security-credentials/";
     struct http_response answer;
-    struct str role = {0};
+    struct http_bytes role = {0};
     t4_status st = ask_instance(f, "GET", base, header, &answer);
 
     if (st != T4_OK)
         return st;
-    str_encode(&role, (const char *)body_of(&answer).data,
-               strcspn((const char *)body_of(&answer).data, "\r\n"), false);
+    http_bytes_encoded(&role,
+                       text_slice((const char *)body_of(&answer).data,
+                                  strcspn((const char *)body_of(&answer).data, "\r\n")),
+                       false);
     http_response_free(&answer);
-    if (role.failed || role.length == 0 || role.length + sizeof base > room)
+    if (role.failed || role.len == 0 || role.len + sizeof base > room)
         st = fetch_fail(
             f, T4_E_UNAVAILABLE, "the instance has no role", f->source->metadata_url,
             "check AWS_EC2_METADATA_SERVICE_ENDPOINT, and the instance's role");
     else
         snprintf(path, room, "%s%s", base, role.data);
-    str_free(&role);
+    http_bytes_free(&role);
     return st;
 }
 

@@ -160,22 +160,22 @@ request_end(struct reply *reply)
 
 /* The parts of one request, in the form that signing and libcurl need. */
 struct form {
-    struct str path, url, query, header;
+    struct http_bytes path, url, query, header;
     char date[17], hash[SIGN_HEX], checksum[SIGN_CHECKSUM];
     struct sign_field field[REQUEST_FIELDS + 5];
     size_t n_field;
-    struct str line[REQUEST_FIELDS + 5]; /* "name: value" of each field */
+    struct http_bytes line[REQUEST_FIELDS + 5]; /* "name: value" of each field */
 };
 
 static void
 form_free(struct form *f)
 {
     for (size_t i = 0; i < f->n_field; i++)
-        str_wipe(&f->line[i]);
-    str_free(&f->path);
-    str_free(&f->url);
-    str_free(&f->query);
-    str_free(&f->header);
+        http_bytes_wipe(&f->line[i]);
+    http_bytes_free(&f->path);
+    http_bytes_free(&f->url);
+    http_bytes_free(&f->query);
+    http_bytes_free(&f->header);
 }
 
 static void
@@ -236,18 +236,18 @@ form_make(struct form *f, const struct t4_store *s, const struct t4_call *call,
     const char *checksum = r->checksum ? sign_checksum(r->body, f->checksum) : "";
     bool ok;
 
-    str_encode(&f->path, a->path, strlen(a->path), true);
+    http_bytes_encoded(&f->path, http_slice(a->path), true);
     if (r->key.len > 0) {
-        str_addz(&f->path, "/");
-        str_encode(&f->path, a->root, a->root_length, true);
-        str_encode(&f->path, (const char *)r->key.data, r->key.len, true);
-    } else if (f->path.length == 0) {
-        str_addz(&f->path, "/");
+        http_bytes_text(&f->path, "/");
+        http_bytes_encoded(&f->path, text_slice(a->root, a->root_length), true);
+        http_bytes_encoded(&f->path, r->key, true);
+    } else if (f->path.len == 0) {
+        http_bytes_text(&f->path, "/");
     }
     memcpy(query, r->query, sizeof query);
     sign_query(query, r->n_query, &f->query);
-    str_addf(&f->url, "%s%s%s%s", a->origin, str_text(&f->path),
-             r->n_query > 0 ? "?" : "", str_text(&f->query));
+    http_bytes_format(&f->url, "%s%s%s%s", a->origin, http_bytes_string(&f->path),
+                      r->n_query > 0 ? "?" : "", http_bytes_string(&f->query));
 
     text_amz_date(http_wall_ms(), f->date);
     if (f->path.failed || f->query.failed || f->url.failed || checksum == NULL ||
@@ -264,13 +264,13 @@ form_make(struct form *f, const struct t4_store *s, const struct t4_call *call,
         add_crc(f, r->body);
     for (size_t i = 0; i < r->n_header; i++)
         add_field(f, r->header[i].name, r->header[i].value);
-    sign.path = str_text(&f->path);
-    sign.query = str_text(&f->query);
+    sign.path = http_bytes_string(&f->path);
+    sign.query = http_bytes_string(&f->query);
     sign.n_header = f->n_field;
-    str_addz(&f->header, "Authorization: ");
+    http_bytes_text(&f->header, "Authorization: ");
     ok = sign_authorization(&sign, &f->header);
     for (size_t i = 0; i < f->n_field; i++) {
-        str_addf(&f->line[i], "%s: %s", f->field[i].name, f->field[i].value);
+        http_bytes_format(&f->line[i], "%s: %s", f->field[i].name, f->field[i].value);
         ok = ok && !f->line[i].failed;
     }
     return ok;

@@ -87,30 +87,30 @@ compare_fields(const void *a, const void *b)
 }
 
 void
-sign_query(struct sign_field *parameter, size_t n, struct str *out)
+sign_query(struct sign_field *parameter, size_t n, struct http_bytes *out)
 {
     /* Our parameters have plain names, so encoding does not change their order. */
     if (n > 1)
         qsort(parameter, n, sizeof *parameter, compare_fields);
     for (size_t i = 0; i < n; i++) {
         if (i > 0)
-            str_addz(out, "&");
-        str_encode(out, parameter[i].name, strlen(parameter[i].name), false);
-        str_addz(out, "=");
-        str_encode(out, parameter[i].value, strlen(parameter[i].value), false);
+            http_bytes_text(out, "&");
+        http_bytes_encoded(out, http_slice(parameter[i].name), false);
+        http_bytes_text(out, "=");
+        http_bytes_encoded(out, http_slice(parameter[i].value), false);
     }
 }
 
 static void
-add_names(const struct sign_request *r, struct str *out)
+add_names(const struct sign_request *r, struct http_bytes *out)
 {
     for (size_t i = 0; i < r->n_header; i++)
-        str_addf(out, "%s%s", i > 0 ? ";" : "", r->header[i].name);
+        http_bytes_format(out, "%s%s", i > 0 ? ";" : "", r->header[i].name);
 }
 
 /* Adds a value without blanks at its ends, and with single blanks inside. */
 static void
-add_value(const char *value, struct str *out)
+add_value(const char *value, struct http_bytes *out)
 {
     bool pending = false, started = false;
 
@@ -120,8 +120,8 @@ add_value(const char *value, struct str *out)
             continue;
         }
         if (pending)
-            str_add(out, " ", 1);
-        str_add(out, value, 1);
+            http_bytes_add(out, " ", 1);
+        http_bytes_add(out, value, 1);
         pending = false;
         started = true;
     }
@@ -130,71 +130,71 @@ add_value(const char *value, struct str *out)
 static bool
 hash_canonical(const struct sign_request *r, char hex[SIGN_HEX])
 {
-    struct str s = {0};
+    struct http_bytes s = {0};
     bool ok;
 
-    str_addf(&s, "%s\n%s\n%s\n", r->method, r->path, r->query);
+    http_bytes_format(&s, "%s\n%s\n%s\n", r->method, r->path, r->query);
     for (size_t i = 0; i < r->n_header; i++) {
-        str_addf(&s, "%s:", r->header[i].name);
+        http_bytes_format(&s, "%s:", r->header[i].name);
         add_value(r->header[i].value, &s);
-        str_addz(&s, "\n");
+        http_bytes_text(&s, "\n");
     }
-    str_addz(&s, "\n");
+    http_bytes_text(&s, "\n");
     add_names(r, &s);
-    str_addf(&s, "\n%s", r->payload_hash);
-    ok = !s.failed && sign_hash(text_slice(s.data, s.length), hex);
-    str_wipe(&s); /* it may contain a session token */
+    http_bytes_format(&s, "\n%s", r->payload_hash);
+    ok = !s.failed && sign_hash(http_bytes_slice(&s), hex);
+    http_bytes_wipe(&s); /* it may contain a session token */
     return ok;
 }
 
 static bool
-sign_text(const struct sign_request *r, const struct str *text, char hex[SIGN_HEX])
+sign_text(const struct sign_request *r, const struct http_bytes *text, char hex[SIGN_HEX])
 {
     uint8_t key[EVP_MAX_MD_SIZE];
     size_t length;
-    struct str secret = {0};
+    struct http_bytes secret = {0};
     bool ok;
 
-    str_addf(&secret, "AWS4%s", r->secret_access_key);
+    http_bytes_format(&secret, "AWS4%s", r->secret_access_key);
     ok = !secret.failed;
     if (ok) {
         unsigned n;
 
-        ok = HMAC(EVP_sha256(), secret.data, (int)secret.length, (const uint8_t *)r->date,
-                  8, key, &n) != NULL;
+        ok = HMAC(EVP_sha256(), secret.data, (int)secret.len, (const uint8_t *)r->date, 8,
+                  key, &n) != NULL;
         length = n;
     }
     ok = ok && hmac(key, &length, r->region, strlen(r->region)) &&
          hmac(key, &length, r->service, strlen(r->service)) &&
          hmac(key, &length, "aws4_request", 12) &&
-         hmac(key, &length, text->data, text->length);
+         hmac(key, &length, text->data, text->len);
     if (ok)
         sign_hex(key, hex);
     explicit_bzero(key, sizeof key);
-    str_wipe(&secret);
+    http_bytes_wipe(&secret);
     return ok;
 }
 
 bool
-sign_authorization(const struct sign_request *r, struct str *out)
+sign_authorization(const struct sign_request *r, struct http_bytes *out)
 {
     char hash[SIGN_HEX], signature[SIGN_HEX];
-    struct str text = {0};
+    struct http_bytes text = {0};
     bool ok;
 
     qsort(r->header, r->n_header, sizeof *r->header, compare_fields);
     if (!hash_canonical(r, hash))
         return false;
-    str_addf(&text, "AWS4-HMAC-SHA256\n%s\n%.8s/%s/%s/aws4_request\n%s", r->date, r->date,
-             r->region, r->service, hash);
+    http_bytes_format(&text, "AWS4-HMAC-SHA256\n%s\n%.8s/%s/%s/aws4_request\n%s", r->date,
+                      r->date, r->region, r->service, hash);
     ok = !text.failed && sign_text(r, &text, signature);
-    str_free(&text);
+    http_bytes_free(&text);
     if (!ok)
         return false;
-    str_addf(out,
-             "AWS4-HMAC-SHA256 Credential=%s/%.8s/%s/%s/aws4_request, SignedHeaders=",
-             r->access_key_id, r->date, r->region, r->service);
+    http_bytes_format(
+        out, "AWS4-HMAC-SHA256 Credential=%s/%.8s/%s/%s/aws4_request, SignedHeaders=",
+        r->access_key_id, r->date, r->region, r->service);
     add_names(r, out);
-    str_addf(out, ", Signature=%s", signature);
+    http_bytes_format(out, ", Signature=%s", signature);
     return !out->failed;
 }

@@ -30,9 +30,9 @@ struct sign_request {
 };
 
 /* Sorts the parameters and adds them to *out, encoded as in the canonical request. */
-void sign_query(struct sign_field *parameter, size_t n, struct str *out);
+void sign_query(struct sign_field *parameter, size_t n, struct http_bytes *out);
 /* Adds the value of the Authorization header to *out; false: no memory, or OpenSSL failed. */
-bool sign_authorization(const struct sign_request *r, struct str *out);
+bool sign_authorization(const struct sign_request *r, struct http_bytes *out);
 void sign_hex(const uint8_t *hash, char hex[SIGN_HEX]); /* of a SHA-256 */
 bool sign_hash(struct t4_slice data, char hex[SIGN_HEX]);
 

@@ -102,25 +102,25 @@ refused(struct fetch *f, const struct question *q, struct http_response *answer)
  */
 
 static void
-add(struct str *form, const char *name, const char *value)
+add(struct http_bytes *form, const char *name, const char *value)
 {
     if (value[0] == '\0')
         return;
-    str_addf(form, "&%s=", name);
-    str_encode(form, value, strlen(value), false);
+    http_bytes_format(form, "&%s=", name);
+    http_bytes_encoded(form, http_slice(value), false);
 }
 
 /* The header lines, signed if there is a signer; the last ones are secret. */
 struct head {
     struct sign_field field[4];
-    struct str line[5];
+    struct http_bytes line[5];
     size_t n;
     char date[17], hash[SIGN_HEX];
 };
 
 static bool
 sign(const struct fetch *f, const struct question *q, const struct address *a,
-     const struct str *form, struct head *h)
+     const struct http_bytes *form, struct head *h)
 {
     struct sign_request r = {
         .method = "POST",
@@ -139,7 +139,7 @@ sign(const struct fetch *f, const struct question *q, const struct address *a,
     snprintf(path, sizeof path, "%s/", a->path);
     r.path = path;
     text_amz_date(http_wall_ms(), h->date);
-    if (!sign_hash(text_slice(form->data, form->length), h->hash))
+    if (!sign_hash(http_bytes_slice(form), h->hash))
         return false;
     h->field[h->n++] = (struct sign_field){"host", a->authority};
     h->field[h->n++] = (struct sign_field){"x-amz-content-sha256", h->hash};
@@ -148,10 +148,10 @@ sign(const struct fetch *f, const struct question *q, const struct address *a,
         h->field[h->n++] = (struct sign_field){"x-amz-security-token", q->signer->token};
     r.n_header = h->n;
     for (size_t i = 0; i < h->n; i++) {
-        str_addf(&h->line[i], "%s: %s", h->field[i].name, h->field[i].value);
+        http_bytes_format(&h->line[i], "%s: %s", h->field[i].name, h->field[i].value);
         good = good && !h->line[i].failed;
     }
-    str_addz(&h->line[h->n], "Authorization: ");
+    http_bytes_text(&h->line[h->n], "Authorization: ");
     return good && sign_authorization(&r, &h->line[h->n++]);
 }
 
@@ -178,11 +178,12 @@ read_answer(const struct question *q, const struct http_response *answer,
            want[0].found && want[1].found && want[2].found && want[3].found &&
            text_is_header(out->id, strlen(out->id)) &&
            text_is_header(out->token, strlen(out->token)) &&
-           text_iso_date(text_slice(expiration, strlen(expiration)), &out->expires_ms);
+           (out->expires_ms = http_parse_timestamp(http_slice(expiration))) != 0;
 }
 
 static t4_status
-ask(struct fetch *f, const struct question *q, struct str *form, struct credentials *out)
+ask(struct fetch *f, const struct question *q, struct http_bytes *form,
+    struct credentials *out)
 {
     struct address a;
     char url[sizeof a.origin + sizeof a.path + 1], message[700];
@@ -207,7 +208,7 @@ ask(struct fetch *f, const struct question *q, struct str *form, struct credenti
     if (!form->failed && (q->signer == NULL || sign(f, q, &a, form, &head))) {
         for (size_t i = 0; i < head.n; i++)
             r.headers[r.n_headers++] = head.line[i].data;
-        r.body[0] = text_slice(form->data, form->length);
+        r.body[0] = http_bytes_slice(form);
         st = http_perform(f->client, f->call, &r, &answer);
         if (st != T4_OK)
             st = fetch_fail(
@@ -220,15 +221,15 @@ ask(struct fetch *f, const struct question *q, struct str *form, struct credenti
                             f->source->sts_url, "check AWS_ENDPOINT_URL_STS");
     }
     for (size_t i = 0; i < sizeof head.line / sizeof head.line[0]; i++)
-        str_wipe(&head.line[i]);
+        http_bytes_wipe(&head.line[i]);
     http_response_free(&answer);
     return st;
 }
 
 static void
-begin_form(const struct question *q, struct str *form)
+begin_form(const struct question *q, struct http_bytes *form)
 {
-    str_addf(form, "Action=%s&Version=2011-06-15", q->action);
+    http_bytes_format(form, "Action=%s&Version=2011-06-15", q->action);
     add(form, "RoleArn", q->role->arn);
     add(form, "RoleSessionName", q->role->session);
     add(form, "DurationSeconds", q->role->duration);
@@ -239,13 +240,13 @@ sts_assume(struct fetch *f, const struct credentials_role *role, struct credenti
 {
     struct credentials signer = *c;
     const struct question q = {"AssumeRole", role, &signer, signer.secret};
-    struct str form = {0};
+    struct http_bytes form = {0};
     t4_status st;
 
     begin_form(&q, &form);
     add(&form, "ExternalId", role->external_id);
     st = ask(f, &q, &form, c);
-    str_wipe(&form);
+    http_bytes_wipe(&form);
     explicit_bzero(&signer, sizeof signer);
     return st;
 }
@@ -255,12 +256,12 @@ sts_identify(struct fetch *f, const struct credentials_role *role, const char *t
              struct credentials *out)
 {
     const struct question q = {"AssumeRoleWithWebIdentity", role, NULL, token};
-    struct str form = {0};
+    struct http_bytes form = {0};
     t4_status st;
 
     begin_form(&q, &form);
     add(&form, "WebIdentityToken", token);
     st = ask(f, &q, &form, out);
-    str_wipe(&form);
+    http_bytes_wipe(&form);
     return st;
 }

@@ -1,5 +1,5 @@
 /*
- * text.h - text functions for the S3 protocol: a growing string, dates, header lines,
+ * text.h - text functions for the S3 protocol: names, dates, header lines,
  * settings files, JSON answers (private to the plugin).
  *
  * Pure functions: no files, clock or network.  The input may be anything: they never read
@@ -18,30 +18,6 @@ text_slice(const char *s, size_t n)
     return (struct t4_slice){(const uint8_t *)s, n};
 }
 
-/* --- a growing string --------------------------------------------------------------- */
-
-/*
- * Always has a final NUL once something was added.  After running out of memory, adding
- * does nothing, so it is enough to check `failed` once, at the end.
- */
-struct str {
-    char *data; /* NULL: empty */
-    size_t length, room;
-    bool failed;
-};
-void str_add(struct str *s, const char *data, size_t n);
-void str_addz(struct str *s, const char *text);
-void str_addf(struct str *s, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-/*
- * Adds the data percent-encoded after RFC 3986 (unreserved characters stay); may keep
- * '/'.
- */
-void str_encode(struct str *s, const char *data, size_t n, bool keep_slash);
-const char *str_text(const struct str *s); /* never NULL */
-void str_free(struct str *s);
-void str_wipe(struct str *s); /* overwrites the content, then frees it */
-
 /* --- names and numbers -------------------------------------------------------------- */
 
 /* Is it UTF-8 without control characters? */
@@ -51,9 +27,6 @@ bool text_is_header(const char *s, size_t n);
 /* Does both: http_trim() and http_copy(). */
 bool text_copy_trimmed(const char *s, char *out, size_t room);
 
-/* Milliseconds since 1970. */
-bool text_http_date(struct t4_slice s, int64_t *ms); /* Sun, 06 Nov 1994 08:49:37 GMT */
-bool text_iso_date(struct t4_slice s, int64_t *ms);  /* 1994-11-06T08:49:37.123Z */
 /* Writes the form of x-amz-date, 19941106T084937Z; out has room for 17 bytes. */
 void text_amz_date(int64_t ms, char out[17]);
 

@@ -110,9 +110,9 @@ list_entry(struct list_reader *r, const char *name, struct t4_slice text)
     if (is_path(name, "Key")) {
         if (o->key_length > 0)
             return false;
-        o->key = r->list->keys.length;
+        o->key = r->list->keys.len;
         o->key_length = text.len;
-        str_add(&r->list->keys, (const char *)text.data, text.len);
+        http_bytes_add(&r->list->keys, (const char *)text.data, text.len);
         r->failed = r->list->keys.failed;
         return !r->failed && text.len > 0;
     }
@@ -121,8 +121,8 @@ list_entry(struct list_reader *r, const char *name, struct t4_slice text)
     if (is_path(name, "ETag"))
         return text_is_header((const char *)text.data, text.len) &&
                http_copy(text, o->tag, sizeof o->tag);
-    if (is_path(name, "LastModified") && !text_iso_date(text, &o->modified_ms))
-        o->modified_ms = 0;
+    if (is_path(name, "LastModified"))
+        o->modified_ms = http_parse_timestamp(text);
     return true;
 }
 
@@ -151,8 +151,8 @@ list_element(void *arg, const char *path, struct t4_slice text)
         l->truncated = text.len == 4 && memcmp(text.data, "true", 4) == 0;
     else if (is_path(path, "/EncodingType"))
         r->url = text.len == 3 && memcmp(text.data, "url", 3) == 0;
-    else if (is_path(path, "/NextContinuationToken") && l->token.length == 0)
-        str_add(&l->token, (const char *)text.data, text.len);
+    else if (is_path(path, "/NextContinuationToken") && l->token.len == 0)
+        http_bytes_add(&l->token, (const char *)text.data, text.len);
     r->failed = l->token.failed;
     return !r->failed;
 }
@@ -185,8 +185,8 @@ void
 xml_list_free(struct xml_list *l)
 {
     free(l->object);
-    str_free(&l->keys);
-    str_free(&l->token);
+    http_bytes_free(&l->keys);
+    http_bytes_free(&l->token);
     *l = (struct xml_list){0};
 }
 
@@ -274,7 +274,7 @@ xml_texts(struct t4_slice document, struct xml_want *want, size_t n)
 /* --- writing ------------------------------------------------------------------------ */
 
 bool
-xml_escape(struct str *out, struct t4_slice data)
+xml_escape(struct http_bytes *out, struct t4_slice data)
 {
     if (!text_is_plain(data))
         return false;
@@ -285,12 +285,12 @@ xml_escape(struct str *out, struct t4_slice data)
         if (data.len - i >= 3 && p[0] == 0xef && p[1] == 0xbf && p[2] >= 0xbe)
             return false;
         switch (*p) {
-        case '&': str_addz(out, "&amp;"); break;
-        case '<': str_addz(out, "&lt;"); break;
-        case '>': str_addz(out, "&gt;"); break;
-        case '"': str_addz(out, "&quot;"); break;
-        case '\'': str_addz(out, "&apos;"); break;
-        default: str_add(out, (const char *)p, 1); break;
+        case '&': http_bytes_text(out, "&amp;"); break;
+        case '<': http_bytes_text(out, "&lt;"); break;
+        case '>': http_bytes_text(out, "&gt;"); break;
+        case '"': http_bytes_text(out, "&quot;"); break;
+        case '\'': http_bytes_text(out, "&apos;"); break;
+        default: http_bytes_add(out, (const char *)p, 1); break;
         }
     }
     return true;

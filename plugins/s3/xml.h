@@ -30,9 +30,9 @@ struct xml_object {
 struct xml_list {
     struct xml_object *object;
     size_t n, room;
-    struct str keys;
+    struct http_bytes keys;
     bool truncated;
-    struct str token; /* for the next page */
+    struct http_bytes token; /* for the next page */
 };
 /* T4_OK; CORRUPT: not a listing, or too large; NOMEM.  The caller must free *out. */
 t4_status xml_list(struct t4_slice document, struct xml_list *out);
@@ -57,6 +57,6 @@ struct xml_want {
 bool xml_texts(struct t4_slice document, struct xml_want *want, size_t n);
 
 /* Adds `data` with XML's special characters escaped; false: XML cannot represent it. */
-bool xml_escape(struct str *out, struct t4_slice data);
+bool xml_escape(struct http_bytes *out, struct t4_slice data);
 
 #endif

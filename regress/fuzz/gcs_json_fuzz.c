@@ -7,7 +7,8 @@
  * and a failed parse leaks nothing.
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address -I src/include -I plugins -I plugins/gcs
- *              gcs_json_fuzz.c plugins/gcs/json.c plugins/http_common/http_text.c -ljansson
+ *              gcs_json_fuzz.c plugins/gcs/json.c plugins/http_common/http_text.c
+ *              -ljansson -lcurl -lcrypto
  * alone:       gcc -DFUZZ_ALONE ...; then gcs_json_fuzz [rounds [seed]] mutates generated
  *              responses, or runs the files it is given.
  *

@@ -9,7 +9,7 @@
  * libFuzzer:   clang -fsanitize=fuzzer,address -I src/include -I plugins -I plugins/s3
  *              -I /usr/include/libxml2 s3_xml_fuzz.c plugins/s3/{xml,text,files}.c
  *              plugins/xml_common/xml_walk.c
- *              plugins/http_common/http_text.c -lxml2 -ljansson
+ *              plugins/http_common/http_text.c -lxml2 -ljansson -lcurl -lcrypto -lunistring
  * alone:       gcc -DFUZZ_ALONE ...; then s3_xml_fuzz [rounds [seed]] mutates generated
  *              documents, or runs the files it is given.
  *
@@ -43,8 +43,8 @@ try_list(struct t4_slice input)
     MUST(l.n <= XML_LIST_MOST);
     for (size_t i = 0; i < l.n && st == T4_OK; i++) {
         MUST(l.object[i].key_length > 0);
-        MUST(l.object[i].key <= l.keys.length);
-        MUST(l.object[i].key_length <= l.keys.length - l.object[i].key);
+        MUST(l.object[i].key <= l.keys.len);
+        MUST(l.object[i].key_length <= l.keys.len - l.object[i].key);
         must_be_header(l.object[i].tag, sizeof l.object[i].tag);
     }
     xml_list_free(&l);
@@ -92,17 +92,17 @@ static void
 try_round_trip(struct t4_slice input)
 {
     static char out[8192];
-    struct str document = {0};
+    struct http_bytes document = {0};
     struct xml_want want = {"a", out, sizeof out, false};
 
-    str_addz(&document, "<a>");
+    http_bytes_text(&document, "<a>");
     if (input.len < sizeof out && xml_escape(&document, input)) {
-        str_addz(&document, "</a>");
-        MUST(xml_texts(text_slice(document.data, document.length), &want, 1));
+        http_bytes_text(&document, "</a>");
+        MUST(xml_texts(http_bytes_slice(&document), &want, 1));
         MUST(want.found && strlen(out) == input.len);
         MUST(input.len == 0 || memcmp(out, input.data, input.len) == 0);
     }
-    str_free(&document);
+    http_bytes_free(&document);
 }
 
 int

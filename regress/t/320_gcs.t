@@ -659,7 +659,7 @@ def fuzzed():
             ["-g", "-O1", "-D_GNU_SOURCE", "-DFUZZ_ALONE", "-fsanitize=address,undefined",
              "-fno-sanitize-recover=all", "-o", program] +
             ["-I" + os.path.join(t4test.SRC_DIR, path)
-             for path in ("src/include", "plugins", "plugins/gcs")] + source + ["-ljansson"],
+             for path in ("src/include", "plugins", "plugins/gcs")] + source + ["-ljansson", "-lcurl", "-lcrypto"],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if TAP.ok(run.returncode == 0, "the fuzz program of the JSON is compiled", run.stdout):
             run = subprocess.run([program, "6000"], stdout=subprocess.PIPE,

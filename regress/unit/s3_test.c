@@ -97,7 +97,7 @@ published_signatures(void **state)
             v->more[0],
             v->more[1],
         };
-        struct str text = {0}, authorization = {0}, want = {0};
+        struct http_bytes text = {0}, authorization = {0}, want = {0};
         struct sign_request r = {
             .method = v->method,
             .path = v->path,
@@ -112,16 +112,17 @@ published_signatures(void **state)
         };
 
         sign_query(query, v->n_query, &text);
-        r.query = str_text(&text);
+        r.query = http_bytes_string(&text);
         assert_true(sign_authorization(&r, &authorization));
-        str_addf(&want,
-                 "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/"
-                 "aws4_request, SignedHeaders=%s, Signature=%s",
-                 v->names, v->signature);
+        http_bytes_format(
+            &want,
+            "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/"
+            "aws4_request, SignedHeaders=%s, Signature=%s",
+            v->names, v->signature);
         assert_string_equal(authorization.data, want.data);
-        str_free(&text);
-        str_free(&authorization);
-        str_free(&want);
+        http_bytes_free(&text);
+        http_bytes_free(&authorization);
+        http_bytes_free(&want);
     }
 }
 
@@ -142,15 +143,15 @@ hashes_and_dates(void **state)
 static void
 encoding(void **state)
 {
-    struct str s = {0};
+    struct http_bytes s = {0};
 
     (void)state;
-    str_encode(&s, "a/b c~+%\xc3\xa4.-_", 13, true);
+    http_bytes_encoded(&s, text_slice("a/b c~+%\xc3\xa4.-_", 13), true);
     assert_string_equal(s.data, "a/b%20c~%2B%25%C3%A4.-_");
-    str_free(&s);
-    str_encode(&s, "a/b", 3, false);
+    http_bytes_free(&s);
+    http_bytes_encoded(&s, text_slice("a/b", 3), false);
     assert_string_equal(s.data, "a%2Fb");
-    str_free(&s);
+    http_bytes_free(&s);
 }
 
 /* --- addresses ---------------------------------------------------------------------- */
@@ -334,7 +335,7 @@ a_page_of_a_list(void **state)
     assert_true(l.object[0].modified_ms == INT64_C(1255369830123));
     assert_memory_equal(l.keys.data + l.object[1].key, "\xc3\xa4", 2);
     assert_true(l.truncated);
-    assert_string_equal(str_text(&l.token), "1/2+3=");
+    assert_string_equal(http_bytes_string(&l.token), "1/2+3=");
     xml_list_free(&l);
     for (size_t n = 0; n < sizeof page - 1; n++) { /* cut anywhere */
         assert_int_equal(xml_list(text_slice(page, n), &l), T4_E_CORRUPT);
@@ -357,17 +358,17 @@ dangerous_documents(void **state)
         "",
     };
     struct xml_error e;
-    struct str s = {0};
+    struct http_bytes s = {0};
 
     (void)state;
     for (size_t i = 0; i < COUNT(documents); i++)
         assert_false(xml_error(slice(documents[i]), &e));
-    str_addz(&s, "<Error><Code>a</Code><Message>");
+    http_bytes_text(&s, "<Error><Code>a</Code><Message>");
     for (int i = 0; i < 20000; i++)
-        str_addz(&s, "x");
-    str_addz(&s, "</Message></Error>");
-    assert_false(xml_error(text_slice(s.data, s.length), &e));
-    str_free(&s);
+        http_bytes_text(&s, "x");
+    http_bytes_text(&s, "</Message></Error>");
+    assert_false(xml_error(http_bytes_slice(&s), &e));
+    http_bytes_free(&s);
 }
 
 static void
@@ -375,7 +376,7 @@ errors_of_all_kinds(void **state)
 {
     struct xml_removed removed;
     struct xml_error e;
-    struct str s = {0};
+    struct http_bytes s = {0};
 
     (void)state;
     assert_true(
@@ -410,7 +411,7 @@ errors_of_all_kinds(void **state)
     assert_string_equal(s.data, "a&lt;b&gt;&amp;&quot;&apos;");
     assert_false(xml_escape(&s, slice("\x01")));
     assert_false(xml_escape(&s, slice("\xef\xbf\xbf")));
-    str_free(&s);
+    http_bytes_free(&s);
 }
 
 /* --- texts -------------------------------------------------------------------------- */
@@ -462,7 +463,7 @@ static void
 heads_of_answers(void **state)
 {
     struct text_head h;
-    struct str s = {0};
+    struct http_bytes s = {0};
 
     (void)state;
     text_head(&h, slice("ETag:  \"a b\" \nLast-Modified: Sun, 06 Nov 1994 08:49:37 GMT\n"
@@ -480,13 +481,13 @@ heads_of_answers(void **state)
     assert_false(h.has_range);
     for (size_t n = T4_TAG_MAX; n <= T4_TAG_MAX + 1;
          n++) { /* the longest tag, then one byte longer */
-        str_addz(&s, "ETag: ");
+        http_bytes_text(&s, "ETag: ");
         for (size_t i = 0; i < n; i++)
-            str_addz(&s, "x");
-        str_addz(&s, "\n");
-        text_head(&h, text_slice(s.data, s.length));
+            http_bytes_text(&s, "x");
+        http_bytes_text(&s, "\n");
+        text_head(&h, http_bytes_slice(&s));
         assert_int_equal(strlen(h.tag), n == T4_TAG_MAX ? T4_TAG_MAX : 0);
-        str_free(&s);
+        http_bytes_free(&s);
     }
 }
 
