@@ -14,9 +14,11 @@
  */
 #include "dir.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -189,15 +191,6 @@ dir_leave(struct t4_store *s, int lock)
 
 /* --- open and close ----------------------------------------------------------------- */
 
-static int
-unhex(uint8_t c)
-{
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
-}
-
 /*
  * Decodes the path of "file:///path" or "file://localhost/path".  Returns NULL, or what
  * is wrong.
@@ -222,9 +215,9 @@ path_in(struct t4_slice url, char out[MAX_PATH + 1])
         if (c == '?' || c == '#')
             return "? and # are not allowed in it";
         if (c == '%') {
-            if (end - p < 3 || unhex(p[1]) < 0 || unhex(p[2]) < 0)
+            if (end - p < 3 || !isxdigit(p[1]) || !isxdigit(p[2]))
                 return "% is not followed by two hexadecimal digits";
-            c = (uint8_t)(unhex(p[1]) << 4 | unhex(p[2]));
+            c = (uint8_t)strtoul((char[]){(char)p[1], (char)p[2], '\0'}, NULL, 16);
             p += 2;
         }
         if (c == '\0' || n == MAX_PATH)

@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdlib.h>
+#include <unistr.h>
 
 #include "tree.h"
 
@@ -100,17 +101,6 @@ take_escape(struct t4_slice *s)
     return 0x10000 + (c - 0xd800) * 0x400 + (low - 0xdc00);
 }
 
-static size_t
-write_utf8(uint8_t *to, long c)
-{
-    size_t n = c < 0x80 ? 1 : c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-
-    for (size_t i = n - 1; i > 0; i--, c >>= 6)
-        to[i] = (uint8_t)(0x80 | (c & 0x3f));
-    to[0] = (uint8_t)(n == 1 ? c : (0xf00 >> n) | c);
-    return n;
-}
-
 /* Resolves the escapes in *s.  If it had any, *s is then in *copy, which must be freed. */
 static bool
 unescape(struct reader *r, struct t4_slice *s, uint8_t **copy)
@@ -130,7 +120,7 @@ unescape(struct reader *r, struct t4_slice *s, uint8_t **copy)
             (*copy)[n++] = rest.data[0];
             rest = kube_after(rest, 1);
         } else if ((c = take_escape(&rest)) >= 0) {
-            n += write_utf8(*copy + n, c);
+            n += (size_t)u8_uctomb(*copy + n, (ucs4_t)c, 4);
         } else {
             return tree_fail(r, BAD_JSON) != NULL;
         }

@@ -7,38 +7,22 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <time.h>
 
-#define DAY 86400
-#define DAYS_IN_400_YEARS 146097
 #define YEAR_0 INT64_C(-62167219200)
 #define YEAR_10000 INT64_C(253402300800)
 #define SECOND UINT64_C(1000000000)
 
-static int
-is_leap(int year)
-{
-    return year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-}
-
-/* gmtime_r() takes a lock and may read the time zone's file. */
 bool
 format_time(char to[TIME_TEXT_MAX], int64_t seconds, int micros)
 {
-    int months[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    int days, clock, year, month = 0, n;
+    struct tm tm;
+    size_t n;
 
     if (seconds < YEAR_0 || seconds >= YEAR_10000)
         return false;
-    days = (int)((seconds - YEAR_0) / DAY);
-    clock = (int)((seconds - YEAR_0) % DAY);
-    year = days / DAYS_IN_400_YEARS * 400;
-    for (days %= DAYS_IN_400_YEARS; days >= 365 + is_leap(year); year++)
-        days -= 365 + is_leap(year);
-    for (months[1] += is_leap(year); days >= months[month]; month++)
-        days -= months[month];
-    n = snprintf(to, TIME_TEXT_MAX, "%04d-%02d-%02dT%02d:%02d:%02d", year, month + 1,
-                 days + 1, clock / 3600, clock / 60 % 60, clock % 60);
-    snprintf(to + n, TIME_TEXT_MAX - (size_t)n, micros < 0 ? "Z" : ".%06dZ", micros);
+    n = strftime(to, TIME_TEXT_MAX, "%04Y-%m-%dT%T", gmtime_r(&(time_t){seconds}, &tm));
+    snprintf(to + n, TIME_TEXT_MAX - n, micros < 0 ? "Z" : ".%06dZ", micros);
     return true;
 }
 

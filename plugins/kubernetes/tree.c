@@ -6,7 +6,9 @@
 #include "tree.h"
 
 #include <math.h>
+#include <openssl/evp.h>
 #include <stdlib.h>
+#include <unistr.h>
 
 json_t *
 tree_fail(struct reader *r, const char *why)
@@ -34,21 +36,9 @@ tree_new(struct reader *r, json_t *value)
 size_t
 tree_character_length(struct t4_slice s)
 {
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    uint32_t c = s.data[0];
-    size_t n = c < 0x80 ? 1 : c < 0xc0 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : 4;
+    int length = u8_mbtoucr(&(ucs4_t){}, s.data, s.len);
 
-    if (n <= 1)
-        return n;
-    if (n > s.len || c >= 0xf8)
-        return 0;
-    c &= 0x7fu >> n;
-    for (size_t i = 1; i < n; i++) {
-        if ((s.data[i] & 0xc0) != 0x80)
-            return 0;
-        c = c << 6 | (s.data[i] & 0x3fu);
-    }
-    return c < least[n] || c > 0x10ffff || (c >= 0xd800 && c < 0xe000) ? 0 : n;
+    return length > 0 ? (size_t)length : 0;
 }
 
 /* Returns valid UTF-8 with a NUL at the end, to be freed.  A name cannot hold a NUL. */
@@ -98,23 +88,13 @@ tree_text(struct reader *r, struct t4_slice s)
 json_t *
 tree_base64(struct reader *r, struct t4_slice s)
 {
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char *text = malloc(s.len / 3 * 4 + 4);
-    size_t used = 0;
+    char *text = malloc(s.len / 3 * 4 + 5);
     json_t *value;
 
     if (text == NULL)
         return tree_new(r, NULL);
-    for (size_t i = 0; i < s.len; i += 3) {
-        uint32_t bits = 0;
-
-        for (size_t j = 0; j < 3; j++)
-            bits = bits << 8 | (i + j < s.len ? s.data[i + j] : 0u);
-        for (size_t j = 0; j < 4; j++)
-            text[used++] = i + j <= s.len ? digits[bits >> (18 - 6 * j) & 63] : '=';
-    }
-    value = json_stringn_nocheck(text, used);
+    value = json_stringn_nocheck(
+        text, (size_t)EVP_EncodeBlock((uint8_t *)text, s.data, (int)s.len));
     free(text);
     return tree_new(r, value);
 }

@@ -11,6 +11,7 @@
  */
 #include <float.h>
 #include <math.h>
+#include <openssl/crypto.h>
 #include <string.h>
 
 #include "sandbox.h"
@@ -116,9 +117,9 @@ take_code_unit(struct decoder *d, uint32_t *unit)
     if (!take_word(d, "\\u"))
         return false;
     for (int i = 0; i < 4; i++) {
-        if (d->at == d->end || hex_value(*d->at) < 0)
+        if (d->at == d->end || OPENSSL_hexchar2int(*d->at) < 0)
             return false;
-        *unit = *unit << 4 | (uint32_t)hex_value(*d->at++);
+        *unit = *unit << 4 | (uint32_t)OPENSSL_hexchar2int(*d->at++);
     }
     return true;
 }

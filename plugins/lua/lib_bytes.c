@@ -3,7 +3,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <isa-l/crc.h>
 #include <math.h>
+#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <string.h>
@@ -46,8 +48,8 @@ hex_decode(lua_State *L)
     char *out = lua_newuserdata(L, s.len / 2);
 
     for (size_t i = 0; i < s.len; i += 2) {
-        int high = hex_value(s.data[i]),
-            low = i + 1 < s.len ? hex_value(s.data[i + 1]) : -1;
+        int high = OPENSSL_hexchar2int(s.data[i]),
+            low = i + 1 < s.len ? OPENSSL_hexchar2int(s.data[i + 1]) : -1;
 
         if (high < 0 || low < 0)
             sandbox_error(L, "invalid hex at byte %d", (int)i + (high < 0 ? 1 : 2));
@@ -67,39 +69,28 @@ base64_encode(lua_State *L)
     return 1;
 }
 
-static int
-base64_value(int c)
-{
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    return c == '+' || c == '-' ? 62 : c == '/' || c == '_' ? 63 : -1;
-}
-
-/* Unlike OpenSSL's decoder, this accepts the URL alphabet and missing padding. */
+/* Unlike OpenSSL's decoder alone, this accepts the URL alphabet and missing padding. */
 static int
 base64_decode(lua_State *L)
 {
     struct t4_slice s = check_input(L);
-    char *out = lua_newuserdata(L, s.len);
-    uint32_t bits = 0;
-    size_t n = 0;
+    size_t valid =
+        strspn((const char *)s.data, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                                     "abcdefghijklmnopqrstuvwxyz0123456789+/-_");
+    uint8_t *out = lua_newuserdata(L, s.len + 1);
 
     for (int i = 0; i < 2 && s.len > 0 && s.data[s.len - 1] == '='; i++)
         s.len--;
-    for (size_t i = 0; i < s.len; i++) {
-        int value = base64_value(s.data[i]);
+    if (valid < s.len || s.len % 4 == 1)
+        sandbox_error(L, "invalid base64 at byte %d", (int)valid + (valid < s.len));
+    for (size_t at = 0; at < s.len; at += 4) {
+        uint8_t group[] = "AAAA";
 
-        if (value < 0 || (i % 4 == 0 && i + 1 == s.len))
-            sandbox_error(L, "invalid base64 at byte %d", (int)i + 1);
-        bits = bits << 6 | (uint32_t)value;
-        if (i % 4 != 0)
-            out[n++] = (char)(bits >> (6 - 2 * (i % 4)));
+        for (size_t i = at; i < at + 4 && i < s.len; i++)
+            group[i % 4] = s.data[i] == '-' ? '+' : s.data[i] == '_' ? '/' : s.data[i];
+        EVP_DecodeBlock(out + at / 4 * 3, group, 4);
     }
-    lua_pushlstring(L, out, n);
+    lua_pushlstring(L, (char *)out, s.len * 3 / 4);
     return 1;
 }
 
@@ -115,27 +106,12 @@ sha256(lua_State *L)
     return push_hex(L, (struct t4_slice){digest, sizeof digest});
 }
 
-static uint32_t crc_table[256];
-
-static void
-fill_crc_table(void)
-{
-    for (uint32_t i = 0; i < 256; i++) {
-        crc_table[i] = i;
-        for (int bit = 0; bit < 8; bit++)
-            crc_table[i] = crc_table[i] >> 1 ^ (crc_table[i] % 2 == 1 ? 0x82f63b78 : 0);
-    }
-}
-
 static int
 crc32c(lua_State *L)
 {
     struct t4_slice s = check_input(L);
-    uint32_t crc = UINT32_MAX;
 
-    for (size_t i = 0; i < s.len; i++)
-        crc = crc >> 8 ^ crc_table[(crc ^ s.data[i]) & 0xff];
-    lua_pushnumber(L, ~crc);
+    lua_pushnumber(L, ~crc32_iscsi((uint8_t *)(uintptr_t)s.data, (int)s.len, UINT32_MAX));
     return 1;
 }
 
@@ -314,9 +290,7 @@ bytes_open(lua_State *L)
         {"struct.unpack", struct_unpack, .most = 3},
         {0},
     };
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-    pthread_once(&once, fill_crc_table);
     lib_add_host(L, "_G", hashes);
     lib_add_host(L, "hex", hex);
     lib_add_host(L, "base64", base64);

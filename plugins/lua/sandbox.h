@@ -165,7 +165,6 @@ void text_push(const struct text *t, lua_State *L);
 size_t utf8_length(const uint8_t *s, size_t n);
 /* Copies as much as fits, with \xNN for control characters and invalid UTF-8. */
 size_t copy_printable(char *out, size_t size, struct t4_slice in);
-int hex_value(int c); /* -1: not a digit */
 
 enum { NUMBER_MAX = 32 };
 bool is_integer(double n); /* and exact */

@@ -6,6 +6,7 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistr.h>
 
 #include "sandbox.h"
 
@@ -48,20 +49,9 @@ text_push(const struct text *t, lua_State *L)
 size_t
 utf8_length(const uint8_t *s, size_t n)
 {
-    static const uint32_t lowest[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t len = s[0] >= 0xf0 ? 4 : s[0] >= 0xe0 ? 3 : 2;
-    uint32_t c = s[0] & (0xffu >> len);
+    int length = u8_mbtoucr(&(ucs4_t){}, s, n);
 
-    if (s[0] < 0x80)
-        return 1;
-    if (s[0] < 0xc0 || len > n)
-        return 0;
-    for (size_t i = 1; i < len; i++) {
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-        c = c << 6 | (s[i] & 0x3f);
-    }
-    return c < lowest[len] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff) ? 0 : len;
+    return length > 0 ? (size_t)length : 0;
 }
 
 size_t
@@ -82,15 +72,6 @@ copy_printable(char *out, size_t size, struct t4_slice in)
     }
     out[n] = '\0';
     return n;
-}
-
-int
-hex_value(int c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
 bool

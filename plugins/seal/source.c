@@ -5,9 +5,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/crypto.h>
 #include <poll.h>
 #include <signal.h>
 #include <spawn.h>
@@ -48,11 +48,10 @@ bool
 hex_decode(const char *text, uint8_t *out, size_t n_bytes)
 {
     for (size_t i = 0; i < 2 * n_bytes; i++) {
-        int c = (unsigned char)text[i];
+        int c = OPENSSL_hexchar2int((uint8_t)text[i]);
 
-        if (!isxdigit(c))
+        if (c < 0)
             return false;
-        c = c <= '9' ? c - '0' : (c | 0x20) - 'a' + 10;
         out[i / 2] = (uint8_t)(i % 2 == 0 ? c << 4 : out[i / 2] | c);
     }
     return true;

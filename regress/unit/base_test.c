@@ -49,13 +49,20 @@ crc_vectors_of_rfc_3720(void **state)
         data[2][i] = (uint8_t)i;
         data[3][i] = (uint8_t)(31 - i);
     }
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 4; i++)
         assert_int_equal(crc32c(0, data[i], 32), expected[i]);
-        assert_int_equal(crc32c_portable(0, data[i], 32), expected[i]);
-    }
     assert_int_equal(crc32c(0, read_command, 48), 0xd9963a56);
-    assert_int_equal(crc32c_portable(0, read_command, 48), 0xd9963a56);
     assert_int_equal(crc32c(0, "", 0), 0);
+}
+
+static uint32_t
+crc_bit_by_bit(const uint8_t *p, size_t n)
+{
+    uint32_t c = UINT32_MAX;
+
+    for (size_t i = 0; i < 8 * n; i++)
+        c = c >> 1 ^ ((c ^ p[i / 8] >> i % 8) & 1 ? 0x82f63b78 : 0);
+    return ~c;
 }
 
 static void
@@ -70,9 +77,30 @@ crc_forms_agree_and_continue(void **state)
         uint32_t whole = crc32c(0, data, n);
         size_t cut = n > 0 ? chance() % n : 0;
 
-        assert_int_equal(whole, crc32c_portable(0, data, n));
+        assert_int_equal(whole, crc_bit_by_bit(data, n));
         assert_int_equal(whole, crc32c(crc32c(0, data, cut), data + cut, n - cut));
     }
+}
+
+/* OpenSSL's decoder alone accepts most of these, and a token must have only one spelling. */
+static void
+base64_has_one_spelling(void **state)
+{
+    static const char *const wrong[] = {
+        "QQ=A",     "Q===",         "====",     "QR==", "QUJ=", "QQ==QUJD",
+        "    QUJD", "QUJD\n\n\n\n", "QUJD----", "QQ",   "-_-_"};
+    struct buffer b = {};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++)
+        assert_false(base64_decode(&b, slice_str(wrong[i])));
+    assert_false(base64url_decode(&b, slice_str("QQ==")));
+    assert_false(base64url_decode(&b, slice_str("+/+/")));
+    buffer_clear(&b);
+    assert_true(base64_decode(&b, slice_str("QQ==")) &&
+                base64url_decode(&b, slice_str("-_8")));
+    assert_true(slice_equal(buffer_slice(&b), slice_str("A\xfb\xff")));
+    buffer_free(&b);
 }
 
 /* --- buffers --- */
@@ -464,6 +492,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(crc_vectors_of_rfc_3720),
         cmocka_unit_test(crc_forms_agree_and_continue),
+        cmocka_unit_test(base64_has_one_spelling),
         cmocka_unit_test(buffer_numbers_round_trip),
         cmocka_unit_test(reader_stays_bad),
         cmocka_unit_test(damaged_entries),

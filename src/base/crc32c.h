@@ -2,7 +2,7 @@
  * crc32c.h - CRC-32C (Castagnoli), as in RFC 3720 appendix B.4.
  *
  * crc32c(0, data, n) is the standard checksum; crc32c(crc32c(seed, a), b) equals that of a
- * and b concatenated.  Uses the processor's instruction where there is one.  Any thread.
+ * and b concatenated.  Any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,8 +14,6 @@
 #include <stdint.h>
 
 uint32_t crc32c(uint32_t seed, const void *data, size_t n);
-/* The portable form, for the test that compares the two. */
-uint32_t crc32c_portable(uint32_t seed, const void *data, size_t n);
 /*
  * `difference` is the xor of two checksums.  True if one flipped bit in the last n bytes
  * explains it; *from_end then counts the bytes after the one with that bit.

@@ -5,111 +5,144 @@
  */
 #include "base/encode.h"
 
+#include <limits.h>
 #include <stdio.h>
+
+#include <openssl/evp.h>
+#include <unistr.h>
+
+#include "base/assert.h"
 
 size_t
 utf8_length(const uint8_t *p, size_t n)
 {
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t length = p[0] < 0x80   ? 1
-                    : p[0] < 0xc2 ? 0
-                    : p[0] < 0xe0 ? 2
-                    : p[0] < 0xf0 ? 3
-                                  : 4;
-    uint32_t c = p[0];
+    int length = u8_mbtoucr(&(ucs4_t){}, p, n);
 
-    if (length <= 1)
-        return length;
-    if (length > n || p[0] > 0xf4)
-        return 0;
-    c &= 0xffu >> (length + 1);
-    for (size_t i = 1; i < length; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-        c = c << 6 | (p[i] & 0x3f);
-    }
-    return c < least[length] || c > 0x10ffff || (c >= 0xd800 && c < 0xe000) ? 0 : length;
+    return length > 0 ? (size_t)length : 0;
 }
 
 bool
 utf8_valid(struct t4_slice s)
 {
-    for (size_t i = 0; i < s.len;) {
-        size_t n = utf8_length(s.data + i, s.len - i);
-
-        if (n == 0)
-            return false;
-        i += n;
-    }
-    return true;
+    return s.len == 0 || u8_check(s.data, s.len) == NULL;
 }
 
-#define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-static const char standard_digits[] = ALPHANUMERIC "+/", url_digits[] = ALPHANUMERIC "-_";
-
-static void
-append_digits(struct buffer *out, struct t4_slice s, const char *digits)
+bool
+utf8_append(struct buffer *out, uint32_t character)
 {
-    for (size_t i = 0; i < s.len; i += 3) {
-        size_t n = s.len - i < 3 ? s.len - i : 3;
-        uint32_t v = 0;
+    uint8_t bytes[4];
+    int n = u8_uctomb(bytes, character, sizeof bytes);
 
-        for (size_t k = 0; k < 3; k++)
-            v = v << 8 | (k < n ? s.data[i + k] : 0u);
-        for (size_t k = 0; k <= n; k++)
-            buffer_append_u8(out, (uint8_t)digits[v >> (18 - 6 * k) & 63]);
-    }
-}
-
-static bool
-decode_digits(struct buffer *out, struct t4_slice text, const char *digits)
-{
-    uint32_t v = 0, bits = 0;
-
-    for (size_t i = 0; i < text.len; i++) {
-        const char *digit = memchr(digits, text.data[i], 64);
-
-        if (digit == NULL)
-            return false;
-        v = v << 6 | (uint32_t)(digit - digits);
-        bits += 6;
-        if (bits >= 8) {
-            bits -= 8;
-            buffer_append_u8(out, (uint8_t)(v >> bits));
-            v &= (1u << bits) - 1;
-        }
-    }
-    return bits < 6 && v == 0;
+    if (n > 0)
+        buffer_append(out, bytes, (size_t)n);
+    return n > 0;
 }
 
 void
 base64_append(struct buffer *out, struct t4_slice s)
 {
-    append_digits(out, s, standard_digits);
-    for (size_t n = s.len; n % 3 != 0; n++)
-        buffer_append_u8(out, '=');
+    uint8_t *to = buffer_reserve(out, s.len / 3 * 4 + 5);
+
+    CHECK(s.len < INT_MAX / 4 * 3);
+    out->len += (size_t)EVP_EncodeBlock(to, s.data, (int)s.len);
+}
+
+/* Converts between the two alphabets, so that one's digits are invalid in the other. */
+static void
+swap_alphabets(uint8_t *p, size_t n)
+{
+    for (; n-- > 0; p++)
+        *p = *p == '+' ? '-' : *p == '-' ? '+' : *p == '/' ? '_' : *p == '_' ? '/' : *p;
 }
 
 void
 base64url_append(struct buffer *out, struct t4_slice s)
 {
-    append_digits(out, s, url_digits);
+    size_t start = out->len;
+
+    base64_append(out, s);
+    out->len = start + (4 * s.len + 2) / 3;
+    swap_alphabets(out->data + start, out->len - start);
 }
 
+/* OpenSSL skips blanks at both ends, takes any '=' for an 'A', and ignores unused bits. */
 bool
 base64_decode(struct buffer *out, struct t4_slice text)
 {
-    if (text.len % 4 != 0)
+    size_t n = text.len / 4 * 3, padding;
+    uint8_t *to, last[5];
+
+    if (text.len == 0 || text.len % 4 != 0 || text.len > INT_MAX)
+        return text.len == 0;
+    to = buffer_reserve(out, n);
+    if (EVP_DecodeBlock(to, text.data, (int)text.len) != (int)n ||
+        memchr(text.data, '=', text.len - 2) != NULL)
         return false;
-    for (int i = 0; i < 2 && text.len > 0 && text.data[text.len - 1] == '='; i++)
-        text.len--;
-    return decode_digits(out, text, standard_digits);
+    padding = (text.data[text.len - 1] == '=') + (text.data[text.len - 2] == '=');
+    out->len += n - padding;
+    EVP_EncodeBlock(last, to + n - 3, 3 - (int)padding);
+    return memcmp(last, text.data + text.len - 4, 4) == 0;
 }
 
 bool
 base64url_decode(struct buffer *out, struct t4_slice text)
 {
-    return decode_digits(out, text, url_digits);
+    struct buffer padded = {};
+    bool is_valid;
+
+    if (text.len == 0 || text.data[text.len - 1] == '=')
+        return text.len == 0;
+    buffer_reserve(&padded, text.len + 3);
+    buffer_append_slice(&padded, text);
+    swap_alphabets(padded.data, padded.len);
+    buffer_append(&padded, "===", -text.len % 4);
+    is_valid = base64_decode(out, buffer_slice(&padded));
+    explicit_bzero(padded.data, padded.len); /* it may be a token */
+    buffer_free(&padded);
+    return is_valid;
+}
+
+void
+hex_write(char *out, const uint8_t *data, size_t n)
+{
+    for (size_t i = 0; i < 2 * n; i++)
+        out[i] = "0123456789abcdef"[data[i / 2] >> (i % 2 == 0 ? 4 : 0) & 15];
+    out[2 * n] = '\0';
+}
+
+bool
+hex_read(const void *text, size_t digits, uint64_t *out)
+{
+    *out = 0;
+    for (const uint8_t *p = text; digits-- > 0; p++) {
+        int digit = *p >= 'A' && *p <= 'F' ? -1 : OPENSSL_hexchar2int(*p);
+
+        if (digit < 0)
+            return false;
+        *out = *out << 4 | (uint64_t)digit;
+    }
+    return true;
+}
+
+size_t
+percent_decode(char *text, size_t n, bool *is_malformed)
+{
+    size_t to = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        int high, low;
+
+        if (text[i] == '%' && n - i > 2 &&
+            (high = OPENSSL_hexchar2int((uint8_t)text[i + 1])) >= 0 &&
+            (low = OPENSSL_hexchar2int((uint8_t)text[i + 2])) >= 0) {
+            text[to++] = (char)(high << 4 | low);
+            i += 2;
+        } else {
+            *is_malformed |= text[i] == '%';
+            text[to++] = text[i];
+        }
+    }
+    return to;
 }
 
 size_t

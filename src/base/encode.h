@@ -1,5 +1,5 @@
 /*
- * encode.h - bytes as text: UTF-8 or not, base64.
+ * encode.h - bytes as text: UTF-8 or not, base64, hex, percent-coding.
  *
  * Pure functions; any thread.
  *
@@ -17,6 +17,8 @@
  */
 size_t utf8_length(const uint8_t *p, size_t n);
 bool utf8_valid(struct t4_slice s);
+/* False: it is a surrogate, or above U+10FFFF. */
+bool utf8_append(struct buffer *out, uint32_t character);
 /* Replaces invalid bytes, such as those of a cut character, with question marks. */
 void utf8_repair(char *text);
 
@@ -34,6 +36,15 @@ void base64url_append(struct buffer *out, struct t4_slice s);
 /* These append the bytes.  They accept only what the two functions above would write. */
 bool base64_decode(struct buffer *out, struct t4_slice text);
 bool base64url_decode(struct buffer *out, struct t4_slice text);
+
+/* Our names and formats have one spelling: lower case.  This writes 2n digits and a NUL. */
+void hex_write(char *out, const uint8_t *data, size_t n);
+/* Reads exactly so many digits, at most 16.  It stops at the first other byte. */
+bool hex_read(const void *text, size_t digits, uint64_t *out);
+
+/* Decodes %XX in place, and returns the new length.  Any other % stays, and sets the flag. */
+size_t percent_decode(char *text, size_t n, bool *is_malformed);
+
 /* Names any bytes in a message: their start in quotes, with \xNN for all but plain ASCII. */
 struct excerpt {
     char text[120];

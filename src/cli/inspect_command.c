@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/encode.h"
 #include "base/env/file.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
@@ -134,41 +135,29 @@ check_flags(struct look *l, struct error *error)
     return T4_OK;
 }
 
-static int
-digit_of(char c)
-{
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *p = c == '\0' ? NULL : strchr(digits, c);
-
-    return p == NULL ? -1 : (int)(p - digits);
-}
-
 /* A key or prefix as it was written; in base64 with --base64.  False: it is none. */
 static bool
 read_bytes(struct look *l, const char *text, struct t4_slice *out)
 {
-    size_t n = strlen(text), used = 0;
-    uint8_t *bytes;
-    uint32_t bits = 0;
+    struct buffer digits = {}, bytes = {};
+    size_t n = strlen(text), missing;
+    bool is_valid;
 
     *out = slice_str(text);
     if (!l->f.base64)
         return true;
-    bytes = pool_alloc(l->v->pool, n + 1);
     while (n > 0 && text[n - 1] == '=')
         n--;
-    for (size_t i = 0; i < n; i++) {
-        int d = digit_of(text[i]);
-
-        if (d < 0)
-            return false;
-        bits = bits << 6 | (uint32_t)d;
-        if (i % 4 != 0)
-            bytes[used++] = (uint8_t)(bits >> (6 - i % 4 * 2));
-    }
-    *out = slice_of(bytes, used);
-    return n % 4 != 1;
+    /* A prefix may end anywhere, so we complete the last group with zeros. */
+    missing = -n % 4;
+    buffer_printf(&digits, "%.*s%.*s", (int)n, text, (int)missing, "AAA");
+    is_valid = missing < 3 && base64_decode(&bytes, buffer_slice(&digits));
+    if (is_valid && n > 0)
+        text = memcpy(pool_alloc(l->v->pool, bytes.len), bytes.data, bytes.len);
+    *out = slice_of(text, n * 3 / 4);
+    buffer_free(&digits);
+    buffer_free(&bytes);
+    return is_valid;
 }
 
 static t4_status

@@ -80,6 +80,7 @@ restore_and_die(int number)
     raise(number); /* the default action is back */
 }
 
+/* EVP_read_pw_string() prompts before it turns the echo off, so a quick answer would show. */
 t4_status
 password_prompt(struct pool *pool, const char *prompt, const char **out,
                 struct error *error)

@@ -4,31 +4,14 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "cli/quoted.h"
+#include "base/encode.h"
 
 #include <ctype.h>
+#include <openssl/crypto.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-static void
-append_utf8(struct buffer *out, uint32_t c)
-{
-    if (c < 0x80) {
-        buffer_append_u8(out, (uint8_t)c);
-    } else if (c < 0x800) {
-        buffer_append_u8(out, (uint8_t)(0xc0 | c >> 6));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c & 63)));
-    } else if (c < 0x10000) {
-        buffer_append_u8(out, (uint8_t)(0xe0 | c >> 12));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c >> 6 & 63)));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c & 63)));
-    } else {
-        buffer_append_u8(out, (uint8_t)(0xf0 | c >> 18));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c >> 12 & 63)));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c >> 6 & 63)));
-        buffer_append_u8(out, (uint8_t)(0x80 | (c & 63)));
-    }
-}
+#include <unistr.h>
 
 /* Parses exactly n digits in the given base. */
 static bool
@@ -36,9 +19,9 @@ digits(const char *p, int n, int base, uint32_t *out)
 {
     *out = 0;
     for (int i = 0; i < n; i++) {
-        int c = tolower((unsigned char)p[i]), d = isdigit(c) ? c - '0' : c - 'a' + 10;
+        int d = OPENSSL_hexchar2int((uint8_t)p[i]);
 
-        if (!isxdigit(c) || d >= base)
+        if (d < 0 || d >= base)
             return false;
         *out = *out * (uint32_t)base + (uint32_t)d;
     }
@@ -67,9 +50,8 @@ escape(struct buffer *out, const char *p)
     }
     if ((*p == 'u' && digits(p + 1, 4, 16, &c)) ||
         (*p == 'U' && digits(p + 1, 8, 16, &c))) {
-        if (c > 0x10ffff || (c >= 0xd800 && c < 0xe000))
+        if (!utf8_append(out, c))
             return NULL;
-        append_utf8(out, c);
         return p + (*p == 'u' ? 5 : 9);
     }
     return NULL;
@@ -108,29 +90,6 @@ quoted_append(struct buffer *out, const char **p)
 
 /* --- writing ------------------------------------------------------------------------------- */
 
-/* Decodes one character. Returns its length, or 0 for invalid UTF-8. */
-static size_t
-read_utf8(const uint8_t *p, size_t n, uint32_t *c)
-{
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t length = p[0] < 0x80 ? 1 : p[0] >= 0xf0 ? 4 : p[0] >= 0xe0 ? 3 : 2;
-
-    if (length == 1) {
-        *c = p[0];
-        return 1;
-    }
-    if (p[0] < 0xc2 || p[0] > 0xf4 || length > n)
-        return 0;
-    *c = p[0] & (0x7fu >> length);
-    for (size_t i = 1; i < length; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-        *c = *c << 6 | (p[i] & 0x3f);
-    }
-    return *c < least[length] || *c > 0x10ffff || (*c >= 0xd800 && *c < 0xe000) ? 0
-                                                                                : length;
-}
-
 /* Go's list is longer: it knows which characters are not assigned. */
 static bool
 is_printable(uint32_t c)
@@ -158,15 +117,15 @@ quoted_write(struct buffer *out, struct t4_slice text)
         uint32_t c = text.data[i];
         const char *value = c == 0 || c > 0x7f ? NULL : strchr(values, (int)c);
         char escaped[16] = "";
+        int length = u8_mbtoucr(&c, text.data + i, text.len - i);
 
-        n = read_utf8(text.data + i, text.len - i, &c);
         if (value != NULL)
             snprintf(escaped, sizeof escaped, "\\%c", names[value - values]);
-        else if (n == 0 || c < 0x20 || c == 0x7f)
+        else if (length < 0 || c < 0x20 || c == 0x7f)
             snprintf(escaped, sizeof escaped, "\\x%02x", text.data[i]);
         else if (!is_printable(c))
             snprintf(escaped, sizeof escaped, c > 0xffff ? "\\U%08x" : "\\u%04x", c);
-        n = n == 0 ? 1 : n;
+        n = length < 0 ? 1 : (size_t)length;
         if (escaped[0] != '\0')
             buffer_append(out, escaped, strlen(escaped));
         else

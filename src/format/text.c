@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/encode.h"
 
 #define CRC_LINE 13 /* "crc 01234567\n" */
 
@@ -52,14 +53,10 @@ text_hex(struct buffer *out, const char *name, uint64_t v)
 void
 text_bytes(struct buffer *out, const char *name, const uint8_t *data, size_t n)
 {
-    static const char digits[] = "0123456789abcdef";
-
     buffer_append(out, name, strlen(name));
     buffer_append_u8(out, ' ');
-    for (size_t i = 0; i < n; i++) {
-        buffer_append_u8(out, (uint8_t)digits[data[i] >> 4]);
-        buffer_append_u8(out, (uint8_t)digits[data[i] & 15]);
-    }
+    hex_write((char *)buffer_reserve(out, 2 * n + 1), data, n);
+    out->len += 2 * n;
     buffer_append_u8(out, '\n');
 }
 
@@ -81,27 +78,6 @@ text_end(struct buffer *out)
 
     snprintf(value, sizeof value, "%08x", crc32c(0, out->data, out->len));
     line(out, "crc", value);
-}
-
-static int
-digit_of(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-/* Parses n hexadecimal digits; returns false if there is anything else. */
-static bool
-parse_hex(const char *p, size_t n, uint64_t *v)
-{
-    *v = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (digit_of(p[i]) < 0)
-            return false;
-        *v = *v << 4 | (uint64_t)digit_of(p[i]);
-    }
-    return true;
 }
 
 /* Returns the value of the next line, which must have this name. */
@@ -151,7 +127,7 @@ text_open(struct text_reader *r, struct t4_slice text, const char *kind, unsigne
     *r = (struct text_reader){(const char *)text.data, crc_line, false};
     /* Read the format even if the checksum is wrong: a newer format is not damage. */
     *format = (unsigned)decimal(r, take(r, kind));
-    if (memcmp(crc_line, "crc ", 4) != 0 || !parse_hex(crc_line + 4, 8, &crc) ||
+    if (memcmp(crc_line, "crc ", 4) != 0 || !hex_read(crc_line + 4, 8, &crc) ||
         crc_line[12] != '\n' || crc32c(0, text.data, text.len - CRC_LINE) != crc)
         r->bad = true;
     return !r->bad;
@@ -164,7 +140,7 @@ text_has_wrong_checksum(struct t4_slice text)
     uint64_t crc;
 
     return text.len >= CRC_LINE && memcmp(text.data + n, "crc ", 4) == 0 &&
-           parse_hex((const char *)text.data + n + 4, 8, &crc) &&
+           hex_read((const char *)text.data + n + 4, 8, &crc) &&
            crc32c(0, text.data, n) != crc;
 }
 
@@ -180,7 +156,7 @@ text_read_hex(struct text_reader *r, const char *name)
     struct t4_slice s = take(r, name);
     uint64_t v = 0;
 
-    if (s.len != 16 || !parse_hex((const char *)s.data, 16, &v))
+    if (s.len != 16 || !hex_read((const char *)s.data, 16, &v))
         r->bad = true;
     return r->bad ? 0 : v;
 }
@@ -196,7 +172,7 @@ text_read_bytes(struct text_reader *r, const char *name, uint8_t *data, size_t n
     for (size_t i = 0; i < n && !r->bad; i++) {
         uint64_t v;
 
-        if (!parse_hex((const char *)s.data + 2 * i, 2, &v))
+        if (!hex_read((const char *)s.data + 2 * i, 2, &v))
             r->bad = true;
         else
             data[i] = (uint8_t)v;

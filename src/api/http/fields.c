@@ -6,10 +6,10 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <ctype.h>
-#include <stdlib.h>
 #include <strings.h>
 
 #include "api/http/http_int.h"
+#include "base/encode.h"
 
 #define BASE "/db/"
 
@@ -34,20 +34,12 @@ decode(struct copier *c, const char *text, size_t n, bool plus_is_space)
 {
     char *start = c->text;
 
-    for (size_t i = 0; i < n; i++) {
-        if (text[i] == '%' && n - i > 2 && isxdigit((uint8_t)text[i + 1]) &&
-            isxdigit((uint8_t)text[i + 2])) {
-            const char digits[] = {text[i + 1], text[i + 2], '\0'};
-
-            *c->text++ = (char)strtoul(digits, NULL, 16);
-            i += 2;
-        } else {
-            c->malformed |= text[i] == '%';
-            *c->text++ = (char)(plus_is_space && text[i] == '+' ? ' ' : text[i]);
-        }
-    }
-    *c->text++ = '\0';
-    return slice_of(start, (size_t)(c->text - start) - 1);
+    for (size_t i = 0; i < n; i++)
+        start[i] = plus_is_space && text[i] == '+' ? ' ' : text[i];
+    n = percent_decode(start, n, &c->malformed);
+    start[n] = '\0';
+    c->text += n + 1;
+    return slice_of(start, n);
 }
 
 static void

@@ -96,22 +96,14 @@ pairs_free(struct otlp_pairs *p)
 
 /* Decodes in place. Returns false unless the result is one line of UTF-8. */
 static bool
-percent_decode(char *text)
+decode_line(char *text)
 {
-    char *to = text;
+    size_t n = percent_decode(text, strlen(text), &(bool){});
 
-    for (const char *p = text; *p != '\0'; p++) {
-        char c = *p;
-
-        if (c == '%' && isxdigit((uint8_t)p[1]) && isxdigit((uint8_t)p[2])) {
-            c = (char)strtol((char[]){p[1], p[2], '\0'}, NULL, 16);
-            p += 2;
-        }
-        if ((uint8_t)c < ' ')
+    text[n] = '\0';
+    for (size_t i = 0; i < n; i++)
+        if ((uint8_t)text[i] < ' ')
             return false;
-        *to++ = c;
-    }
-    *to = '\0';
     return utf8_valid(slice_str(text));
 }
 
@@ -125,8 +117,7 @@ read_pairs(const char *name, struct otlp_pairs *out)
         char *key = value_trim(strsep(&item, "="));
         char *value = item != NULL ? value_trim(item) : NULL;
 
-        if (key[0] != '\0' && value != NULL && percent_decode(key) &&
-            percent_decode(value))
+        if (key[0] != '\0' && value != NULL && decode_line(key) && decode_line(value))
             pairs_set(out, key, value);
         else if (key[0] != '\0' || value != NULL)
             warn_invalid(name, "name=value,name=value");

@@ -76,9 +76,7 @@ read_code_unit(struct scanner *s)
 static void
 read_code_point(struct scanner *s)
 {
-    static const uint8_t lead[] = {0, 0xc0, 0xe0, 0xf0};
     uint32_t c = read_code_unit(s);
-    int more;
 
     if ((c & 0xfc00) == 0xd800 && take_byte(s, '\\') && take_byte(s, 'u')) {
         uint32_t low = read_code_unit(s);
@@ -86,10 +84,8 @@ read_code_point(struct scanner *s)
         if ((low & 0xfc00) == 0xdc00)
             c = 0x10000 + ((c & 0x3ff) << 10 | (low & 0x3ff));
     }
-    more = (c >= 0x80) + (c >= 0x800) + (c >= 0x10000);
-    buffer_append_u8(&s->text, (uint8_t)(lead[more] | c >> 6 * more));
-    while (more-- > 0)
-        buffer_append_u8(&s->text, (uint8_t)(0x80 | (c >> 6 * more & 0x3f)));
+    if (!utf8_append(&s->text, c))
+        buffer_append_u8(&s->text, 0xff);
 }
 
 static void

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/rest_int.h"
+#include "base/encode.h"
 
 static const struct {
     const char *title;
@@ -109,15 +110,9 @@ set_decoded(json_t *params, struct t4_slice name, const char *text, size_t n)
     char name_text[FIELD_NAME_BYTES];
     struct buffer bytes = {0};
 
-    for (size_t i = 0; i < n; i++) {
-        uint8_t byte = (uint8_t)text[i];
-
-        if (byte == '%' && i + 2 < n) { /* the HTTP layer has checked the digits */
-            byte = (uint8_t)strtoul((char[]){text[i + 1], text[i + 2], 0}, NULL, 16);
-            i += 2;
-        }
-        buffer_append_u8(&bytes, byte);
-    }
+    buffer_append(&bytes, text, n);
+    /* The HTTP layer has refused what is malformed. */
+    bytes.len = percent_decode((char *)bytes.data, n, &(bool){});
     snprintf(name_text, sizeof name_text, "%.*s", SLICE_ARGS(name));
     rest_set_bytes(params, name_text, buffer_slice(&bytes));
     buffer_free(&bytes);

@@ -4,8 +4,8 @@
  * The content decides the format, not the file name.  OpenSSL decodes all DER.  PEM is
  * unwrapped here, because OpenSSL rejects what editors, YAML and JSON make of it.
  *
- * One damaged item fails the whole file.  Skipping it would let a half-written file
- * replace a good one, and silently drop a CA or a revocation list.
+ * One damaged item fails the whole file.  Skipping it, as OSSL_STORE does, would let a
+ * half-written file replace a good one, and silently drop a CA or a revocation list.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <unistr.h>
 
 #include "base/encode.h"
 #include "base/parse.h"
@@ -68,27 +69,21 @@ next_unit(struct text_reader *r)
 static int
 next_character(struct text_reader *r)
 {
-    int c, low;
+    uint16_t units[2];
+    ucs4_t character;
 
     if (r->form == TEXT_BYTES)
         return next_byte(r);
-    c = next_unit(r);
-    if (c < 0xd800 || c > 0xdfff)
-        return c;
-    low = c < 0xdc00 ? next_unit(r) : NOT_TEXT;
-    return low >= 0xdc00 && low <= 0xdfff ? 0x10000 + ((c - 0xd800) << 10) + low - 0xdc00
-                                          : NOT_TEXT;
-}
+    for (size_t n = 0; n < 2; n++) {
+        int unit = next_unit(r);
 
-static void
-append_utf8(struct buffer *out, int c)
-{
-    int more = c < 0x80 ? 0 : c < 0x800 ? 1 : c < 0x10000 ? 2 : 3;
-    static const uint8_t lead[] = {0, 0xc0, 0xe0, 0xf0};
-
-    buffer_append_u8(out, (uint8_t)(lead[more] | c >> (6 * more)));
-    while (more-- > 0)
-        buffer_append_u8(out, (uint8_t)(0x80 | (c >> (6 * more) & 0x3f)));
+        if (unit < 0)
+            return n == 0 ? unit : NOT_TEXT;
+        units[n] = (uint16_t)unit;
+        if (u16_mbtoucr(&character, units, n + 1) > 0)
+            return (int)character;
+    }
+    return NOT_TEXT;
 }
 
 /* --- lines -------------------------------------------------------------------------- */
@@ -130,7 +125,7 @@ text_next(struct text_reader *r, struct buffer *line, struct error *error)
         if (r->form == TEXT_BYTES)
             buffer_append_u8(line, (uint8_t)c);
         else
-            append_utf8(line, c);
+            utf8_append(line, (uint32_t)c);
     }
     r->ended = c == '\n';
     r->in_all += line->len - start + r->ended;

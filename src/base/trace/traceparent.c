@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/encode.h"
 #include "base/trace/trace.h"
 
 #define INVALID_VERSION 0xff
@@ -17,18 +18,11 @@
 static uint64_t
 read_hex(struct byte_reader *in, int digits)
 {
+    struct t4_slice text = reader_bytes(in, (size_t)digits);
     uint64_t value = 0;
 
-    while (digits-- > 0) {
-        uint8_t c = reader_u8(in);
-
-        if (c >= '0' && c <= '9')
-            value = value << 4 | (uint64_t)(c - '0');
-        else if (c >= 'a' && c <= 'f')
-            value = value << 4 | (uint64_t)(c - 'a' + 10);
-        else
-            in->bad = true;
-    }
+    if (!in->bad && !hex_read(text.data, text.len, &value))
+        in->bad = true;
     return value;
 }
 

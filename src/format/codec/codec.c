@@ -11,6 +11,7 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "base/encode.h"
 #include "base/env/ending.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
@@ -125,32 +126,18 @@ sha256_is(struct t4_slice data, const uint8_t digest[SHA256_BYTES])
 void
 sha256_hex(const uint8_t digest[SHA256_BYTES], char text[2 * SHA256_BYTES + 1])
 {
-    static const char digits[] = "0123456789abcdef";
-
-    for (int i = 0; i < SHA256_BYTES; i++) {
-        text[2 * i] = digits[digest[i] >> 4];
-        text[2 * i + 1] = digits[digest[i] & 15];
-    }
-    text[2 * SHA256_BYTES] = '\0';
-}
-
-static int
-digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+    hex_write(text, digest, SHA256_BYTES);
 }
 
 bool
 sha256_parse(const char *text, uint8_t digest[SHA256_BYTES])
 {
     for (int i = 0; i < SHA256_BYTES; i++) {
-        int high = digit(text[2 * i]), low = high < 0 ? -1 : digit(text[2 * i + 1]);
+        uint64_t byte;
 
-        if (low < 0)
+        if (!hex_read(text + 2 * i, 2, &byte))
             return false;
-        digest[i] = (uint8_t)(high << 4 | low);
+        digest[i] = (uint8_t)byte;
     }
     return text[2 * SHA256_BYTES] == '\0';
 }

@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/encode.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
@@ -49,22 +50,8 @@ segment_path(const struct wal *w, uint64_t number, char *path)
 bool
 segment_name_parse(const char *name, uint64_t *number)
 {
-    uint64_t v = 0;
-
-    if (strlen(name) != NAME_DIGITS + 4 || strcmp(name + NAME_DIGITS, ".wal") != 0)
-        return false;
-    for (int i = 0; i < NAME_DIGITS; i++) {
-        char c = name[i];
-
-        if (c >= '0' && c <= '9')
-            v = v << 4 | (uint64_t)(c - '0');
-        else if (c >= 'a' && c <= 'f')
-            v = v << 4 | (uint64_t)(c - 'a' + 10);
-        else
-            return false;
-    }
-    *number = v;
-    return true;
+    return strlen(name) == NAME_DIGITS + 4 && strcmp(name + NAME_DIGITS, ".wal") == 0 &&
+           hex_read(name, NAME_DIGITS, number);
 }
 
 struct names {

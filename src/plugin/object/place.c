@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "base/encode.h"
 #include "base/units.h"
 #include "plugin/object/fate.h"
 #include "plugin/object/object_int.h"
@@ -20,12 +21,11 @@ append_path(struct buffer *out, struct t4_slice url)
 {
     const char *p = (const char *)url.data, *end = p + url.len;
 
-    for (p = strchr(strstr(p, "://") + 3, '/'); p != NULL && p < end; p++) {
-        unsigned char c = (unsigned char)*p;
+    p = strchr(strstr(p, "://") + 3, '/');
+    if (p != NULL && p < end) {
+        size_t n = (size_t)(end - p);
 
-        if (c == '%' && end - p >= 3 && sscanf(p + 1, "%2hhx", &c) == 1)
-            p += 2;
-        buffer_append_u8(out, c);
+        out->len += percent_decode(memcpy(buffer_reserve(out, n), p, n), n, &(bool){});
     }
     buffer_append_u8(out, '\0');
 }
