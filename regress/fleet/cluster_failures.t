@@ -3,8 +3,6 @@
 
     cluster_failures.t [DATABASES [STORY...]]
 
-With T4_RELEASE=/path/to/t4, that release is also a member for a while.
-
 SPDX-License-Identifier: Apache-2.0
 """
 
@@ -217,31 +215,7 @@ def own_server():
         tap.equal([branch.get(server, b"k") for server in (a, b, c)], [[b"own"]] * 3, "afterwards it serves the branch again")
 
 
-def older_release():
-    if "T4_RELEASE" not in os.environ:
-        return
-    with Cluster("--data-format=3") as cluster:
-        a, b, old = cluster.add(), cluster.add(), cluster.add()
-        old.binary = os.environ["T4_RELEASE"]
-        for server in cluster.servers:
-            server.start()
-        cluster.settle()
-        databases = [fork(cluster, "b%d" % i) for i in range(4)]
-        value = os.urandom(500000)
-        for database in databases:
-            database.on(b).put(b"k", value)
-        for server in (a, b, old):
-            server.client.put(b"k", value)
-        tap.ok(all(database.get(a, b"k") == [value] for database in databases) and old.client.range(b"k").kvs[0].version == 3,
-               "beside a server of an older release, branches and main work")
-        tap.ok("malformed" not in old.log(), "it skips the branches' frames")
-        old.stop()
-        old.binary = a.binary
-        old.start()
-        tap.ok(all(database.settle() for database in databases), "after its upgrade it joins the branches")
-
-
-for story in (many, wakes, outage, damage, replica, frozen, two_die, own_server, older_release):
+for story in (many, wakes, outage, damage, replica, frozen, two_die, own_server):
     if story.__name__ in (sys.argv[2:] or [story.__name__]):
         story()
 tap.done()

@@ -109,7 +109,7 @@ class Release:
         self.binary = os.path.abspath(binary)
         self.version = command("version", binary=self.binary).stdout.split()[1]
         valid = re.search(r"T4_DATA_FORMAT;[^]]*(\d)]", command("run", "--help", binary=self.binary).stdout)
-        self.data_format = int(valid[1]) if valid else 2  # 0.1.0 has no such flag
+        self.data_format = int(valid[1])
 
     def __str__(self):
         return self.version

@@ -2,13 +2,15 @@
 """510_upgrade.t - data directories of earlier versions, and of later ones.
 
 regress/upgrade holds a data directory of each data format and a bucket of each released one, with
-what their clients saw.  This version must show all of that, keep the format until it is told to
-raise it, and refuse what a later version wrote.
+what their clients saw.  This version must show all of that, raise the format as far as nobody holds
+it back, and refuse what a later version wrote.  A server with --data-format=6 stands in for t4 0.6.0.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import base64
 import glob
+import json
 import os
 import shutil
 import subprocess
@@ -19,11 +21,12 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import authtest  # noqa: E402
 import resttest  # noqa: E402
+import sitetest  # noqa: E402
 import storetest  # noqa: E402
 import t4test  # noqa: E402
 from branchtest import begin, end, must  # noqa: E402
 from calltest import PATIENT, Scripts, failure  # noqa: E402
-from clustertest import Cluster, retry  # noqa: E402
+from clustertest import Cluster, retry, wait_for  # noqa: E402
 from fleettest import Fleet  # noqa: E402
 from pasttest import call, sides  # noqa: E402
 from upgrade import JWT, write_jwt_key  # noqa: E402
@@ -32,9 +35,8 @@ from upgrade import (SEAL_KEY, SEALED, command, connect, identity, listing, put,
 
 TAP = t4test.Tap()
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "..", "upgrade", "format*.tar.xz")))
-FORMAT = 7
-STATE = {1: (2, 1, False), 2: (2, 1, False)} | {n: (n, n, True) for n in range(3, FORMAT + 1)}  # see formats()
-OLD, NEW = STATE[2], STATE[3]
+FORMAT, HELD = 7, 6
+HOLD = "--data-format=%d" % HELD
 VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True,
                          check=True).stdout.split()[1] if t4test.subject() else None
 
@@ -65,9 +67,9 @@ def upgraded(archive):
         TAP.ok("is a copy" in refusal(server), "%s: a copied directory is refused" % name)
         TAP.equal(identity(server), before, "and left as it is")
         settle(server)
-        server.start()
+        server.start().restart()  # the built-in store's lock rises later than the directory
         TAP.equal(differences(see(server), expected), [],
-                  "started, it shows %d revisions, %d events, %d leases as before" % (
+                  "started and killed, it shows %d revisions, %d events, %d leases as before" % (
                       len(expected["kvs"]), len(expected["events"]), len(expected["leases"])))
         client = etcdclient.Client(server.address)
         revision = client.put(b"new", b"1").header.revision
@@ -84,13 +86,7 @@ def upgraded(archive):
         TAP.equal(differences(seen, expected), [], "and everything survives kill -9")
         TAP.equal(server.stop(), 0, "clean stop")
         store = os.path.join(server.data_dir, "store")
-        TAP.equal(formats(server, store), STATE[int(name[-1])],
-                  "nothing was written that its release cannot read")
-        server.options.append("--data-format=%d" % FORMAT)
-        put(server.start(), b"raised")
-        server.options.pop()
-        server.restart().stop()
-        TAP.equal(formats(server, store), STATE[FORMAT], "--data-format raises it, despite a kill -9")
+        TAP.equal(formats(server, store), {FORMAT}, "the directory and its store were raised")
         status, text = verify(server)
         TAP.equal(status, 0, "t4 verify finds the built-in store whole") or TAP.diag(text)
     with t4test.T4(["--segment-max-size-mb=1"]) as server:
@@ -119,47 +115,77 @@ def edit_object(path, edit):
 
 
 def formats(server, store):
-    """What decides whether t4 0.1.0 can read the data: identity, lock, origins in the log."""
-    lines = rows("wal", "export", "--data-dir=" + server.data_dir)
-    return (int(identity(server)[0].split()[1]), lock_number(store),
-            any("via" in line for line in lines))
+    return {int(identity(server)[0].split()[1]), lock_number(store)}
 
 
-def add_role(server):
-    with connect(server) as client:
-        return str(authtest.attempt(client, "Auth/RoleAdd",
-                                    authtest.request("Auth/RoleAdd", name="first")))
+def holder(server):
+    """What t4 doctor says about a format that is held back."""
+    findings = json.loads(command("doctor", "--json", "--endpoints=" + server.address).stdout)["findings"]
+    return " ".join(finding["text"] for finding in findings if finding["check"] == "format_held")
 
 
-def first_role():
-    with t4test.T4(["--segment-max-size-mb=1", "--upload-max-age=10ms", "--data-format=2"]) as server:
-        store = os.path.join(server.data_dir, "store")
-        TAP.ok("newer data format" in add_role(server.start()), "--data-format=2 refuses roles")
-        server.options.pop()
-        put(server.restart(), b"a")
-        storetest.until(lambda: storetest.metric(server, "t4_store_index") == 1)
-        add_role(server)
-        storetest.until(lambda: storetest.metric(server, "t4_store_index") == 2)
-        TAP.equal(formats(server, store), NEW,
-                  "without it, the first role raises a directory and its built-in store")
-        command("quota", "set", "prefix", "p/", "--bytes=1000", "--endpoints=" + server.address)
-        storetest.until(lambda: storetest.metric(server, "t4_store_index") >= 3)
-        TAP.equal(formats(server, store), STATE[4], "and the first quota raises both again")
+def unpack_bucket(name, server, store):
+    expected = unpack(os.path.join(HERE, "..", "upgrade", name + ".tar.xz"), server)
+    shutil.copytree(server.directory + "/store", store.path, dirs_exist_ok=True)
+    return expected
 
 
 def bucket(number, name="bucket"):
-    with t4test.T4(["--segment-max-size-mb=1"]) as server:
-        expected = unpack(os.path.join(HERE, "..", "upgrade", "%s%d.tar.xz" % (name, number)), server)
-        store = os.path.join(server.directory, "store")
-        server.options += ["--object-store=file://" + store, "--take-over-now"]
-        TAP.equal(differences(see(server.start()), expected), [],
-                  "%s%d: an empty disk shows everything" % (name, number))
-        put(server, b"new")
-        TAP.equal("newer data format" in add_role(server), number == 2, "roles need format 3")
-        TAP.equal(formats(server, store), STATE[number], "and keeps its format")
-        server.stop()  # it deletes the fixture's checkpoints once they are a day old
-        TAP.equal(command("verify", "--deep", "--object-store=file://" + store).returncode, 0,
-                  "t4 verify accepts it")
+    with storetest.DirStore() as store, storetest.server(store, "--segment-max-size-mb=1", "--take-over-now", HOLD) as server:
+        expected = unpack_bucket(name + str(number), server, store)
+        for wanted in HELD, FORMAT:
+            if number < wanted:
+                store.control("hold-answer put leader-lock")
+                server.start(wait=False)
+                wait_for("the raise", lambda: lock_number(store.path) == wanted)
+                server.kill()
+                store.control()
+                TAP.equal(formats(server, store.path), {number, wanted},
+                          "%s: a kill comes between the lock and the directory, on the way from %d to %d" % (name, number, wanted))
+                number = wanted
+            TAP.equal((differences(see(server.start()), expected), formats(server, store.path)), ([], {number}),
+                      "it shows everything, in format %d" % number)
+            server.stop()  # it deletes the fixture's checkpoints once they are a day old
+            server.options = [option for option in server.options if option != HOLD]
+        put(server.start(), b"new")
+        server.stop()
+        TAP.equal(command("verify", "--deep", "--object-store=" + store.plain_url).returncode, 0, "t4 verify accepts it")
+
+
+def restored_backup():
+    source, fleet = Fleet("--wal-sync-upload=false", HOLD), Fleet()
+    unpack_fleet(source)
+    with source:
+        source.stop()  # the bucket now has the catalog
+        backup = "file://%s/backup" % fleet.directory
+        for verb, store in (("save", source.store), ("restore", fleet.store)):
+            done = command("backup", verb, backup, "--object-store=" + store.plain_url)
+            assert done.returncode == 0, done.stderr
+    TAP.equal({lock_number(os.path.dirname(path)) for path in glob.glob(fleet.store.path + "/**/leader-lock", recursive=True)},
+              {4, HELD}, "a backup keeps the format of each database")
+    with fleet:
+        TAP.equal([(fleet.rest(name).get("/keys/a").get("value"), fleet.rest(name).get("/status").get("data_format"))
+                   for name in ("asleep", "forked/fix")], [("asleep", FORMAT), ("forked/fix", FORMAT)], "until a server opens it")
+
+
+def standby():
+    with sitetest.Site(1) as east, sitetest.Site(1) as west:
+        expected = unpack_bucket("bucket5", east.first, east.store)
+        keys = [base64.b64decode(kv[0]) for kv in expected["kvs"][str(expected["revision"])]]
+
+        def has_all(server):
+            return [kv.key for kv in retry(server.client.range, b"\0", b"\0", serializable=True).kvs] == keys
+
+        west.first.options.append("--data-format=%d" % FORMAT)
+        west.launch(east)
+        wait_for("the copy", lambda: has_all(west.first))
+        TAP.equal(formats(west.first, west.store.path) | {lock_number(east.store.path)}, {5}, "a standby raises nothing, whatever its flag")
+        west.first.stop()
+        west.first.options.remove("--data-format=%d" % FORMAT)
+        west.first.start(wait=False)
+        assert west.command("promote", "--force").returncode == 0
+        wait_for("the raise", lambda: formats(west.first, west.store.path) == {FORMAT})
+        TAP.ok(has_all(west.first), "but it does once it is promoted")
 
 
 def features():
@@ -262,11 +288,16 @@ def promoted_mirror():
         TAP.ok(b"moved in" in rest.get("/restore/points").body, "it has its mark")
 
 
-def crashed_fleet():
-    fleet = Fleet("--wal-sync-upload=false", "--history-retention=3650d")
+def unpack_fleet(fleet):
     expected = unpack(os.path.join(HERE, "..", "upgrade", "fleet4.tar.xz"), fleet)
     shutil.move(fleet.directory + "/store", fleet.store.path + "/fleet")
     settle(fleet)
+    return expected
+
+
+def crashed_fleet():
+    fleet = Fleet("--wal-sync-upload=false", "--history-retention=3650d", HOLD)
+    expected = unpack_fleet(fleet)
     with fleet:
         fleet.wait_state("awake", "awake")
         items = {item["name"]: item for item in fleet.admin.items("/databases")}
@@ -293,6 +324,7 @@ def crashed_voters():
             server.start(wait=False)
         TAP.equal({(retry(s.client.range, b"on two disks").kvs[0].mod_revision, s.status()["voters"]) for s in cluster.settle()},
                   {(expected["revision"], 3)}, "voters5: they elect a leader, and have what was never uploaded")
+        TAP.ok(wait_for("the raise", lambda: all(formats(s, cluster.store.path) == {FORMAT} for s in cluster.servers)), "and raise the format")
 
 
 def raised_fleet(fleet):
@@ -305,48 +337,68 @@ def raised_fleet(fleet):
     fleet.create("empty", no_auth=True)
     fleet.create("copy", no_auth=True, template="asleep")
     fleet.rest("empty").post("/branches", {"name": "b"})
-    TAP.equal(formats_of("catalog", "asleep", "forked/fix", "restored", "empty", "copy", "empty/b"), {4},
-              "its databases keep format 4, and new ones get it")
-    fleet.options.append("--data-format=%d" % FORMAT)
-    fleet.restart(False)
-    TAP.equal(formats_of("catalog", "asleep", "forked/fix"), {FORMAT}, "--data-format raises databases and branches")
-    fleet.options.pop()
+    TAP.equal(formats_of("catalog", "asleep", "forked/fix", "restored", "empty", "copy", "empty/b"), {HELD},
+              "its databases rise to the format that is held, and new ones get it")
+    fleet.options.remove(HOLD)
     fleet.restart(False).create("later", no_auth=True)
-    TAP.equal(formats_of("later"), {FORMAT}, "from then on, new ones get that format without the flag")
+    TAP.equal(formats_of("catalog", "asleep", "forked/fix", "later"), {FORMAT}, "without the flag, all get the newest")
 
 
-def raised_bucket():
-    with storetest.DirStore() as store, storetest.server(store, "--data-format=2") as first, \
-            storetest.server(store, "--data-format=3") as second:
+def shared_bucket():
+    with storetest.DirStore() as store, storetest.server(store, HOLD) as first, storetest.server(store) as second:
         put(first.start(), b"a")
+        TAP.ok("--data-format holds" in holder(first) and "64 MiB" in holder(first), "t4 doctor says what the flag costs", holder(first))
         second.start(wait=False)
         storetest.until(lambda: "leads (term" in second.log())
-        TAP.equal((formats(first, store.path), identity(second)[0]), (OLD, "t4-identity 2"),
-                  "a server with --data-format=3 raises nothing while it waits for the lead")
-        second.kill()
+        TAP.equal(formats(second, store.path), {HELD}, "a server raises nothing while it waits for the lead")
         first.stop()
-        store.control("hold-answer put leader-lock")
-        second.start(wait=False)
-        storetest.until(lambda: lock_number(store.path) == 3)
-        second.kill()
-        store.control()
-        TAP.equal(identity(second)[0], "t4-identity 2", "it is killed between lock and identity")
-        second.options.remove("--data-format=3")
-        put(second.start(), b"b")
-        TAP.equal(formats(second, store.path), NEW, "the next start finishes without the flag")
+        second.wait_ready()
+        put(second, b"b")
+        TAP.equal((formats(second, store.path), holder(second)), ({FORMAT}, ""), "but at once when it gets it")
         second.stop()
-        TAP.equal((put(first.start(), b"c"), formats(first, store.path)), (4, NEW),
-                  "the other server follows the bucket")
+        TAP.equal((put(first.start(), b"c"), formats(first, store.path)), (4, {FORMAT}), "the other server follows the bucket")
         TAP.ok("--data-format has no effect" in first.log(), "and says that it cannot go back")
-        first.stop()
-        edit_object(store.path + "/leader-lock",
-                    lambda text: text.replace(b"t4-lock 3", b"t4-lock 1").split(b"move \n")[0])
-        done = command("verify", "--object-store=" + store.plain_url)
-        TAP.ok(done.returncode == 1 and "has data format 2" in done.stdout + done.stderr,
-               "t4 verify reports entries that are newer than the lock", done.stdout)
-        with storetest.server(store) as third:
-            put(third.start(), b"d")
-            TAP.equal(formats(third, store.path), NEW, "a server that reads them repairs the lock")
+    done = command("run", "--check", "--data-format=5")
+    TAP.ok(done.returncode != 0 and "remove this setting, or give 6" in done.stderr, "a lower format is refused, with the step to take", done.stderr)
+
+
+def release(server):
+    if server.running():
+        server.stop()
+    server.options.remove(HOLD)
+    return server.start(wait=False)
+
+
+def waiting_cluster():
+    with Cluster(HOLD) as cluster:
+        last, *others = cluster.start(3)
+        for server in others:
+            release(server)
+            cluster.settle()
+        last.stop()
+        leader = cluster.settle()[0]
+        leader.restart(False)  # now the last server is only an entry in the list
+        leader = cluster.settle()[0]
+        retry(leader.client.put, b"k", b"v")
+        TAP.ok(formats(leader, cluster.store.path) == {HELD} and "A member" in holder(leader), "a member that is down holds the format", holder(leader))
+        term = leader.status()["term"]
+        release(last)
+        wait_for("the raise", lambda: all(formats(server, cluster.store.path) == {FORMAT} for server in cluster.servers))
+        TAP.equal(cluster.settle()[0].status()["term"], term, "when it returns upgraded, the format rises without an election")
+
+
+def waiting_primary():
+    with sitetest.Site(1, HOLD) as east, sitetest.Site(1, HOLD) as west:
+        sitetest.pair(east, west)
+        release(east.first)
+        east.put(b"second")
+        TAP.ok(formats(east.first, east.store.path) == {HELD} and "A standby" in holder(east.first), "a primary waits for its standby", holder(east.first))
+        west.has(b"second")
+        release(west.first)
+        wait_for("the raise", lambda: formats(east.first, east.store.path) == {FORMAT})
+        east.put(b"third")
+        west.has(b"third")
+        TAP.equal(lock_number(west.store.path), FORMAT, "when that is upgraded, both sites get the format")
 
 
 def offspring(number):
@@ -364,37 +416,19 @@ def offspring(number):
                   "a branch and a copy keep format %d" % number)
         with t4test.T4(["--from-snapshot=" + snapshot] + [flag] * (number < FORMAT)) as restored:
             put(restored.start(), b"b")
-            TAP.equal(formats(restored, restored.data_dir + "/store"), STATE[number],
+            TAP.equal(formats(restored, restored.data_dir + "/store"), {number},
                       "a snapshot gets the newest format, or the one that was asked for")
-
-
-def built_in_fork():
-    with t4test.T4(["--data-format=3"]) as server:
-        put(server.start(), b"a")
-        server.options[-1] = "--data-format=4"
-        server.restart(False).stop()
-        command("branch", "fork", "b", "--data-dir=" + server.data_dir)
-        branch = rows("status", "--json", "--object-store=file://%s/store" % server.data_dir, "--branch=b")
-        TAP.equal(branch[0]["data_format"], 4, "a fork follows a directory that was just raised")
 
 
 def served_branch():
     def format_of(name):
         return resttest.Rest(server, database=name).get("/status").get("data_format")
 
-    flag = "--data-format=%d" % FORMAT
-    with t4test.T4(["--data-format=4"]) as server:
+    with t4test.T4([HOLD]) as server:
         command("branch", "fork", "b", "--endpoints=" + server.start().address)
-        command("branch", "fork", "c", "--endpoints=" + server.address)
-        server.stop()
-        with t4test.T4(["--object-store=file://%s/store" % server.data_dir, "--branch=b", flag]) as alone:
-            alone.start().stop()
         server.options = []
-        server.start()
-        TAP.equal((format_of("b"), format_of("c")), (FORMAT, 4), "a server of its own raises a branch")
-        server.options = [flag]
         server.restart(False)
-        TAP.equal((format_of("main"), format_of("c")), (FORMAT, FORMAT), "a server raises the branches that it serves")
+        TAP.equal((format_of("main"), format_of("b")), (FORMAT, FORMAT), "a server raises the branches that it serves")
 
 
 def later_bucket():
@@ -459,12 +493,14 @@ def main():
     promoted_mirror()
     crashed_fleet()
     crashed_voters()
-    first_role()
     bucket(4, "sorted")
-    raised_bucket()
-    for number in range(3, FORMAT + 1):
-        offspring(number)
-    built_in_fork()
+    restored_backup()
+    standby()
+    shared_bucket()
+    waiting_cluster()
+    waiting_primary()
+    offspring(HELD)
+    offspring(FORMAT)
     served_branch()
     later_bucket()
     later_version()

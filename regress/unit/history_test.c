@@ -546,7 +546,7 @@ outgrow_format_6(const char *name, uint8_t space, const char *what)
             status = lead_work(&l, WORK_CHECKPOINT | WORK_FOLD, &error);
     }
     assert_non_null(strstr(error.message, what));
-    assert_non_null(strstr(error.hint, "--data-format=7"));
+    assert_non_null(strstr(error.hint, "data format rise to 7"));
     assert_store_is_whole(&l);
     raise_to_format_7(&l);
     lead_do(&l, WORK_FOLD);

@@ -323,7 +323,7 @@ static const struct {
     {"segment-max-size-mb", "1024", {"1025", "-1", "16KB", "0.5", ""}},
     {"segment-max-age-sec", "10", {"-1", "31536001", "1.5s", "x"}},
     {"moved", "true", {"maybe", "2", ""}},
-    {"data-format", "7", {"1", "8", ""}},
+    {"data-format", "7", {"5", "8", ""}},
     {"from-snapshot", "/backup/etcd.db", {""}},
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */

@@ -25,8 +25,8 @@ from upgrade import Release, command, listing, refusal
 
 TAP = t4test.Tap()
 OLD, NEW = Release(os.environ["T4_RELEASE"]), Release(t4test.T4.binary)
-OPTIONS = ("--checkpoint-interval=2s", "--segment-max-size-mb=1")
-RAISE = "--data-format=%d" % NEW.data_format
+HOLD = "--data-format=%d" % OLD.data_format
+OPTIONS = (HOLD, "--checkpoint-interval=2s", "--segment-max-size-mb=1")
 
 
 class Site(contextlib.ExitStack):
@@ -117,11 +117,11 @@ def new_disk(site):
 
 def raised_format(site):
     with site.step("to data format %d" % NEW.data_format):
-        for options in ([], [RAISE]):
-            for server in site.servers:
-                server.options += options
-                site.replace(server, NEW)
-    names = site.busy + site.quiet if site.is_fleet else ["main"]
+        for server in site.servers:
+            TAP.equal(site.formats(), {OLD.data_format}, "a server of %s holds the format of every database" % OLD)
+            server.options.remove(HOLD)
+            site.replace(server, NEW)
+    names = site.busy + site.quiet
     TAP.ok(wait_for("the format", lambda: site.ask(names, "/status", "data_format") == {NEW.data_format}), "it is raised on each server")
     for load in site.loads.values():
         load.finish(TAP)
@@ -129,7 +129,6 @@ def raised_format(site):
               "neither release has taken the other's files for damaged")
     server = site.servers[-1]
     server.stop()
-    server.options.remove(RAISE)
     server.binary = OLD.binary
     before = listing(server.data_dir)
     TAP.ok("has format %d" % NEW.data_format in refusal(server) and listing(server.data_dir) == before,
@@ -140,8 +139,8 @@ def raised_format(site):
 
 
 def moved_fleet():
-    with FleetCluster("--bcrypt-cost=4") as cluster:
-        with Fleet("--data-format=%d" % OLD.data_format, "--bcrypt-cost=4") as original:
+    with FleetCluster("--bcrypt-cost=4", HOLD) as cluster:
+        with Fleet(HOLD, "--bcrypt-cost=4") as original:
             original.create("blue", root_password="pw")
             original.stop()
             shutil.copytree(original.store.path + "/fleet", cluster.store.path, dirs_exist_ok=True)
@@ -168,7 +167,7 @@ def main():
     with fleet, Site("a fleet of one", [fleet]) as site:
         back_and_forth(site)
         raised_format(site)
-    with FleetCluster(OPTIONS[0]) as cluster:
+    with FleetCluster(*OPTIONS[:2]) as cluster:
         for _ in range(3):
             cluster.add().binary = OLD.binary
             cluster.servers[-1].start(wait=False)
@@ -177,7 +176,5 @@ def main():
                 part(site)
 
 
-if OLD.data_format < 4:
-    TAP.skip_all("%s serves only one database" % OLD)
 main()
 TAP.done()

@@ -13,7 +13,6 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import authtest
 import t4test
 from storetest import DirStore, metric, until
 from upgrade import Release, command, connect, has_journal, listing, put, refusal, rows, see
@@ -22,6 +21,7 @@ TAP = t4test.Tap()
 RELEASE = Release(os.environ["T4_RELEASE"])
 OLD, NEW = RELEASE.binary, t4test.T4.binary
 RAISED = Release(NEW).data_format
+HELD = {"T4_DATA_FORMAT": str(RELEASE.data_format)}
 OPTIONS = ["--segment-max-size-mb=1", "--checkpoint-interval=100ms", "--upload-max-age=100ms"]
 
 
@@ -48,9 +48,8 @@ def work(server):
 def back_and_forth(name, first, *options):
     with server_of(first, *options) as server:
         place = options[0] if options else "--data-dir=" + server.data_dir
-        server.environment = {"T4_DATA_FORMAT": str(RELEASE.data_format)} if first == NEW else {}
+        server.environment = HELD
         seen = work(server.start())
-        server.environment = {}
         for crash in (True, True, False, False):
             server.binary = NEW if server.binary == OLD else OLD
             server.restart(crash)
@@ -60,12 +59,12 @@ def back_and_forth(name, first, *options):
             seen = work(server)
             done = command("verify", "--deep", place, binary=OLD)
             TAP.ok(done.returncode == 0, f"{RELEASE} verifies the store", done.stdout, done.stderr)
-        server.binary, server.environment = NEW, {"T4_DATA_FORMAT": str(RAISED)}
+        server.binary, server.environment = NEW, {}
         seen = work(server.restart())
         snapshot = os.path.join(server.directory, "back.db")
         command("snapshot", "save", "--endpoints=" + server.address, snapshot)
         server.kill()
-        server.binary, server.environment = OLD, {}
+        server.binary = OLD
         before = listing(server.data_dir)
         TAP.ok(f"has format {RAISED}" in refusal(server) and listing(server.data_dir) == before,
                f"{name}: {RELEASE} refuses format {RAISED} and changes nothing")
@@ -74,26 +73,8 @@ def back_and_forth(name, first, *options):
             TAP.ok(see(back.start()) == seen, f"a snapshot takes everything back to {RELEASE}")
 
 
-def with_counts():
-    """The engine has counts in every data format, and releases before 0.4.0 do not update them."""
-    with server_of(NEW, f"--data-format={RELEASE.data_format}") as server:
-        keys = 0
-        for turn, binary in enumerate((NEW, OLD, NEW)):
-            server.binary = binary
-            with connect(server.start()) as client:
-                counted = client.prefix(b"many/", limit=1).count
-                for number in range(1000):
-                    client.put(b"many/%03d/%d" % (number, turn))
-                client.compact(client.status().header.revision, True)  # flushes the engine
-                TAP.equal((counted, client.prefix(b"many/", limit=1).count), (keys, keys + 1000),
-                          "%s counts the keys, whoever wrote the engine last" % (
-                              RELEASE if binary == OLD else "this version"))
-            keys += 1000
-            server.stop()
-
-
 def with_journal():
-    """The release does not update what this version keeps to check the engine."""
+    """Each continues what the other keeps to check the engine."""
     with server_of(NEW, f"--data-format={RELEASE.data_format}", "--plugin-option=lmdb.journal_above=0") as server:
         values = {}
         for turn, step in enumerate((1, 7, 11, 13, 37, 41, 43)):
@@ -113,27 +94,12 @@ def with_journal():
                "neither takes that engine for damaged", server.log_tail())
 
 
-def with_users():
-    with server_of(OLD) as server:
-        seen = work(server.start())
-        server.binary = NEW
-        authtest.enable(server.restart())
-        server.kill()
-        server.binary = OLD
-        TAP.ok("has format 3" in refusal(server), "0.1.0 refuses a directory with authentication")
-        server.binary = NEW
-        authtest.auth(authtest.log_in(server.start(), "root"), "AuthDisable")
-        snapshot = os.path.join(server.directory, "back.db")
-        command("snapshot", "save", "--endpoints=" + server.address, snapshot)
-        with server_of(OLD, "--from-snapshot=" + snapshot) as back:
-            TAP.ok(see(back.start()) == seen, "but restores its snapshot once that is disabled")
-
-
 def side_by_side(store):
     bucket = "--object-store=" + store.plain_url
     with server_of(OLD, bucket) as old, server_of(NEW, bucket) as new:
         work(old.start())
         old.stop()
+        new.environment = HELD
         seen = work(new.start())
         old.start(wait=False)
         until(lambda: "leads (term" in old.log())
@@ -144,7 +110,8 @@ def side_by_side(store):
         new.kill()
         old.wait_ready()
         TAP.ok(see(old) == seen, "and takes over after a crash")
-        new.options += [f"--data-format={RAISED}", "--take-over-now"]
+        new.environment = {}
+        new.options.append("--take-over-now")
         put(new.start(), b"new")
         TAP.ok(command("put", "--endpoints=" + old.address, "stale", "1").returncode != 0,
                f"a running {RELEASE} cannot write after the format was raised")
@@ -154,11 +121,7 @@ def side_by_side(store):
         TAP.equal(rows("status", "--json", bucket)[0]["term"], term, "and deposes nobody")
 
 
-if RELEASE.version == "0.1.0":
-    with_users()
-with_counts()
-if RELEASE.data_format >= 4:
-    with_journal()
+with_journal()
 back_and_forth("directory", OLD)
 back_and_forth("new directory", NEW)
 with DirStore() as one, DirStore() as two, DirStore() as three:

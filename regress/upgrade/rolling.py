@@ -3,7 +3,7 @@
 
   make check-release [RELEASE=/path/to/t4]
 
-The clients of load.py work throughout.  Timeouts are the defaults.
+It holds the data format until the last part.  The clients of load.py work throughout.  Timeouts are the defaults.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -25,6 +25,7 @@ from upgrade import Release, command, listing, refusal, rows
 
 TAP = t4test.Tap()
 OLD, NEW = Release(os.environ["T4_RELEASE"]), Release(t4test.T4.binary)
+HOLD = "--data-format=%d" % OLD.data_format
 
 
 class Upgrade:
@@ -39,6 +40,16 @@ class Upgrade:
         assert server.stop() == 0, server.log_tail()
         server.binary = release.binary
         wait_for("/readyz", server.start(wait=False).is_ready)
+
+    def formats(self):
+        return {server.status().get("data_format") for server in self.servers if server.running()}
+
+    def go_back(self, servers):
+        """As before an upgrade that has no flag."""
+        for server in servers:
+            server.options.remove(HOLD)
+            self.replace(server, OLD)
+            self.settle()
 
     def roll(self, release, leader_first=False):
         while todo := [server for server in self.settle() if server.binary != release.binary]:
@@ -125,24 +136,24 @@ def new_disk(up):
 
 
 def raised_format(up):
-    with up.step("to data format %d" % NEW.data_format):
-        up.roll(NEW)
-        TAP.equal({server.status()["data_format"] for server in up.servers}, {OLD.data_format},
-                  "until now the data format is that of " + str(OLD))
-        first, second, forgotten = up.servers
+    with up.step("back to %s, without the flag" % OLD):
+        up.go_back(up.servers)
+    first, second, last = up.servers
+    with up.step("two servers to %s, while the third is down; it returns with %s" % (NEW, OLD)):
         up.arrange(NEW, NEW, OLD)
-        first.options.append("--data-format=%d" % NEW.data_format)
+        last.kill()
         up.replace(first, NEW)
-        up.give_lead(first)
-        wait_for("the format", lambda: second.status()["data_format"] == NEW.data_format)
-        up.load.progress()
-        TAP.ok(wait_for("/readyz", lambda: not forgotten.is_ready()), "a forgotten server of %s is not ready" % OLD)
-        up.replace(forgotten, NEW)
-        wait_for("the format", lambda: forgotten.status()["data_format"] == NEW.data_format)
+        up.settle()
+        up.replace(second, NEW)
+        up.settle()
+        wait_for("/readyz", last.start(wait=False).is_ready)
+    TAP.equal(up.formats(), {OLD.data_format}, "until now the data format is that of %s" % OLD)
+    with up.step("the third to %s, and so to data format %d" % (NEW, NEW.data_format)):
+        up.replace(last, NEW)
+        wait_for("the format", lambda: up.formats() == {NEW.data_format})
     with up.step("the others go on while %s refuses" % OLD):
         leader, _, follower = up.settle()
         follower.stop()
-        follower.options = [option for option in follower.options if "--data-format" not in option]
         follower.binary = OLD.binary
         before = listing(follower.data_dir)
         TAP.ok("has format %d" % NEW.data_format in refusal(follower) and listing(follower.data_dir) == before,
@@ -151,14 +162,42 @@ def raised_format(up):
         up.servers.remove(stranger)
         with stranger:
             stranger.binary = OLD.binary
+            stranger.options.remove(HOLD)
             TAP.ok("newer version" in refusal(stranger) and len(retry(leader.client.member_list).members) == 3,
                    "on an empty disk it refuses the bucket, and does not join", stranger.log_tail(3))
         follower.binary = NEW.binary
         follower.start(wait=False)
 
 
+def older_format(data_format, *options):
+    flag = "--data-format=%d" % data_format
+    with Cluster("--checkpoint-interval=2s", flag, *options) as cluster:
+        for _ in range(3):
+            cluster.add().binary = OLD.binary
+            cluster.servers[-1].start(wait=False)
+        with Load(cluster.settle()) as load:
+            up = Upgrade(cluster, load)
+            leader, follower, _ = up.settle()
+            for server in up.servers:
+                server.options.remove(flag)
+            with up.step("%s follows a leader of %s in data format %d" % (NEW, OLD, data_format)):
+                up.replace(follower, NEW)
+            TAP.equal(up.formats(), {data_format}, "and raises nothing")
+            with up.step("it raises the format to %d when it leads, and the others follow" % OLD.data_format):
+                leader.kill()
+                load.progress()
+                leader.start(wait=False)
+                up.give_lead(follower)
+                wait_for("the format", lambda: up.formats() == {OLD.data_format})
+            with up.step("from there to data format %d" % NEW.data_format):
+                up.roll(NEW)
+                wait_for("the format", lambda: up.formats() == {NEW.data_format})
+
+
 def main():
-    with Cluster("--checkpoint-interval=2s") as cluster:
+    older_format(3)
+    older_format(5, "--elections=majority")
+    with Cluster("--checkpoint-interval=2s", HOLD) as cluster:
         for _ in range(3):
             cluster.add().binary = OLD.binary
             cluster.servers[-1].start(wait=False)
@@ -170,7 +209,5 @@ def main():
 
 
 if __name__ == "__main__":
-    if OLD.data_format < 3:
-        TAP.skip_all("%s has no clusters" % OLD)
     main()
     TAP.done()

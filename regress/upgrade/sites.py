@@ -3,8 +3,8 @@
 
   make check-release [RELEASE=/path/to/t4]
 
-It runs with each kind of elections; an argument selects one.  The clients of load.py work on both sites
-throughout.  Timeouts are the defaults.
+It runs with each kind of elections, and with a fleet.  Arguments select among "lock", "majority" and "fleet".
+The clients of load.py work on both sites throughout.  Timeouts are the defaults.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -17,12 +17,11 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clustertest import wait_for
 from load import Load
-from rolling import NEW, OLD, TAP, Upgrade
-from sitetest import Site
+from resttest import Rest
+from rolling import HOLD, NEW, OLD, TAP, Upgrade
+from sitetest import Site, pair
 from storetest import until
 from upgrade import command, listing, refusal, rows
-
-RAISE = "--data-format=%d" % NEW.data_format
 
 
 def settle(site, elections):
@@ -95,27 +94,34 @@ def the_way_back(up):
     up.verify(OLD)
 
 
-def primary_first(up):
+def raised_format(up):
+    with up.step("both sites without the flag"):
+        up.go_back(up.servers + up.standby.servers)
     with up.step("the primary to %s, the leader first" % NEW):
         up.roll(NEW, leader_first=True)
-    with up.step("the standby to %s after it" % NEW):
+    with up.step("it waits while the standby is down"):
+        for server in up.standby.servers:
+            server.stop()
+        up.replace(up.settle()[0], NEW)
+        for server in up.standby.servers:
+            server.start(wait=False)
+    TAP.equal(up.formats(), {OLD.data_format}, "both sites have kept the data format of %s" % OLD)
+    with up.step("the standby to %s, and so to data format %d" % (NEW, NEW.data_format)):
         up.roll_standby(NEW)
-
-
-def raised_format(up):
-    with up.step("the primary to data format %d" % NEW.data_format):
-        first = up.settle()[-1]
-        first.options.append(RAISE)
-        up.replace(first, NEW)
-        up.give_lead(first)
         wait_for("the format", lambda: all(server.status().get("data_format") == NEW.data_format for server in up.servers))
-        first.options.remove(RAISE)
     TAP.ok(until(lambda: rows("status", "--json", "--object-store=" + up.standby.url)[0]["data_format"] == NEW.data_format, 30),
            "the standby's store gets that format")
     with up.step("a switchover in that format"):
         up.switch_over(NEW)
     TAP.equal(up.formats(), {NEW.data_format}, "now each server of both sites has it")
     up.verify(NEW)
+
+
+def tenants(up):
+    for name in ("busy", "quiet"):
+        TAP.ok(until(lambda name=name: {Rest(server, database=name).get("/status").get("data_format") for server in up.servers} == {NEW.data_format}),
+               "so has the database " + name)
+    TAP.equal(Rest(up.servers[0], database="quiet").get("/keys/k").get("value"), "v", "which has slept through the upgrade")
 
 
 def refusals(up):
@@ -139,27 +145,49 @@ def refusals(up):
         TAP.ok(done.returncode == 1 and "newer version" in done.stderr, "that command refuses too", done.stdout, done.stderr)
 
 
-def upgrade(elections):
-    options = ("--checkpoint-interval=2s", "--elections=" + elections)
+def unknown_standby():
+    """A primary without --standby-of does not wait."""
+    with Site(1) as east, Site(1) as west:
+        east.first.binary = west.first.binary = OLD.binary
+        pair(east, west, is_named=False)
+        east.first.binary = NEW.binary
+        east.first.restart(False)
+        east.put(b"raised")
+        TAP.ok(until(lambda: "newer version" in west.first.log(), 30), "a standby of %s stops copying, and says why" % OLD, west.first.log_tail(5))
+        west.first.stop()
+        west.first.binary = NEW.binary
+        west.first.start(wait=False)
+        TAP.ok(west.has(b"raised"), "it resumes when it is upgraded")
+
+
+def upgrade(kind):
+    is_fleet = kind == "fleet"
+    options = ("--checkpoint-interval=2s", "--fleet" if is_fleet else "--elections=" + kind, HOLD)
     with Site(3, *options) as east, Site(3, *options) as west:
         for server in east.servers + west.servers:
             server.binary = OLD.binary
         east.launch()
-        settle(east, elections)
-        east.put(b"first")
-        west.launch(east).has(b"first")
+        settle(east, kind)
+        if is_fleet:
+            for line in ("database create busy --no-auth --lua", "database create quiet --no-auth",
+                         "put k v --database=quiet", "database sleep quiet"):
+                done = command(*line.split(), "--endpoints=" + east.first.address, binary=OLD.binary)
+                assert done.returncode == 0, done.stderr
+        else:
+            east.put(b"first")
+        west.launch(east)
         east.other = west
-        with Load(east.servers, standby=west.servers) as load:
-            up = Sites(east, west, load, elections)
+        wait_for("the standby", lambda: all(server.is_ready() for server in west.servers))
+        with Load(east.servers, [("t4-database", "busy")] * is_fleet, west.servers) as load:
+            up = Sites(east, west, load, kind)
             for server in east.servers:  # from its next start on, as the guide advises
                 server.options += east.naming(east.link)
-            for part in (standby_first, mixed_switchovers, the_way_back, primary_first, raised_format, refusals):
+            for part in (standby_first, mixed_switchovers, the_way_back, raised_format, tenants if is_fleet else refusals):
                 part(up)
             load.finish(TAP)
 
 
-if OLD.data_format < 5:
-    TAP.skip_all("%s has no standbys" % OLD)
-for kind in sys.argv[1:] or ("lock", "majority"):
+unknown_standby()
+for kind in sys.argv[1:] or ("lock", "majority", "fleet"):
     upgrade(kind)
 TAP.done()

@@ -19,8 +19,6 @@
 #include "format/jump.h"
 #include "node/clock.h"
 
-#define FIRST_FLEET_FORMAT 4u /* every release that has fleets reads it */
-
 struct seeding {
     struct work *work;
     const struct record *record;
@@ -53,13 +51,12 @@ choose_records(void *seeding, struct system_records *present, struct system_reco
 static uint32_t
 new_format(const struct catalog *c)
 {
-    uint32_t wanted = (uint32_t)c->set->database.data_format, readable;
     struct node_status catalog;
 
     node_status(service_node(c->service), &catalog);
-    readable = catalog.data_format > FIRST_FLEET_FORMAT ? catalog.data_format
-                                                        : FIRST_FLEET_FORMAT;
-    return wanted != 0 && wanted < readable ? wanted : readable;
+    return catalog.data_format < DATA_FORMAT_NEWEST
+               ? DATA_FORMAT_PREVIOUS
+               : node_agreed_format(&c->set->database);
 }
 
 /* No write can be earlier, so a clock that is ahead for a moment must not set it. */

@@ -95,6 +95,33 @@ examine_backups(struct exam *e, struct fleet *fleet)
                     "t4 backup save URL");
 }
 
+static void
+examine_format(struct exam *e)
+{
+    struct node *node = service_node(e->service);
+    const struct node_options *o = node_options_of(node);
+    const struct format_holds *h = o->format_holds;
+    bool is_asked = node_agreed_format(&o->database) < DATA_FORMAT_NEWEST;
+    json_t *f;
+
+    if (e->status.data_format >= DATA_FORMAT_NEWEST || node_is_standby(node) ||
+        !(is_asked || (h != NULL && (h->by_peers || h->by_standby))))
+        return;
+    f = finding_add(
+        e, FOUND_FORMAT_HELD, "",
+        "%s the data format at %u. So a delete of more than 64 MiB is refused, "
+        "a lease with more than that ends in several revisions, and a "
+        "checkpoint has only 256 MiB for leases.",
+        is_asked      ? "--data-format holds"
+        : h->by_peers ? "A member that is down, older or held back keeps"
+                      : "A standby that is silent, older or held back keeps",
+        e->status.data_format);
+    if (is_asked)
+        member_set_text(f, "advice",
+                        "Once you will not go back to t4 0.6.0, restart all servers "
+                        "without that flag.");
+}
+
 /* The server's own database has a reserve, so it may not feel a full disk for a long time. */
 void
 examine_room(struct exam *e, bool lacks_room)
@@ -116,5 +143,6 @@ examine_background(struct exam *e, struct fleet *fleet)
     examine_room(e, fleet_lacks_room(fleet));
     examine_scrub(e, fleet);
     examine_backups(e, fleet);
+    examine_format(e);
     examine_hosted_history(e, fleet);
 }

@@ -131,6 +131,32 @@ fleet_has_older_peer(struct fleet *f)
     return has;
 }
 
+/* [lock] A listed server that is not connected may come back with any version. */
+static void
+review_format(struct fleet_cluster *c)
+{
+    struct server_list list;
+    bool holds = false;
+
+    roster_list(c->network.roster, &list);
+    for (const struct listed_server *s = list.server; s < list.server + list.n; s++) {
+        const struct fleet_peer *p = peer_entry(c, s->id);
+
+        holds |= s->id != c->network.self && (p == NULL || !p->is_up[FLEET_REPLICATION] ||
+                                              p->data_format < DATA_FORMAT_NEWEST);
+    }
+    if (c->fleet->options.node.format_holds != NULL)
+        c->fleet->options.node.format_holds->by_peers = holds;
+}
+
+void
+fleet_roster_changed(struct fleet *f)
+{
+    mutex_lock(&f->cluster->lock);
+    review_format(f->cluster);
+    mutex_unlock(&f->cluster->lock);
+}
+
 /* Rendezvous hashing: a server that comes or goes changes the answer only for its share. */
 uint64_t
 cluster_preferred(struct fleet_cluster *c, const char *name)
@@ -463,7 +489,7 @@ void
 fleet_peer_up(struct fleet *f, uint64_t peer, enum fleet_channel channel)
 {
     cluster_say(f->cluster, (struct fleet_address){peer, channel, FLEET_SERVER_STREAM},
-                SAY_HELLO, DATA_FORMAT_NEWEST, slice_str(""));
+                SAY_HELLO, node_agreed_format(&f->options.set->database), slice_str(""));
 }
 
 static void
@@ -484,6 +510,7 @@ fleet_peer_down(struct fleet *f, uint64_t peer, enum fleet_channel channel)
     mutex_lock(&c->lock);
     if ((p = peer_entry(c, peer)) != NULL)
         p->is_up[channel] = false;
+    review_format(c);
     condition_broadcast(&c->changed);
     mutex_unlock(&c->lock);
     each_link(c, take_down, &address);
@@ -540,7 +567,9 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     p = peer_entry(c, from.peer);
     if (m->kind == SAY_HELLO && p != NULL) {
         p->is_older = m->number == 0;
+        p->data_format = m->number;
         on_hello(c, p, from.channel);
+        review_format(c);
     } else if (m->kind == SAY_LEAVING && p != NULL)
         p->is_leaving = true;
     else if (m->kind == SAY_ANNOUNCE)

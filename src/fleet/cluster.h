@@ -51,6 +51,8 @@ void fleet_peer_message(struct fleet *f, struct fleet_address from,
 /* Part of a long replication message has arrived. */
 void fleet_peer_receiving(struct fleet *f, uint64_t peer, uint64_t stream);
 
+/* Call it after fleet_join(), too. */
+void fleet_roster_changed(struct fleet *f);
 /* This replica may now count for commits and lead. */
 void fleet_promote(struct fleet *f);
 

@@ -23,8 +23,9 @@ struct fleet_peer {
     uint64_t id;
     bool is_up[FLEET_CHANNELS]; /* neither: the entry is free */
     bool is_leaving;
-    bool is_older;      /* its hello had no data format */
-    uint64_t opened_ns; /* when it last opened a database that is open here */
+    bool is_older;        /* its hello had no data format */
+    uint32_t data_format; /* the newest that it agrees to */
+    uint64_t opened_ns;   /* when it last opened a database that is open here */
 };
 
 /* How long peers have been opening a database. */

@@ -20,7 +20,8 @@
 #ifndef FORMAT_DATA_FORMAT_H
 #define FORMAT_DATA_FORMAT_H
 
-#define DATA_FORMAT_OLDEST 2u /* that this version can write */
+#define DATA_FORMAT_OLDEST 2u   /* that a lock can have */
+#define DATA_FORMAT_PREVIOUS 6u /* the last release's; whoever leads raises a lower one */
 #define DATA_FORMAT_NEWEST 7u
 
 /* The first format with each feature. */

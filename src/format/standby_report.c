@@ -7,6 +7,7 @@
 
 #include "format/text.h"
 
+#define HOLDER_MARK UINT64_C(0x743466) /* "t4f" */
 #define FORMAT 1
 #define LINE(form, name, member)                                                         \
     TEXT_LINE(name, TEXT_##form, struct standby_report, member)
@@ -24,6 +25,18 @@ static const struct text_line lines[] = {
     LINE(NUMBER, "uploads-later", uploads_later),
     LINE(SENTENCE, "problem", problem),
 };
+
+uint64_t
+standby_holder(uint32_t random, uint32_t data_format)
+{
+    return HOLDER_MARK << 40 | (uint64_t)data_format << 32 | random;
+}
+
+uint32_t
+standby_holder_format(uint64_t holder)
+{
+    return holder >> 40 == HOLDER_MARK ? (uint8_t)(holder >> 32) : 0;
+}
 
 void
 standby_report_encode(struct buffer *out, const struct standby_report *r)

@@ -27,6 +27,14 @@ struct standby_report {
     char problem[512];
 };
 
+/*
+ * The upper half of `holder` has the newest data format that the copier agrees to.  It is not a
+ * line of its own, because t4 0.6.0 could then not share a standby with this version.
+ */
+uint64_t standby_holder(uint32_t random, uint32_t data_format);
+/* 0: the copier has stopped, or does not say. */
+uint32_t standby_holder_format(uint64_t holder);
+
 void standby_report_encode(struct buffer *out, const struct standby_report *r);
 /* Returns OK, CORRUPT, or UNSUPPORTED: a newer version wrote it. */
 t4_status standby_report_decode(struct t4_slice text, struct standby_report *r);

@@ -82,9 +82,10 @@ struct lib_callback {
 };
 
 struct t4_db {
-    struct backends backends; /* [const after open] */
-    struct node *node;        /* [const after open] */
-    struct service *service;  /* [const after open] */
+    struct backends backends;         /* [const after open] */
+    struct node *node;                /* [const after open] */
+    struct service *service;          /* [const after open] */
+    struct format_holds format_holds; /* none: it knows no other server */
     uint32_t *alive;    /* on a page that fork() wipes: 1 in the process that opened */
     int spare_files[4]; /* for t4_close(); -1: none */
     _Atomic uint32_t references; /* the user's, one for each handle and each call */

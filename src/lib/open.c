@@ -430,6 +430,7 @@ open_node(struct opening *o, const struct settings *set)
     options.store = db->backends.store;
     options.formats = db->backends.formats;
     options.avoids_sigbus = true;
+    options.format_holds = &db->format_holds;
     options.fatal = on_fatal;
     options.fatal_arg = db;
     options.deposed = on_deposed;

@@ -178,6 +178,8 @@ t4_status identity_open(struct core *c, struct error *error);
 [[nodiscard]] t4_status identity_write(struct core *c, struct error *error);
 /* Durably marks the directory with this data format, unless it has it or a higher one. */
 t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
+/* The least format that the database should have while we lead it.  Any thread. */
+uint32_t identity_wanted_format(const struct core *c);
 /* Brings the directory's files up to date after a successful start. */
 t4_status identity_upgrade(struct core *c, struct error *error);
 /* Records that the log is new.  Until it has caught up, it vouches for nothing in a re-seed. */

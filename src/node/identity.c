@@ -315,35 +315,37 @@ identity_raise(struct core *c, uint32_t format, struct error *error)
     return T4_OK;
 }
 
+uint32_t
+identity_wanted_format(const struct core *c)
+{
+    const struct node_options *o = &c->options;
+    const struct format_holds *h = o->format_holds;
+
+    if (o->standby != NULL) /* it has its primary's format, whatever that is */
+        return DATA_FORMAT_OLDEST;
+    if (o->database.data_format != 0)
+        return (uint32_t)o->database.data_format;
+    return h != NULL && (h->are_over || (!h->by_peers && !h->by_standby))
+               ? DATA_FORMAT_NEWEST
+               : DATA_FORMAT_PREVIOUS;
+}
+
 t4_status
 identity_upgrade(struct core *c, struct error *error)
 {
-    uint32_t wanted = (uint32_t)c->options.database.data_format;
+    uint32_t asked = (uint32_t)c->options.database.data_format;
     /* With a store, leadership raises the format once this server has the lock. */
-    bool raises = c->leadership == NULL && wanted != 0;
-    t4_status status = identity_raise(c, raises ? wanted : DATA_FORMAT_OLDEST, error);
+    t4_status status = identity_raise(
+        c, c->leadership == NULL ? identity_wanted_format(c) : DATA_FORMAT_OLDEST, error);
 
     if (status != T4_OK)
         return status;
     if (!c->identity.placed)
         place_write(c);
-    if (wanted != 0 && wanted < c->identity.format)
+    if (asked != 0 && asked < c->identity.format)
         LOG_WARN("--data-format has no effect: the database already has a higher format",
                  "hint", "to go back to an earlier version, restore a snapshot with it",
                  NULL);
-    if (wanted == 0 && c->identity.format < DATA_FORMAT_NEWEST)
-        LOG_INFO(
-            c->identity.format == DATA_FORMAT_OLDEST
-                ? "keeping the data format of t4 0.1.0, which has no origins and no users"
-            : c->identity.format < DATA_FORMAT_MERGES
-                ? "keeping the data format of t4 0.3.0, which does not record merges"
-            : c->identity.format < DATA_FORMAT_VOTES
-                ? "keeping the data format of t4 0.4.0"
-            : c->identity.format < DATA_FORMAT_ERAS
-                ? "keeping the data format of t4 0.5.0, which does not store its history"
-                : "keeping the data format of t4 0.6.0, which limits a delete to 64 MiB",
-            "hint", "once no server needs an earlier version, start with --data-format=7",
-            NULL);
     return T4_OK;
 }
 

@@ -199,6 +199,38 @@ compact(struct keeper *k, uint64_t now)
     return LOOK_NS;
 }
 
+/* The members of a cluster raise it with the lock instead: see member_step.c. */
+static uint64_t
+raise_format(struct keeper *k, uint64_t)
+{
+    struct core *c = k->core;
+    struct format_holds *holds = c->options.format_holds;
+    uint32_t wanted = identity_wanted_format(c);
+    struct error error = {0};
+    t4_status status = T4_OK;
+
+    if (holds == NULL || c->options.database.data_format != 0 || c->awaits_copy)
+        return REST_NS;
+    if (wanted > c->identity.format && c->member == NULL && atomic_load(&c->leading)) {
+        if (!role_try(k->role)) /* its holder may be waiting for us to stop */
+            return 10 * MILLISECOND;
+        status = identity_raise(c, wanted, &error);
+        if (status == T4_OK && c->leadership != NULL)
+            leadership_require_format(c->leadership, wanted);
+        role_leave(k->role);
+        intake_wake(k->intake);
+    }
+    if (status != T4_OK) {
+        LOG_WARN("cannot raise the data format; retrying", "reason", error.message, NULL);
+        return REST_NS;
+    }
+    if (c->identity.format < DATA_FORMAT_NEWEST)
+        return FEW_NS;
+    if (c->options.guest == NULL)
+        holds->are_over = true;
+    return REST_NS;
+}
+
 /* --- chores of the leader ------------------------------------------------------------------- */
 
 static uint64_t
@@ -377,6 +409,7 @@ static const struct chore {
     {log_remainders, LEADING},   {notice_outage, ALWAYS},
     {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
     {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
+    {raise_format, ALWAYS},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

@@ -172,6 +172,11 @@ on_raise_format(void *arg, uint32_t data_format, struct error *error)
 
     role_take(l->role);
     status = identity_raise(l->core, data_format, error);
+    /* An upgrade on a full disk must still start, to serve deletes. */
+    if (status == T4_E_NOSPACE && l->core->wal != NULL) {
+        wal_give_up_reserve(l->core->wal);
+        status = identity_raise(l->core, data_format, error);
+    }
     leave_role(l);
     return status;
 }
@@ -771,6 +776,16 @@ on_idle_rounds(void *arg)
 
 /* --- starting ------------------------------------------------------------------------------- */
 
+/* Leadership writes it into the lock when it takes that. */
+static void
+want_format(const struct core *c, struct leadership_ids *ids)
+{
+    uint32_t wanted = identity_wanted_format(c);
+
+    if (wanted > ids->data_format)
+        ids->data_format = wanted;
+}
+
 /* The servers of a new cluster start together, and all adopt the ids of the fastest. */
 static t4_status
 create_store(struct lead *l, const struct leadership_ids *own,
@@ -868,8 +883,7 @@ lead_identify(struct lead *l, struct error *error)
         l->was_fresh = true;
         status = identity_write(l->core, error);
     }
-    if (o->database.data_format > ids.data_format)
-        ids.data_format = (uint32_t)o->database.data_format;
+    want_format(l->core, &ids);
     leadership_set_ids(l->core->leadership, &ids, id->incarnation);
     return status;
 }
@@ -979,8 +993,7 @@ lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
     status = give_log(l, r) ? T4_OK : identity_renew(c, r->lost_index, error);
     if (r->log.generation > ids.generation) /* the log learns it first */
         ids.generation = r->log.generation;
-    if (c->options.database.data_format > ids.data_format)
-        ids.data_format = (uint32_t)c->options.database.data_format;
+    want_format(c, &ids);
     leadership_set_ids(c->leadership, &ids, id->incarnation);
     if (status == T4_OK)
         status = leadership_prepare(c->leadership, id->format, is_voter, out, error);

@@ -343,9 +343,8 @@ log_elections(struct member *m, const struct node_cluster_view *v, uint64_t now)
         return;
     said->unmet_ns = UINT64_MAX;
     LOG_WARN("the cluster does not follow this server's --elections yet", "needs",
-             v->by_majority ? "the object store, and --elections=lock on most voters"
-             : m->core->identity.format < DATA_FORMAT_VOTES
-                 ? "--data-format=5"
+             v->by_majority
+                 ? "the object store, and --elections=lock on most voters"
                  : "the object store, three servers that are not replicas, and "
                    "--elections=majority on all",
              NULL);
@@ -399,13 +398,13 @@ attach_to_store(struct member *m)
     leadership_attach(m->core->leadership, cluster_uploadable(&m->machine));
 }
 
-/* [lock] Only a full election raises the data format, or deals with what was lost. */
+/* [lock] Only a full election begins a new data format, or deals with what was lost. */
 static bool
 needs_fence(const struct member *m)
 {
     const struct core *c = m->core;
 
-    if (c->options.database.data_format > c->identity.format ||
+    if (identity_wanted_format(c) > c->identity.format ||
         m->own.data_format > c->identity.format || c->loss.level != LOSS_NONE ||
         c->options.lead.accept_loss || c->divergence.is_raised ||
         !filling_is_complete(m->lead->filling))
@@ -422,6 +421,8 @@ update_wishes(struct member *m)
     m->machine.o.wants_votes =
         m->options.wants_majority && m->core->identity.format >= DATA_FORMAT_VOTES;
     m->machine.o.needs_fence = needs_fence(m);
+    m->machine.o.wants_swap =
+        member_leads(m) && identity_wanted_format(m->core) > m->known.body.data_format;
     m->machine.o.is_superseded = m->refusing_generation > m->own.generation ||
                                  m->newest_generation > m->own.generation;
     m->machine.o.needs_lock = m->lock_holds > 0 || m->machine.now < m->suspended_until;

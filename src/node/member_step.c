@@ -341,17 +341,17 @@ member_describe_lock(const struct member *m, struct lock_object *out)
     describe_holder(m, &want, out);
 }
 
-/* A server raises the data format with the swap that takes a term, like a single server. */
+/* Only the lock's holder raises the data format: when it takes a term, or while it leads. */
 static void
 raise_format(const struct member *m, struct lock_object *l)
 {
-    uint32_t wanted = (uint32_t)m->core->options.database.data_format;
+    uint32_t wanted = identity_wanted_format(m->core);
 
     if (wanted < m->own.data_format) /* the lock was restored from a backup */
         wanted = m->own.data_format;
     if (lock_has_votes(l) && l->data_format < DATA_FORMAT_VOTES)
         l->data_format = DATA_FORMAT_VOTES;
-    if (l->term != m->known.body.term && wanted > l->data_format)
+    if ((l->term != m->known.body.term || member_leads(m)) && wanted > l->data_format)
         l->data_format = wanted;
 }
 
@@ -632,7 +632,7 @@ offer_for_upload(struct member *m)
     m->unoffered_bytes = 0;
 }
 
-/* A leader by votes swaps the lock while it serves, so no join raises its directory. */
+/* If a leader has raised the lock while it serves, no join raises its directory. */
 static void
 follow_own_lock(struct member *m)
 {

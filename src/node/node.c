@@ -72,6 +72,7 @@ connect(struct node *n)
                                 .limits = &n->limits,
                                 .publication = &n->publication,
                                 .intake = &n->intake,
+                                .role = &n->role,
                                 .checkpoints = &n->lead.checkpoints,
                                 .checkpoint_users = &n->lead.checkpoint_users,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns,

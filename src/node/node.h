@@ -51,6 +51,21 @@ struct usage;
 struct usage_account;
 struct usage_refusal;
 
+/* What keeps all databases of a process from rising to the newest data format (I15). */
+struct format_holds {
+    _Atomic bool by_peers, by_standby; /* some may be unable to read it */
+    _Atomic bool
+        are_over; /* the server's own database has it, so the others may follow */
+};
+
+/* The newest format that a server with these settings agrees to. */
+static inline uint32_t
+node_agreed_format(const struct database_settings *set)
+{
+    return set->data_format == DATA_FORMAT_PREVIOUS ? DATA_FORMAT_PREVIOUS
+                                                    : DATA_FORMAT_NEWEST;
+}
+
 struct node_options {
     struct env *env;
     const char *data_dir;
@@ -108,6 +123,8 @@ struct node_options {
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
     uint64_t host_id; /* a guest's: identifies the set of servers that host it */
     struct shared_quota *shared_quota; /* outlives the node; may be NULL */
+    /* Outlives the node.  NULL: only database.data_format raises it above the previous one. */
+    struct format_holds *format_holds;
     struct scrub_settings scrub;
     struct store_loss known_loss; /* found while it slept */
     struct store_watch *watch;    /* a guest's host's */

@@ -58,6 +58,7 @@ node_options_for_one_task(struct node_options *o, const char *holder)
     o->usage = NULL; /* its leases are not the server's */
     o->guest = NULL;
     o->shared_quota = NULL;
+    o->format_holds = NULL;             /* a job is upgraded before the servers */
     o->store_grace_ns = UINT64_MAX / 4; /* until we lead or fail */
     o->returns = o->yields = true;
     o->database.moved = o->lead.take_over_now = o->lead.discard_divergent_tail =

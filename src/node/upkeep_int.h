@@ -43,6 +43,7 @@ struct keeper {
     struct limits *limits;
     struct publication *publication;
     struct intake *intake;
+    struct role *role;
     struct checkpointer *_Atomic const *checkpoints; /* points to NULL until they start */
     _Atomic uint32_t *checkpoint_users;     /* keeps a cluster from freeing them */
     const _Atomic uint64_t *next_expiry_ns; /* its only views of the evaluation */

@@ -13,7 +13,6 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "catalog/catalog.h"
-#include "format/data_format.h"
 #include "node/cluster.h"
 #include "plugin/object/seal.h"
 #include "reseed/reseed.h"
@@ -645,11 +644,6 @@ make_bump(struct options_reader *r)
 {
     const struct begin_settings *s = &r->out->set.begin;
 
-    if (s->from_snapshot != NULL &&
-        r->out->set.database.data_format == DATA_FORMAT_OLDEST)
-        return options_refuse(
-            r, "data-format",
-            "is too old for --from-snapshot; restore with t4 0.1.0 instead");
     if (s->bump_revision > 0 && s->from_snapshot == NULL)
         return options_refuse(r, "bump-revision", "needs --from-snapshot");
     if (s->above_revision > 0 && (s->from_snapshot == NULL || s->bump_revision > 0))

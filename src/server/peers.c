@@ -291,6 +291,7 @@ on_roster_changed(void *arg)
 
     network_roster_changed(p->network);
     service_roster_changed(p->parts.service);
+    fleet_roster_changed(p->parts.fleet);
     if (roster_find(p->roster, p->self.id, &self)) {
         if (self.was_promoted) {
             node_cluster_promote(p->node);
@@ -651,6 +652,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                                                      .unsent = unsent_in_stream,
                                                      .silence_ms = server_silence_ms});
     service_roster_changed(parts->service);
+    fleet_roster_changed(parts->fleet);
     roster_start(p->roster);
     network_start(p->network);
     listen_serve_tls(p->listen, on_accept, p);

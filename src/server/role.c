@@ -43,6 +43,7 @@ struct promotion_signs {
 struct site_watch {
     const struct run_options *options;
     struct role_events events;
+    struct format_holds *holds;
     struct lazy_thread thread, other_thread;
     struct mutex lock;
     struct condition looked;
@@ -331,19 +332,38 @@ read_other(struct site_watch *w, const struct site_object *own,
     return status == T4_OK && out->other_site.counter == 0 ? T4_E_NOTFOUND : status;
 }
 
+/* `status` and `other` come from read_other().  A standby that is silent may be an old one. */
+static bool
+standby_holds_format(struct site_watch *w, t4_status status,
+                     const struct site_object *other)
+{
+    struct standby_report report;
+
+    if (w->options->set.standby.source == NULL || w->holds->are_over ||
+        status == T4_E_NOTFOUND || (status == T4_OK && other->role == SITE_FENCED))
+        return false;
+    return status != T4_OK || other->role != SITE_STANDBY ||
+           standby_read_report(w->options->other_site.env, w->other, OTHER_LOOK_NS,
+                               &report, &(struct error){0}) != T4_OK ||
+           standby_holder_format(report.holder) < DATA_FORMAT_NEWEST;
+}
+
 /* It has its own thread, because a standby that hangs must not delay the looks at our store. */
 static uint64_t
 look_at_other(void *watch)
 {
     struct site_watch *w = watch;
     struct promotion_signs signs = {0};
+    t4_status status = T4_E_UNAVAILABLE;
     struct site_object own;
 
     mutex_lock(&w->lock);
     own = w->site;
     mutex_unlock(&w->lock);
-    if (own.role != SITE_PRIMARY || own.must_fence ||
-        read_other(w, &own, &signs) != T4_OK)
+    if (own.role == SITE_PRIMARY) /* until it is fenced, the old primary is no standby */
+        status = own.must_fence ? T4_E_NOTFOUND : read_other(w, &own, &signs);
+    w->holds->by_standby = standby_holds_format(w, status, &signs.other_site);
+    if (status != T4_OK)
         set_watched(w, NULL);
     mutex_lock(&w->lock);
     w->signs.other_site = signs.other_site;
@@ -824,13 +844,16 @@ has_store(const struct site_watch *w)
 }
 
 struct site_watch *
-role_new(const struct run_options *o, const struct role_events *events)
+role_new(const struct run_options *o, struct format_holds *holds,
+         const struct role_events *events)
 {
     struct site_watch *w = mem_zalloc(sizeof *w);
     const char *next = o->backends.next_store;
 
     w->options = o;
     w->events = *events;
+    w->holds = holds;
+    holds->by_standby = o->set.standby.source != NULL;
     w->objects = backends_object_options(&o->backends);
     if (has_store(w))
         w->url = mem_strdup(o->backends.place.object_store);

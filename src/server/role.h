@@ -26,9 +26,11 @@ struct role_events {
 };
 
 struct fleet;
+struct format_holds;
 struct node;
 struct site_watch;
-struct site_watch *role_new(const struct run_options *o,
+/* It keeps holds->by_standby up to date. */
+struct site_watch *role_new(const struct run_options *o, struct format_holds *holds,
                             const struct role_events *events);
 void role_free(struct site_watch *w);
 

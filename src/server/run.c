@@ -119,6 +119,7 @@ struct server {
     struct audit_file *audit;
     struct tracer *tracer; /* NULL unless tracing is on */
     struct node_options node_options;
+    struct format_holds format_holds;
     struct node *node;
     struct service *service;
     struct fleet *_Atomic fleet;
@@ -925,8 +926,9 @@ open_node(struct server *s, struct error *error)
     options.lock_wanted = lock_wanted;
     options.clustered = s->peers != NULL;
     options.standby = standby_for_nodes(s->standby);
-    if (options.standby != NULL)
-        options.database.data_format = 0;
+    options.format_holds = &s->format_holds;
+    s->format_holds.by_peers = options.clustered; /* until the fleet has heard them all */
+    s->format_holds.are_over = false;
     options.new_member_id = fleet_earlier_member_id(&s->options);
     options.wants_majority = wants_majority(s);
     st = options.clustered ? peers_identify(s->peers, &options, error) : T4_OK;
@@ -1475,7 +1477,8 @@ server_run(const struct given_settings *given, char *const *environment,
     if (o->etcd != NULL)
         etcd_flags_log(o->etcd);
     s.apply_users = apply_users;
-    s.role = role_new(o, &(struct role_events){show_wait, vacant, fatal, &s});
+    s.role =
+        role_new(o, &s.format_holds, &(struct role_events){show_wait, vacant, fatal, &s});
     status = serve(&s);
     role_free(s.role);
     emptied_clean_up();

@@ -65,7 +65,8 @@ standby_start(const struct standby_options *options)
                                          false,
                                          0};
     env->random(env->state, &s->id, sizeof s->id);
-    s->id |= 1;
+    s->id =
+        standby_holder((uint32_t)s->id, node_agreed_format(&s->options.set->database));
     s->home = home_of(options->set);
     s->report_ns = env_now_ns(env);
     s->site = objectlog_new(

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""upgrade.t - from the chart and image of 0.4.0 to these and back, at data format 4.
+"""upgrade.t - from the chart and image of 0.6.0 to these and back at data format 6, and then to format 7.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -15,7 +15,7 @@ import t4test
 from nodetest import ROOT, WEB, Scenario, Witness, inline, kubectl, sh
 
 TAP = t4test.Tap()
-OLD = "0.4.0"
+OLD = "0.6.0"
 
 
 def expect(version, data_format):
@@ -28,25 +28,25 @@ def expect(version, data_format):
 
 with Scenario(TAP, "upgrade") as scenario:
     node.push("t4:" + OLD)
-    values = node.three_servers() | node.users()
+    values = node.three_servers() | node.users() | {"extraArgs": ["--data-format=6"]}
     node.install(values, chart="%s/packaging/chart-%s.tgz" % (t4test.BUILD_DIR, OLD))
-    expect(OLD, 4)
+    expect(OLD, 6)
     with Witness(TAP, scenario.endpoint, WEB) as witness:
         node.upgrade(values)
         witness.check("the new chart")
-        expect(node.VERSION, 4)
+        expect(node.VERSION, 6)
 
         sh(inline("Maintenance", "helm rollback"))
         node.settle()
         witness.check("the way back")
-        expect(OLD, 4)
+        expect(OLD, 6)
 
         values["image"] = {"tag": OLD}
         node.upgrade(values)
         values["image"] = {"tag": node.VERSION}
         node.upgrade(values)
         witness.check("forward again, with image.tag")
-        node.upgrade(values | {"extraArgs": ["--data-format=5"]})
+        node.upgrade(values | {"extraArgs": []})
         witness.check("a raised format")
-        expect(node.VERSION, 5)
+        expect(node.VERSION, 7)
 TAP.done()

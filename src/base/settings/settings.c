@@ -296,6 +296,20 @@ read_permissions(const char *text, int64_t *out)
 }
 
 static const char *
+read_data_format(const struct setting *s, const char *text, int64_t *out)
+{
+    /* Tests make databases of format 5, to see their raise and their copies without eras. */
+    if (strcmp(text, "test-5") == 0) {
+        *out = 5;
+        return NULL;
+    }
+    if (!value_parse_int(text, out) || *out < 2 || *out > 5)
+        return read_number(s, text, out);
+    return "is no longer written; remove this setting, or give 6 to keep the way back to "
+           "t4 0.6.0";
+}
+
+static const char *
 set_text(const struct setting *s, const char *text, const char **member)
 {
     if (text[0] == '\0')
@@ -345,7 +359,9 @@ setting_set(const struct setting *s, const char *text, struct settings *out)
         why = read_retention(text, out->database.compaction_mode == COMPACTION_REVISION,
                              &number);
         break;
-    default: why = read_number(s, text, &number);
+    default:
+        why = member == &out->database.data_format ? read_data_format(s, text, &number)
+                                                   : read_number(s, text, &number);
     }
     if (why != NULL)
         return why;

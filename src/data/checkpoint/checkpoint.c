@@ -586,6 +586,8 @@ checkpoint(struct checkpointer *c, bool is_forced, const struct checkpoint_objec
     bool by_time, is_owed;
     t4_status status;
 
+    if (objectlog_lock(c->log)->data_format < DATA_FORMAT_NEWEST) /* it may have risen */
+        objectlog_look_at_lock(c->log, &(struct error){0});
     mutex_lock(&c->lock);
     is_owed = !is_forced && owed_at(c) <= checkpointer_now(c);
     mark = c->mark;

@@ -135,7 +135,7 @@ too_large(const struct run_target *t, const char *what, uint64_t limit,
     return error_hint(error, "%s%s", remedy,
                       has_format(t, DATA_FORMAT_LARGE_RUNS)
                           ? ""
-                          : ", or start the servers with --data-format=7");
+                          : ", or let the data format rise to 7 (see t4 doctor)");
 }
 
 /* Puts the writer's current file into the store and into the run. */

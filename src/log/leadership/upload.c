@@ -39,7 +39,8 @@ enum work {
     WORK_STOP = 8,
     WORK_DECIDED = 16, /* the oldest segment in flight has an outcome */
     WORK_CHECK = 32,   /* see store_check.c */
-    WORK_REMEMBER = 64
+    WORK_REMEMBER = 64,
+    WORK_RAISE = 128
 };
 
 static bool
@@ -145,6 +146,9 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
         work |= WORK_UPLOAD; /* even with nothing to send, it takes the lock */
     if (look_at(l) <= now)
         work |= WORK_LOOK;
+    if (uploads && (!l->options.built_in || l->taken) && l->not_before_ns <= now &&
+        l->required > objectlog_lock(l->chain)->data_format)
+        work |= WORK_RAISE;
     if (next > now + LOCK_LOOK_NS) /* the built-in store needs no look */
         next = now + LOCK_LOOK_NS;
     *sleep_ns = next > now ? next - now : 0;
@@ -285,7 +289,10 @@ note_sent(struct leadership *l, const struct batch *b, uint64_t limit)
 void
 leadership_require_format(struct leadership *l, uint32_t data_format)
 {
-    atomic_store(&l->required, data_format);
+    mutex_lock(&l->lock);
+    l->required = data_format;
+    condition_signal(&l->wake);
+    mutex_unlock(&l->lock);
 }
 
 /* Call it after reading entries, and before the store gets them (I15). */
@@ -806,6 +813,9 @@ do_work(struct leadership *l, unsigned work, struct error *error)
         status = remember_while_idle(l, error);
     if (status == T4_OK && (work & WORK_LOOK))
         status = look(l, error);
+    if (status == T4_OK && (work & WORK_RAISE) &&
+        (status = raise_format(l, error)) != T4_OK)
+        status = look_later(l, status);
     if (status == T4_OK && (work & WORK_CHECK))
         status = store_check(l, error);
     if (status == T4_OK && (work & WORK_CHECK))

@@ -355,7 +355,7 @@ lock_on_read(struct cluster *c, const struct cluster_event *ev)
         c->lock_proof = ev->id;
         if (!c->swap.open)
             keep_members(c);
-        if (!c->swap.open && c->lock.claimed)
+        if (!c->swap.open && (c->lock.claimed || c->o.wants_swap))
             answer_claim(c);
         leader_progress(c);
     }
@@ -368,6 +368,8 @@ wants_read(const struct cluster *c)
         return true;
     if (c->role == CLUSTER_FOLLOWER)
         return !c->swap.open && !c->fetching && (c->look || has_timed_out(c, false));
+    if (c->o.wants_swap && !c->swap.open) /* it follows a read, as after a claim */
+        return true;
     if (c->by_votes)
         return c->lock.epoch != c->electors.epoch ||
                c->now - c->read_at >= c->o.idle_read;

@@ -310,6 +310,7 @@ struct cluster_options {
     /* And these: the operator's choice; something needs the other rule for now; the servers. */
     bool wants_votes, needs_lock, may_vote[CLUSTER_MAX];
     bool needs_fence; /* this too: a handover must read the store before writes resume */
+    bool wants_swap;  /* this too: it leads, and has news for the lock */
     bool is_superseded; /* this too: it has heard from a server of a later generation */
     /* This too: our promise, if it comes from another history than the lock; or 0. */
     uint64_t foreign_promise;
