@@ -1,4 +1,4 @@
 // This is the path of the Go implementation, so that one replace directive switches a program.
 module github.com/t4db/t4
 
-go 1.21
+go 1.27

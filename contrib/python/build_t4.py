@@ -3,7 +3,7 @@
 
     python3 build_t4.py [INCLUDEDIR [LIBDIR]]     default: what pkg-config says of t4
 
-Needs cffi (Debian: python3-cffi) but no compiler, because the library is loaded at run time.
+Needs cffi but no compiler, because the library is loaded at run time.
 Reading the headers avoids a second copy of the declarations.
 
 SPDX-License-Identifier: Apache-2.0

@@ -15,12 +15,8 @@ import tempfile
 from pathlib import Path
 
 from setuptools import Distribution, setup
+from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_py import build_py
-
-try:
-    from setuptools.command.bdist_wheel import bdist_wheel
-except ImportError:  # before setuptools 70.1
-    from wheel.bdist_wheel import bdist_wheel
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
@@ -57,7 +53,7 @@ def bundle_library(target: Path) -> None:
         for command in ([TOP / "configure", "-q", "--disable-server", "--with-luajit"],
                         ["make", "-s", f"-j{len(os.sched_getaffinity(0))}"]):
             if not shutil.which(command[0]) or subprocess.call(command, cwd=build, env=env) != 0:
-                sys.exit("cannot compile libt4. Install gcc, make and any packages named above, "
+                sys.exit("cannot compile libt4. Install GCC 16, make and any packages named above, "
                          "or set T4_SYSTEM_LIBRARY=1 to use an installed libt4")
         copy_library(Path(build), "plugins", target)
 
@@ -81,7 +77,7 @@ class Package(Distribution):
 
 class Wheel(bdist_wheel):
     def get_tag(self) -> tuple[str, str, str]:
-        """libt4 does not use Python's C API, so one wheel serves all Python versions."""
+        """libt4 does not use Python's C API, so one wheel also serves later Pythons."""
         platform = "linux_" + Path(PREBUILT).name.split("-")[0] if PREBUILT else super().get_tag()[2]
         return "py3", "none", platform
 

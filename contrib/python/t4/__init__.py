@@ -16,8 +16,6 @@ use a Watch or an iterator.  After os.fork(), the child must open its own databa
 SPDX-License-Identifier: Apache-2.0
 """
 
-from __future__ import annotations
-
 import collections
 import datetime
 import json
