@@ -6,7 +6,11 @@
 #
 # SPDX-License-Identifier: Apache-2.0
 FROM docker.io/library/debian:12-slim AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc make pkg-config protobuf-c-compiler python3
+RUN apt-get update && apt-get install -y --no-install-recommends binutils ca-certificates make pkg-config protobuf-c-compiler
+COPY --from=docker.io/mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
+COPY .python-version /source/
+COPY contrib/toolchain /source/contrib/
+RUN /source/contrib/toolchain /usr/local
 COPY . /source
 WORKDIR /build
 ARG CFLAGS=-O2

@@ -38,7 +38,7 @@ OPERATOR_CONFIG = {"User": CONFIG["User"], "Entrypoint": ["/t4-operator"],
 def check_tools(architectures: list[str]) -> None:
     tools = {"make": "make", "pkg-config": "pkg-config", "protoc-c": "protobuf-c-compiler"}
     for arch in architectures:
-        tools[TRIPLETS[arch] + "-gcc"] = "gcc-" + TRIPLETS[arch].replace("_", "-")
+        tools[TRIPLETS[arch] + "-readelf"] = "binutils-" + TRIPLETS[arch].replace("_", "-")
     missing = [package for tool, package in tools.items() if not shutil.which(tool)]
     if missing:
         sys.exit("mkimage: tools are missing. Run as root: apt-get install " + " ".join(missing))
@@ -50,12 +50,14 @@ def install_t4(sysroot: Sysroot, build: Path, root: Path) -> None:
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
     env.update(PKG_CONFIG_PATH="", PKG_CONFIG_SYSROOT_DIR=str(path),
                PKG_CONFIG_LIBDIR=f"{path}/usr/lib/{triplet}/pkgconfig:{path}/usr/share/pkgconfig")
+    compiler = env.get("CC", "gcc") if triplet.startswith(os.uname().machine) else triplet + "-gcc"
     build.mkdir(exist_ok=True)
     subprocess.run([TOP / "configure", "-q", "--prefix=/usr", "--with-luajit", "--host=" + triplet,
-                    "cross_compiling=yes", f"CC={triplet}-gcc --sysroot={path}",
+                    "cross_compiling=yes", f"CC={compiler} --sysroot={path}",
                     f"CFLAGS={env.get('CFLAGS', '-O2')} -fstack-protector-strong",
                     f"CPPFLAGS=-D_FORTIFY_SOURCE=2 -isystem {path}/usr/include/{triplet} -isystem {path}/usr/include",
-                    f"LDFLAGS=-s -Wl,-z,relro,-z,now -L{path}/usr/lib/{triplet}"],
+                    f"LDFLAGS=-s -Wl,-z,relro,-z,now -L{path}/usr/lib/{triplet} "
+                    f"-Wl,-rpath-link,{path}/usr/lib/{triplet}:{path}/lib/{triplet}"],
                    cwd=build, env=env, check=True)
     subprocess.run(["make", "-s", f"-j{len(os.sched_getaffinity(0))}", "install-runtime",
                     "install-openid", f"DESTDIR={root}"], cwd=build, env=env, check=True)

@@ -9,7 +9,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-CLEAN_ENV = ["env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive",
+TOOLCHAIN = "opt/toolchain"
+CLEAN_ENV = ["env", "-i", f"PATH=/{TOOLCHAIN}/bin:/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive",
              "PIP_CERT=/etc/ssl/certs/ca-certificates.crt", "NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt"]
 APT = "apt-get -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "
 
@@ -39,6 +40,11 @@ def create(root: Path, cache: Path, suite: str, packages: Sequence[str] = ()) ->
             sys.exit(f"debootstrap could not install {suite}:\n{done.stdout[-2000:]}")
         partial.rename(base)
     subprocess.run(["sh", "-ec", COPY, base, root], check=True)
+
+
+def add_toolchain(root: Path, *architectures: str) -> None:
+    """Gives it GCC 16 and Python 3.15, which Debian lacks."""
+    subprocess.run([Path(__file__).resolve().parents[1] / "toolchain", root / TOOLCHAIN, *architectures], check=True)
 
 
 def enter(root: Path) -> list[str]:

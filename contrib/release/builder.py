@@ -29,6 +29,7 @@ class Builder:
         self.source, self.out = self.root / "srv/t4", self.root / "srv/out"
         self.variables = [f"ARCH={arch}", "SOURCE_DATE_EPOCH=" + git("log", "-1", "--format=%ct", commit),
                           "PYTHONHASHSEED=0", "CCACHE_DIR=/var/cache/ccache", "CCACHE_DEPEND=1",
+                          "CCACHE_COMPILERCHECK=%compiler% --version",  # each run installs it again
                           "DEB_CFLAGS_STRIP=-g",  # the programs are stripped anyway
                           "DEB_BUILD_OPTIONS=noautodbgsym " + os.environ.get("DEB_BUILD_OPTIONS", "")]
 
@@ -47,6 +48,7 @@ class Builder:
         """Creates the system, or updates the one of an earlier run."""
         self.root.mkdir(parents=True, exist_ok=True)
         self.log.write_text("")
+        bare_debian.add_toolchain(self.root, self.arch)
         security = self.root / "etc/apt/sources.list.d/security.list"
         if not security.exists():
             bare_debian.create(self.root, self.root.parent, SUITE)
@@ -60,14 +62,13 @@ class Builder:
             [ $ARCH = $(dpkg --print-architecture) ] || cross="-a $ARCH -P cross"
             dpkg --add-architecture $ARCH; dpkg --configure --pending
             {APT} update --error-on=any; {APT} dist-upgrade
-            {APT} install ca-certificates ccache python3-venv libcmocka-dev:$ARCH libc6-dev:$ARCH protobuf-compiler-grpc
+            {APT} install ca-certificates ccache libcmocka-dev:$ARCH libc6-dev:$ARCH protobuf-compiler-grpc
             {APT} build-dep $cross /srv/t4/contrib
-            {APT} install gcc-$(dpkg-architecture -a$ARCH -qDEB_HOST_GNU_TYPE | tr _ -)
             {APT} clean""")
 
     def compile(self) -> None:
         self.run("compiling the Debian packages",
-                 "CC=/usr/lib/ccache/$(dpkg-architecture -a$ARCH -qDEB_HOST_GNU_TYPE)-gcc /srv/t4/contrib/debian/mkdeb $ARCH")
+                 'CC="ccache $(dpkg-architecture -a$ARCH -qDEB_HOST_GNU_TYPE)-gcc" /srv/t4/contrib/debian/mkdeb $ARCH')
 
     def repack(self) -> None:
         """The wheel and the images get the packages' programs, so nothing is compiled twice."""

@@ -31,7 +31,7 @@ def check_needs(key: str) -> None:
     """Finds what would otherwise fail after the long build."""
     if not key:
         sys.exit(f"mkrelease: name the GnuPG key that signs the release, as in make release KEY=FINGERPRINT, or give KEY={UNSIGNED}")
-    if missing := [tool for tool in ("apt-config", "debootstrap", "git", "go") if not shutil.which(tool)]:
+    if missing := [tool for tool in ("apt-config", "debootstrap", "git", "go", "micromamba") if not shutil.which(tool)]:
         sys.exit(f"mkrelease: install {', '.join(missing)} first")
     if os.geteuid() != 0:
         sys.exit("mkrelease: run this as root, because it builds in a Debian system of its own")
@@ -85,7 +85,7 @@ def main() -> None:
     files = work / "release.new"
     shutil.rmtree(files, ignore_errors=True)
     files.mkdir()
-    for builder in reversed(builders):  # each has built python3-t4, and the first one's stays
+    for builder in builders:
         for path in filter(Path.is_file, builder.out.iterdir()):
             shutil.copyfile(path, files / path.name)
     sbom.write(files, version, commit, [builder.root for builder in builders])

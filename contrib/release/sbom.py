@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from bare_debian import TOOLCHAIN
+
 Component = dict[str, Any]
 
 
@@ -33,6 +35,11 @@ def debian_package(record: str) -> Component:
     source = fields.get("Source", fields["Package"]).split()[0]
     return library("deb/debian", fields["Package"], fields["Version"],
                    f"?arch={fields['Architecture']}&distro=debian-12&upstream={quote(source)}")
+
+
+def conda_package(record: Path) -> Component:
+    fields = json.loads(record.read_text())
+    return library("conda", fields["name"], fields["version"], f"?build={fields['build']}&channel=conda-forge")
 
 
 def go_modules(program: bytes) -> Iterator[Component]:
@@ -82,6 +89,7 @@ def tools(builders: list[Path], files: list[Component]) -> list[Component]:
     (go,) = {part["version"] for file in files for part in file.get("components", []) if part["name"] == "stdlib"}
     return [{"type": "operating-system", "name": "debian", "version": debian},
             {"type": "application", "name": "go", "version": go},
+            *in_order(conda_package(record) for root in builders for record in root.glob(TOOLCHAIN + "/conda/conda-meta/*.json")),
             *in_order(debian_package(record) for root in builders
                       for record in (root / "var/lib/dpkg/status").read_text().strip().split("\n\n"))]
 

@@ -12,7 +12,7 @@ import shlex
 import tempfile
 from pathlib import Path
 
-from packagetest import APT, BUILD, HOST, TAP, Shell, add_python, fresh_debian, isolated, need
+from packagetest import BUILD, HOST, TAP, Shell, fresh_debian, isolated, need
 
 # isort: split
 import bare_debian
@@ -29,7 +29,7 @@ USER_NAMESPACE = """(while [ /proc/$$/ns/user -ef /proc/self/ns/user ]; do sleep
      echo 0 0 65536 | tee /proc/$$/{gid,uid}_map >/dev/null) &
     exec unshare --user --mount sh -c 'until grep -q . /proc/self/uid_map; do sleep 0.1; done; exec "$@"' - """
 
-need("debootstrap", "git", "ip")
+need("debootstrap", "git", "ip", "micromamba")
 builder = Builder(WORK, "arm64", git("rev-parse", "HEAD"))
 builder.prepare()
 builder.compile()
@@ -42,9 +42,7 @@ with tempfile.TemporaryDirectory(dir=WORK) as root:
         HOST.run(f"""cd {newer}/srv; cp usr/bin/qemu-aarch64 {root}/opt
             sed 's|:/usr/[^:]*:|:/opt/qemu-aarch64:|' $(find . -name qemu-aarch64.conf) >{root}/opt/binfmt""")
     debian = Shell(*bare_debian.enter(Path(root)), *builder.variables)
-    add_python(root)
-    debian.run(APT + """install libasan8:arm64 libubsan1:arm64
-        cd /srv/out/packaging/deb/t4; cp -an /srv/t4/. .; make -C build python-libraries""")
+    debian.run("cd /srv/out/packaging/deb/t4; cp -an /srv/t4/. .; make -C build python-libraries")
     worked, output = isolated(debian).attempt(USER_NAMESPACE + "bash -ec " + shlex.quote(TESTS))
     HOST.run(f"cp -au {root}/var/cache/ccache {builder.root}/var/cache")
 LOG.write_text(output)

@@ -10,7 +10,7 @@ import re
 import shlex
 from pathlib import Path
 
-from packagetest import APT, ARCH, HOST, TAP, VERSION, fresh_debian, isolated, need, release_files
+from packagetest import APT, ARCH, HOST, TAP, VERSION, add_python, add_toolchain, fresh_debian, isolated, need, release_files
 
 WHEEL = f"t4-{VERSION}-*{platform.machine()}.whl"
 PYTHON = """cd $(mktemp -d); /venv/bin/python -c '
@@ -35,7 +35,7 @@ def check_bill(files):
         for path in sorted(files.glob(pattern)):
             TAP.equal(names - parts[path.name], set(), f"it has the libraries in {path.name}")
     tools = {tool["name"] for tool in bill["metadata"]["tools"]["components"] if tool["version"]}
-    TAP.equal({"debian", "go", "binutils"} - tools, set(), "it has the versions of the build tools")
+    TAP.equal({"debian", "go", "binutils", "python", "libgcc"} - tools, set(), "it has the versions of the build tools")
     return parts
 
 
@@ -49,11 +49,12 @@ def check_licenses(files, parts):
 
 def check_plugins(suite, debian):
     debian.check(f"{suite}: its plugins find their libraries", """for plugin in /venv/lib/*/site-packages/t4/lib/t4/*.so; do
-        python3 -c "import ctypes; print(ctypes.CDLL('$plugin'))"; done""", "s3.so")
+        /venv/bin/python -c "import ctypes; print(ctypes.CDLL('$plugin'))"; done""", "s3.so")
 
 
-def use_wheel(suite, debian):
-    debian.run(f"{APT} install python3-venv ca-certificates; python3 -m venv /venv; /venv/bin/pip install /srv/{WHEEL}")
+def use_wheel(suite, root, debian):
+    add_python(root)
+    debian.run(f"{APT} install ca-certificates; python3.15 -m venv /venv; /venv/bin/pip install /srv/{WHEEL}")
     debian.check(f"{suite}: the wheel serves a put and a get", PYTHON, "b'hello'")
     check_plugins(suite, debian)
 
@@ -76,10 +77,11 @@ def use_packages(suite, debian):
     debian.run(APT + "purge t4 libt4-0")
 
 
-def use_git_url(suite, debian):
+def use_git_url(suite, root, debian):
     """With the packages that the archive's own guide names."""
+    add_toolchain(root)
     debian.run(f"""tar -C /opt -xf /srv/t4-{VERSION}.tar.gz; cd /opt/t4-{VERSION}; /venv/bin/pip uninstall -y t4
-        {APT} install git $(grep -A1 'apt install gcc' sql-like-docs/guide/install.md | sed 's/.*install//' | tr -d '\\\\')
+        {APT} install git $(grep -A1 'apt install binutils' sql-like-docs/guide/install.md | sed 's/.*install//' | tr -d '\\\\')
         git init -q; git add -Af; git -c user.name=test -c user.email= commit -qm release""")
     debian.check(f"{suite}: pip installs from a git URL",
                  f"CFLAGS=-O0 /venv/bin/pip install git+file:///opt/t4-{VERSION}#subdirectory=contrib/python\n{PYTHON}", "b'hello'")
@@ -87,17 +89,17 @@ def use_git_url(suite, debian):
 
 
 def main():
-    need("debootstrap", "git", "ip")
+    need("debootstrap", "git", "ip", "micromamba")
     files = release_files()
     HOST.check("the checksums match", f"cd {files}; sha256sum --check SHA256SUMS")
     check_licenses(files, check_bill(files))
     for suite in ("bookworm", "trixie"):
         with fresh_debian(suite, packages=()) as (root, debian):
             HOST.run(f"cp {files}/* {root}/srv")
-            use_wheel(suite, debian)  # before the packages bring libraries that it may lack
+            use_wheel(suite, root, debian)  # before the packages bring libraries that it may lack
             use_image(suite, root, debian)
             use_packages(suite, debian)
-            use_git_url(suite, debian)
+            use_git_url(suite, root, debian)
     TAP.done()
 
 

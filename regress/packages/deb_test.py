@@ -4,7 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
-from packagetest import APT, BUILD, HOST, SRC, TAP, VERSION, booted, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, VERSION, add_toolchain, booted, fresh_debian, need
 
 INSTALL = APT + "install /srv/new/*.deb"
 GET = "t4 get greeting"
@@ -35,8 +35,6 @@ def first_install(debian):
     debian.check("Lua runs in the unit's sandbox", """cd /tmp
         printf '#!t4 lua name=m\nfunction f(n) return n * 111 end' >m.lua
         t4 script load m.lua; t4 script call m.f 7""", "777")
-    debian.check("python3-t4 passes the binding's tests",
-                 "cd /tmp; cp /srv/source/contrib/python/test_t4.py .; python3 -m unittest test_t4")
 
 
 def upgrade(debian):
@@ -87,17 +85,18 @@ def replace_manual_install(debian):
         rm /etc/systemd/system/t4.service /usr/local/bin/t4; {INSTALL}; {GET}""", "manual")
 
 
-def develop(debian):
+def develop(root, debian):
     debian.run(APT + "install gcc libc6-dev make pkg-config dpkg-dev")
     debian.check("libt4-dev builds a program, dynamically and statically", """cp -r /srv/source/contrib/embed /tmp
         cd /tmp/embed; make; ./embed data; make clean; make STATIC=1; ./embed data""", "run 2 is over")
+    add_toolchain(root)
     mkdeb = "cd /tmp; HOME=/tmp DEB_BUILD_OPTIONS=noopt setpriv --reuid=nobody /srv/source/contrib/debian/mkdeb"
     missing = debian.attempt(mkdeb)[1].partition("apt-get install ")[2]
     debian.check("the packages that mkdeb asks for are enough for a build without root",
                  f"{APT} install {missing} {mkdeb}; ls t4_*.deb")
 
 
-need("debootstrap", "lintian", "systemd-nspawn", "pgrep", "git")
+need("debootstrap", "lintian", "systemd-nspawn", "pgrep", "git", "micromamba")
 HOST.check("lintian has no errors or warnings", f"lintian --fail-on error,warning {BUILD}/packaging/deb/*.changes")
 with fresh_debian() as (folder, online):
     copy_packages(folder)
@@ -105,5 +104,5 @@ with fresh_debian() as (folder, online):
     with booted(folder, "t4-test", "--private-network") as system:
         for step in (first_install, upgrade, remove_and_purge, three_servers, replace_manual_install):
             step(system)
-    develop(online)
+    develop(folder, online)
 TAP.done()

@@ -84,15 +84,19 @@ def fresh_debian(suite=None, packages=("systemd", "systemd-sysv", "dbus")):
 
 
 def add_python(root):
-    """Gives a Debian a copy of this Python, which the tests need and Debian does not have."""
+    """Gives a Debian a copy of this Python, which the wheel needs, and no compiler."""
     prefix, name = Path(sys.base_prefix).resolve(), "python%d.%d" % sys.version_info[:2]
     assert prefix != Path("/usr"), "this needs a Python in a folder of its own, such as one from pyenv"
     shutil.copytree(prefix, Path(root, "opt", name), symlinks=True)
     Path(root, "usr/bin", name).symlink_to(f"/opt/{name}/bin/{name}")
 
 
+def add_toolchain(root):
+    bare_debian.add_toolchain(Path(root))
+
+
 def add_node(root, debian):
-    """Likewise for Node.js and npm, because Debian's are too old for Azurite."""
+    """Copies Node.js and npm, because Debian's are too old for Azurite."""
     debian.run(APT + "install libatomic1")
     shutil.copy(shutil.which("node"), Path(root, "usr/bin"))
     shutil.copytree(Path(shutil.which("npm")).resolve().parents[1], Path(root, "opt/npm"), symlinks=True)

@@ -13,7 +13,7 @@ from packagetest import BUILD, HOST, SRC, TAP, Shell, need, release_files
 
 AGAIN = BUILD + "/packaging/again"
 
-need("debootstrap", "git", "go", "gpg")
+need("debootstrap", "git", "go", "gpg", "micromamba")
 first = release_files()
 architectures = " ".join(path.stem.split("_")[-1] for path in first.glob("t4_*.deb"))
 HOST.run(f"rm -rf {AGAIN}; mkdir -p {AGAIN}")

@@ -12,7 +12,7 @@ import contextlib
 import os
 import re
 
-from packagetest import APT, BUILD, HOST, SRC, TAP, add_node, add_python, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, add_node, add_toolchain, fresh_debian, need
 
 SUITE, NEWEST = os.environ["T4_SUITE"], "trixie"
 
@@ -42,7 +42,7 @@ def run_tests(debian, command):
 def fresh_checkout():
     with fresh_debian(SUITE, packages=()) as (root, debian):
         HOST.run(f"mkdir {root}/srv/t4; cd {SRC}; git ls-files -co --exclude-standard | tar -cT- | tar -xC {root}/srv/t4")
-        add_python(root)
+        add_toolchain(root)
         yield root, debian
 
 
@@ -81,7 +81,7 @@ def use_packages(debian):
         for request in 1 2 3; do http /livez | grep '200 OK'; done""")
 
 
-need("debootstrap", "git")
+need("debootstrap", "git", "micromamba")
 # On a system of its own, because the packages of another command would hide one that it forgets.
 with fresh_checkout() as (_, bare):
     run_tests(bare, "check")

@@ -6,7 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import tempfile
 
-from packagetest import APT, BUILD, HOST, SRC, TAP, VERSION, Shell, fresh_debian, need
+from packagetest import APT, BUILD, HOST, SRC, TAP, VERSION, Shell, add_python, fresh_debian, need
 
 import installed
 
@@ -28,11 +28,12 @@ with tempfile.TemporaryDirectory(dir=BUILD + "/packaging") as scratch:
 
     with fresh_debian() as (root, debian):
         HOST.run(f"cd {root}/srv; cp {FOLDER}/test_t4.py {BUILD}/t4-{VERSION}-*.whl .")
-        debian.run(APT + "install python3-venv ca-certificates")
+        debian.run(APT + "install ca-certificates")
+        add_python(root)
         debian.check("the wheel works on a machine that has only Python",
-                     f"cd /srv; python3 -m venv venv; venv/bin/pip install *.whl; {TEST}")
+                     f"cd /srv; python3.15 -m venv venv; venv/bin/pip install *.whl; {TEST}")
         debian.check("every plugin finds its libraries there", """
             for plugin in /srv/venv/lib/*/site-packages/t4/lib/t4/*.so; do
-                python3 -c "import ctypes; print(ctypes.CDLL('$plugin'))"
+                python3.15 -c "import ctypes; print(ctypes.CDLL('$plugin'))"
             done""", "s3.so")
 TAP.done()
