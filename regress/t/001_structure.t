@@ -32,7 +32,7 @@ use Test::More;
 
 my $MAX_LINES = 1500;
 my %ISO = map { ("$_.h" => 1) } qw(assert ctype errno float inttypes limits math stdalign stdarg
-    stdatomic stdbool stddef stdint stdio stdlib stdnoreturn string);
+    stdatomic stdbool stdckdint stddef stdint stdio stdlib stdnoreturn string);
 # A pure folder must not call these, wherever they are declared.  (env's mutexes are inline functions.)
 my $SYSTEM_CALLS = qr/^(?:time|clock_gettime|gettimeofday|nanosleep|usleep|sleep|rand|random|
     getrandom|getentropy|open|openat|read|write|pread|pwrite|close|fopen|fsync|fdatasync|rename|

@@ -22,6 +22,7 @@
 #include "format/segment.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/crc32c.h"
@@ -196,9 +197,8 @@ slot_key_parse(struct t4_slice key, uint64_t *slot)
     for (size_t i = 4; i < key.len; i++) {
         uint64_t d = (uint64_t)key.data[i] - '0';
 
-        if (d > 9 || v > (UINT64_MAX - d) / 10)
+        if (d > 9 || ckd_mul(&v, v, 10) || ckd_add(&v, v, d))
             return false;
-        v = v * 10 + d;
     }
     *slot = v;
     return true;

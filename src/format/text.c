@@ -6,6 +6,7 @@
 #include "format/text.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/crc32c.h"
@@ -106,9 +107,7 @@ decimal(struct text_reader *r, struct t4_slice s)
     for (size_t i = 0; i < s.len && !r->bad; i++) {
         uint64_t d = (uint64_t)s.data[i] - '0';
 
-        if (d > 9 || v > (UINT64_MAX - d) / 10)
-            r->bad = true;
-        v = v * 10 + d;
+        r->bad = d > 9 || ckd_mul(&v, v, 10) || ckd_add(&v, v, d);
     }
     return r->bad ? 0 : v;
 }

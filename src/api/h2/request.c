@@ -9,6 +9,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -183,7 +184,8 @@ read_timeout(const uint8_t *value, size_t n, uint64_t *ns)
     for (size_t u = 0; u < sizeof units / sizeof units[0]; u++) {
         if (value[i] != units[u].unit)
             continue;
-        *ns = amount > UINT64_MAX / units[u].ns ? UINT64_MAX : amount * units[u].ns;
+        if (ckd_mul(ns, amount, units[u].ns))
+            *ns = UINT64_MAX;
         return true;
     }
     return false;

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "api/protojson/scanner.h"
@@ -162,10 +163,10 @@ add_digits(struct scanned_number *n, struct t4_slice digits, int64_t *places)
     for (size_t i = 0; i < digits.len; i++, --*places) {
         unsigned digit = digits.data[i] - '0';
 
-        if (*places <= 0 ? digit != 0 : n->magnitude > (UINT64_MAX - digit) / 10)
+        if (*places <= 0 ? digit != 0
+                         : ckd_mul(&n->magnitude, n->magnitude, 10) ||
+                               ckd_add(&n->magnitude, n->magnitude, digit))
             n->is_integer = false;
-        else if (*places > 0)
-            n->magnitude = n->magnitude * 10 + digit;
     }
 }
 

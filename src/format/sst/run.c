@@ -31,6 +31,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/crc32c.h"
@@ -437,13 +438,9 @@ read_number(struct byte_reader *r, size_t digits, uint64_t *v)
     size_t n;
 
     *v = 0;
-    for (; r->next < r->end && *r->next >= '0' && *r->next <= '9'; r->next++) {
-        uint64_t d = (uint64_t)(*r->next - '0');
-
-        if (*v > (UINT64_MAX - d) / 10)
+    for (; r->next < r->end && *r->next >= '0' && *r->next <= '9'; r->next++)
+        if (ckd_mul(v, *v, 10) || ckd_add(v, *v, *r->next - '0'))
             return false;
-        *v = *v * 10 + d;
-    }
     n = (size_t)(r->next - start);
     return n == digits || (n > digits && *start != '0');
 }
