@@ -1,24 +1,22 @@
 #!/usr/bin/env python3
 """005_lint.t - the linters find nothing in the tree, and each catches a planted fault.
 
-C: clang-format (.clang-format) and cppcheck (.cppcheck-suppressions). Python: ruff, and mypy for
+C: clang-format (.clang-format) and clang-tidy (.clang-tidy). Python: ruff, and mypy for
 the binding (pyproject.toml). Shell: shellcheck (.shellcheckrc). JavaScript: Biome (biome.json).
 Go: gofmt, and go vet for the soak, if a Go that can build it is installed.
 Those files list the rules and say why some are off. Use the versions from Debian 12 and
 regress/linters/build, because others give different results. `make lint` runs only this test.
-cppcheck takes minutes, so only there does it also read the files that are as in the last release.
+clang-tidy takes minutes, so only there does it also read the files that are as in the last release.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
-import functools
 import os
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
-import types
 from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -30,8 +28,7 @@ import t4test  # noqa: E402
 TAP = t4test.Tap()
 TOP = os.path.abspath(os.path.join(HERE, "..", ".."))
 TOOLS = os.path.join(t4test.BUILD_DIR, "linters")
-# cppcheck walks millions of small objects, and is an eighth faster with huge pages.
-MALLOC = "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000"
+PROGRESS = re.compile(r"^(\[\d+/\d+\] Processing file .*|\d+ warnings? generated\.)\n", re.M)  # of clang-tidy
 C_FOLDERS = ["src", "plugins", "regress", "contrib"]
 
 
@@ -65,54 +62,6 @@ def is_python(path):
     return path.endswith(".py") or runs_with(path, b"python3")
 
 
-# The private names that a C file defines. clang-format puts each kind in a known place.
-DEFINITION = re.compile(r"""^(?: \#\s*define\ (\w+) | static\ .*\n(\w+)\( | \}\ \*?(\w+)
-                              | (?:static|typedef)\ [^=(;{\n]*?(?:\(\*)?(\w+)\)?(?:[\[;(,]|\ =)
-                              | (?:static\ )?(?:const\ )?(?:struct|union|enum)\ (\w+)\ \{ )""", re.M | re.X)
-PROTOTYPE = re.compile(r"^(?!static|typedef)[a-z_][^(;{}\n]*[ *](\w+)\(", re.M)
-GLOBAL = "a global function"
-BATCH_LINES = 8000
-
-
-@functools.cache
-def definitions(path):
-    """Maps each private name of a file and its headers to the file that defines it, and each declared function to GLOBAL."""
-    text = Path(TOP, path).read_text()
-    names = [name for match in DEFINITION.findall(text) for name in match if name]
-    names += re.findall(r"\b[A-Z]\w+", " ".join(re.findall(r"\benum\b[ \w]*\{(.*?)\}", text, re.S)))
-    found = dict.fromkeys(PROTOTYPE.findall(text), GLOBAL) | dict.fromkeys(names, path)
-    for name in re.findall(r'^#include "(.*\.[ch])"', text, re.M):
-        for folder in os.path.dirname(path), "src", "src/include", "regress/simulation":
-            if Path(TOP, folder, name).exists():
-                found = definitions(os.path.normpath(os.path.join(folder, name))) | found
-                break
-    return found
-
-
-def batches(paths):
-    """Groups C files that could be compiled as one, because no name has two meanings in them.
-
-    For a single file, cppcheck spends most of its time on the headers. A batch reads them once.
-    """
-    found = []
-    for path in paths:
-        text = Path(TOP, path).read_text()
-        names = dict.fromkeys(re.findall(r"(?<![\w.>])(\w+)\(", text), GLOBAL) | definitions(path)
-        alone = re.search(r'^#include ".*\.c"|^#define (?s:.*)^#include', text, re.M)
-        folder, lines = path if alone else path.split("/")[0], text.count("\n")
-        for batch in found:
-            if batch.folder == folder and batch.lines + lines <= BATCH_LINES and all(
-                    batch.names.get(name, file) == file for name, file in names.items()):
-                break
-        else:
-            batch = types.SimpleNamespace(folder=folder, lines=0, names={}, paths=[])
-            found.append(batch)
-        batch.lines += lines
-        batch.names.update(names)
-        batch.paths.append(path)
-    return [batch.paths for batch in found]
-
-
 def since_release(paths):
     """The files that differ from the last release, which has passed. Without git's history, all of them."""
     release = re.findall(r"^\| [\d.]+ \| (\w+) \|$", Path(TOP, "regress/compat/README.md").read_text(), re.M)[-1]
@@ -125,19 +74,13 @@ def since_release(paths):
     return [path for path in paths if path not in same] or paths[:2]
 
 
-def cppcheck(paths):
-    # A run over other files empties the cache, so each set of files gets its own.
-    cache = os.path.join(TOOLS, "cppcheck-" + ("tree" if len(paths) > 1 else "fault"))
-    os.makedirs(cache, exist_ok=True)
-    sources = []
-    for batch in batches(paths):
-        sources.append(os.path.join(cache, batch[0].replace("/", "-")))
-        with open(sources[-1], "w") as source:
-            source.writelines('#include "%s"\n' % path for path in batch)
-    return ["cppcheck", "-q", "--std=c11", "--enable=warning,performance,portability",
-            "--cppcheck-build-dir=" + cache, "--error-exitcode=1", "--inline-suppr",
-            "--suppressions-list=.cppcheck-suppressions", "-D_GNU_SOURCE", "-I.", "-Isrc",
-            "-Isrc/include", "-Iregress/simulation", "--template={file}:{line}: {id}: {message}", *sources]
+def clang_tidy(paths):
+    libraries = run(["pkg-config", "--cflags-only-I", "libxml-2.0", "luajit"])[1].split()
+    folders = ["src", "src/include", "plugins", "plugins/gcs", "plugins/s3", "regress/unit", "regress/simulation", t4test.BUILD_DIR + "/src"]
+    return ["clang-tidy-22", "--quiet", "--config-file=.clang-tidy", *paths, "--", t4test.C_STANDARD, "-Wall",
+            "-D__builtin_clear_padding=(void)",  # only GCC has it
+            "-D_GNU_SOURCE", "-DT4_ASSERTIONS", *(f'-DT4_{name}=""' for name in ("VERSION", "PLUGIN_DIR", "LIBRARY_DIR", "SRC_DIR")),
+            *("-I" + folder for folder in folders), f"-iquote{t4test.BUILD_DIR}/src/pb", *libraries]
 
 
 def ruff(paths):
@@ -161,7 +104,7 @@ LINTERS = [
     ("clang-format", "version 14", "Debian's package clang-format",
      lambda paths: ["clang-format", "--dry-run", "-Werror", *paths],
      lambda: files(C_FOLDERS, is_c), ("x.c", "int  x;\n")),
-    ("cppcheck", "Cppcheck 2.10", "Debian's package cppcheck", cppcheck,
+    ("clang-tidy", "version 22", "Debian's package clang-tidy-22", clang_tidy,
      lambda: since_release(files(C_FOLDERS, lambda path: path.endswith(".c"))),
      ("x.c", "int\nf(void)\n{\n    int a[2] = {0};\n    return a[2];\n}\n")),
     ("shellcheck", "version: 0.9", "Debian's package shellcheck",
@@ -177,9 +120,8 @@ LINTERS = [
 
 
 def run(words):
-    done = subprocess.run(words, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          env=dict(os.environ, GLIBC_TUNABLES=MALLOC))
-    return done.returncode, done.stdout
+    done = subprocess.run(words, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    return done.returncode, PROGRESS.sub("", done.stdout)
 
 
 def check(name, version, source, call, tree, fault):

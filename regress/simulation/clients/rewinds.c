@@ -229,7 +229,6 @@ check_restore(int64_t base)
     if (r == NULL || r->landed != 0)
         sim_fail("unasked-restore",
                  "nobody asked for a restore or a compaction at %" PRId64, base);
-    /* cppcheck-suppress nullPointerRedundantCheck ; sim_fail() does not return */
     if (r->was_refused)
         sim_fail("refused-but-applied", "a refused restore has made revision %" PRId64,
                  base);

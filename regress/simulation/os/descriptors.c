@@ -41,7 +41,6 @@ put(struct sim_process *p, struct descriptor *d, int least)
         fd++;
     if (fd == SIM_DESCRIPTORS)
         sim_fail("descriptor-leak", "%s has used up its descriptors", p->machine->name);
-    /* cppcheck-suppress arrayIndexOutOfBoundsCond ; sim_fail() does not return */
     p->descriptors[fd] = d;
     d->references++;
     return fd;

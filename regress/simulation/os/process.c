@@ -295,7 +295,6 @@ take_fault(int number)
         sim_fail("crash", "SIG%s in %s", sigabbrev_np(number),
                  p != NULL ? current_task->name : "a timer");
     sim_count("crashes on damage");
-    /* cppcheck-suppress nullPointerRedundantCheck ; sim_fail() does not return */
     if (p->signals->handlers[number] != NULL)
         p->signals->handlers[number](number, &info, NULL);
     end(p, 128 + number);

@@ -69,7 +69,7 @@ gate_admit(struct gate *g, struct gate_party *p, uint32_t class, gate_gives_up *
     }
     condition_init(&w.let_in);
     w.next = g->waiting;
-    /* cppcheck-suppress autoVariables ; it leaves the list before we return */
+    /* It leaves the list before we return. */
     g->waiting = &w;
     for (bool has_given_up = false; !w.is_inside && !has_given_up;) {
         condition_wait_for(&w.let_in, &g->lock, ASK_NS);
