@@ -30,7 +30,7 @@ function editScript(a, b) {
     for (let j = b.length - 1; j >= 0; j--)
       best[i][j] = a[i] === b[j] ? best[i + 1][j + 1] + 1 : Math.max(best[i + 1][j], best[i][j + 1]);
   const out = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     if (a[i] === b[j]) {
       out.push([" ", a[i++]]);
       j++;
