@@ -159,6 +159,18 @@ def emptied_standby():
                "the doctor advises no re-seed of a standby", advice)
 
 
+def unsaved_role():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        copy, obstacle = Path(b.first.data_dir, "site"), Path(b.first.data_dir, "site.new")
+        (obstacle / "file").mkdir(parents=True)
+        says(b.command("promote", "--force"), 0, "", "a standby is promoted although its disk refuses the new role")
+        wait_for("the promotion's end", lambda: b.put(b"promoted") and b.line("site", "must-fence") == "0")
+        shutil.rmtree(obstacle)
+        wait_for("the saved role", lambda: b"role primary" in copy.read_bytes())
+        TAP.equal(b.first.log().count("cannot save the role"), 1, "... warns once, and saves the role when it can")
+
+
 def reseeded_old_site():
     for is_named in True, False:
         with Site(1) as a, Site(1) as b, Site(1) as new:
@@ -189,7 +201,7 @@ def reseeded_old_site():
             TAP.ok(b.put(b"promoted") and new.line("leader-lock", "move") == "fenced", "one primary is left")
 
 
-for case in every_command, replaced_parent, backup_after_promotion, emptied_standby, reseeded_old_site:
+for case in every_command, replaced_parent, backup_after_promotion, emptied_standby, unsaved_role, reseeded_old_site:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()
