@@ -56,7 +56,7 @@ def install_t4(sysroot: Sysroot, build: Path, root: Path) -> None:
                     "cross_compiling=yes", f"CC={compiler} --sysroot={path}",
                     f"CFLAGS={env.get('CFLAGS', '-O2')} -fstack-protector-strong",
                     f"CPPFLAGS=-D_FORTIFY_SOURCE=2 -isystem {path}/usr/include/{triplet} -isystem {path}/usr/include",
-                    f"LDFLAGS=-s -Wl,-z,relro,-z,now -L{path}/usr/lib/{triplet} "
+                    f"LDFLAGS=-s -Wl,--as-needed,-z,relro,-z,now -L{path}/usr/lib/{triplet} "
                     f"-Wl,-rpath-link,{path}/usr/lib/{triplet}:{path}/lib/{triplet}"],
                    cwd=build, env=env, check=True)
     subprocess.run(["make", "-s", f"-j{len(os.sched_getaffinity(0))}", "install-runtime",
