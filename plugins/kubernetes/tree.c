@@ -36,7 +36,7 @@ tree_new(struct reader *r, json_t *value)
 size_t
 tree_character_length(struct t4_slice s)
 {
-    int length = u8_mbtoucr(&(ucs4_t){}, s.data, s.len);
+    int length = u8_mbtoucr(&(ucs4_t){0}, s.data, s.len);
 
     return length > 0 ? (size_t)length : 0;
 }

@@ -49,7 +49,7 @@ text_push(const struct text *t, lua_State *L)
 size_t
 utf8_length(const uint8_t *s, size_t n)
 {
-    int length = u8_mbtoucr(&(ucs4_t){}, s, n);
+    int length = u8_mbtoucr(&(ucs4_t){0}, s, n);
 
     return length > 0 ? (size_t)length : 0;
 }

@@ -16,7 +16,7 @@
 size_t
 utf8_length(const uint8_t *p, size_t n)
 {
-    int length = u8_mbtoucr(&(ucs4_t){}, p, n);
+    int length = u8_mbtoucr(&(ucs4_t){0}, p, n);
 
     return length > 0 ? (size_t)length : 0;
 }

@@ -98,7 +98,7 @@ pairs_free(struct otlp_pairs *p)
 static bool
 decode_line(char *text)
 {
-    size_t n = percent_decode(text, strlen(text), &(bool){});
+    size_t n = percent_decode(text, strlen(text), &(bool){false});
 
     text[n] = '\0';
     for (size_t i = 0; i < n; i++)

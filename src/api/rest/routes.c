@@ -112,7 +112,7 @@ set_decoded(json_t *params, struct t4_slice name, const char *text, size_t n)
 
     buffer_append(&bytes, text, n);
     /* The HTTP layer has refused what is malformed. */
-    bytes.len = percent_decode((char *)bytes.data, n, &(bool){});
+    bytes.len = percent_decode((char *)bytes.data, n, &(bool){false});
     snprintf(name_text, sizeof name_text, "%.*s", SLICE_ARGS(name));
     rest_set_bytes(params, name_text, buffer_slice(&bytes));
     buffer_free(&bytes);

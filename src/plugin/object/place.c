@@ -25,7 +25,8 @@ append_path(struct buffer *out, struct t4_slice url)
     if (p != NULL && p < end) {
         size_t n = (size_t)(end - p);
 
-        out->len += percent_decode(memcpy(buffer_reserve(out, n), p, n), n, &(bool){});
+        out->len +=
+            percent_decode(memcpy(buffer_reserve(out, n), p, n), n, &(bool){false});
     }
     buffer_append_u8(out, '\0');
 }
