@@ -31,6 +31,10 @@ def settle(site, elections):
     return site.settle()
 
 
+def databases(site):
+    return [lock.parent.as_uri() for lock in site.path.rglob("leader-lock")]
+
+
 class Sites(Upgrade):
     """`cluster` and `servers` are those of the primary."""
 
@@ -62,8 +66,9 @@ class Sites(Upgrade):
 
     def verify(self, release):
         for role, site in (("primary", self.cluster), ("standby", self.standby)):
-            done = command("verify", "--deep", "--object-store=" + site.url, binary=release.binary)
-            TAP.ok(done.returncode == 0, "%s verifies the %s's store" % (release, role), done.stdout, done.stderr)
+            for url in databases(site):
+                done = command("verify", "--deep", "--object-store=" + url, binary=release.binary)
+                TAP.ok(done.returncode == 0, "%s verifies the %s's store" % (release, role), done.stdout, done.stderr)
 
 
 def standby_first(up):
@@ -109,7 +114,8 @@ def raised_format(up):
     with up.step("the standby to %s, and so to data format %d" % (NEW, NEW.data_format)):
         up.roll_standby(NEW)
         wait_for("the format", lambda: all(server.status().get("data_format") == NEW.data_format for server in up.servers))
-    TAP.ok(until(lambda: rows("status", "--json", "--object-store=" + up.standby.url)[0]["data_format"] == NEW.data_format, 30),
+    TAP.ok(until(lambda: any(rows("status", "--json", "--object-store=" + url)[0]["data_format"] == NEW.data_format
+                             for url in databases(up.standby)), 30),
            "the standby's store gets that format")
     with up.step("a switchover in that format"):
         up.switch_over(NEW)
