@@ -470,9 +470,10 @@ member_log_has_work(const struct member *m)
     if (m->tasks != NULL || m->has_confirmed || m->must_reset || m->must_record)
         return true;
     if (m->led_term == 0)
-        return c->commit > m->applied || (m->heard.place.last_index <= m->applied &&
-                                          (m->heard.place.next_slot != m->followed_slot ||
-                                           m->heard.covered != m->followed_covered));
+        return c->commit > m->applied || m->own.data_format > m->core->identity.format ||
+               (m->heard.place.last_index <= m->applied &&
+                (m->heard.place.next_slot != m->followed_slot ||
+                 m->heard.covered != m->followed_covered));
     if (!member_leads(m) || m->must_list || m->must_raise ||
         m->own.accepts != cluster_accepts(c))
         return true;
