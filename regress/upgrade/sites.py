@@ -112,7 +112,11 @@ def raised_format(up):
             server.start(wait=False)
     TAP.equal(up.formats(), {OLD.data_format}, "both sites have kept the data format of %s" % OLD)
     with up.step("the standby to %s, and so to data format %d" % (NEW, NEW.data_format)):
-        up.roll_standby(NEW)
+        for server in up.standby.servers:  # the first new one lets the format rise
+            server.stop()
+        for server in up.standby.servers:
+            server.binary = NEW.binary
+            server.start(wait=False)
         wait_for("the format", lambda: all(server.status().get("data_format") == NEW.data_format for server in up.servers))
     TAP.ok(until(lambda: any(rows("status", "--json", "--object-store=" + url)[0]["data_format"] == NEW.data_format
                              for url in databases(up.standby)), 30),
