@@ -35,10 +35,7 @@ export async function resolveOrOldest(moment, signal) {
   return isOldest ? { ...oldest, isOldest } : resolve(moment, signal);
 }
 
-// During an upgrade, an older leader refuses skip_same and skip_routine.
-export const readDiff = async (query, signal) =>
-  (await optional(get("/diff", { ...query, skip_same: true }, signal))) ??
-  get("/diff", { ...query, skip_routine: null }, signal);
+export const readDiff = (query, signal) => get("/diff", { ...query, skip_same: true }, signal);
 
 export const momentName = m => when(m.time) || `revision ${m.revision}`;
 export const momentTag = m => h("b", {}, m.time ? timeTag(m.time) : momentName(m));

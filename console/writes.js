@@ -63,7 +63,6 @@ function foldNamespaces(items) {
 }
 
 async function readDeletions(query, signal) {
-  // An older leader refuses this.
   const page = await optional(get("/revisions", { ...query, deleted_only: true, limit: 1000 }, signal));
   const all = foldNamespaces(page?.items ?? []);
   const items = all.slice(0, DELETIONS);

@@ -50,7 +50,6 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
                                   .inc = 1,
                                   .term = 9,
                                   .prev = chance(1000),
-                                  .compares = chance(2),
                                   .synced = chance(1000)};
         struct entry e = {
             .kind = ENTRY_NORMAL, .index = msg.prev, .term = 1, .revision = 1};

@@ -44,8 +44,7 @@ split_error(struct t4_slice text)
     MUST(failure_split(text, T4_E_BUSY, &e) == T4_E_BUSY && e.status == T4_E_BUSY);
     MUST(e.cause == CAUSE_OTHER && e.op == FILE_OP_NONE && e.number == 0);
     MUST(memchr(e.message, 0, sizeof e.message) && memchr(e.hint, 0, sizeof e.hint));
-    MUST(failure_cause_named(text) < CAUSE_PUBLIC_COUNT &&
-         failure_cause_of_old_text(text) < CAUSE_PUBLIC_COUNT);
+    MUST(failure_cause_named(text) < CAUSE_PUBLIC_COUNT);
     if (text.len == 0 || text.len >= sizeof e.message || memchr(text.data, 0, text.len))
         return;
     buffer_printf(&again, "%s%s", slice_has_prefix(text, slice_str("t4: ")) ? "t4: " : "",

@@ -8,6 +8,7 @@ import fcntl
 import functools
 import json
 import os
+import struct
 import subprocess
 import urllib.error
 import urllib.request
@@ -22,6 +23,11 @@ NO_LEADER = "etcdserver: no leader"
 LEADER_LOST = "etcdserver: request timed out, possibly due to previous leader failure"
 ALL_VOTE = os.environ.get("T4_TEST_ELECTIONS") == "majority"  # make check-majority
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def frame(kind, body=b""):
+    """src/api/peer/README.md has the formats."""
+    return struct.pack("<IB", len(body), kind) + body
 
 
 def wait_for(what, condition, seconds=120):
@@ -80,6 +86,11 @@ class Member(t4test.T4):
 
     def id(self):
         return retry(self.client.status).header.member_id
+
+    def hello(self, sender, receiver=None, version=1, process=1, is_probe=True):
+        """The first frame that a peer sends to this server."""
+        header = retry(self.client.status).header
+        return frame(1, struct.pack("<BBQQQ24x?3xQ", version, 0, sender, receiver or header.member_id, process, is_probe, header.cluster_id))
 
     def is_ready(self):
         return self.page("/readyz")[0] == 200

@@ -1,5 +1,5 @@
 /*
- * bad_disks.c - scenarios with damaged, old and copied disks, also beside t4 0.3.0.
+ * bad_disks.c - scenarios with damaged, old and copied disks.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -410,84 +410,6 @@ old_lock_and_promise(uint64_t seed)
     expect_no_writes(40 * SEC);
 }
 
-/* ---- t4 0.3.0 ---- */
-
-static void
-cluster_with_old(uint64_t seed, int old)
-{
-    cluster_of(seed, 3);
-    node_kill(old);
-    S.n[old].is_old = true;
-    node_start(old);
-    sim_run(3 * SEC);
-    if (!sim_until(all_members, 30 * SEC))
-        sim_fail("the old server does not become a member");
-}
-
-static void
-old_version_answers(uint64_t seed)
-{
-    cluster_with_old(seed, 0);
-    run_past_snapshot(1);
-    cut_all_power();
-    node_set_back(1);
-    node_start(1);
-    sim_run(3 * SEC);
-    node_start(0);
-    expect_write_within(4 * SEC);
-    finish();
-    expect_no_jump();
-}
-
-static void
-old_version_set_back(uint64_t seed)
-{
-    uint64_t directory;
-
-    cluster_with_old(seed, 0);
-    node_move_leader(0, 1);
-    sim_run(2 * SEC);
-    directory = S.n[0].directory;
-    run_past_snapshot(0);
-    node_set_back(0);
-    node_start(0);
-    sim_run(SEC);
-    if (S.n[0].directory == directory && leader() != 0)
-        sim_fail("the older disk was not noticed");
-    finish();
-}
-
-static bool
-watched_is_halted(void)
-{
-    return S.n[watched].c.o.is_halted;
-}
-
-/* Such a server leads with an old disk. That loses entries, but the follower must not join it. */
-static void
-old_version_leads(uint64_t seed)
-{
-    int a;
-
-    cluster_with_old(seed, 0);
-    node_move_leader(0, 1);
-    sim_run(2 * SEC);
-    a = leader();
-    if (a <= 0)
-        return;
-    watched = 3 - a;
-    run_past_snapshot(0);
-    S.quiet = S.expects_conflict = true;
-    S.n[watched].store_out = true; /* so that it does not win */
-    node_power_cut(a);
-    node_set_back(0);
-    sim_run(5 * MS); /* the last commit reaches the follower */
-    S.last_committed = S.chain.last;
-    node_start(0);
-    if (!sim_until(watched_is_halted, 5 * SEC))
-        sim_fail("a follower accepts a leader that lacks committed entries");
-}
-
 const struct scenario BAD_DISK_SCENARIOS[] = {
     {"follower-set-back", follower_set_back},
     {"old-disk-starts-first", old_disk_starts_first},
@@ -506,8 +428,5 @@ const struct scenario BAD_DISK_SCENARIOS[] = {
     {"clone-leads", clone_leads},
     {"foreign-promise", foreign_promise},
     {"old-lock-and-promise", old_lock_and_promise},
-    {"old-version-answers", old_version_answers},
-    {"old-version-set-back", old_version_set_back},
-    {"old-version-leads", old_version_leads},
     {NULL, NULL},
 };

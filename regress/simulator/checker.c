@@ -98,7 +98,7 @@ could_answer(int k, int i)
         return false;
     return n->up && n->paused < S.calm_since && !S.cut[i][k] && !S.cut[k][i] && !S.lose &&
            !S.late && !S.store_down && !n->store_in && !n->store_out && !has_twin &&
-           !n->is_old && !is_before_jump(n) && S.now - S.calm_since > 5 * SEC &&
+           !is_before_jump(n) && S.now - S.calm_since > 5 * SEC &&
            cluster_same_directory(S.lock.set.inc[n->number], n->directory);
 }
 

@@ -429,7 +429,7 @@ voters_return_late(uint64_t seed)
     finish();
 }
 
-/* The hung voter cannot sync the entry that names the restarted one. An old one cannot pledge it. */
+/* The hung voter cannot sync the entry that names the restarted one. */
 static void
 restart_beside_hung_disk(uint64_t seed)
 {
@@ -439,25 +439,23 @@ restart_beside_hung_disk(uint64_t seed)
     voters_of(seed, 3);
     restarted = (leader() + 1) % 3;
     S.n[(leader() + 2) % 3].hangs = true;
-    S.n[(leader() + 2) % 3].never_pledges = seed % 2;
     sim_run(100 * MS);
     node_kill(restarted);
     node_start(restarted);
-    expect_write_within(seed % 2 ? 12 * SEC : 500 * MS);
+    expect_write_within(500 * MS);
     finish();
-    if ((S.voted_jumps > 0) != seed % 2)
-        expect_jumps(seed % 2);
+    if (S.voted_jumps > 0)
+        expect_jumps(0);
 }
 
 /* One voter falls behind on a narrow link. Then some of the other two restart. */
 static void
-restart_beside_laggard(uint64_t entry_cost, bool never_pledges)
+restart_beside_laggard(uint64_t entry_cost)
 {
     uint64_t restarts = 1 + random_below(3);
     int a = leader(), b = other(a), c = 3 - a - b;
 
     S.store_down = true;
-    S.n[c].never_pledges = never_pledges;
     narrow_links_to(c, entry_cost);
     sim_run(2 * SEC + random_below(3 * SEC));
     if (restarts & 1)
@@ -477,29 +475,17 @@ voter_loses_entries(uint64_t seed)
 {
     S.member_wait = CLUSTER_FOREVER;
     voters_of(seed, 3);
-    restart_beside_laggard(0, false);
+    restart_beside_laggard(0);
     expect_write_within(9 * SEC);
     finish();
     expect_jumps(0);
-}
-
-/* Its votes elect one leader after another, and none can commit. */
-static void
-old_voter_loses_entries(uint64_t seed)
-{
-    voters_of(seed, 3);
-    restart_beside_laggard(0, true);
-    for (int i = 0; i < 3 * 3 && seed % 2; i++) /* it then answers in every election */
-        S.link[i / 3][i % 3].reconnect = 0;
-    expect_write_within(S.member_wait + 7 * SEC);
-    finish();
 }
 
 static void
 voter_on_slow_link(uint64_t seed)
 {
     voters_of(seed, 3);
-    restart_beside_laggard(10 * MS + random_below(60 * MS), seed % 2);
+    restart_beside_laggard(10 * MS + random_below(60 * MS));
     expect_write_within(S.member_wait + 7 * SEC);
     finish();
 }
@@ -521,7 +507,7 @@ restart_three_of_five(uint64_t seed)
 static void
 hang_one_follower(int writer)
 {
-    S.n[(writer + 1) % 3].hangs = S.n[(writer + 1) % 3].never_pledges = true;
+    S.n[(writer + 1) % 3].hangs = true;
     S.on_list = NULL;
 }
 
@@ -956,7 +942,6 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"voters-return-late", voters_return_late},
     {"voter-restarts-beside-hung-disk", restart_beside_hung_disk},
     {"voter-loses-entries", voter_loses_entries},
-    {"old-voter-loses-entries", old_voter_loses_entries},
     {"voter-on-slow-link", voter_on_slow_link},
     {"laggard-answers-first", laggard_answers_first},
     {"laggard-is-trusted", laggard_is_trusted},

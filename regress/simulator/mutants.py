@@ -77,7 +77,6 @@ MUTANTS = {
     "go-on-with-a-damaged-log": ("compare.c", "if (c->compare.is_blocked)", "if (false)"),
     "a-damaged-winner-keeps-the-lock": ("lock.c", "!cluster_awaits_whole_log(c)", "true"),
     "believe-damaged-logs": ("compare.c", "leader_begin(c, !has_whole_log)", "leader_begin(c, false)"),
-    "wait-for-an-old-version": ("compare.c", "a->is_given && !a->can_send && is_ahead(c, a)", "false"),
     "a-winner-ignores-the-lock": ("lock.c", "c->role != CLUSTER_LEADER &&", "c->role == CLUSTER_COMPARING &&"),
     "always-campaign": ("lock.c", "(c->asks_first && !vouches)", "false"),
     "a-busy-leader-ignores-the-lock": ("lock.c", "if (c->now - c->read_at >= watch_interval(c))", "if (false)"),

@@ -54,18 +54,10 @@ send_message(int i, const struct cluster_msg *m)
     size_t size = offsetof(struct packet, e);
     uint64_t left;
 
-    if (S.cut[i][to] || chance(S.lose) || (m->kind == MSG_PULL && S.n[to].is_old))
+    if (S.cut[i][to] || chance(S.lose))
         return;
     p.m = *m;
     p.generation = n->file.generation;
-    if (n->is_old) {
-        p.m.compares = p.m.is_fetching = p.m.lost_entries = false;
-        p.m.prepare = p.m.is_preparing = p.m.yields = false;
-        p.m.synced = p.m.synced_term = 0;
-    }
-    p.m.can_pledge &= !n->is_old && !n->never_pledges;
-    if (m->kind == MSG_APPEND && (S.n[to].is_old || S.n[to].never_pledges))
-        p.m.index = 0;
     if (m->kind == MSG_ENTRIES)
         limit_to_one_term(&n->file, &p.m);
     if (p.m.last > m->prev) {

@@ -222,9 +222,8 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
             break;
         case ACT_RESET: node_lose_disk(i); return;
         case ACT_CONFLICT:
-            if (!S.expects_conflict)
-                sim_fail("the leader of term %lu contradicts entry %lu of server %d",
-                         a->term, a->index, i);
+            sim_fail("the leader of term %lu contradicts entry %lu of server %d", a->term,
+                     a->index, i);
             break;
         case ACT_LEFT: n->left_at = S.now; break;
         }
@@ -263,9 +262,7 @@ node_start(int i)
     o.window = 512;
     terms_of(&n->file, n->applied, &l);
     cluster_start(&n->c, &o, clock_of(n), random_below(0),
-                  n->is_old ? n->directory
-                            : cluster_incarnation(n->directory, ++S.ids * 2),
-                  n->file.promise, &l);
+                  cluster_incarnation(n->directory, ++S.ids * 2), n->file.promise, &l);
     show_voters(n);
     event_after(random_below(50 * MS), E_TICK, i);
 }

@@ -242,7 +242,7 @@ sim_begin(uint64_t seed, int nodes)
     for (int i = 0; i < NODES_MAX; i++) {
         struct node *n = &S.n[i];
         n->up = n->gone = n->leads = n->store_out = n->store_in = n->up_open = false;
-        n->is_old = n->never_pledges = n->sees_damage = n->meets_clone = false;
+        n->sees_damage = n->meets_clone = false;
         n->state = DISK_GOOD;
         n->number = i < nodes ? i : -1;
         n->life = n->directories = n->paused = n->applied = n->left_at = n->take_term = 0;
@@ -262,7 +262,6 @@ sim_begin(uint64_t seed, int nodes)
     memset(S.client, 0, sizeof(S.client));
     S.chain.promise = S.chain.start = S.chain.last = S.chain.generation = 0;
     S.lost = S.stale = S.voted_jumps = S.led_term = S.lists = 0;
-    S.expects_conflict = false;
     S.on_list = NULL;
     S.chain.e[0] = S.committed[0] = (struct entry){0};
     S.committed_by[0] = 0;

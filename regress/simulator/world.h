@@ -61,8 +61,6 @@ struct node {
     uint64_t life; /* counts processes */
     int number;    /* in the protocol; a clone has its original's */
     uint64_t directory, directories;
-    bool is_old; /* it stands for t4 0.3.0: it trusts its disk, and cannot compare logs */
-    bool never_pledges; /* as t4 0.5.0 */
     /* Until a leader has made it a member again, or dropped it: */
     enum { DISK_GOOD, DISK_LOST, DISK_BEHIND } state;
     bool sees_damage; /* the next start notices it */
@@ -146,8 +144,7 @@ struct sim {
     uint64_t lost;       /* committed entries that a jump has given up */
     uint64_t stale;      /* responses from before a jump, given after it */
     uint64_t calm_since; /* no fault has begun or ended since */
-    bool expects_conflict;
-    uint64_t pace; /* between two requests of a client */
+    uint64_t pace;       /* between two requests of a client */
     bool quiet;
     enum cluster_mode mode;
 

@@ -21,7 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc
 
 import t4test
-from clustertest import ALL_VOTE, Cluster, retry, wait_for
+from clustertest import ALL_VOTE, Cluster, frame, retry, wait_for
 from etcdclient import api
 from hostedtest import Hosted, t4
 from storetest import Load
@@ -146,10 +146,6 @@ def endpoints_and_unfork():
     tap.ok(wait_for("the sockets to go", lambda: not any(map(os.path.exists, sockets))), "and removes its sockets")
 
 
-def frame(kind, body):
-    return struct.pack("<IB", len(body), kind) + body
-
-
 def message(stream, body):
     return frame(10, struct.pack("<QB", stream, 0) + body)
 
@@ -158,7 +154,7 @@ def messages_of_a_peer():
     """The test takes the place of server c. src/fleet/README.md has the formats."""
     watch = branch.on(a).watch_stream(metadata=[branch.header])  # keeps it awake: a sleeper would answer "opening"
     watch.created(b"k")
-    hello = frame(1, struct.pack("<BBQQ", 1, 0, c.id(), a.id())) + frame(2, b"")
+    hello = a.hello(c.id(), is_probe=False) + frame(2)
     stream = next(int(name, 16) for name in os.listdir(a.data_dir + "/db") if name in branch.said(branch.leader(), "leading.*store=")[0])
     c.stop()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

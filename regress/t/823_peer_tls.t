@@ -18,21 +18,17 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import metrictest
 import pki
 import t4test
-from clustertest import Cluster, retry, wait_for
+from clustertest import Cluster, frame, retry, wait_for
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
-
-
-def hello(sender, receiver, version=1):
-    return struct.pack("<IBBBQQ", 18, 1, version, 0, sender, receiver)
 
 
 def pair(name):
     return pki.path(name + ".pem"), pki.path(name + ".key")
 
 
-def is_answered(server, files, frame):
+def talk(server, files, frames, until_closed=False):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if files:
@@ -40,10 +36,18 @@ def is_answered(server, files, frame):
     with socket.create_connection(tuple(server.peer.split(":")), 60) as plain:
         try:
             with context.wrap_socket(plain) as secure:
-                secure.sendall(frame)
-                return secure.recv(100) != b""
+                secure.sendall(frames)
+                answer = secure.recv(100)
+                for _ in t4test.polls(60) if until_closed else ():
+                    if not secure.recv(65536):
+                        break
+                return answer
         except (ssl.SSLError, ConnectionError):
-            return False
+            return b""
+
+
+def is_answered(server, files, frames):
+    return talk(server, files, frames) != b""
 
 
 pki.cert()
@@ -51,19 +55,26 @@ pki.issue("stranger", ca=None)
 
 with Cluster(PATIENT) as cluster:
     a, b = cluster.start(2)
-    key, greeting = [os.path.join(b.data_dir, "peer.key")], hello(b.id(), a.id())
+    key, greeting = [os.path.join(b.data_dir, "peer.key")], a.hello(b.id())
     tap.equal(os.stat(key[0]).st_mode & 0o777, 0o600, "only its owner can read a server's key")
     tap.ok(is_answered(a, key, greeting), "a listed key is accepted")
-    for what, files, frame in [
+    for what, files, first in [
             ("another key under a listed id", pair("stranger"), greeting),
             ("a peer without a certificate", None, greeting),
-            ("a listed key under another id", key, hello(7, a.id())),
-            ("a hello for another server", key, hello(b.id(), 7)),
-            ("an unknown protocol version", key, hello(b.id(), a.id(), 2)),
-            ("a truncated hello", key, struct.pack("<IB", 0, 1)),
+            ("a listed key under another id", key, a.hello(7)),
+            ("a hello for another server", key, a.hello(b.id(), receiver=7)),
+            ("an unknown protocol version", key, a.hello(b.id(), version=2)),
+            ("a hello of 0.3.0", key, frame(1, greeting[5:23])),
+            ("a hello of 0.4.0", key, frame(1, greeting[5:-8])),
+            ("a truncated hello", key, frame(1)),
             ("a huge first frame", key, b"\xff" * 5)]:
-        tap.ok(not is_answered(a, files, frame), what + " is refused")
+        tap.ok(not is_answered(a, files, first), what + " is refused")
+    old, upgraded = a.hello(b.id(), process=5, is_probe=False), a.hello(b.id(), process=6)
     b.stop(60)
+    fleet_hello = frame(10, struct.pack("<QBBI", 2**64 - 1, 0, 9, 5))  # its newest data format is 5
+    talk(a, key, old + frame(2) + fleet_hello, until_closed=True)
+    tap.ok("upgrade all servers to 0.6.0 first" in a.log(), "a peer of 0.5.0 is dropped, and the log says what to do", a.log_tail())
+    tap.ok(not is_answered(a, key, old) and is_answered(a, key, upgraded), "it is refused until it restarts")
     os.rename(key[0], pki.path("old.key"))
     b.start()
     tap.ok(not is_answered(a, [pki.path("old.key")], greeting), "a new key replaces the old one")
@@ -84,7 +95,7 @@ CA = ["--peer-trusted-ca-file=" + pki.path("ca.pem"), "--peer-cert-file=" + pair
       "--peer-key-file=" + pair("server")[1]]
 with Cluster(PATIENT) as cluster:
     a, b = cluster.start(2)
-    key, greeting = [shutil.copy(Path(b.data_dir, "peer.key"), pki.path("old.key"))], hello(b.id(), a.id())
+    key, greeting = [shutil.copy(Path(b.data_dir, "peer.key"), pki.path("old.key"))], a.hello(b.id())
     restart(a, *CA)
     tap.ok(retry(a.client.put, b"k") and retry(b.client.put, b"k") and accepts_keys(a),
            "the first server with a CA rejoins, and says that it still accepts keys")
@@ -104,7 +115,7 @@ with Cluster(PATIENT) as cluster:
 
 with Cluster(PATIENT, *CA) as cluster:
     a, b = cluster.start(2)
-    greeting = hello(b.id(), a.id())
+    greeting = a.hello(b.id())
     tap.ok(b.client.put(b"k") and is_answered(a, pair("server"), greeting), "a CA replaces the listed keys")
     tap.ok(not is_answered(a, pair("stranger"), greeting), "a certificate of another CA is refused")
     tap.ok(not is_answered(a, pair("client"), greeting), "a client certificate of the same CA is refused")

@@ -12,7 +12,6 @@ import re
 import shutil
 import socket
 import ssl
-import struct
 import sys
 import threading
 
@@ -92,14 +91,13 @@ def roster_writes(*servers):
     return sum(line.split()[:2] == ["put", "servers"] for server in servers for line in server.store.requests())
 
 
-def reread_roster(server):
+def reread_roster(server, hello):
     """The hello of an unlisted id makes a server read the list before it hangs up."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(server.data_dir + "/peer.key")
-    member = int(re.search(r'server_id="(\w+)"', server.page("/metrics")[1])[1], 16)
     with context.wrap_socket(socket.create_connection(tuple(server.peer.split(":")), 60)) as connection:
-        connection.sendall(struct.pack("<IBBBQQ", 18, 1, 1, 0, 7, member))
+        connection.sendall(hello)
         with contextlib.suppress(OSError):
             connection.recv(1)
 
@@ -136,6 +134,7 @@ def beside_the_original():
 def after_a_partition():
     with Cluster(PATIENT) as cluster:
         leader, original = start(cluster, 2)
+        hello = original.hello(7)
         for healed, how in (original, "directly"), (leader, "through a peer"):
             copy = copy_of(cluster, original)
             leader.is_reachable = original.is_reachable = copy.is_reachable = False
@@ -143,7 +142,7 @@ def after_a_partition():
             copy.start(wait=False)
             wait_for("the copy to join", lambda c=copy: "joining the cluster" in c.log())
             for server in (original, copy) * 2:
-                wait_for("the peer port", lambda s=server: reread_roster(s) or True)
+                wait_for("the peer port", lambda s=server: reread_roster(s, hello) or True)
             healed.is_reachable = True
             stops_for(copy, original, "a copy that meets its original later, %s, stops" % how)
             tap.ok(original.client.put(b"k") and roster_writes(*cluster.servers) - before == 2,

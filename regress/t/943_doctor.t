@@ -254,17 +254,17 @@ def moved_before_upload():
     raise TimeoutError("each upload came before the move")
 
 
-def older_server():
+def etcd_server():
     old = grpc.server(futures.ThreadPoolExecutor(1))
     port = old.add_insecure_port("127.0.0.1:0")
     old.start()
     done = t4("doctor", "--endpoints=127.0.0.1:%d" % port, *PATIENT)
     old.stop(0).wait()
-    TAP.ok(done.returncode == 1 and "0.4.0 or older" in done.stdout and "t4 status" in done.stdout,
+    TAP.ok(done.returncode == 1 and "is etcd" in done.stdout and "t4 status" in done.stdout,
            "a server without the method does not pass for healthy", done.stdout)
 
 
-for part in (one_server, bad_disk, moved_before_upload, cluster, branch_server, standby, fleet, failed_branch, older_server):
+for part in (one_server, bad_disk, moved_before_upload, cluster, branch_server, standby, fleet, failed_branch, etcd_server):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

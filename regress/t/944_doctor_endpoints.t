@@ -82,10 +82,6 @@ def odd_members(leader):
               "two leaders in one term are a finding, but a failover is none")
     TAP.equal([beside(time_ms=own.time_ms + 3600000), beside(time_ms=own.time_ms + 50000)], [["clock clocks"], []], "clocks are compared")
     TAP.equal(beside(version="0.0.1"), ["versions_differ"], "an older server differs only in its version")
-    old = api.DiagnoseResponse(header={"cluster_id": 1}, servers=[{"name": "z", "version": own.version}])
-    with stand_in(lambda *_: old) as endpoint:
-        TAP.equal(["different_databases" in findings(leader, endpoint), "too old" in content(endpoint)[-1]], [True, True],
-                  "0.5.0 promises nothing, but its database is compared")
 
 
 def unchecked_endpoints(leader):

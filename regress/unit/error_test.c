@@ -85,9 +85,6 @@ test_wire(void **state)
     assert_int_equal(f.cause, CAUSE_OTHER);
     for (enum failure_cause c = CAUSE_OTHER + 1; c < CAUSE_PUBLIC_COUNT; c++)
         assert_int_equal(failure_cause_named(slice_str(failure_cause_name(c))), c);
-    assert_int_equal(failure_cause_of_old_text(slice_str(
-                         "t4: \"x\" is not a time, a revision or the label of a mark")),
-                     CAUSE_UNKNOWN_MOMENT);
 }
 
 /* Each has its own allocation, so that the sanitizer sees a read beyond it. */

@@ -585,8 +585,7 @@ outlasts_refusal(bool has_forked)
     eras_encode(&encoded, &eras);
     news.eras = buffer_slice(&encoded);
     say((struct cluster_msg){MSG_ACK, .term = FOREIGN_TERM, .end = news.applied,
-                             .compares = true, .synced = news.applied,
-                             .synced_term = FOREIGN_TERM},
+                             .synced = news.applied, .synced_term = FOREIGN_TERM},
         0);
     news.eras = (struct t4_slice){0};
     buffer_free(&encoded);
@@ -633,7 +632,7 @@ test_a_leader_goes_above_a_promise_without_entries(void **unused)
 
     (void)unused;
     for (int log = SAME; log < LOGS; log++) {
-        struct cluster_msg refusal = {MSG_ACK, .term = FOREIGN_TERM, .compares = true};
+        struct cluster_msg refusal = {MSG_ACK, .term = FOREIGN_TERM};
         uint64_t term;
 
         prepare_member();

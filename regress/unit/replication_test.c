@@ -55,8 +55,8 @@ static const struct field {
     F(m, term), F(m, seq), F(m, abstains), F(m, prev), F(m, prev_term), F(m, last), F(m, commit),
     F(m, nruns), F(m, install), F(m, take_over), F(m, prepare), F(m, able), F(m, member),
     F(m, by_votes), F(m, is_notice), F(m, reset), F(m, matched), F(m, index), F(m, end), F(m, id),
-    F(m, compares), F(m, is_fetching), F(m, lost_entries), F(m, wants_votes), F(m, needs_lock),
-    F(m, synced), F(m, synced_term), F(m, is_preparing), F(m, yields), F(m, can_pledge),
+    F(m, is_fetching), F(m, lost_entries), F(m, wants_votes), F(m, needs_lock),
+    F(m, synced), F(m, synced_term), F(m, is_preparing), F(m, yields),
     F(l, version), F(l, term), F(l, holder), F(l, epoch), F(l, set), F(l, lease), F(l, claimed),
     F(l, for_majority),
     F(v, index), F(v, term), F(v, epoch), F(v, is_open), F(v, set), F(v, since[0]),
@@ -285,7 +285,7 @@ message(enum cluster_msg_kind kind, uint32_t from, uint64_t inc, const char *wor
     m->seq = kind == MSG_ACK ? w.peer[from].seqs[v.x.back] : ++w.ids;
     m->id = kind == MSG_VOTE ? w.polls[v.x.back] : kind == MSG_CAMPAIGN;
     m->able = m->member = kind == MSG_APPEND;
-    m->matched = m->compares = m->wants_votes = true;
+    m->matched = m->wants_votes = true;
     m->index = kind == MSG_APPEND ? 0 : w.peer[from].last;
     m->synced = m->end;
     m->synced_term = log_term(&w.c.log, m->end);

@@ -104,12 +104,12 @@ peer_message(void)
     FLAGS(&msg->abstains, &msg->install, &msg->take_over, &msg->prepare, &msg->able,
           &msg->member, &msg->by_votes, &msg->is_notice, &msg->matched, &msg->is_fetching,
           &msg->lost_entries, &msg->wants_votes, &msg->needs_lock, &msg->is_preparing,
-          &msg->can_pledge, &msg->is_slow, &msg->lacks_keys, &msg->has_store,
-          &msg->blames_leader, &news->accepts, &news->is_filling, &news->lacks_store,
+          &msg->is_slow, &msg->lacks_keys, &msg->has_store, &msg->blames_leader,
+          &news->accepts, &news->is_filling, &news->lacks_store,
           &request->with_unapplied);
     UNSENT(msg->from), UNSENT(msg->to), UNSENT(msg->is_outdated); /* the receiver's */
-    ONLY_IF(msg->compares = OPTION(), msg->synced);
-    ONLY_IF(msg->compares, msg->synced_term);
+    ONLY_IF(msg->kind == MSG_ACK, msg->synced);
+    ONLY_IF(msg->kind == MSG_ACK, msg->synced_term);
     news->lacks_history = OPTION();
     news->lacks_recovery = OPTION();
     news->lost = bytes_if(news->lacks_history || news->lacks_recovery);
@@ -147,18 +147,19 @@ peer_message(void)
 static void
 handover_of_earlier_release(void **state)
 {
-    static const uint8_t bytes[] = {54,
+    static const uint8_t bytes[] = {56,
                                     0,
                                     0,
                                     0,
                                     MSG_ACK,
                                     0x80,
-                                    0x80,
+                                    0x84,
                                     0xc0,
-                                    0x01,
+                                    0x11,
                                     [9 + HASH_BYTES] = 1,
-                                    [24 + HASH_BYTES] = 77,
+                                    [26 + HASH_BYTES] = 77,
                                     5};
+    struct buffer again = {0};
     struct peer_message m;
 
     (void)state;
@@ -166,6 +167,9 @@ handover_of_earlier_release(void **state)
     assert_true(m.msg.yields && m.news.paces);
     assert_int_equal(m.news.stored_revision, 77);
     assert_int_equal(m.news.watch_rate, 5);
+    peer_message_begin(&again, &m.msg, &m.news);
+    assert_true(slice_equal(buffer_slice(&again), slice_of(bytes, sizeof bytes)));
+    buffer_free(&again);
 }
 
 static void

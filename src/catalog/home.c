@@ -41,10 +41,8 @@ home_check(struct catalog *c, bool may_write)
         }
     }
     buffer_free(&text);
-    if (c->home !=
-        0) /* 0.4.0 knows no salt, and all servers must accept each other's tokens */
-        service_catalog_salt_tokens(
-            c->service, c->home != here && !fleet_has_older_peer(c->fleet) ? here : 0);
+    if (c->home != 0)
+        service_catalog_salt_tokens(c->service, c->home != here ? here : 0);
 }
 
 /* A new fleet gets its home with its first database, and an upgraded one here. */

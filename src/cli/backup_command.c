@@ -314,7 +314,7 @@ report_saved(struct backup_job *j)
                   &t4__v1__database_flush_response__descriptor, &response,
                   &error) == T4_OK)
         client_free_answer(response);
-    else if (error.code != CODE_INVALID_ARGUMENT) /* 0.5.0 keeps no record */
+    else
         command_warn(j->v, "the servers have not recorded this backup: %s",
                      error.message);
 }

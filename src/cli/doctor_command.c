@@ -116,7 +116,7 @@ static void
 print_promise(const T4__V1__Promise *p, bool has_ignored)
 {
     if (p == NULL)
-        puts("A server is too old to say what a failure would cost.");
+        puts("No server has said what a failure would cost.");
     else if (has_ignored && strcmp(p->all_disks_lose, "everything") != 0)
         printf("%s What you have ignored may raise that cost.\n", p->text);
     else
@@ -255,11 +255,9 @@ ask_endpoint(void *arg)
                                     &one->response, &one->error);
     if (one->code == CLIENT_UNIMPLEMENTED) {
         error_set(&one->error, T4_E_UNSUPPORTED,
-                  "nothing was checked, because %s is etcd, or t4 0.4.0 or older",
+                  "nothing was checked, because %s is " NOT_OUR_SERVER,
                   client_endpoint(s->client));
-        error_hint(&one->error,
-                   "upgrade that server; until then use t4 status, t4 member "
-                   "list and t4 alarm list");
+        error_hint(&one->error, "use t4 status, t4 member list and t4 alarm list");
     } else if (one->code == GRPC_STATUS_PERMISSION_DENIED) {
         error_hint(&one->error,
                    "this needs the role root or t4:monitor; any user may run t4 status");

@@ -422,7 +422,7 @@ warn_uncommitted(const struct look *l)
                 l->v->name, f->uncommitted_from, f->index);
 }
 
-/* Asks for one row more than --limit.  UNSUPPORTED: the server is etcd, or an older t4. */
+/* Asks for one row more than --limit.  UNSUPPORTED: the server is etcd. */
 static t4_status
 ask_past(struct look *l, struct past_query *q, struct error *error)
 {
@@ -537,7 +537,7 @@ take_changed_key(void *arg, const struct inspected_change *c)
     return note_key(arg, c->key);
 }
 
-/* UNSUPPORTED: the server is etcd, or an older t4. */
+/* UNSUPPORTED: the server is etcd. */
 static t4_status
 search_log(struct look *l, struct t4_slice lo, struct t4_slice hi, struct key_search *s,
            struct error *error)

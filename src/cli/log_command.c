@@ -195,7 +195,6 @@ struct bucket {
     int64_t shown; /* the routine part of `count` */
 };
 
-/* Release 0.3.0 does not divide its counts. */
 static struct bucket
 bucket_of(const struct travel_request *q, const t4_report *r, size_t i, bool skip_routine)
 {
@@ -327,11 +326,6 @@ activity(struct invocation *v)
         status = travel_complain(v, &error);
     if (status == EXIT_OK)
         status = travel_ask_over(&link, &q, &r);
-    if (status == EXIT_OK && f->skip_routine && r->n_routine_buckets == 0) {
-        error_set(&error, T4_E_INVALID, "the server is too old for --skip-routine");
-        error_hint(&error, "upgrade the server to a release newer than 0.3.0");
-        status = travel_complain(v, &error);
-    }
     if (status == EXIT_OK)
         print_buckets(v, &q, r);
     owned_free(r);

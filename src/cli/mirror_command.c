@@ -93,7 +93,7 @@ promote(struct client_session *s)
             &error,
             "the outcome is unknown: see t4 mirror status, or repeat this command");
     if (code == CLIENT_UNIMPLEMENTED)
-        error_hint(&error, "this needs a t4 server newer than 0.1.0");
+        error_hint(&error, "that server is " NOT_OUR_SERVER);
     if (code != 0)
         return complain(s->v, &error, EXIT_FAILED);
     if (s->style.form != ANSWER_SIMPLE)

@@ -116,29 +116,6 @@ named_database_ignored(const struct invocation *v, const char *endpoint,
                       by);
 }
 
-/* Release 0.3.0 lists its own branch first. Release 0.1.0 and etcd have only main. */
-static t4_status
-check_older_server(const struct invocation *v, struct client *client, struct error *error)
-{
-    T4__V1__BranchRequest request = T4__V1__BRANCH_REQUEST__INIT;
-    T4__V1__Report *list = NULL;
-    int code =
-        client_ask(client, "/t4.v1.Branch/List", &request, &t4__v1__report__descriptor,
-                   (uint64_t)v->client.command_timeout_ns, &list, error);
-    t4_status status;
-
-    if (code != 0 && code != CLIENT_UNIMPLEMENTED)
-        return error_wrap(error, "cannot tell whether the server serves %s",
-                          shown_name(v));
-    *error = (struct error){0};
-    status = named_branch_check(
-        v, client_endpoint(client),
-        code == 0 && list->n_branches > 0 ? list->branches[0]->name : BRANCH_MAIN, "",
-        error);
-    client_free_answer(list);
-    return status;
-}
-
 t4_status
 named_branch_check_server(const struct invocation *v, struct client *client,
                           struct error *error)
@@ -151,10 +128,13 @@ named_branch_check_server(const struct invocation *v, struct client *client,
         return T4_OK;
     /* Every server that has this method obeys or refuses both headers. */
     code = client_describe(client, (uint64_t)v->client.command_timeout_ns, &about, error);
-    if (code == CLIENT_UNIMPLEMENTED)
+    if (code == CLIENT_UNIMPLEMENTED) { /* etcd has only main */
+        *error = (struct error){0};
         return v->client.database != NULL
                    ? named_database_ignored(v, client_endpoint(client), error)
-                   : check_older_server(v, client, error);
+                   : named_branch_check(v, client_endpoint(client), BRANCH_MAIN, "",
+                                        error);
+    }
     if (code != 0)
         return error->status;
     status = named_branch_check(v, client_endpoint(client), about->branch,

@@ -2,7 +2,7 @@
  * named_branch.h - no command ignores the branch that --branch or T4_BRANCH selects.
  *
  * A command that opens a store enters that branch. A request to a server names it in a
- * header, which etcd and older releases ignore, so the command first asks what it has
+ * header, which etcd ignores, so the command first asks what it has
  * reached. The same goes for --database. A data directory holds only one database.
  *
  * Threads: the main thread.

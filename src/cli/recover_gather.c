@@ -66,15 +66,10 @@ note_refusal(struct inventory *i, struct found_copy *c, int code,
         code != CLIENT_TIMEOUT && (code != GRPC_STATUS_UNAVAILABLE ||
                                    etcd_error_in(error->message, ETCD_NO_LEADER));
     c->problem =
-        code == CLIENT_UNIMPLEMENTED ||
-                (code == GRPC_STATUS_INVALID_ARGUMENT && !needs_root)
-            ? inventory_text(i,
-                             "%s; if the server is older than 0.6.0, stop it, and name "
-                             "its data directory",
-                             error->message)
-            : inventory_text(i, "%s%s", error->message,
-                             needs_root ? "; this needs the user root, so add --user=root"
-                                        : "");
+        inventory_text(i, "%s%s", error->message,
+                       needs_root ? "; this needs the user root, so add --user=root"
+                       : code == CLIENT_UNIMPLEMENTED ? "; it is " NOT_OUR_SERVER
+                                                      : "");
 }
 
 static bool

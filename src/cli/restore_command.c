@@ -337,7 +337,7 @@ travel_print_undo(struct travel_link *l, const struct travel_request *q,
 {
     struct target t = travel_target(l);
     /* An undo keeps today's users. */
-    bool can_undo = !t.is_old && !q->with_users;
+    bool can_undo = !q->with_users;
     /* Scripts read the last line of a merge's output. */
     FILE *out = q->op == TRAVEL_MERGE ? stderr : stdout;
 

@@ -55,7 +55,7 @@ ask_server(struct donors *d, struct client *c, const T4__V1__ReseedRequest *q,
         progress_begin("store reseed", INTERRUPTED, NULL);
     }
     if (code == CLIENT_UNIMPLEMENTED)
-        error_hint(error, "its version cannot re-seed; stop it, and use --data-dir");
+        error_hint(error, "that server is " NOT_OUR_SERVER);
     return code == 0 ? T4_OK : error->status;
 }
 

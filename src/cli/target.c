@@ -222,7 +222,7 @@ target_of_server(const struct invocation *v, struct client *client)
     struct buffer text = {0};
     int code = client_describe(client, DESCRIBE_NS, &answer, &(struct error){0});
 
-    t.is_old = code == CLIENT_UNIMPLEMENTED;
+    t.is_etcd = code == CLIENT_UNIMPLEMENTED;
     if (code == 0) {
         buffer_printf(&text, "%s", answer->branch);
         t.branch = keep(v, &text);
@@ -303,7 +303,7 @@ note_deleted(const struct invocation *v, struct client *client, int64_t keys,
     t = target_of_server(v, client);
     fprintf(stderr, "t4 %s: deleted %" PRId64 " %s from %s, in revision %" PRId64 "\n",
             v->name, keys, keys == 1 ? "key" : "keys", target_name(&t, NULL), revision);
-    if (!t.is_old)
+    if (!t.is_etcd)
         fprintf(stderr, "  to undo this: %s%s%s\n",
                 target_restore_command(&t, NULL, "--undo", revision),
                 has_prefix ? " --prefix=" : "", has_prefix ? shell_word(v, prefix) : "");
@@ -320,7 +320,7 @@ note_destroyed(const struct invocation *v, struct client *client, const char *wh
     fflush(stdout);
     t = target_of_server(v, client);
     fprintf(stderr, "t4 %s: removed %s from %s\n  this cannot be undone%s%s\n", v->name,
-            what, target_name(&t, NULL), t.is_old ? "" : "; ", t.is_old ? "" : advice);
+            what, target_name(&t, NULL), t.is_etcd ? "" : "; ", t.is_etcd ? "" : advice);
 }
 
 int

@@ -18,7 +18,7 @@ struct target {
     const char *place;  /* "at ENDPOINT" or "in STORE" */
     const char *flags;  /* that reach the server or the store; each follows a space */
     bool is_store;
-    bool is_old; /* etcd, or a t4 without t4 restore --undo */
+    bool is_etcd;
 };
 
 /* Asks the server for its branch.  It cannot fail, so it may follow the change. */

@@ -309,10 +309,7 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
                    writes_keys(q) ? "; " WHAT_IS_LEFT : "");
     }
     if (code == GRPC_STATUS_UNIMPLEMENTED)
-        error_hint(error, "this needs a t4 server newer than %s",
-                   q->op >= TRAVEL_FORGET                           ? "0.5.0"
-                   : q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK ? "0.3.0"
-                                                                    : "0.1.0");
+        error_hint(error, "that server is " NOT_OUR_SERVER);
     if (code == GRPC_STATUS_OUT_OF_RANGE)
         error->status = T4_E_COMPACTED;
     if (code != 0 && l->decoding.has_options && error->cause == CAUSE_OUTSIDE_RANGE)
@@ -321,29 +318,9 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
             "the server selects the objects, so it needs this --plugin-option too");
     if (code != 0)
         return error->status;
-    if (*out != NULL && travel_selects(q) && !(*out)->selected) {
-        error_set(error, T4_E_INVALID, "the server is too old for this request");
-        return error_hint(error, "upgrade the server to a release newer than 0.3.0");
-    }
     return *out != NULL
                ? T4_OK
                : error_set(error, T4_E_INTERNAL, "the server sent a malformed response");
-}
-
-/* Release 0.4.0 selects with its own prefixes, which may cover other tenants too. */
-static t4_status
-ask_without_prefix(struct travel_link *l, struct travel_request q, t4_report **out,
-                   struct error *error)
-{
-    t4_status status;
-
-    *error = (struct error){0};
-    q.etcd_prefix.len = 0;
-    status = travel_select(l->decoding.formats, &q, error);
-    if (status == T4_OK)
-        status = travel_send(l, &q, out, error);
-    selection_free(q.selection);
-    return status;
 }
 
 /* Repeats a denied request if the source's manifest has changed meanwhile. */
@@ -508,8 +485,6 @@ travel_send(struct travel_link *l, const struct travel_request *q, t4_report **o
         status = ask_server(l, q, out, error);
     else
         status = ask_with_proof(l, *q, out, error);
-    if (status != T4_OK && error->cause == CAUSE_UNKNOWN_FIELD && q->etcd_prefix.len > 0)
-        return ask_without_prefix(l, *q, out, error);
     if (status == T4_OK)
         decoding_use_prefix(&l->decoding, (*out)->etcd_prefix);
     if (status != T4_OK) {

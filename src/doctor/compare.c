@@ -2,8 +2,8 @@
  * compare.c - finds what no server can see alone: that it differs from the others.
  *
  * A server compares its members, and t4 doctor compares all that its endpoints know.  A server
- * is a JSON object with the members of t4.v1.DiagnosedServer.  t4 0.5.0 reports few facts, and
- * a missing fact differs from nothing.  Pure functions.
+ * is a JSON object with the members of t4.v1.DiagnosedServer.  A missing fact differs from
+ * nothing.  Pure functions.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -120,8 +120,6 @@ promise_of(const json_t *servers)
                                  : 1 + json_equal(json_object_get(s, "leader_id"),
                                                   json_object_get(s, "member_id"));
 
-        if (json_object_get(s, "promise") == NULL && member_text(s, "error")[0] == '\0')
-            return NULL; /* t4 0.5.0 has no self-test, so it may be unable to take over */
         if (json_object_get(s, "promise") != NULL && rank > best_rank) {
             best = json_object_get(s, "promise");
             best_rank = rank;
@@ -206,9 +204,6 @@ take_response(struct exam *e, json_t *databases, const struct doctor_answer *a)
     const json_t *servers = json_object_get(response, "servers");
     size_t at = 0;
 
-    if (a->response->header != NULL) /* for t4 0.5.0 */
-        member_set_id(json_array_get(servers, 0), "cluster_id",
-                      a->response->header->cluster_id);
     while ((database = json_array_get(databases, at)) != NULL &&
            !belongs_to(database, servers))
         at++;

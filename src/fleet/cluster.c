@@ -116,21 +116,6 @@ fleet_hears_all(struct fleet *f)
     return !holds_are_overdue(c);
 }
 
-bool
-fleet_has_older_peer(struct fleet *f)
-{
-    struct fleet_cluster *c = f->cluster;
-    bool has = false;
-
-    if (c == NULL)
-        return false;
-    mutex_lock(&c->lock);
-    for (const struct fleet_peer *p = c->peer; p < c->peer + PEERS_MAX; p++)
-        has |= p->is_up[FLEET_REPLICATION] && p->is_older;
-    mutex_unlock(&c->lock);
-    return has;
-}
-
 /* [lock] A listed server that is not connected may come back with any version. */
 static void
 review_format(struct fleet_cluster *c)
@@ -566,7 +551,6 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     mutex_lock(&c->lock);
     p = peer_entry(c, from.peer);
     if (m->kind == SAY_HELLO && p != NULL) {
-        p->is_older = m->number == 0;
         p->data_format = m->number;
         on_hello(c, p, from.channel);
         review_format(c);
@@ -577,7 +561,7 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     mutex_unlock(&c->lock);
 }
 
-void
+bool
 fleet_peer_message(struct fleet *f, struct fleet_address from, struct t4_slice bytes)
 {
     struct fleet_cluster *c = f->cluster;
@@ -586,15 +570,17 @@ fleet_peer_message(struct fleet *f, struct fleet_address from, struct t4_slice b
 
     if (!said_decode(bytes, &m)) {
         LOG_WARN("ignoring a peer's malformed message about a database", NULL);
-        return;
+        return true;
     }
+    if (m.kind == SAY_HELLO && m.number < DATA_FORMAT_ERAS)
+        return false;
     if (from.stream == FLEET_SERVER_STREAM) {
         receive_for_server(c, from, &m);
-        return;
+        return true;
     }
     if (m.kind == SAY_LEADING) {
         confirm(c, m.number);
-        return;
+        return true;
     }
     l = take_link(c, from.stream);
     /* We look the name up ourselves, so a peer cannot bring back a removed database. */
@@ -611,6 +597,7 @@ fleet_peer_message(struct fleet *f, struct fleet_address from, struct t4_slice b
         log_set_sink(sink);
         give_back(l);
     }
+    return true;
 }
 
 void

@@ -46,7 +46,8 @@ void fleet_join(struct fleet *f, const struct fleet_network *network);
 /* For one peer and channel, the calls must not overlap. */
 void fleet_peer_up(struct fleet *f, uint64_t peer, enum fleet_channel channel);
 void fleet_peer_down(struct fleet *f, uint64_t peer, enum fleet_channel channel);
-void fleet_peer_message(struct fleet *f, struct fleet_address from,
+/* False: it is the hello of a release before 0.6.0. */
+bool fleet_peer_message(struct fleet *f, struct fleet_address from,
                         struct t4_slice bytes);
 /* Part of a long replication message has arrived. */
 void fleet_peer_receiving(struct fleet *f, uint64_t peer, uint64_t stream);

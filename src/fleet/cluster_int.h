@@ -18,12 +18,11 @@
 #define LEAVE_NS (10 * SECOND)
 #define PEERS_MAX (2 * SERVERS_MAX) /* removed servers stay connected for a while */
 
-/* A connected server that has said hello, and so does not run version 0.3.0. */
+/* A connected server that has said hello. */
 struct fleet_peer {
     uint64_t id;
     bool is_up[FLEET_CHANNELS]; /* neither: the entry is free */
     bool is_leaving;
-    bool is_older;        /* its hello had no data format */
     uint32_t data_format; /* the newest that it agrees to */
     uint64_t opened_ns;   /* when it last opened a database that is open here */
 };

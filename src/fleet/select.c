@@ -240,7 +240,7 @@ fleet_select_ca(struct fleet *f, const struct peer_origin *origin,
     return hash;
 }
 
-/* Without one of these flags it is an ordinary name, as it was in 0.3.0. */
+/* Without one of these flags it is an ordinary name. */
 static bool
 must_be_bound(const struct fleet *f, const struct peer *p)
 {

@@ -79,8 +79,6 @@ struct lock_object;
 bool fleet_has_log(struct fleet *f, uint64_t id, const struct lock_object *lock);
 /* False if another server of the cluster is silent, or a hold has stopped waiting for one. */
 bool fleet_hears_all(struct fleet *f);
-/* True if a connected server runs release 0.4.0. */
-bool fleet_has_older_peer(struct fleet *f);
 /* The database and then its known branches, each in FLEET_NAME_BYTES.  Free the buffer. */
 struct buffer fleet_family_names(struct fleet *f, const char *database);
 /* True if `name` is that database, or one of its branches. */

@@ -7,8 +7,7 @@
 #include "node/checking_int.h"
 #include "node/member_int.h"
 
-#define WISH_PAUSE_MAX_NS                                                                \
-    (64 * SECOND) /* an earlier version of t4 never answers a wish */
+#define WISH_PAUSE_MAX_NS (64 * SECOND)
 /* After this time without a slice, no sweep is running. */
 #define SILENCE_NS (CHECK_PAUSE_MAX_NS + 3 * CHECK_ANSWER_NS)
 

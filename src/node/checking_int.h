@@ -29,7 +29,7 @@
 #define CHECK_ANSWER_NS (2 * SECOND)    /* the leader waits this long for answers */
 #define CHECK_PAUSE_MAX_NS (4 * SECOND) /* between the slices of a sweep */
 
-/* A peer that takes part.  Earlier versions of t4 never do. */
+/* A peer that takes part. */
 struct check_peer {
     uint64_t id;
     bool has_answered; /* the newest question */

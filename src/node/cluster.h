@@ -68,7 +68,7 @@ bool node_peer_up(struct node *n, uint64_t peer);
 void node_peer_down(struct node *n, uint64_t peer);
 bool node_peer_message(struct node *n, uint64_t peer, struct t4_slice message);
 
-/* After this byte, a ping has 1 if it is an answer, a u64 id and padding.  t4 0.5.0 skips it. */
+/* After this byte, a ping has 1 if it is an answer, a u64 id and padding. */
 #define NODE_PING 5u
 bool node_peer_ping(struct node *n, uint64_t peer, struct t4_slice rest);
 /* The oldest forwarded request has waited this long for the leader. */

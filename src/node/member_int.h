@@ -63,7 +63,7 @@ struct log_task {
     struct wal_group entries;
 };
 
-/* As the lock's claimant. t4 0.3.0 answers it as any other claim. */
+/* As the lock's claimant. */
 #define MAJORITY_CLAIMANT UINT64_MAX
 
 struct lock_version {

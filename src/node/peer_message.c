@@ -19,24 +19,30 @@
  */
 #define KINDS_PER_FORMAT 64u
 
+/* Without these bits, t4 0.6.0 would ignore an ACK's last two numbers, and its pledge. */
+#define SET_IN_ACK SIZE_MAX
+
 /*
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
  * of the flags `lacks_...`, a counted text follows, with `yields` a revision, and with `paces` a
- * rate.  t4 0.4.0 ignores all three.  From DATA_FORMAT_ERAS on, the tag of the eras and their
- * counted list come next, and after a list the applied index.  An allowance follows, unless it is 0
- * and last.  With `gives_up`, which t4 0.5.0 ignores, what the store has given up is last.
+ * rate.  From DATA_FORMAT_ERAS on, the tag of the eras and their counted list come next, and after
+ * a list the applied index.  An allowance follows, unless it is 0 and last.  With `gives_up`, what
+ * the store has given up is last.
  */
-static const size_t flags[] = {
-    AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
-    AT(msg.able),           AT(msg.member),          AT(msg.matched),
-    AT(news.accepts),       AT(news.is_filling),     AT(msg.is_notice),
-    AT(msg.compares),       AT(msg.is_fetching),     AT(msg.lost_entries),
-    AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
-    AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
-    AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
-    AT(news.paces),         AT(msg.is_slow),         AT(msg.lacks_keys),
-    AT(msg.has_store),      AT(msg.can_pledge),      AT(msg.blames_leader),
-    AT(news.gives_up)};
+static const size_t flags[] = {AT(msg.abstains),       AT(msg.install),
+                               AT(msg.take_over),      AT(msg.able),
+                               AT(msg.member),         AT(msg.matched),
+                               AT(news.accepts),       AT(news.is_filling),
+                               AT(msg.is_notice),      SET_IN_ACK,
+                               AT(msg.is_fetching),    AT(msg.lost_entries),
+                               AT(news.lacks_history), AT(news.lacks_recovery),
+                               AT(msg.by_votes),       AT(msg.wants_votes),
+                               AT(msg.needs_lock),     AT(news.lacks_store),
+                               AT(msg.prepare),        AT(msg.is_preparing),
+                               AT(msg.yields),         AT(news.paces),
+                               AT(msg.is_slow),        AT(msg.lacks_keys),
+                               AT(msg.has_store),      SET_IN_ACK,
+                               AT(msg.blames_leader),  AT(news.gives_up)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -55,11 +61,11 @@ static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.synced),
                                  AT(msg.synced_term)};
 
-/* The last two numbers go with the flag `compares`, which t4 0.3.0 never sets. */
+/* Only an ACK has the last two numbers. */
 static size_t
 count_numbers(const struct cluster_msg *msg)
 {
-    return COUNT(numbers) - (msg->compares ? 0 : 2);
+    return COUNT(numbers) - (msg->kind == MSG_ACK ? 0 : 2);
 }
 
 static void
@@ -100,7 +106,8 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
     uint64_t bits = 0, number, kind = msg->kind;
 
     for (size_t i = 0; i < COUNT(flags); i++)
-        bits |= (uint64_t) * (const bool *)(base + flags[i]) << i;
+        if (flags[i] == SET_IN_ACK ? kind == MSG_ACK : *(const bool *)(base + flags[i]))
+            bits |= UINT64_C(1) << i;
     if (news->data_format > DATA_FORMAT_MEMBERS)
         kind += (uint64_t)(news->data_format - DATA_FORMAT_MEMBERS) * KINDS_PER_FORMAT;
     buffer_clear(out);
@@ -175,7 +182,8 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
     out->msg.kind = (enum cluster_msg_kind)kind;
     bits = reader_varint(&r);
     for (size_t i = 0; i < COUNT(flags); i++)
-        *(bool *)(base + flags[i]) = bits >> i & 1;
+        if (flags[i] != SET_IN_ACK)
+            *(bool *)(base + flags[i]) = bits >> i & 1;
     hash = reader_bytes(&r, HASH_BYTES);
     for (size_t i = 0; i < count_numbers(&out->msg); i++) {
         uint64_t number = reader_varint(&r);

@@ -102,14 +102,14 @@ on_down(void *arg, uint64_t peer, enum channel channel)
     fleet_peer_down(p->parts.fleet, peer, (enum fleet_channel)channel);
 }
 
-static void
+static bool
 on_stream_message(void *arg, uint64_t peer, enum channel channel, uint64_t stream,
                   struct t4_slice bytes)
 {
     const struct fleet_address from = {peer, (enum fleet_channel)channel, stream};
     struct peers *p = arg;
 
-    fleet_peer_message(p->parts.fleet, from, bytes);
+    return fleet_peer_message(p->parts.fleet, from, bytes);
 }
 
 static void

@@ -74,7 +74,7 @@ service_write_member(struct service_request *r, uint32_t field, uint64_t id,
 
     if (o->client_urls != NULL && client_urls[0] != '\0') {
         node_header(r->service->node, &self);
-        /* Version 0.4.0 forwards this request, and its client cannot use our sockets. */
+        /* The client of a forwarded request cannot use our sockets. */
         client_urls = own_urls =
             o->client_urls(o->client_urls_arg,
                            id == self.member_id && !r->is_forwarded ? NULL : client_urls);

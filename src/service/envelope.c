@@ -11,7 +11,7 @@
  *   cancel     4, id
  *   node       5, and a ping that times this connection: see node_peer_ping()
  *
- * A request without a method is a ping. Version 0.3.0 answers it too, with an error.
+ * A request without a method is a ping.
  *
  * Numbers are varints, and strings have a varint length. Readers ignore further bytes and
  * unknown kinds, so a later version may add both.
@@ -343,18 +343,12 @@ read_refusal(struct byte_reader *in)
     return NULL;
 }
 
-/* Version 0.3.0 sends no cause. */
 static enum failure_cause
-read_cause(struct byte_reader *in, const struct envelope_response *r)
+read_cause(struct byte_reader *in)
 {
-    if (reader_left(in) > 0) {
-        uint64_t cause = reader_varint(in);
+    uint64_t cause = reader_left(in) > 0 ? reader_varint(in) : CAUSE_OTHER;
 
-        return cause < CAUSE_PUBLIC_COUNT ? (enum failure_cause)cause : CAUSE_OTHER;
-    }
-    if (in->bad || r->error != ETCD_FAILURE)
-        return CAUSE_OTHER;
-    return failure_cause_of_old_text(r->body);
+    return cause < CAUSE_PUBLIC_COUNT ? (enum failure_cause)cause : CAUSE_OTHER;
 }
 
 bool
@@ -367,7 +361,7 @@ envelope_read_response(struct t4_slice bytes, struct envelope_response *out)
     out->code = reader_varint(&in);
     out->body = reader_counted(&in);
     out->refusal = reader_left(&in) > 0 ? read_refusal(&in) : NULL;
-    out->cause = read_cause(&in, out);
+    out->cause = read_cause(&in);
     return !in.bad;
 }
 

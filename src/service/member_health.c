@@ -127,10 +127,10 @@ member_report_decode(struct t4_slice report, struct member_health *m,
         p.server[p.n].is_syncing = reader_varint(&in) != 0;
         p.server[p.n].lag = (int64_t)(reader_varint(&in) - 1);
     }
-    p.is_leaderless = reader_left(&in) > 0 && reader_varint(&in) != 0;
-    holds_writes = reader_left(&in) > 0 && reader_varint(&in) != 0;
-    has_all_keys = reader_left(&in) > 0 && reader_varint(&in) != 0;
-    blames_clock = reader_left(&in) > 0 && reader_varint(&in) != 0;
+    p.is_leaderless = reader_varint(&in) != 0;
+    holds_writes = reader_varint(&in) != 0;
+    has_all_keys = reader_varint(&in) != 0;
+    blames_clock = reader_varint(&in) != 0;
     if (in.bad)
         return;
     m->blames_clock = blames_clock;
@@ -153,13 +153,11 @@ look_at_peer(const struct router *t, uint64_t leader, struct member_health *m,
     struct buffer report = {0};
     uint64_t silence_ms;
     bool is_connected = t->peers.last_report(t->peers.arg, m->id, &report, &silence_ms);
-    /* Followers of version 0.3.0 have nothing to say to each other. */
-    bool must_speak = report.len > 0 || leader == m->id || leader == t->self;
 
     set_state(m, MEMBER_UNKNOWN, "", slice_str("it is connected, but has not reported"));
     if (!is_connected) {
         set_state(m, MEMBER_UNREACHABLE, "", slice_str("it is not connected"));
-    } else if (must_speak && silence_ms >= SILENCE_MS(t)) {
+    } else if (silence_ms >= SILENCE_MS(t)) {
         m->state = MEMBER_UNREACHABLE;
         snprintf(m->reason, sizeof m->reason, "it has been silent for %" PRIu64 " s",
                  silence_ms / 1000);

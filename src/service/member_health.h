@@ -19,7 +19,7 @@ enum member_state {
     MEMBER_DEGRADED, /* it serves clients, but something is wrong */
     MEMBER_NOT_READY,
     MEMBER_UNREACHABLE,
-    MEMBER_UNKNOWN /* it is connected, but has not reported; version 0.3.0 never does */
+    MEMBER_UNKNOWN /* it is connected, but has not reported */
 };
 #define MEMBER_STATES "healthy|degraded|not ready|unreachable|unknown"
 const char *member_state_name(enum member_state state);

@@ -460,7 +460,6 @@ is_overdue(const struct router *t, const struct service_request *r, uint64_t now
              (leader != 0 && leader == t->leader && is_stranded(t, r, now))));
 }
 
-/* A leader of version 0.3.0 ignores this. */
 static void
 cancel(struct router *t, const struct service_request *r)
 {

@@ -240,14 +240,13 @@ bytes_of(const grpc_slice *s)
     return slice_of(GRPC_SLICE_START_PTR(*s), GRPC_SLICE_LENGTH(*s));
 }
 
-/* A new server may pass on the error of an old leader, so its version does not help. */
 static enum failure_cause
-cause_of(struct t4_slice text, const grpc_metadata_array *trailers)
+cause_of(const grpc_metadata_array *trailers)
 {
     for (size_t i = 0; i < trailers->count; i++)
         if (grpc_slice_str_cmp(trailers->metadata[i].key, CAUSE_TRAILER) == 0)
             return failure_cause_named(bytes_of(&trailers->metadata[i].value));
-    return failure_cause_of_old_text(text);
+    return CAUSE_OTHER;
 }
 
 void
@@ -290,7 +289,7 @@ failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice deta
     failure_split(text, status_of(code), error);
     if (text.len == 0)
         error_set(error, status_of(code), "the server responded with code %d", (int)code);
-    error_cause(error, cause_of(text, trailers));
+    error_cause(error, cause_of(trailers));
     error->code = (uint16_t)code;
     if (code == GRPC_STATUS_UNAVAILABLE)
         c->broken = true;

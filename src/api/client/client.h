@@ -50,7 +50,7 @@ struct client_options {
     const char *token_file;       /* or send its content, and read it again if refused */
     const char *via;              /* the t4-via header, which the history records */
     const _Atomic bool *stopping; /* NULL, or ends the wait for a name server */
-    /* The headers t4-database and t4-branch, or NULL.  Older servers ignore them. */
+    /* The headers t4-database and t4-branch, or NULL.  etcd ignores them. */
     const char *database, *branch;
     const char *flag_prefix; /* as in tls_client_options */
     /* NULL, or lets client_make() refuse an endpoint that must not get these credentials. */
@@ -94,9 +94,10 @@ int client_ask(struct client *c, const char *method, const void *request,
 
 /*
  * Asks which database and branch the server serves.  Any user may.  Free *out as above.
- * Version 0.3.0 and etcd return CLIENT_UNIMPLEMENTED.
+ * etcd returns CLIENT_UNIMPLEMENTED.
  */
 #define CLIENT_UNIMPLEMENTED 12
+#define NOT_OUR_SERVER "etcd, or an older t4" /* what answers like that */
 int client_describe(struct client *c, uint64_t timeout_ns, T4__V1__DescribeResponse **out,
                     struct error *error);
 

@@ -34,10 +34,7 @@ send_hello(struct peer_connection *c)
     buffer_free(&b);
 }
 
-/*
- * It names no sender, receiver or database, so a member has nothing to warn of.  Version 0.5.0
- * takes the two equal ids for the search of a twin, and is silent too.
- */
+/* It names no sender, receiver or database, so a member has nothing to warn of. */
 void
 hello_send_anonymous(struct peer_connection *c)
 {
@@ -49,15 +46,6 @@ hello_send_anonymous(struct peer_connection *c)
     buffer_append_u64(&b, ANYBODY);
     peer_connection_send(c, FRAME_HELLO, buffer_slice(&b));
     buffer_free(&b);
-}
-
-/* For a process of version 0.3.0. */
-static void
-describe_listed(const struct listed_server *s, struct process_info *out)
-{
-    snprintf(out->name, sizeof out->name, "%s", s->name);
-    snprintf(out->host, sizeof out->host, "%s", s->host);
-    snprintf(out->port, sizeof out->port, "%s", s->port);
 }
 
 static t4_status
@@ -115,6 +103,8 @@ receive_hello(struct peer_connection *c, struct error *error)
     if (f.kind != FRAME_HELLO || r.bad || version > PROTOCOL_VERSION ||
         channel >= CHANNELS || (reader_left(&r) > 0 && !process_decode(&r, &c->process)))
         return error_set(error, T4_E_DENIED, "the peer uses an unknown protocol");
+    if (to != ANYBODY && reader_left(&r) < 8)
+        return error_set(error, T4_E_DENIED, PEER_TOO_OLD);
     if (reader_left(&r) >= 8 && reader_u64(&r) != n->options.cluster_id)
         return refuse_foreign(c, to == ANYBODY, error);
     if (to == ANYBODY)
@@ -125,8 +115,7 @@ receive_hello(struct peer_connection *c, struct error *error)
         return error_set(error, T4_E_DENIED,
                          "this server reached itself at the address of another; if that "
                          "lasts, give each its own address with --advertise-peer");
-    if (to != n->options.self.id || (from == to && c->process.id == 0) ||
-        (c->dialed && from != c->peer))
+    if (to != n->options.self.id || (c->dialed && from != c->peer))
         return error_set(error, T4_E_DENIED, "the peer expected a different server");
     if (!c->dialed) {
         c->peer = from;
@@ -156,8 +145,6 @@ is_listed(struct peer_connection *c)
 
     if (!roster_find(o->roster, c->peer, &s))
         return false;
-    if (c->process.id == 0)
-        describe_listed(&s, &c->process);
     if (c->is_certified || !mutual_accepts_keys(o->tls))
         return c->is_certified;
     return mutual_peer_has_key(c->session, s.fingerprint) ||
@@ -167,8 +154,8 @@ is_listed(struct peer_connection *c)
 }
 
 /*
- * An original does not answer if it runs version 0.3.0, or if the copy has a new key. But the
- * handshake has shown its key, and a starting server does not listen, so it is not ourselves.
+ * An original does not answer if the copy has a new key. But the handshake has shown its key,
+ * and a starting server does not listen, so it is not ourselves.
  */
 static void
 recognize_original(struct peer_connection *c)
@@ -181,8 +168,24 @@ recognize_original(struct peer_connection *c)
         mutual_has_ca(n->options.tls) ||
         !mutual_peer_has_key(c->session, c->to.fingerprint))
         return;
-    describe_listed(&c->to, &original);
+    snprintf(original.name, sizeof original.name, "%s", c->to.name);
+    snprintf(original.host, sizeof original.host, "%s", c->to.host);
+    snprintf(original.port, sizeof original.port, "%s", c->to.port);
     twin_meet(n, &original);
+}
+
+static bool
+is_too_old(const struct peer_connection *c)
+{
+    struct network *n = c->network;
+    const struct known_peer *p;
+    bool is_old;
+
+    mutex_lock(&n->lock);
+    p = known_peer_find(n, c->peer);
+    is_old = p != NULL && p->old_process != 0 && p->old_process == c->process.id;
+    mutex_unlock(&n->lock);
+    return is_old;
 }
 
 t4_status
@@ -203,6 +206,8 @@ hello_exchange(struct peer_connection *c, struct error *error)
         return error_set(
             error, T4_E_DENIED,
             "the object store does not list server %" PRIx64 " with this key", c->peer);
+    if (is_too_old(c))
+        return error_set(error, T4_E_DENIED, PEER_TOO_OLD);
     if (!c->dialed)
         send_hello(c);
     return T4_OK;

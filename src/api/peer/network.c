@@ -194,6 +194,26 @@ compare_rosters(struct peer_connection *c, struct t4_slice body)
         roster_refresh(roster, 0);
 }
 
+/* Its hello was that of 0.6.0, so only its process id lets us refuse the next one. */
+static void
+drop_old_peer(struct peer_connection *c)
+{
+    struct network *n = c->network;
+    struct known_peer *p;
+    bool is_news;
+
+    mutex_lock(&n->lock);
+    p = known_peer_find(n, c->peer);
+    is_news = p != NULL && p->old_process != c->process.id;
+    if (is_news)
+        p->old_process = c->process.id;
+    mutex_unlock(&n->lock);
+    if (is_news)
+        LOG_WARN("refused a peer connection", "name", c->process.name, "reason",
+                 PEER_TOO_OLD, NULL);
+    peer_connection_cancel(c);
+}
+
 /* False: the piece, or the own database's message, is malformed. */
 static bool
 deliver_piece(struct peer_connection *c, struct t4_slice body)
@@ -212,9 +232,10 @@ deliver_piece(struct peer_connection *c, struct t4_slice body)
     } else if (is_valid) {
         if (!c->is_shared && m.id != STREAM_SERVER)
             c->is_shared = true;
-        if (m.is_complete)
-            o->stream_message(o->arg, c->peer, c->channel, m.id, m.bytes);
-        else if (replicates)
+        if (m.is_complete &&
+            !o->stream_message(o->arg, c->peer, c->channel, m.id, m.bytes))
+            drop_old_peer(c);
+        else if (!m.is_complete && replicates)
             o->stream_receiving(o->arg, c->peer, m.id);
     }
     buffer_free(&m.joined);
@@ -239,11 +260,6 @@ deliver_frame(struct peer_connection *c, const struct frame *f)
         return twin_on_alive(c, f->body);
     if (f->kind == FRAME_REPORT)
         keep_report(c, f->body);
-    if (f->kind == FRAME_TAKES_NOTICES) {
-        mutex_lock(&c->network->lock);
-        c->takes_notices = true;
-        mutex_unlock(&c->network->lock);
-    }
     if (f->kind == FRAME_ROSTER && f->body.len >= 8)
         compare_rosters(c, f->body);
     return true;
@@ -329,7 +345,7 @@ serve(struct peer_connection *c)
     c->frame_max = PEER_MESSAGE_MAX;
     c->deadline_ms = NO_DEADLINE;
     send_roster(c, false);
-    if (c->channel == CHANNEL_REQUESTS)
+    if (c->channel == CHANNEL_REQUESTS) /* t4 0.6.0 sends none without this */
         peer_connection_send(c, FRAME_TAKES_NOTICES, slice_str(""));
     while (read_frames(c) && standby_wait(c))
         continue;
@@ -462,8 +478,8 @@ test_peer(struct network *n, struct known_peer *p, const struct listed_server *t
     const struct peer_connection *c =
         network_find(n, p->id, CHANNEL_REPLICATION, CONNECTION_OPEN);
 
-    /* Version 0.3.0 would open it.  A silent peer is reported as unreachable. */
-    if (c == NULL || c->process.id == 0 || now > c->heard_ms + n->options.timeout_ms) {
+    /* A silent peer is reported as unreachable. */
+    if (c == NULL || now > c->heard_ms + n->options.timeout_ms) {
         p->n_tests = 0;
     } else if (now >= p->test_ms) {
         p->test_ms = now + n->options.test_ms / TESTS_MAX;
@@ -653,7 +669,7 @@ queue_notice(struct peer_connection *c)
     if (c->notice.len == 0)
         return;
     other = network_find(c->network, c->peer, CHANNEL_REQUESTS, CONNECTION_OPEN);
-    if (c->is_due || other == NULL || !other->is_due || !other->takes_notices ||
+    if (c->is_due || other == NULL || !other->is_due ||
         peer_connection_unsent(other, STREAM_OWN) > NOTICE_BEHIND_MAX ||
         !peer_connection_queue(other, FRAME_NOTICE, buffer_slice(&c->notice)))
         c->is_due |= peer_connection_queue(c, FRAME_MESSAGE, buffer_slice(&c->notice));

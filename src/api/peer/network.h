@@ -42,8 +42,8 @@ struct network_options {
     void (*down)(void *arg, uint64_t peer, enum channel channel);
     /* Part of a replication message has arrived. */
     void (*receiving)(void *arg, uint64_t peer);
-    /* These two are for the other streams.  Their messages cannot close the connection. */
-    void (*stream_message)(void *arg, uint64_t peer, enum channel channel,
+    /* These two are for the other streams.  False: the peer's release is too old. */
+    bool (*stream_message)(void *arg, uint64_t peer, enum channel channel,
                            uint64_t stream, struct t4_slice bytes);
     void (*stream_receiving)(void *arg, uint64_t peer, uint64_t stream);
     /* The term in which this server leads or follows a leader, or 0. No lock is held. */
@@ -82,7 +82,7 @@ struct welcome {
 bool network_ask_for_welcome(struct network *n, int fd, struct welcome *out);
 /*
  * Asks whoever listens at that address.  True only if it says that it belongs to another
- * database, which version 0.5.0 never does.  Blocks for a dial and a handshake.
+ * database.  Blocks for a dial and a handshake.
  */
 bool network_is_foreign(struct network *n, const struct listed_server *server);
 /* Starts to dial the listed servers. */
@@ -107,7 +107,7 @@ struct stream_send {
     bool is_exempt;             /* from the limit on unsent bytes */
 };
 
-/* As network_send(), with a limit for each stream.  Version 0.3.0 skips the message. */
+/* As network_send(), with a limit for each stream. */
 bool network_send_stream(struct network *n, uint64_t peer, enum channel channel,
                          const struct stream_send *m);
 /* Closes the connection. The network then dials again. */

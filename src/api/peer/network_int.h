@@ -21,6 +21,9 @@ struct frame {
 
 #define NO_DEADLINE UINT64_MAX
 #define WARN_EVERY_MS 30000u
+#define PEER_TOO_OLD                                                                     \
+    "the peer runs a release before 0.6.0, which cannot share a cluster with this one; " \
+    "upgrade all servers to 0.6.0 first, or stop them all before you upgrade"
 
 enum connection_state {
     CONNECTION_OPENING,
@@ -43,9 +46,10 @@ enum peer_count {
 struct known_peer {
     uint64_t id;
     struct known_peer *next;
-    uint64_t missed_ms; /* since when a channel has no connection, or 0 */
-    uint64_t test_ms;   /* when to try a new connection beside the open ones, or 0 */
-    unsigned n_tests;   /* since the last handshake, in either direction */
+    uint64_t missed_ms;   /* since when a channel has no connection, or 0 */
+    uint64_t test_ms;     /* when to try a new connection beside the open ones, or 0 */
+    unsigned n_tests;     /* since the last handshake, in either direction */
+    uint64_t old_process; /* the last one that has turned out to be too old, or 0 */
     uint64_t count[PEER_COUNTS];
     struct histogram round_trip;
 };
@@ -78,7 +82,6 @@ struct peer_connection {
     struct peer_connection *next; /* [network.lock] */
     enum connection_state state;  /* [network.lock] */
     bool is_due;                  /* [network.lock] network.flush must flush it */
-    bool takes_notices;           /* [network.lock] the peer knows FRAME_NOTICE */
     struct buffer notice;         /* [network.lock] waits for the end of a batch */
     uint64_t listed_ms;           /* [network.lock] when the roster last had the peer */
     uint8_t report[NETWORK_REPORT_MAX]; /* [network.lock] the peer's last one */

@@ -11,7 +11,7 @@
 #include "base/buffer.h"
 
 struct process_info {
-    uint64_t id; /* random. 0: version 0.3.0, which says nothing about itself */
+    uint64_t id; /* random */
     uint64_t age_ms;
     uint64_t term;     /* in which it leads or follows a leader, or 0 */
     uint64_t outranks; /* the twin that it has told to stop, or 0 */

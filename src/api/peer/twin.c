@@ -174,7 +174,7 @@ twin_talk(struct peer_connection *c)
         send_process(c, &own); /* with the verdict, if it is ours */
         stop_if_outranked(n);
     }
-    if (c->process.id != 0 && peer_connection_receive(c, &f) && f.kind == FRAME_TWIN)
+    if (peer_connection_receive(c, &f) && f.kind == FRAME_TWIN)
         twin_on_report(c, f.body);
 }
 
@@ -239,7 +239,7 @@ ask_incumbent(const struct peer_connection *c)
     return oldest;
 }
 
-/* [lock] Version 0.3.0 never answers, and an answer may queue behind a large message. */
+/* [lock] An answer may queue behind a large message. */
 static bool
 was_heard_since(const struct peer_connection *c, uint64_t asked_ms)
 {

@@ -218,12 +218,6 @@ report_ask(struct rest_call *c, struct travel_request q, report_show_fn *show)
     q.with_managers = rest_bool(c->in, "decode") && !rest_has(c->in, "print") &&
                       (q.dry_run || !travel_op_writes(q.op));
     r = rest_has(c->in, "print") ? ask_for_text(c, q) : rest_travel(c, &q);
-    /* An older leader refuses these two, but we can still decode and mask its values. */
-    if (c->problem == PROBLEM_INVALID && q.with_managers) {
-        rest_recover(c);
-        q.with_managers = q.with_changes = false;
-        r = rest_travel(c, &q);
-    }
     if (r != NULL && show != NULL)
         show(c, r);
     owned_free(r);

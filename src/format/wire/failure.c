@@ -13,19 +13,15 @@
 
 #define PREFIX "t4: "
 
-/* `old_text` is what releases up to 0.4.0 say, which can no longer change. */
-static const struct {
-    const char *name, *old_text;
-} causes[CAUSE_PUBLIC_COUNT] = {
-    [CAUSE_PREFIX_FULL] = {"prefix-full", NULL},
-    [CAUSE_KEY_REUSED] = {"key-reused", "this idempotency key was used for a different"},
-    [CAUSE_TOO_LARGE] = {"too-large", "is too large for one transaction"},
-    [CAUSE_UNKNOWN_MOMENT] = {"unknown-moment",
-                              "is not a time, a revision or the label of a mark"},
-    [CAUSE_UNKNOWN_FIELD] = {"unknown-field", "a field that this server does not know"},
-    [CAUSE_OUTSIDE_RANGE] = {"outside-range", "outside the given range"},
-    [CAUSE_DANGER] = {"danger", NULL},
-    [CAUSE_NO_DATABASE] = {"no-database", "the request selects no database"},
+static const char *const cause_names[CAUSE_PUBLIC_COUNT] = {
+    [CAUSE_PREFIX_FULL] = "prefix-full",
+    [CAUSE_KEY_REUSED] = "key-reused",
+    [CAUSE_TOO_LARGE] = "too-large",
+    [CAUSE_UNKNOWN_MOMENT] = "unknown-moment",
+    [CAUSE_UNKNOWN_FIELD] = "unknown-field",
+    [CAUSE_OUTSIDE_RANGE] = "outside-range",
+    [CAUSE_DANGER] = "danger",
+    [CAUSE_NO_DATABASE] = "no-database",
 };
 
 enum etcd_error
@@ -106,23 +102,14 @@ failure_plain(const char *text)
 const char *
 failure_cause_name(enum failure_cause cause)
 {
-    return cause < CAUSE_PUBLIC_COUNT ? causes[cause].name : NULL;
+    return cause < CAUSE_PUBLIC_COUNT ? cause_names[cause] : NULL;
 }
 
 enum failure_cause
 failure_cause_named(struct t4_slice name)
 {
     for (enum failure_cause c = CAUSE_OTHER + 1; c < CAUSE_PUBLIC_COUNT; c++)
-        if (slice_equal(name, slice_str(causes[c].name)))
-            return c;
-    return CAUSE_OTHER;
-}
-
-enum failure_cause
-failure_cause_of_old_text(struct t4_slice text)
-{
-    for (enum failure_cause c = CAUSE_OTHER + 1; c < CAUSE_PUBLIC_COUNT; c++)
-        if (causes[c].old_text != NULL && find(text, causes[c].old_text) != NULL)
+        if (slice_equal(name, slice_str(cause_names[c])))
             return c;
     return CAUSE_OTHER;
 }

@@ -66,8 +66,6 @@ const char *failure_plain(const char *text);
 /* NULL if there is nothing to tell. */
 const char *failure_cause_name(enum failure_cause cause);
 enum failure_cause failure_cause_named(struct t4_slice name);
-/* For a server that sent no cause, because it is too old. */
-enum failure_cause failure_cause_of_old_text(struct t4_slice text);
 
 /* The two arguments of "%.*s" for a slice. */
 #define SLICE_ARGS(s) (int)(s).len, (s).len > 0 ? (const char *)(s).data : ""

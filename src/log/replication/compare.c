@@ -35,9 +35,6 @@ is_ahead(const struct cluster *c, const struct cluster_answer *a)
 
     if (a->last <= c->compare.from)
         return false;
-    /* Of t4 0.3.0 we know only the index. That is enough if our log has the last term. */
-    if (!a->can_send)
-        return a->last > c->log.last || term + 1 != c->term;
     return a->term != term && c->log.last > c->compare.from ? a->term > term
                                                             : a->last > c->log.last;
 }
@@ -45,14 +42,10 @@ is_ahead(const struct cluster *c, const struct cluster_answer *a)
 void
 compare_ask(const struct cluster *c, struct cluster_msg *m)
 {
-    const struct cluster_answer *a = &c->peer[m->to].answer;
-
     m->last = m->prev = c->compare.from;
     m->prev_term = log_term(&c->log, m->prev);
     /* A checkpoint does not tell us that term. The peer must then check with the chain. */
     m->install = m->prev_term == 0;
-    /* It cannot send us its entries, but it can lead with them. */
-    m->take_over = a->is_given && !a->can_send && is_ahead(c, a);
 }
 
 void
@@ -65,10 +58,9 @@ compare_on_ack(struct cluster *c, const struct cluster_msg *m)
 
     if (m->seq < c->compare.seq || m->is_fetching || (!continues && !is_unrelated))
         return;
-    *a = (struct cluster_answer){
-        .is_given = true, .lost_entries = m->lost_entries, .can_send = m->compares};
+    *a = (struct cluster_answer){.is_given = true, .lost_entries = m->lost_entries};
     if (continues) {
-        a->last = m->compares ? m->synced : m->end;
+        a->last = m->synced;
         a->term = m->synced_term;
     }
     compare_progress(c);
@@ -103,7 +95,7 @@ best_source(const struct cluster *c)
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         const struct cluster_answer *a = &c->peer[i].answer;
 
-        if (!leader_hears(c, i) || !a->can_send || !is_ahead(c, a))
+        if (!leader_hears(c, i) || !is_ahead(c, a))
             continue;
         if (best == NULL || a->term > best->term ||
             (a->term == best->term && a->last > best->last)) {

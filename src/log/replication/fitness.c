@@ -294,7 +294,7 @@ fitness_send_pings(struct cluster *c, uint64_t waited)
             continue;
         if (i == c->leader)
             judge_pending(c, i);
-        /* The ping may be lost, or the server may run t4 0.5.0. */
+        /* The ping may be lost. */
         if (pending_for(c, i) > higher(HUNG_US, c->o.wait + c->o.jitter) + PINGS_US)
             end_timing(c, i);
         /* In step with a client's requests, every lost ping could be repeated at once. */

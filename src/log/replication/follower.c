@@ -18,13 +18,11 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->seq = seq;
     m->end = c->log.last;
     m->abstains = c->leaving || c->full || c->o.replica;
-    m->compares = true;
     m->is_fetching = c->fetching;
     m->lost_entries = c->o.lost_entries;
     m->wants_votes = c->o.wants_votes;
     m->needs_lock = c->o.needs_lock;
     m->is_preparing = c->is_preparing;
-    m->can_pledge = true;
     m->id = c->pledge.term == c->promise && c->promise_seq == 0 ? c->pledge.index : 0;
     m->yields = c->yielded.term != 0 && c->yielded.term + 1 == c->promise &&
                 c->yielded.last == c->log.last;

@@ -130,7 +130,7 @@ keeps_link_free(const struct cluster *c, uint32_t to)
     uint32_t ahead = cluster_same_directory(c->set.inc[c->o.node], c->inc);
 
     if (sent >= higher(c->commit, c->base - 1) || c->set.inc[to] == 0 ||
-        !c->peer[to].can_pledge || !votes_await_naming(c))
+        c->peer[to].inc == 0 || !votes_await_naming(c))
         return false;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         const struct cluster_peer *p = &c->peer[i];
@@ -282,7 +282,7 @@ leader_propose(struct cluster *c, uint32_t count)
 static void
 note_progress(struct cluster *c, struct cluster_peer *p, const struct cluster_msg *m)
 {
-    /* t4 0.3.0 keeps its incarnation when it restarts on an older disk. */
+    /* A process keeps its incarnation if its whole machine is set back. */
     if (m->seq > p->match_seq && m->end < p->match)
         p->reset = true;
     if (m->matched && m->index > p->match && m->index <= c->log.last) {
@@ -291,7 +291,7 @@ note_progress(struct cluster *c, struct cluster_peer *p, const struct cluster_ms
         p->kept = c->now;
         fitness_on_stored(c, m->from, p->match);
     }
-    if (m->can_pledge && m->id <= c->log.last)
+    if (m->id <= c->log.last)
         p->pledged = higher(p->pledged, m->id);
     if (p->match >= c->synced)
         p->kept = c->now;
@@ -395,7 +395,6 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     p->wants_votes = m->wants_votes;
     p->needs_lock = m->needs_lock;
     p->is_preparing = m->is_preparing;
-    p->can_pledge = m->can_pledge;
     if (c->yield_until != 0 && m->from == c->predecessor)
         on_yield(c, m);
     if (c->role == CLUSTER_COMPARING)

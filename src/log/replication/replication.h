@@ -50,8 +50,7 @@ enum {
 
 /*
  * An incarnation is one process on one data directory. Its high half is the directory's, and
- * its low half is random. t4 0.3.0 compares whole incarnations, so it tells our processes
- * apart too. Its own processes all use the directory's id.
+ * its low half is random.
  */
 static inline uint64_t
 cluster_incarnation(uint64_t directory, uint64_t random)
@@ -178,22 +177,20 @@ struct cluster_msg {
     bool matched;   /* true: synced up to `index`; false: resend after `index` */
     uint64_t index; /* READ_OK: the index to wait for; APPEND: one to pledge, or 0 */
     uint64_t end;   /* of the sender's log */
-    bool compares;  /* it has the next four fields and knows PULL; t4 0.3.0 does not */
     bool is_fetching, lost_entries;
     bool wants_votes, needs_lock; /* its options */
     uint64_t synced, synced_term; /* its last durable entry */
 
     bool is_preparing; /* after `prepare`: it has not read the lock yet */
-    bool can_pledge;   /* `id` is what it has pledged in this term; t4 0.5.0 cannot */
 
     /*
      * ACK: the sender led the previous term, and stepped down with a log that ended at `end`.
-     * APPEND: it expects to say so.  t4 0.4.0 never does.
+     * APPEND: it expects to say so.
      */
     bool yields;
-    uint64_t id; /* READ, READ_OK; APPEND to a successor: the version of the lock */
+    /* READ, READ_OK; ACK: its pledge in this term; APPEND to a successor: the lock's version */
+    uint64_t id;
 
-    /* t4 0.5.0 knows none of these. */
     bool is_slow;               /* APPEND: the receiver is; ACK: the sender is */
     bool lacks_keys, has_store; /* ACK: its fitness */
     bool
@@ -333,7 +330,6 @@ struct cluster_options {
 /* A peer's log, as it described it to a winner that compares logs. */
 struct cluster_answer {
     bool is_given, lost_entries;
-    bool can_send;       /* false: it runs t4 0.3.0, and `term` is unknown */
     uint64_t last, term; /* 0: it has nothing that continues our permanent entries */
 };
 
@@ -358,7 +354,7 @@ struct cluster_peer {
     uint64_t last_sent, told;   /* told: the commit index in the last message */
     uint32_t flaps, trouble;
     struct cluster_pace pace;
-    bool abstains, reset, lost_entries, wants_votes, needs_lock, can_pledge;
+    bool abstains, reset, lost_entries, wants_votes, needs_lock;
     bool blames_leader;
     bool was_invited; /* in this handover */
     bool is_preparing;
