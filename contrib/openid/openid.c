@@ -60,8 +60,6 @@ find_databases(const struct openid *o, const json_t *aud, struct t4_slice *out)
 
     if (claim_has(aud, own))
         out[n++] = (struct t4_slice){(const uint8_t *)"", 0};
-    if (o->host->abi_minor < 4) /* it would accept them for its own database */
-        return n;
     for (size_t i = 0; i == 0 || (i < json_array_size(aud) && n < DATABASES_MAX); i++) {
         const json_t *one = json_is_array(aud) ? json_array_get(aud, i) : aud;
         const char *text = json_string_value(one);
@@ -250,7 +248,7 @@ t4_plugin_v1(void)
                                            .refresh = refresh};
     static const struct t4_role role = {.kind = T4_ROLE_AUTH, .name = NAME, .ops = &ops};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD(NAME, "0.1", 2),
+        T4_PLUGIN_HEAD(NAME, "0.1", 6),
         .license = "Apache-2.0",
         .summary = "verifies OpenID Connect tokens and maps their claims to roles",
         .options = options,

@@ -233,7 +233,7 @@ static const struct t4_role roles[] = {
 };
 
 static const struct t4_plugin descriptor = {
-    T4_PLUGIN_HEAD("azure", "0.1.0", 1),
+    T4_PLUGIN_HEAD("azure", "0.1.0", 6),
     .license = "Apache-2.0",
     .summary = "object store on Azure Blob Storage",
     .options = options,

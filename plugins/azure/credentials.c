@@ -143,7 +143,7 @@ azure_announce_sas_end(struct azure *a, bool is_start)
 
     if (end == 0)
         return;
-    if (is_start && T4_HAS(a->host, announce_end))
+    if (is_start)
         a->host->announce_end(a->host, "The Azure SAS", a->sas.end_ms);
     now = http_wall_ms();
     is_near = a->sas.end_ms - now < 48 * HOUR_MS;

@@ -367,7 +367,7 @@ t4_plugin_v1(void)
     static const struct t4_role roles[] = {
         {.kind = T4_ROLE_OBJECT, .name = "file", .ops = &ops}};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("dir", "0.1.0", 0),
+        T4_PLUGIN_HEAD("dir", "0.1.0", 6),
         .license = "Apache-2.0",
         .summary = "object store in a local directory or on NFS (file:///path)",
         .roles = roles,

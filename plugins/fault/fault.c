@@ -389,7 +389,7 @@ fault_open(void *plugin, struct t4_call *call, const struct t4_store_open *argum
     struct t4_store *s;
 
     *out = NULL;
-    if (!T4_HAS(arguments, inner_ops) || arguments->inner == NULL)
+    if (arguments->inner_ops == NULL || arguments->inner == NULL)
         return p->host->fail(call, T4_E_INVALID, "fault needs a store to wrap", NULL,
                              "use fault+URL, for example fault+file:///path");
     s = p->host->alloc(p->host, sizeof *s);
@@ -575,7 +575,7 @@ t4_plugin_v1(void)
     static const struct t4_role roles[] = {
         {.kind = T4_ROLE_OBJECT, .name = "fault", .ops = &ops}};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("fault", "0.1.0", 1),
+        T4_PLUGIN_HEAD("fault", "0.1.0", 6),
         .license = "Apache-2.0",
         .summary = "wraps an object store and makes it fail, for tests (fault+URL)",
         .options = options,

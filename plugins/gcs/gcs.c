@@ -323,7 +323,7 @@ static const struct t4_role roles[] = {
 };
 
 static const struct t4_plugin descriptor = {
-    T4_PLUGIN_HEAD("gcs", "0.1.0", 1),
+    T4_PLUGIN_HEAD("gcs", "0.1.0", 6),
     .license = "Apache-2.0",
     .summary = "object store on Google Cloud Storage",
     .options = options,

@@ -857,7 +857,7 @@ void
 http_count(const struct t4_host *host, struct t4_call *call, uint32_t kind,
            const struct http_response *r)
 {
-    if (T4_HAS(host, count_request) && (r->sent || !host->cancelled(call)))
+    if (r->sent || !host->cancelled(call))
         host->count_request(call, kind, counted_result(r));
 }
 

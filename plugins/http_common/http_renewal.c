@@ -65,7 +65,7 @@ void
 http_renewal_announce(const struct http_renewal *r, const struct t4_host *host,
                       int64_t end_ms)
 {
-    if (!T4_HAS(host, announce_end) || (end_ms != 0 && r->failures < 2))
+    if (end_ms != 0 && r->failures < 2)
         return;
     host->announce_end(host, "The store's credential, whose renewal keeps failing,",
                        end_ms);

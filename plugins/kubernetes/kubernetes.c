@@ -146,7 +146,7 @@ t4_plugin_v1(void)
     static const struct t4_role roles[] = {
         {.kind = T4_ROLE_FORMAT, .name = "kubernetes", .ops = &ops}};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("kubernetes", "0.1.0", 4),
+        T4_PLUGIN_HEAD("kubernetes", "0.1.0", 6),
         .license = "Apache-2.0",
         .summary = "names, selects and decodes the objects of a Kubernetes API server",
         .options = options,

@@ -56,8 +56,7 @@ review_tell(const struct review *r, size_t row, const char *danger, const char *
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    if (danger != NULL && r->host->size > offsetof(struct t4_review, danger) &&
-        r->host->danger != NULL)
+    if (danger != NULL && r->host->danger != NULL)
         r->host->danger(r->host->arg, r->rows[row].key, danger, text);
     else
         r->host->warn(r->host->arg, r->rows[row].key, text);

@@ -753,8 +753,7 @@ store_stats(struct t4_engine *e, struct t4_engine_stats *out)
                                &out->records);
 
     environment_release(e, environment);
-    if (out->size > offsetof(struct t4_engine_stats, copied_records))
-        out->copied_records = e->copied;
+    out->copied_records = e->copied;
     return store_status(rc);
 }
 
@@ -864,7 +863,7 @@ const struct t4_plugin *
 t4_plugin_v1(void)
 {
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("lmdb", "1.0", 0),
+        T4_PLUGIN_HEAD("lmdb", "1.0", 6),
         .license = "Apache-2.0",
         .summary = "storage engine on LMDB",
         .options = options,

@@ -285,8 +285,6 @@ check_selector(lua_State *L, int i, const char *what)
 
     if (!lua_isnil(L, i) && (name = check_bytes(L, i, what)).len == 0)
         sandbox_error(L, "%s must not be empty", what);
-    if (name.len > 0 && !T4_HAS(host_run(L)->host, decode))
-        sandbox_error(L, "this server is too old for the option %s", what);
     return name;
 }
 

@@ -128,7 +128,7 @@ sandbox_warn(lua_State *L, const char *format, ...)
     va_list args;
     size_t n;
 
-    if (run == NULL || !T4_HAS(run->host, log) || vm->n_warnings == WARNINGS_MAX)
+    if (run == NULL || run->host->log == NULL || vm->n_warnings == WARNINGS_MAX)
         return;
     n = locate(L, text, sizeof text);
     va_start(args, format);

@@ -244,7 +244,7 @@ int64_t host_revision(lua_State *L);
 #define HOST_BEGIN(L, fuel, function, ...)                                               \
     __extension__({                                                                      \
         const struct t4_script_host *table = host_run(L)->host;                          \
-        struct t4_session *session = host_enter(L, T4_HAS(table, function), fuel);       \
+        struct t4_session *session = host_enter(L, table->function != NULL, fuel);       \
         table->function(session, ##__VA_ARGS__);                                         \
     })
 #define HOST(L, fuel, ...) sandbox_return(vm_of(L), HOST_BEGIN(L, fuel, __VA_ARGS__))

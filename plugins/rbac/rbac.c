@@ -48,7 +48,7 @@ t4_plugin_v1(void)
     static const struct t4_role roles[] = {
         {.kind = T4_ROLE_AUTH, .name = "rbac", .ops = &ops}};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("rbac", "0.1.0", 2),
+        T4_PLUGIN_HEAD("rbac", "0.1.0", 6),
         .license = "Apache-2.0",
         .summary = "etcd's access control: bcrypt passwords, roles with ranges of keys",
         .options = options,

@@ -188,7 +188,7 @@ const uint8_t *
 request_known_hash(const struct t4_host *host, const struct t4_call *call,
                    struct t4_slice body)
 {
-    return T4_HAS(host, known_sha256) ? host->known_sha256(call, body) : NULL;
+    return host->known_sha256(call, body);
 }
 
 static bool

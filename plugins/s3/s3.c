@@ -346,7 +346,7 @@ const struct t4_plugin *
 t4_plugin_v1(void)
 {
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("s3", "1.1", 1),
+        T4_PLUGIN_HEAD("s3", "1.1", 6),
         .license = "Apache-2.0",
         .summary = "object store on Amazon S3 and compatible services",
         .options = options,

@@ -91,8 +91,7 @@ choose_environment(const struct choice *c)
     int64_t end_ms =
         http_parse_timestamp(http_slice(environment("AWS_CREDENTIAL_EXPIRATION")));
 
-    if (end_ms != 0 && environment("AWS_SESSION_TOKEN")[0] != '\0' &&
-        T4_HAS(c->host, announce_end))
+    if (end_ms != 0 && environment("AWS_SESSION_TOKEN")[0] != '\0')
         c->host->announce_end(c->host, "The token in AWS_SESSION_TOKEN", end_ms);
     return choose_fixed(
         c, environment("AWS_ACCESS_KEY_ID"), environment("AWS_SECRET_ACCESS_KEY"),

@@ -129,7 +129,7 @@ seal_open(void *plugin, struct t4_call *call, const struct t4_store_open *argume
 {
     struct keyring *r = plugin;
 
-    if (!T4_HAS(arguments, inner))
+    if (arguments->inner == NULL)
         return r->host->fail(call, T4_E_INVALID, "seal needs a store to wrap", NULL,
                              "use seal+URL, for example seal+s3://bucket/prefix");
     *out = r->host->alloc(r->host, sizeof **out);
@@ -267,7 +267,7 @@ t4_plugin_v1(void)
     static const struct t4_role role = {
         .kind = T4_ROLE_OBJECT, .name = "seal", .ops = &ops};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("seal", "0.1.0", 1),
+        T4_PLUGIN_HEAD("seal", "0.1.0", 6),
         .license = "Apache-2.0",
         .summary = "encrypts another object store with AES-256-GCM (seal+URL)",
         .options = options,

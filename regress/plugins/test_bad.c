@@ -68,6 +68,8 @@ t4_plugin_v1(void)
         p.size = 24;
     if (strcmp(f, "major") == 0)
         p.abi_major = 2;
+    if (strcmp(f, "old") == 0)
+        p.abi_minor = 5;
     if (strcmp(f, "minor") == 0)
         p.needs_minor = 7;
     if (strcmp(f, "option_size") == 0)

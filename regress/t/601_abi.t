@@ -88,7 +88,7 @@ def frozen():
              header.replace("    uint64_t in_use_bytes;", "", 1), "is None"),
             ("a member in between",
              header.replace("    uint64_t caps;", "    uint64_t caps, more;", 1),
-             "t4_engine_ops.max_key was 16 8 in 1.0 and is 24 8"),
+             "t4_engine_ops.max_key was 16 8 in 1.6 and is 24 8"),
             ("a member at the end, with the minor of before",
              header.replace("    void (*unload)(void *plugin);",
                             "    void (*unload)(void *plugin);\n    void *more;", 1),
@@ -97,7 +97,7 @@ def frozen():
              header.replace("uint64_t (*now_ns)", "uint32_t more; uint64_t (*now_ns)", 1),
              "t4_host.now_ns was"),
             ("another value of a constant", header.replace("T4_E_IO = -16", "T4_E_IO = -17"),
-             "T4_E_IO was -16 in 1.0 and is -17")):
+             "T4_E_IO was -16 in 1.6 and is -17")):
         wrong = problems(facts(broken), files)
         TAP.ok(any(text in line for line in wrong), "noticed: " + what, *wrong[:5])
     minor = int(found["T4_ABI_MINOR"])
@@ -131,6 +131,9 @@ def negative():
             ("short descriptor", "size",
              ("size of its descriptor is 24 bytes, at least 96 are needed",
               "build it against this server's t4_plugin.h")),
+            ("old minor", "old",
+             ('plugin "test_bad" was built for ABI 1.5, and the server needs 1.6 or later',
+              "build it against this server's t4_plugin.h")),
             ("future minor", "minor",
              ("needs_minor is 7 (it needs ABI 1.7), the server has 1.6",
               "use a newer server or an older build of the plugin")),
@@ -152,7 +155,7 @@ def negative():
 
 
 def table_bytes(member):
-    offset, size = stored(read(os.path.join(ABI, "1.0.txt")))["t4_engine_ops." + member].split()
+    offset, size = stored(read(os.path.join(ABI, "1.6.txt")))["t4_engine_ops." + member].split()
     return int(offset) + int(size)
 
 

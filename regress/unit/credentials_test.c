@@ -542,9 +542,6 @@ a_foreign_identity_must_be_well_formed_and_for_this_database(void **unused)
     identity.n_databases = 1;
     assert_string_equal(verdicts(), "x.");
     assert_int_equal(logged("another database"), 1);
-    identity.size = offsetof(struct t4_identity, databases); /* an older plugin's */
-    assert_string_equal(verdicts(), ".x");
-    identity.size = sizeof identity;
     identity.n_databases = 0;
     assert_string_equal(verdicts(), ".x");
 }

@@ -61,7 +61,7 @@ struct answer {
 static bool
 is_for(const struct t4_identity *given, struct t4_slice database)
 {
-    if (!T4_HAS(given, n_databases) || given->n_databases == 0)
+    if (given->n_databases == 0)
         return database.len == 0;
     for (size_t i = 0; i < given->n_databases; i++)
         if (slice_equal(given->databases[i], database))
@@ -92,7 +92,7 @@ accept_identity(void *arg, const struct t4_identity *given)
     a->identity = id = mem_zalloc(size);
     id->references = 1;
     id->expires_ms = given->expires_ms;
-    id->issued_ms = T4_HAS(given, issued_ms) ? given->issued_ms : 0;
+    id->issued_ms = given->issued_ms;
     id->size = size;
     user = &id->user;
     user->roles = (struct t4_slice *)(id + 1);

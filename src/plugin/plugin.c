@@ -48,6 +48,8 @@
 #define ENTRY_SYMBOL "t4_plugin_v1"
 
 _Static_assert(sizeof(void *) == 8, "the ABI's tables are frozen for 64-bit machines");
+#define OLDEST_MINOR 6
+
 /* Sizes as of ABI 1.0: a smaller table is invalid. */
 #define PLUGIN_SIZE_1_0 (offsetof(struct t4_plugin, unload) + sizeof(void (*)(void *)))
 #define OPTION_SIZE_1_0 (offsetof(struct t4_option, doc) + sizeof(const char *))
@@ -446,6 +448,13 @@ check_head(const struct t4_plugin *d, const char *name, struct error *error)
             name, d->abi_major, d->abi_major, d->abi_minor, T4_ABI_MAJOR, T4_ABI_MINOR);
         error_hint(error, "use a build of the plugin for ABI %d", T4_ABI_MAJOR);
         return T4_E_UNSUPPORTED;
+    }
+    if (d->abi_minor < OLDEST_MINOR) {
+        error_set(
+            error, T4_E_UNSUPPORTED,
+            "plugin \"%s\" was built for ABI %u.%u, and the server needs %d.%d or later",
+            name, d->abi_major, d->abi_minor, T4_ABI_MAJOR, OLDEST_MINOR);
+        return error_hint(error, "build it against this server's t4_plugin.h");
     }
     if (d->needs_minor > T4_ABI_MINOR) {
         error_set(

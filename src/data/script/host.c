@@ -292,8 +292,7 @@ host_scan(struct t4_session *s, const struct t4_scan *q, const struct t4_row **o
     struct error error;
     t4_status status = T4_OK;
 
-    /* A plugin for ABI 1.3 passes a shorter struct. */
-    if (q->size < sizeof *q || q->object.len + q->name_space.len == 0)
+    if (q->object.len + q->name_space.len == 0)
         return scan_selected(s, q, NULL, out, n);
     *n = 0;
     error = (struct error){0};
