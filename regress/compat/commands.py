@@ -121,8 +121,8 @@ def for_files(run):
                  "inspect history a --origin --json", "inspect count --json", "status --json",
                  "verify --json", "verify --deep --json", "wal export", "gc --dry-run", "gc --retire --dry-run"):
         run(f"{line} --data-dir={server.data_dir}")
-    run("inspect list --json --endpoint=" + server.address, label="inspect list --endpoint")
-    run("status --json --endpoint=" + server.metrics_address, label="status --endpoint")
+    run("inspect list --json --endpoints=" + server.address, label="inspect list --endpoints")
+    run("status --json --endpoints=" + server.metrics_address, label="status --endpoints")
     run.each("snapshot save snapshot.db", "snapshot status snapshot.db --json", "snapshot restore snapshot.db --data-dir=restored")
     run.each("inspect get nothing --data-dir=" + server.data_dir, "inspect meta --data-dir=none",
              "snapshot status none", status=1)

@@ -47,7 +47,7 @@ def setting_facts(kind: str, default: str, valid: str) -> list[str]:
 
 
 def settings(group: str) -> str:
-    aliases = {name: alias for taker, alias, name, _ in setting_rows("ALIAS") if taker == "SERVER"}
+    aliases = {name: alias for alias, name, _ in setting_rows("ALIAS")}
     entries = []
     for _, _, kind, in_group, takers, name, argument, default, valid, text, more in setting_rows("SETTING"):
         if in_group == group and takers != "LIBRARY":

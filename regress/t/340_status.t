@@ -35,7 +35,7 @@ def status(*words, **variables):
 
 
 def of_server(instance):
-    code, out, err = status("--endpoint", instance.metrics_address, "--json")
+    code, out, err = status("--endpoints", instance.metrics_address, "--json")
     return json.loads(out) if code == 0 else {"failed": err}
 
 
@@ -60,7 +60,7 @@ def live_and_store():
         held = json.loads(out)
         TAP.equal((code, held["commit_rule"], held["durable_index"], held["released"]),
                   (0, "local", 0, False), "the store does not have it yet")
-        lines = status("--endpoint", instance.metrics_address)[1]
+        lines = status("--endpoints", instance.metrics_address)[1]
         instance.stop()
         code, out, err = status("--json", T4_OBJECT_STORE=plain)
         held = json.loads(out)
@@ -89,7 +89,7 @@ def live_and_store():
         until(lambda: status_page(instance)["degraded"])
         TAP.ok(of_server(instance).get("degraded") is True,
                "an outage shows as degraded", of_server(instance))
-        code, out, _ = status("--endpoint=http://" + instance.metrics_address)
+        code, out, _ = status("--endpoints=http://" + instance.metrics_address)
         TAP.ok(code == 0 and "\nreason " in out, "with the reason, as a table", out)
         waiting.cancel()
         store.control()
@@ -141,8 +141,8 @@ def failures():
         cases = [
             (["--data-dir=" + store.folder + "/none"], 2, "there is no store in"),
             (["--object-store=nonsense"], 2, "--object-store"),
-            (["--endpoint=nonsense"], 2, "is not an endpoint"),
-            ([f"--endpoint={CLOSED_PORT}"], 1, "no answer"),
+            (["--endpoints=nonsense"], 2, "is not an endpoint"),
+            ([f"--endpoints={CLOSED_PORT}"], 1, "no answer"),
             ([f"--endpoints={CLOSED_PORT},"], 2, "the list of endpoints"),
             (["--frobnicate"], 2, "--frobnicate"),
             (["--object-store=file://" + store.folder + "/none"], 1, "is empty"),

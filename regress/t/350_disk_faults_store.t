@@ -37,7 +37,7 @@ def put(client, key, timeout=20):
 
 def t4_status(instance):
     """The table that t4 status prints for a server."""
-    return subprocess.run([t4test.T4.binary, "status", "--endpoint", instance.metrics_address],
+    return subprocess.run([t4test.T4.binary, "status", "--endpoints", instance.metrics_address],
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
 
 

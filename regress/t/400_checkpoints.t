@@ -69,7 +69,7 @@ def client_state(instance):
 
 
 def status_of(instance):
-    code, out, err = run(t4test.T4.binary, "status", "--endpoint", instance.metrics_address,
+    code, out, err = run(t4test.T4.binary, "status", "--endpoints", instance.metrics_address,
                          "--json")
     return json.loads(out) if code == 0 else {}
 

@@ -3,7 +3,7 @@
 
 A model records puts, deletes and transactions on binary keys. list, get, count, history and diff
 must match it while the server writes, after flushes and compaction, after kill -9, and through
---endpoint, also on a real etcd. Beside a writing server, a listing must be consistent and write
+--endpoints, also on a real etcd. Beside a writing server, a listing must be consistent and write
 nothing, and a killed one must not pin pages forever. A partly hydrated disk is refused.
 
 SPDX-License-Identifier: Apache-2.0
@@ -41,7 +41,7 @@ ENVIRONMENT = {name: value for name, value in os.environ.items()
 
 
 def start(*words):
-    if any(str(word).startswith("--endpoint") for word in words):
+    if any(str(word).startswith("--endpoints") for word in words):
         words += ("--command-timeout=%ds" % SECONDS,)
     return [t4test.T4.binary, "inspect", *words]
 
@@ -253,7 +253,7 @@ def sources():
     model = Model()
     with t4test.T4(SMALL) as one:
         one.start()
-        directory, endpoint = "--data-dir=" + one.data_dir, "--endpoint=" + one.address
+        directory, endpoint = "--data-dir=" + one.data_dir, "--endpoints=" + one.address
         client = etcdclient.Client(one.address)
         write(client, model, random.Random(1), 150)
         compare("beside a server, log only", directory, model)
@@ -306,12 +306,12 @@ def real_etcd():
     with t4test.reference().start() as etcd:
         client = etcdclient.Client(etcd.address)
         write(client, model, random.Random(1), 150)
-        compare("of a real etcd", "--endpoint=http://" + etcd.address, model)
+        compare("of a real etcd", "--endpoints=http://" + etcd.address, model)
         model.compacted = model.revision - 40
         client.compact(model.compacted, physical=True)
-        compare("of a real etcd, compacted", "--endpoint=" + etcd.address, model)
+        compare("of a real etcd, compacted", "--endpoints=" + etcd.address, model)
         for words in (["list", "--rev=2"], ["diff", "--from-rev=2"]):
-            status, _, err = run(*words, "--endpoint=" + etcd.address)
+            status, _, err = run(*words, "--endpoints=" + etcd.address)
             TAP.ok(status == 1 and "is compacted" in err, "etcd: %s is refused" % " ".join(words), err)
         client.close()
 
@@ -320,7 +320,7 @@ def old_etcd():
     """Debian 12's etcd reports progress before the changes, which would look like an empty history."""
     import etcdclient
     with t4test.Etcd(debian=True).start() as etcd, contextlib.closing(etcdclient.Client(etcd.address)) as client:
-        source = "--endpoint=" + etcd.address
+        source = "--endpoints=" + etcd.address
         TAP.equal(run("count", source)[:2], (0, b"0\n"), "an empty old etcd is counted")
         for value in b"1", b"2", b"3":
             client.put(b"a", value)
@@ -382,9 +382,9 @@ def broken(data_dir):
     for words, status, wanted in (
             (["list", "--data-dir=/nonexistent"], 1, "there is no directory"),
             (["list", "--data-dir=/usr"], 1, "not a t4 data directory"),
-            (["list", f"--endpoint={CLOSED_PORT}"], 1, "is a server running"),
-            (["list", "--endpoint=nonsense"], 2, "is not an endpoint"),
-            (["list", "--data-dir=a", "--endpoint=b:1"], 2, "mutually exclusive"),
+            (["list", f"--endpoints={CLOSED_PORT}"], 1, "is a server running"),
+            (["list", "--endpoints=nonsense"], 2, "is not an endpoint"),
+            (["list", "--data-dir=a", "--endpoints=b:1"], 2, "mutually exclusive"),
             (["get", "--data-dir=" + data_dir], 2, "KEY is missing"),
             (["get", "--data-dir=" + data_dir, "--base64", "?"], 2, "is not valid base64"),
             (["list", "--data-dir=" + data_dir, "--limit=-1"], 2, 'invalid value "-1" for --limit'),

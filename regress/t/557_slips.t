@@ -53,7 +53,7 @@ def repeated_and_extra_words():
     expect("put a 1 2", says="only the first 2 arguments count", prints="OK")
     expect("get a --rev=1000 --rev=2", says="--rev is given more than once", prints="a\n1\n")
     expect("get a --limit=1 --limit=1", prints="a\n1\n")
-    expect(f"status --endpoint={t4test.CLOSED_PORT} --endpoints={MAIN.address}", says="more than once")
+    expect(f"status --endpoints={t4test.CLOSED_PORT} --endpoints={MAIN.address}", says="more than once")
     expect(f"log --object-store=file:///none --object-store={STORE} --limit=1", says="--object-store is given more")
     expect("restore --in-place --to-revision=1 --prefix=b --prefix=a", 2, "--prefix is given more than once")
     expect("branch merge ci --into=main --prefix=", 2, "--prefix is empty")

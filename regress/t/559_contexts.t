@@ -125,7 +125,7 @@ def credentials(server):
         says(f"get k --endpoints={plain}", ANONYMOUS, f"another server gets no login with {variables}", **variables)
     for variable in ("T4_ENDPOINTS", "ETCDCTL_ENDPOINTS"):
         says("get k", ANONYMOUS, "nor one in " + variable, **{variable: plain})
-    for words in (f"get k --endpoints={bare},http://{plain}", f"get k --endpoints=http://{bare}", f"status --endpoint={plain}"):
+    for words in (f"get k --endpoints={bare},http://{plain}", f"get k --endpoints=http://{bare}", f"status --endpoints={plain}"):
         says(words + " --context=tls", "not in the context", "--context refuses " + words.split("=")[0])
     says("get k", "not in the context", "two variables must agree", T4_CONTEXT="tls", T4_ENDPOINTS=plain)
     says("endpoint health --cluster", f"does not name http://{plain}", "the list of members cannot attract them")

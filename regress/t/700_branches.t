@@ -413,22 +413,22 @@ def two_steps():
                   "--s3-endpoint=" + family.store.server_url]
         source = bucket + ["--s3-prefix=some/prefix/", "--branch-id=experiment"]
         key = must(end(begin("branch", "fork", *source, environment=environment))).strip()
-        flags = ["--branch-prefix=some/prefix/", "--branch-checkpoint=" + key, "--branch-in-parent"]
+        flags = ["--branch-prefix=some/prefix/", "--branch-checkpoint=" + key]
 
         def at(prefix, *options):
             return t4test.T4([*bucket, "--s3-prefix=" + prefix, *options], environment)
 
-        with at("experiment/", *flags) as server:
+        with at("some/prefix/experiment/", *flags) as server:
             start(server).client.put(b"own")
             server.stop()
-        with at("experiment/", *flags[:2]) as server:  # as for a prefix that 0.5.0 has used
+        with at("some/prefix/experiment/", *flags) as server:
             TAP.equal(list(everything(start(server).client)), [b"k", b"own"],
-                      "with --branch-in-parent, the two-step form starts a branch on S3, also after a lost disk")
+                      "a prefix inside the parent stands for a branch on S3, also after a lost disk")
             server.stop()
-        does_not_start(at("experiment/"), "stands for a branch", "its prefix needs the flags")
+        does_not_start(at("some/prefix/experiment/"), "stands for a branch", "its prefix needs the flags")
         does_not_start(at("second/", *flags), "another prefix", "two prefixes cannot share it")
         must(end(begin("branch", "unfork", *source, environment=environment)))
-        does_not_start(at("experiment/", *flags), "no branch", "unfork --branch-id removes it")
+        does_not_start(at("some/prefix/experiment/", *flags), "no branch", "unfork --branch-id removes it")
 
 
 for part in (sharing, registry, overlaps, overtaken, expiry, new_expiry, leases_and_alarms, users_and_promotion,

@@ -208,8 +208,7 @@ def two_steps():
                    f"a later start with {len(options)} flags finds its writes")
         by_rest = "--branch-prefix=" + made["parent_store"], "--branch-checkpoint=" + made["checkpoint"]
         does_not_start(stores.server("ci", *by_rest), "not empty", "another fork cannot take its prefix")
-        does_not_start(stores.server("rest", *by_rest, "--branch-in-parent"), "store of its own", "a REST fork stays outside")
-        TAP.equal(everything(stores.start("rest", *by_rest).client), forked, "and begins at its first start")
+        TAP.equal(everything(stores.start("rest", *by_rest).client), forked, "a REST fork begins at its first start")
         TAP.ok(stores.files("prod") == before, "none of them has written to the parent")
         refused(stores.run("prod", "branch", "promote", "ci"), "another store", "its stale fork does not replace production")
         TAP.ok(b"used" in everything(stores.start("used", *used).client), "a branch that has writes in its parent stays there")

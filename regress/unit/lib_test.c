@@ -259,7 +259,7 @@ fill(t4_db *db, int n, size_t bytes)
     free(value);
 }
 
-/* Options take the names and values of t4 run's flags, and the older names too. */
+/* Options take the names and values of t4 run's flags. */
 static void
 options_are_those_of_the_server(void **state)
 {
@@ -270,7 +270,7 @@ options_are_those_of_the_server(void **state)
         {"segment_size", "64 MB"},
         {"upload_max_age", "500 ms"},
         {"auto_compaction_retention", "1"},
-        {"watch_progress_interval", "30s"},
+        {"watch_progress_notify_interval", "30s"},
         {"workers", "1"},
         {"moved", "no"},
         {"max_txn_ops", "many"},

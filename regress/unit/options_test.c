@@ -366,7 +366,6 @@ static const struct {
     {"branch", "a/b", {""}},
     {"branch-prefix", NULL, {"without-a-checkpoint"}},
     {"branch-checkpoint", NULL, {"without-a-prefix"}},
-    {"branch-in-parent", NULL, {"true", "maybe"}},
     {"parent-store", "s3://bucket/production", {"", "bucket"}},
     {"parent-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},
     {"s3-endpoint", "http://127.0.0.1:9000", {""}},

@@ -1225,7 +1225,6 @@ static const struct flag inspect_flags[] = {
          "inspect this data directory (T4_DATA_DIR), even while a server is using it"),
     FLAG(inspect_flags, endpoints, "endpoints", TEXT, "LIST",
          "inspect this server (T4_ENDPOINTS); the default without --data-dir"),
-    FLAG(inspect_flags, endpoints, "endpoint", TEXT, "LIST", "same as --endpoints"),
     FLAG(inspect_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
     SELECT_FLAGS(inspect_flags, decode),
     DECODE_FLAGS(inspect_flags, decode,

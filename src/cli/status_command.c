@@ -534,7 +534,6 @@ static const struct flag status_flags[] = {
     FLAG(status_flags, endpoints, "endpoints", TEXT, "LIST",
          "ask the first of these servers that responds (T4_ENDPOINTS; "
          "default " CLIENT_DEFAULT_ENDPOINT "); a --metrics-addr address also works"),
-    FLAG(status_flags, endpoints, "endpoint", TEXT, "LIST", "same as --endpoints"),
     SHOWN_SETTING("object-store", "URL", "read this object store"),
     SHOWN_SETTING("data-dir", "DIR", "read the built-in store of this data directory"),
     SWITCH(status_flags, json, "json", "print one JSON object"),

@@ -43,10 +43,9 @@ _Static_assert(sizeof settings_table / sizeof settings_table[0] <= SETTINGS_MAX,
 /* --- names ----------------------------------------------------------------------------------- */
 
 static const struct {
-    enum settings_taker taker;
     const char *name, *of;
 } aliases[] = {
-#define ALIAS(taker, name, of) {SETTINGS_##taker, name, of},
+#define ALIAS(name, of) {name, of},
 #include "base/settings/settings.tbl"
 };
 
@@ -54,7 +53,7 @@ const char *
 setting_alias(enum settings_taker taker, const struct setting *s)
 {
     for (size_t i = 0; i < sizeof aliases / sizeof aliases[0]; i++)
-        if (aliases[i].taker == taker && strcmp(aliases[i].of, s->name) == 0)
+        if (taker == SETTINGS_SERVER && strcmp(aliases[i].of, s->name) == 0)
             return aliases[i].name;
     return NULL;
 }

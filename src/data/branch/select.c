@@ -158,7 +158,7 @@ begin_outside(const struct branch_options *o, const char *url,
             "do not cover it",
             "store", object_url(o->store), "hint",
             "back it up like any database; to keep a branch below its parent's prefix, "
-            "start with a new prefix and --branch-in-parent",
+            "serve it with --branch instead",
             NULL);
     return status == T4_E_UNSUPPORTED ? T4_OK : status;
 }
@@ -179,7 +179,7 @@ select_by_checkpoint(const struct place_settings *place,
         return error_hint(error, "use the key that t4 branch fork --branch-id printed");
     }
     source_url(place->object_store, place->branch_prefix, &url);
-    if (!place->branch_in_parent && object_folder(*store).id == 0)
+    if (object_folder(*store).id == 0)
         status = find_use(&o, folder, &use, error);
     if (status == T4_OK && use == PREFIX_NEW)
         status = begin_outside(&o, (const char *)url.data, folder, &use, error);

@@ -187,9 +187,6 @@ backends_options_make(const struct settings *s, struct backends_options *out,
     if (s->place.branch_prefix != NULL &&
         (s->place.branch != NULL || out->place.object_store == NULL))
         return "needs an object store, and cannot be combined with --branch";
-    *name = "branch-in-parent";
-    if (s->place.branch_in_parent && s->place.branch_prefix == NULL)
-        return "has no effect without --branch-prefix and --branch-checkpoint";
     *name = "parent-store";
     if (s->place.parent_store != NULL && (!backends_is_url(s->place.parent_store) ||
                                           object_url_is_branch(s->place.parent_store)))

@@ -58,7 +58,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
                   (unsigned long long)(i->options.log_bytes >> 20));
         return error_hint(error,
                           "start the server, which writes them there; or ask the server "
-                          "with --endpoint");
+                          "with --endpoints");
     }
     /* A restore in place skips an index, so the log alone does not give the state after it. */
     if (r->gap_first == 0 && index > i->facts.index + 1) {
@@ -192,10 +192,11 @@ open_engine(struct inspection *i, struct error *error)
                    "start the server, which creates it from the log; t4 wal export shows "
                    "the log");
     } else if (status == T4_E_UNSUPPORTED || status == T4_E_DENIED) {
-        error_hint(error, status == T4_E_DENIED
-                              ? "run this command as the server's user"
-                              : "ask the server with --endpoint; t4 wal export shows the "
-                                "log");
+        error_hint(error,
+                   status == T4_E_DENIED
+                       ? "run this command as the server's user"
+                       : "ask the server with --endpoints; t4 wal export shows the "
+                         "log");
     }
     mem_free(dir);
     return status;

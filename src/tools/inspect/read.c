@@ -66,7 +66,7 @@ begin(struct inspection *i, struct t4_slice lo, struct t4_slice hi, struct range
                   (unsigned long long)i->facts.units_done,
                   (unsigned long long)i->facts.units);
         return error_hint(
-            error, "ask the server with --endpoint: it reads the missing parts from the "
+            error, "ask the server with --endpoints: it reads the missing parts from the "
                    "store; t4 inspect meta shows the progress");
     }
     buffer_append_u8(&r->lo, SPACE_KEYS);
