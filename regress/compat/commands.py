@@ -288,8 +288,7 @@ def without_a_server(run):
              "etcd --version", "etcd --name=a --data-dir=etcd --snapshot-count=10000 --dry-run",
              "cert", "plugin list", "plugin check rbac --rounds=1 --set=rbac.bcrypt_cost=4",
              "completion bash", "version", "version --short", "help")
-    run.each("get a --command-timeout=200ms", "endpoint health --command-timeout=200ms",
-             f"recover --object-store=file://{run.folder}/none", status=1)
+    run.each("get a --command-timeout=200ms", "endpoint health --command-timeout=200ms", status=1)
     run.each("cert --days=0", "completion nonsense", "version extra", "help nonsense", "plugin check ./password", status=2)
 
 

@@ -354,7 +354,7 @@ def archived(site):
     site.lose_disks()
     [key] = damage(site, 1)
     site.t4("recover", "--object-store=" + site.url)
-    assert f"kept: everything up to revision {revision} " in site.said, site.said
+    assert f"after revision {revision} " in site.said, site.said
     site.written[None] = kept
     site.start("--accept-loss")
     site.check_bucket()

@@ -46,7 +46,6 @@ def one_server(d):
     step, = plan["steps"]
     yield "--take-over-now" in step["words"] and step["gives_up"][0]["after_revision"] == last - 1 and machine.address in plan["unseen"][0], \
         "without it, the plan names the loss and the server that was not seen", plan
-    yield plan["needed"] is False and plan["store"] == store, "0.5.0's members are still there", plan
 
     d.world.environment |= {"T4_ACCEPT_LOSS": "true", "T4_OBJECT_STORE": store}
     zero(sorted(glob.glob(path_of(store) + "/wal+/*"))[-1])

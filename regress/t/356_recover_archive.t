@@ -113,7 +113,7 @@ def branch(d):
     east = d.world.primary
     last = lose_second_archive(d, east, "preview")
     said = d.world.t4("recover", "--object-store=" + east.store).stdout
-    yield "nothing to recover" not in said and "--accept-loss" not in said, "the report does not call the store sound", said
+    yield "--accept-loss" not in said, "the report does not call the store sound", said
     words = re.search(r"t4 (restore --from=.*) --into=URL", said)[1].split()
     done = d.world.t4(*words, "--into=" + d.world.url(d.world.new_name("new")))
     yield done.returncode == 0 and 40 < int(re.search(r"revision (\d+)", done.stdout)[1]) < last, "its command saves the part before the damage", done

@@ -109,6 +109,7 @@ ELSEWHERE = {
     "recover --accept-loss": "800_members.t", "recover --take-over-now": "800_members.t",
     "recover --alone": "813_majority_features.t", "recover --tmp": None,  # only for a huge catalog or record
     "standby promote --accept-loss": "352_recover_standby.t", "recover --above-revision": "351_recover_hosted.t",
+    "recover --to": "348_recover.t",
     "recover --database-key-dir": "351_recover_hosted.t", "store reseed --above-revision": "348_recover.t",
     "snapshot restore --skip-hash-check": "557_slips.t", "snapshot status --skip-hash-check": "557_slips.t",
     "snapshot status --tmp": None,  # only for records above 32 MiB

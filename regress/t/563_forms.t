@@ -139,7 +139,7 @@ def no_server(data_dir):
     outside = "file://%s/outside" % os.getcwd()
     walk(f"""branch fork d --into={outside} {here} => "state": "outside"
         branch detach --object-store={outside} => "lost_files": 0""")
-    walk("""verify; gc => "kept_objects"; recover => "needed": false; wal export --format=text; store repair => "problems": 0
+    walk("""verify; gc => "kept_objects"; recover => "steps"; wal export --format=text; store repair => "problems": 0
         auth reset-root --new-user-password-file=password; branch promote c""", here)
     sealed = "--object-store=seal+file://%s/sealed --plugin-option=seal.key_file=key" % os.getcwd()
     walk(f"""snapshot restore snapshot --data-dir=restored

@@ -185,7 +185,7 @@ def outage():
             TAP.equal((list(findings(job)), metric(job, "t4_checkpoint_failures_total"), metric(job, "t4_store_losses_total")),
                       (["parent_unreadable"], 0, 0), "that is reported, but not as damage")
         plan = must(stores.run("ci", "recover", *flags))
-        TAP.ok("must be allowed to read" in plan and not re.search("damaged|nothing to recover|no effect", plan),
+        TAP.ok("must be allowed to read" in plan and not re.search("damaged|no effect", plan),
                "t4 recover asks for the right to read", plan)
         parent_fails("")
         TAP.ok(until(lambda: findings(job) == {}), "the finding ends with the outage", findings(job))

@@ -126,7 +126,7 @@ def lose_all(cluster, a, b, c):
     start(a, "--take-over-now", "--election-timeout=1000")
     wait_for("the advice", lambda: "start one of them; if their disks are lost, keep all" in a.log())
     said = t4("recover", store)
-    tap.ok("up to revision %d " % (revision - 1) in said and not a.leads(),
+    tap.ok("after revision %d " % (revision - 1) in said and not a.leads(),
            "an empty server waits, and t4 recover says what would be lost", said)
     said = t4("recover", store, "--accept-loss", "--take-over-now")
     tap.ok(retry(a.client.put, b"stored").header.revision > revision + 2**36 and keys(a) == kept,

@@ -22,13 +22,6 @@
 #include "server/progress.h"
 #include "server/run.h"
 
-/* What the lock and the log of one store say.  Scripts of 0.5.0 read that. */
-static struct store_report {
-    const char *url; /* NULL: there is none */
-    struct recovery found;
-    bool has_damaged_branch; /* the plan has seen one */
-} report;
-
 /* --- one store ---------------------------------------------------------------------- */
 
 static void
@@ -66,28 +59,33 @@ print_alone(const struct target *t, const struct recovery *r)
 
 /* `data_dir` is the directory around a built-in store, or NULL. */
 static void
-print_loss(const struct target *t, const struct recovery *r, const char *data_dir,
-           bool is_accepted)
+print_loss(const struct target *t, const struct recovery *r, const char *data_dir)
 {
     print_store(t, r);
-    printf("%s: all later writes, if there were any\n",
-           is_accepted ? "lost" : "would be lost");
-    if (is_accepted)
-        printf("revisions continue at %" PRId64 "; start the %s%s\n"
-               "this cannot be undone\n",
-               r->new_revision,
-               data_dir != NULL ? "server on " : "servers with empty data directories",
-               data_dir != NULL ? data_dir : "");
-    else if (lock_has_votes(&r->lock))
-        puts("nothing was changed; start most members to keep all writes, add --alone to "
-             "keep those that the survivors have, or add --accept-loss if none survives");
-    else if (lock_has_former_voters(&r->lock))
-        puts("nothing was changed; start the surviving members to keep their writes, or "
-             "add --accept-loss");
-    else
-        puts("nothing was changed; start any member to keep all writes, add --alone if "
-             "the "
-             "only survivors have damaged logs, or add --accept-loss if none survives");
+    printf("lost: all later writes, if there were any\n"
+           "revisions continue at %" PRId64 "; start the %s%s\n"
+           "this cannot be undone\n",
+           r->new_revision,
+           data_dir != NULL ? "server on " : "servers with empty data directories",
+           data_dir != NULL ? data_dir : "");
+}
+
+static void
+print_outcome_json(const char *url, const struct recovery *r, bool is_alone)
+{
+    struct buffer json = {0};
+
+    jw_object(&json, NULL);
+    jw_text(&json, "store", url);
+    jw_bool(&json, "needed", r->is_needed);
+    jw_bool(&json, "alone", is_alone);
+    jw_bool(&json, "loss_accepted", r->is_needed && !is_alone);
+    jw_text(&json, "last_leader", r->lock.address);
+    jw_number(&json, "kept_revision", r->revision);
+    jw_unsigned(&json, "kept_time_ms", r->time_ms);
+    jw_number(&json, "new_revision", r->new_revision);
+    jw_object_end(&json);
+    print_json(&json);
 }
 
 /* The log of an outside branch may be whole, although its inherited files are not. */
@@ -132,80 +130,38 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
-    report.url = pool_printf(v->pool, "%s", object_url(store));
-    report.found = r;
-    if (!flags->alone && !set->accept_loss && !for_pipes())
-        return EXIT_OK;
     if (flags->alone && r.lock.n_members > 0)
         print_alone(&target, &r);
+    else if (flags->alone && r.is_needed)
+        puts("nothing was changed, because the lock has no members; run t4 recover "
+             "without --alone");
     else if (r.is_needed)
-        print_loss(&target, &r, directory_around_store(v, report.url, &view),
-                   set->accept_loss);
+        print_loss(&target, &r, directory_around_store(v, object_url(store), &view));
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "
              "--take-over-now");
-    else if (!report.has_damaged_branch && !doubts_parent(store))
+    else if (!doubts_parent(store))
         puts("nothing to recover: the store shows no sign of a lost write");
+    if (output_is_json())
+        print_outcome_json(object_url(store), &r, flags->alone);
     return EXIT_OK;
 }
 
-static void
-write_report(const struct invocation *v, bool is_accepted, struct buffer *json)
-{
-    const struct recovery *r = &report.found;
-
-    if (report.url == NULL)
-        return;
-    jw_text(json, "store", report.url);
-    jw_bool(json, "needed", r->is_needed);
-    jw_bool(json, "alone", ((const struct recover_flags *)v->flags)->alone);
-    jw_bool(json, "loss_accepted", r->is_needed && is_accepted);
-    jw_text(json, "last_leader", r->lock.address);
-    jw_number(json, "kept_revision", r->revision);
-    jw_unsigned(json, "kept_time_ms", r->time_ms);
-    jw_number(json, "new_revision", r->new_revision);
-}
-
-/* True if the command has none of the arguments and flags that only a plan needs. */
-static bool
-names_one_store(const struct invocation *v)
-{
-    const struct recover_flags *f = v->flags;
-
-    return v->n == 0 && f->data_dir.n <= 1 && f->backup.n == 0 && f->keep == NULL &&
-           f->to == NULL && f->apply == NULL && !client_flag_typed(v, "endpoints");
-}
-
 static int
-use_one_store(const struct invocation *given, bool with_directory)
+free_lock(const struct invocation *given)
 {
     const struct recover_flags *f = given->flags;
-    struct invocation v = given_with_setting(
-        given, "data-dir",
-        with_directory && f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
+    struct invocation v;
 
+    if (given->n > 0 || f->data_dir.n > 1 || f->backup.n > 0 || f->keep != NULL ||
+        f->to != NULL || f->apply != NULL || client_flag_typed(given, "endpoints"))
+        return misused(given, "name it with --object-store, and nothing else",
+                       "--alone and --accept-loss work on one store");
+    v = given_with_setting(given, "data-dir",
+                           f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
     v = given_with_setting(&v, "branch",
                            client_flag_typed(given, "branch") ? v.client.branch : NULL);
     return use_given_store(&v, false, recover_store);
-}
-
-static int
-free_lock(struct invocation *v)
-{
-    struct buffer json = {0};
-    int status;
-
-    if (!names_one_store(v))
-        return misused(v, "name it with --object-store, and nothing else",
-                       "--alone and --accept-loss work on one store");
-    status = use_one_store(v, true);
-    if (status == EXIT_OK && output_is_json()) {
-        jw_object(&json, NULL);
-        write_report(v, !((const struct recover_flags *)v->flags)->alone, &json);
-        jw_object_end(&json);
-        print_json(&json);
-    }
-    return status;
 }
 
 /* --- a plan ------------------------------------------------------------------------- */
@@ -304,59 +260,20 @@ apply(struct invocation *v, const struct recovery_plan *p, const char *id)
     return EXIT_OK;
 }
 
-/* For one store, 0.5.0's lines, members and exit status come first. */
-static int
-report_one_store(const struct invocation *v, const struct recovery_plan *p)
-{
-    bool is_named = setting_word(v, "object-store") != NULL ||
-                    setting_word(v, "s3-bucket") != NULL ||
-                    setting_word(v, "gcs-bucket") != NULL;
-    const struct inventory *i = p->inventory;
-    const struct found_copy *store = NULL;
-    const struct found_database *own;
-    struct invocation looking;
-    int status;
-
-    EACH_COPY (c, i)
-        if (store == NULL && c->kind == KIND_STORE)
-            store = c;
-    if (store == NULL || !names_one_store(v) || i->has_unnamed_directory)
-        return EXIT_OK;
-    if (!is_named && !store->is_built_in)
-        return EXIT_OK;
-    own = copy_find(store, "");
-    if (own->state != STATE_SOUND) /* a built-in one is empty until the first upload */
-        return store->is_built_in && p->steps.len == 0 && p->choices.len == 0
-                   ? EXIT_OK
-                   : EXIT_FAILED;
-    if (store->is_fleet && !store->was_named_within)
-        return EXIT_OK;
-    EACH_DATABASE (d, store)
-        report.has_damaged_branch |= d != own && d->problem != NULL;
-    looking = given_with_setting(v, "accept-loss", accepts_loss(v) ? "false" : NULL);
-    looking.typed = 0; /* the plan has used --data-dir, so do not warn of it */
-    status = use_one_store(&looking, !is_named);
-    if (for_pipes() && status == EXIT_OK)
-        putchar('\n');
-    return status;
-}
-
 static int
 show(const struct invocation *v, const struct recovery_plan *p)
 {
-    int status = report_one_store(v, p);
     struct buffer json = {0};
 
     if (!output_is_json()) {
         recover_print(v, p);
-        return status;
+        return EXIT_OK;
     }
     jw_object(&json, NULL);
-    write_report(v, false, &json);
     recover_write_json(v, p, &json);
     jw_object_end(&json);
     print_json(&json);
-    return status;
+    return EXIT_OK;
 }
 
 static int
@@ -394,7 +311,6 @@ run(struct invocation *v)
     const struct recover_flags *f = v->flags;
     bool is_meant = flag_typed(v, "accept-loss") || flag_typed(v, "object-store");
 
-    report = (struct store_report){0};
     if (f->alone || (accepts_loss(v) && is_meant))
         return free_lock(v);
     if (accepts_loss(v))

@@ -284,6 +284,6 @@ inventory_add_built_in_stores(struct inventory *i)
         if (c->is_built_in && c->path == NULL && own != NULL &&
             node_directory_look(i->env, own->place, &view, &(struct error){0}) == T4_OK &&
             view.incarnation == own->incarnation && is_in_use(i->env, own->place))
-            i->has_unnamed_directory |= inventory_add_directory(i, own->place);
+            inventory_add_directory(i, own->place);
     }
 }

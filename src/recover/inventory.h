@@ -155,11 +155,11 @@ struct found_copy {
     const char *copier_problem;
     struct buffer
         dropped; /* struct found_database *: tenants that every backup stumbles over */
-    bool has_dropped_gap;           /* in the log of a dropped tenant */
-    bool has_leftovers;             /* its own database is empty, but the prefix is not */
-    bool is_other_site;             /* it takes --standby-plugin-option */
-    bool is_standby_of;             /* --standby-of names it */
-    bool is_read, was_named_within; /* by the URL of its catalog, or of a tenant */
+    bool has_dropped_gap; /* in the log of a dropped tenant */
+    bool has_leftovers;   /* its own database is empty, but the prefix is not */
+    bool is_other_site;   /* it takes --standby-plugin-option */
+    bool is_standby_of;   /* --standby-of names it */
+    bool is_read;
     struct found_copy *other_site, *successor; /* as it names them; or NULL */
     struct store_check check, check_with_standby;
     const struct parent_report *parent; /* NULL unless it is an outside branch */
@@ -181,7 +181,6 @@ struct inventory {
 
     struct found_copy *copy[COPIES_MAX];
     size_t n;
-    bool has_unnamed_directory; /* see inventory_add_built_in_stores() */
     struct mutex lock;
     struct buffer allocations; /* [lock] */
 };

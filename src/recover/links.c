@@ -56,7 +56,7 @@ inventory_add_store(struct inventory *i, enum copy_kind kind, const char *url)
     if (c == NULL)
         return NULL;
     c->url = inventory_text(i, "%s%s", name, url + strcspn(url, "?"));
-    c->is_fleet = c->was_named_within = within > 0;
+    c->is_fleet = within > 0;
     memcpy(c->address, address, sizeof address);
     return c;
 }

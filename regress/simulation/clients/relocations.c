@@ -98,11 +98,13 @@ move_store_away(void)
 static void
 recover(const char *store_flag)
 {
-    if (process_said(
-            command_run_on(world.operator, COMMAND_NS, WORDS("recover", store_flag)),
-            "would be lost"))
-        command_insist(workstation(), WORDS("recover", store_flag, "--accept-loss",
+    const struct sim_process *p =
+        command_finish(workstation(), WORDS("recover", store_flag, "--accept-loss",
                                             sim_percent(85) ? "--take-over-now" : NULL));
+
+    /* The servers may have died while they created or erased this database. */
+    if (p->exit_status != 0 && !process_said(p, "empty or incomplete"))
+        sim_fail("not-repeatable", "t4 recover %s fails", store_flag);
 }
 
 void
