@@ -79,7 +79,7 @@ export function report(verb, plan, target) {
   );
 }
 
-// Neither request overwrites a later write. The restore serves for an older leader, during an upgrade.
+// Neither request overwrites a later write. The restore is tried if the server refuses the undo.
 async function undo(target, revision, { steps, dependents, target_revision: start } = {}) {
   const goBack = to => planOf("/keys:restore", { ...target, to_rev: to, if_rev: revision });
   function fallBack(e) {

@@ -171,15 +171,15 @@ def the_way_back(ui, shop):
         ui.click("Restore this prefix")
         ui.click("Restore")
         ui.shows("Restored 11 keys", "#toast")
-    with ui.test("under a leader that lacks the newer requests, Changes and Undo still work"):
-        newer = re.compile("skip_same|/undo")
-        ui.page.route(newer, lambda route: route.fulfill(status=400, json={}))
+    with ui.test("if the server refuses an undo, Undo restores the keys"):
+        undo = re.compile("/undo")
+        ui.page.route(undo, lambda route: route.fulfill(status=400, json={}))
         ui.open("changes", key=PAYMENT, **{"from": before_mistake(shop)})
         ui.find(".detail .primary").click()
         ui.shows("Restored 1 key", "#toast")
         ui.click("Undo")
         ui.shows("Undone", "#toast")
-        ui.page.unroute(newer)
+        ui.page.unroute(undo)
         assert shop.value(PAYMENT).decode() == payment("3s")
     with ui.test("a moment before the history is an error, not an empty list"):
         ui.open("keys", at="2001-01-01T00:00:00Z")

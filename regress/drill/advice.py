@@ -54,7 +54,7 @@ class Operator:
         self.left_out = set()  # backups; the operations still need the first one
         self.standbys = set()  # the copies that the last plan has shown as such
         self.freed = None  # the disk whose file site he has just deleted
-        self.types_commands = self.world.program != self.world.advisor or self.rng.random() < 0.3
+        self.types_commands = self.rng.random() < 0.3
 
     # --- looking ---
 
@@ -176,8 +176,6 @@ class Operator:
 
     def run(self, words: list[str]) -> bool:
         world = self.world
-        if world.program != world.advisor:  # 0.5.0 lacks that flag
-            words = [word for word in words if words[0] != "store" or not word.startswith("--above-revision")]
         # A plan that was given no server shows the default endpoint, which is none of his.
         words = [f"--endpoints={world.primary.machines[0].address}" if word.startswith("--endpoints=") and
                  not any(machine.address in word for machine in world.machines()) else word for word in words]
@@ -245,9 +243,6 @@ class Operator:
     def follow_plan(self) -> bool:
         """One round. Returns False if there was nothing to do."""
         world = self.world
-        if world.program != world.advisor:  # its servers cannot describe themselves
-            for site in world.sites:
-                site.stop()
         words = self.arguments(None)
         plan = self.look(words)
         if keep := self.choose(plan):
@@ -339,7 +334,7 @@ class Operator:
             self.drill.settle()
             self.ledger.check()
             trouble = self.is_well(4 if has_steps and attempt < 3 else 12)
-            if trouble is None and (not has_steps or self.world.program != self.world.advisor):
+            if trouble is None and not has_steps:
                 return
             self.world.say(f"not done yet: {trouble}")
         if trouble is None:  # the last round may have been enough

@@ -448,7 +448,7 @@ def recover_without_disks(d: "Drill") -> None:
 
 
 def try_flags(d: "Drill", machines: list) -> None:
-    """He takes the flag that the last refusal names, as those of 0.5.0 do, or else any."""
+    """He takes the flag that the last refusal names, or else any."""
     for machine in machines:
         if not machine.runs:
             hint = machine.last_log().rpartition("hint=")[2]

@@ -118,12 +118,6 @@ func launch(c *exec.Cmd) chan struct{} {
 	return exited
 }
 
-// Release 0.3.0 lacks the flag.
-func knowsMemberWait(bin string) bool {
-	help, _ := exec.Command(bin, "run", "--help").Output()
-	return strings.Contains(string(help), "--member-wait")
-}
-
 func (x *node) start() {
 	r, bin := x.r, *t4Bin
 	if *oldBin != "" && rand.Intn(2) == 0 {
@@ -141,7 +135,7 @@ func (x *node) start() {
 	if r.replica && x.member == r.nodes[r.size-1].name {
 		args = append(args, "--replica")
 	}
-	if r.forever && knowsMemberWait(bin) {
+	if r.forever {
 		args = append(args, "--member-wait=forever")
 	}
 	if x.moved.Load() {
