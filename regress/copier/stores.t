@@ -69,7 +69,7 @@ def fleet_across(site, standby, next_url):
         to.put()
         to.check_writes()
 
-    site.launch("--fleet", "--data-format=4", "--checkpoint-interval=1s")
+    site.launch("--fleet", "--checkpoint-interval=1s")
     site.put(3)
     site.fork("fix")
     ask(site, "database", "sleep", "blue")
@@ -77,14 +77,14 @@ def fleet_across(site, standby, next_url):
     standby.await_writes()
     site.put(70)
     standby.await_writes()
-    TAP.ok(standby.verifies(), "a sealed fleet in format 4 is copied from S3 to Azure", standby.said)
+    TAP.ok(standby.verifies(), "a sealed fleet is copied from S3 to Azure", standby.said)
 
     site.stop()
-    site.start("--data-format=5", "--next-object-store=" + next_url, *naming(standby))
+    site.start("--next-object-store=" + next_url, *naming(standby))
     site.put()
     command(standby, site, "switchover")
     command(site, standby, "switchover")
-    TAP.ok(site.revision < JUMP and site.verifies(), "in format 5, it switches there and back", site.said)
+    TAP.ok(site.revision < JUMP and site.verifies(), "it switches there and back", site.said)
 
     ask(site, "store", "move", "--online", "--to=" + next_url)
     site.url = next_url

@@ -21,7 +21,7 @@ need(TAP, "helm", "etcdctl")
 CONFIG = {"dataDir": "/srv/t4", "logLevel": "info", "logFormat": "text", "walSyncUpload": "true", "elections": "lock",
           "followerWaitMode": "all", "readConsistency": "linearizable", "electionTimeout": 2000, "memberWait": "12s",
           "historyRetention": "48h", "autoCompactionMode": "revision", "autoCompactionRetention": 5000000,
-          "quotaBackendBytes": 8 << 30, "dataFormat": 3, "segmentMaxSizeMb": 0, "segmentMaxAgeSec": 10,
+          "quotaBackendBytes": 8 << 30, "dataFormat": 6, "segmentMaxSizeMb": 0, "segmentMaxAgeSec": 10,
           "checkpointIntervalMin": 15, "grpcKeepaliveMinTime": "5s", "grpcKeepaliveInterval": "2h",
           "grpcKeepaliveTimeout": "20s", "grpcKeepalivePermitWithoutStream": False}
 VALUES = example("Other flags") | {"objectStoreSecret": "t4-store", "config": CONFIG}

@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import shutil
 import sys
+import tarfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -26,11 +27,18 @@ from upgrade import JWT, write_jwt_key
 TAP = t4test.Tap()
 
 
-def single(path, *options):
-    with t4test.T4(["--object-store=file://" + path, *options]).start() as server:
+def single(path):
+    with t4test.T4(["--object-store=file://" + path]).start() as server:
         Rest(server).put("/keys/a", b"kept")
         server.stop()
     return "fault+file://" + path
+
+
+def frozen(path, number):
+    """A store of that data format, as its release left it."""
+    with tarfile.open("%s/regress/upgrade/bucket%s.tar.xz" % (t4test.SRC_DIR, number)) as archive:
+        archive.extractall(path)
+    return "fault+file://%s/store" % path
 
 
 def value(fleet, name, password=None):
@@ -44,9 +52,10 @@ def formats_and_seals():
     fleet.options.append("--database-key-dir=" + fleet.directory)
     with fleet:
         for number in "23":
-            url = single(fleet.store.path + "/old" + number, "--data-format=" + number)
-            reply = fleet.act("old" + number, "attach", {"url": url, "no_auth": True})
-            TAP.equal((reply.get("detail"), fleet.rest("old" + number).get("/keys/a").get("value")), (None, "kept"), "attach adopts format " + number)
+            url = frozen(fleet.store.path + "/old" + number, number)
+            reply = fleet.act("old" + number, "attach", {"url": url, "no_auth": True, "force": True})
+            TAP.equal((reply.get("detail"), fleet.rest("old" + number).get("/keys/above").get("value")), (None, "the compaction"),
+                      "attach adopts format " + number)
         single(fleet.store.path + "/outer")
         TAP.ok("inside" in fleet.act("inner", "attach", {"url": single(fleet.store.path + "/outer/inner")}).get("detail", ""),
                "but not a database inside another")
@@ -72,8 +81,8 @@ def formats_and_seals():
 def unservable():
     with FleetCluster() as servers:
         server, = servers.start(1)
-        reply = server.act("old", "attach", {"url": single(servers.store.folder + "/old", "--data-format=2"), "no_auth": True})
-        TAP.ok("--data-format" in reply.get("detail", ""), "a cluster refuses format 2", reply)
+        reply = server.act("old", "attach", {"url": frozen(servers.store.folder + "/old", 2), "no_auth": True, "force": True})
+        TAP.ok("cannot serve" in reply.get("detail", ""), "a cluster refuses format 2", reply)
         with t4test.T4(["--object-store=file://%s/killed" % servers.store.folder, "--wal-sync-upload=false"]).start() as killed:
             killed.kill()
         reply = server.act("killed", "attach", {"url": "fault+file://%s/killed" % servers.store.folder, "force": True})

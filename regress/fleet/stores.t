@@ -112,15 +112,15 @@ def rotation():
 
 
 def formats():
-    with fleet_in("old", "--data-format=3") as fleet:
+    with fleet_in("old", "--data-format=6") as fleet:
         filled(fleet, "blue")
-        TAP.equal(fleet.rest("blue").get("/status").get("data_format"), 3, "--data-format applies to new databases")
+        TAP.equal(fleet.rest("blue").get("/status").get("data_format"), 6, "--data-format applies to new databases")
         fleet.act("blue", "sleep")
         fleet.stop()
-        fleet.options[-1] = "--data-format=4"
+        fleet.options[-1] = "--data-format=7"
         fleet.start()
         fleet.rest("blue").put("/keys/b", b"1")
-        TAP.equal(fleet.rest("blue").get("/status").get("data_format"), 4, "and raises a sleeper when it wakes")
+        TAP.equal(fleet.rest("blue").get("/status").get("data_format"), 7, "and raises a sleeper when it wakes")
 
 
 def older_prefix():

@@ -408,9 +408,8 @@ def files_in_transit():
 
 
 def lost_bucket():
-    with Site(1, "--data-format=4") as a, Site(1) as b:
+    with Site(1) as a, Site(1) as b:
         pair(a, b, is_named=False)
-        says(b.command("switchover"), 1, "--data-format=5", "a switchover needs data format 5")
         says(a.command("promote", "--force"), 1, "not a standby", "only a standby can be promoted")
         a.first.kill()
         shutil.rmtree(a.path)

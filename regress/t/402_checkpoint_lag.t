@@ -72,36 +72,31 @@ def in_a_cluster():
         leader.store.control()
 
 
-def long_fold(data_format):
-    with DirStore() as store, server(store, "--checkpoint-interval=100ms", "--history-retention=0s",
-                                     "--data-format=%d" % data_format) as instance:
+def long_fold():
+    with DirStore() as store, server(store, "--checkpoint-interval=100ms", "--history-retention=0s") as instance:
         client = Client(instance.start().address)
 
         def command(*words):
             return subprocess.run([t4test.T4.binary, *words, "--object-store=" + store.plain_url],
                                   capture_output=True, text=True, check=False)
 
-        def checkpoint(seconds=120):
+        def checkpoint():
             revision = client.put(os.urandom(8), os.urandom(100)).header.revision
-            return until(lambda: metric(instance, "t4_checkpoint_revision") >= revision, seconds)
+            return until(lambda: metric(instance, "t4_checkpoint_revision") >= revision, 120)
 
         store.control("hold get sst/")  # only folds read these
-        if data_format < 4:
-            TAP.ok(not all(checkpoint(2) for _ in range(6)), "in format 3 checkpoints wait for a fold, as older releases expect")
-        else:
-            TAP.ok(all(checkpoint() for _ in range(6)) and metric(instance, "t4_checkpoint_folds_total") == 0,
-                   "checkpoints go on while a fold is stuck")
+        TAP.ok(all(checkpoint() for _ in range(6)) and metric(instance, "t4_checkpoint_folds_total") == 0,
+               "checkpoints go on while a fold is stuck")
         store.control()
         assert until(lambda: metric(instance, "t4_checkpoint_folds_total") > 0)
         assert command("gc").returncode == 0
         assert checkpoint() and checkpoint()
         instance.stop()
         verified = command("verify", "--deep")
-        TAP.ok(verified.returncode == 0, "format %d: a later checkpoint has all of the fold" % data_format, verified.stdout)
+        TAP.ok(verified.returncode == 0, "a later checkpoint has all of the fold", verified.stdout)
 
 
 pacing()
 in_a_cluster()
-long_fold(4)
-long_fold(3)
+long_fold()
 TAP.done()

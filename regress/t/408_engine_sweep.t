@@ -90,16 +90,11 @@ def swept(instance, times=1):
 
 
 def single_server():
-    with t4test.T4([*OFTEN, "--data-format=4", "--bcrypt-cost=4"]).start() as one:
+    with t4test.T4([*OFTEN, "--bcrypt-cost=4"]).start() as one:
         fill(Client(one.address))
         one.stop()
         TAP.ok(metric(swept(one.start()), "t4_engine_swept_records_total") > len(DATA) and
                "computed the hash" not in one.log(), "a restart keeps the engine's hash")
-        one.stop()
-        for path in Path(one.data_dir, "tmp").glob("tmp-*"):  # as the start of an older release does
-            path.unlink()
-        TAP.ok("computed the hash" in swept(one.start()).log() and "damage" not in one.log(),
-               "after an older release, it is computed again")
         one.stop()
         Path(one.data_dir, "engine-damaged").touch()
         TAP.ok(has_data(Client(one.start().address)) and "keeping the old storage engine" in one.log() and await_deletion(one),

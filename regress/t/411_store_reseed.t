@@ -1076,7 +1076,7 @@ CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader,
          (left_out_disk, "member", "empty", "lost jump", "kept"), (returning_fleet,), (damaged_newest, "engine")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
-             (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
+             (killed_server, SYNC), (killed_server, "--data-format=6"), (killed_server, "--storage-engine=memory"),
              (handover,), (dead_follower,), (branch_server,), (with_repairs,), (sealed_remains,),
              (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (hidden_object,),

@@ -65,13 +65,13 @@ def built_in(site):
 
 def empty_disk(site):
     """a restore needs no lock; without the last leader's disk, revisions jump"""
-    site.launch("--data-format=4")
+    site.launch("--data-format=6")
     site.put(2)
     site.stop()
     site.objects.delete(LOCK)
     assert site.t4("restore", "--from=" + site.url, "--into=" + site.url + "2") == 0
     assert site.t4("inspect", "count", "--object-store=" + site.url + "2") == 0 and "2" in site.said.split()
-    assert site.repair() == 0 and site.objects.get(LOCK).startswith(b"t4-lock 4\n")
+    assert site.repair() == 0 and site.objects.get(LOCK).startswith(b"t4-lock 6\n")
     assert "revisions will jump" in site.said
     site.lose_disks()
     site.start()

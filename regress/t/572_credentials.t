@@ -97,16 +97,6 @@ def revoking(server, root):
     TAP.equal(outcomes(), [OLD_TOKEN] + [OK] * 4, "and can undo that for another service's")
 
 
-def revoking_in_format_3():
-    with t4test.T4(jwt("HS256", "secret") + ["--data-format=3"]) as server:
-        root = enable(server.start())
-        add_user(root, "ann")
-        tokens = [log_in(server, "ann").token, make_jwt(SECRET, username="ann", revision=2**50, iat=1)]
-        answer = outcome(root, "Usage/RevokeTokens", user="ann")
-        TAP.ok("other issuers are not" in answer, "format 3: root is told which tokens survive", answer)
-        TAP.equal([tries(server, token, "Maintenance/Status") for token in tokens], [OLD_TOKEN, OK], "and that is true")
-
-
 def revoking_in_branches():
     def revoke(server, name):
         assert outcome(log_in(server, "root"), "Usage/RevokeTokens", user=name) == OK
@@ -226,7 +216,7 @@ def certificates():
 def main():
     if t4test.Etcd.find() is None:
         TAP.skip_all("no etcd was built")
-    for part in (make_keys, expiry, with_etcd, claims, revoking_in_format_3, revoking_in_branches, settings, certificates):
+    for part in (make_keys, expiry, with_etcd, claims, revoking_in_branches, settings, certificates):
         if part is not with_etcd or not t4test.Etcd().is_old():  # make check-more has a current one
             part()
     TAP.done()

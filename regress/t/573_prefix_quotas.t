@@ -183,9 +183,6 @@ def copies(server):
     must(ask(server, "snapshot", "save", snapshot))
     with t4test.T4(["--from-snapshot=" + snapshot]) as copy:
         holds(start(copy), "a snapshot has the quotas")
-    with t4test.T4(["--from-snapshot=" + snapshot, "--data-format=3"]) as old:
-        old.start(wait=False)
-        TAP.ok(old.wait() != 0 and "quotas, which need data format 4" in old.log(), "but not for format 3", old.log())
     must(ask(server, "export", lines))
     with t4test.T4() as copy:
         must(end(begin("import", lines, "--data-dir=" + copy.data_dir)))
@@ -213,12 +210,6 @@ def commands(server):
               [204, 404, "OK"], "and removes it")
 
 
-def old_format():
-    with Family() as family:
-        server = family.start("main", "--data-format=3")
-        TAP.ok("--data-format=4" in ask(server, "quota", "set", "prefix", "a", "--bytes=1")[1], "format 3 has no quotas")
-
-
 with Family() as databases:
     main = databases.start("main", "--max-txn-ops=4000", "--checkpoint-interval=500ms", *PATIENT)
     limits(main)
@@ -227,5 +218,4 @@ with Family() as databases:
     count_under_load(main)
     past(databases, main)
     copies(lost_disk(databases, main))
-old_format()
 TAP.done()

@@ -168,21 +168,6 @@ def leases():
     root.ask("Remove", name="shop")
 
 
-def old_format():
-    with t4test.T4([FAST, "--data-format=3", *PATIENT]) as server:
-        admin = Scripts(server.start().address, token=enable(server).token)
-        add_user(admin, "t4:deploy", (READWRITE, b"/shop/", b"/shop0"), (CALL, b"shop.", b"shop/"))
-        user = Scripts(server.address, token=log_in(server, "t4:deploy").token)
-        fails(TAP, failure(user.load, "shop", "return {}", SHOP), "FAILED_PRECONDITION", "format 4", "format 3 has no deployers")
-        TAP.equal(failure(admin.load, "shop", "return {}", SHOP), OK, "but root still loads modules")
-    path = os.path.join(follower.directory, "deployed.db")
-    deploy.load("shop", "return {}", SHOP)
-    command("backup", "snapshot", "save", path)
-    root.ask("Remove", name="shop")
-    with t4test.T4(["--from-snapshot=" + path, "--data-format=3"]) as server:
-        TAP.ok(server.start(wait=False).wait() != 0 and "a deployer loaded" in server.log(), "nor does it take their snapshot", server.log())
-
-
 def revocation():
     """The load compiles until the test kills it, so only a second attempt can give another error."""
     root.ask("Remove", name="bank")
@@ -215,6 +200,6 @@ with Cluster("--election-timeout=60000", FAST, "--audit-log=audit.log", *PATIENT
     deploy = user_with("deploy", (READWRITE, b"/shop/", b"/shop0"), (CALL, b"shop.", b"shop/"),
                        (READ, b"/read-only/", b"/read-only0"), (WRITE, b"/write-only/", b"/write-only0"))
     USERS = {"monitor": monitor, "backup": backup, "deploy": deploy}
-    for test in (methods, monitoring, backups, deploying, latent_code, leases, old_format, escalation, revocation, audit):
+    for test in (methods, monitoring, backups, deploying, latent_code, leases, escalation, revocation, audit):
         test()
 TAP.done()

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """714_branch_limits.t - a branch stays within its parent's quota and expiry, and a name passes nothing on.
 
-With T4_RELEASE, that program forks the older branches. Otherwise the test rewrites their registries.
-
 SPDX-License-Identifier: Apache-2.0
 """
 
@@ -14,11 +12,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import branchtest
 import t4test
 from clustertest import wait_for
 from fleettest import PATIENT, Fleet, FleetCluster
-from upgrade import Release
 
 TAP = t4test.Tap()
 QUICK = ["--leadership-lease=1s", "--bcrypt-cost=4"]
@@ -163,32 +159,21 @@ def expiry(fleet):
 
 
 def older_branches():
-    fleet = Fleet(*QUICK, "--data-format=4")
-    fleet.binary = release = os.environ.get("T4_RELEASE", t4test.T4.binary)
-    with fleet:
+    """t4 0.4.0 stored no limit in a branch's registry."""
+    with Fleet(*QUICK) as fleet:
         fleet.create("old", no_auth=True, quota_bytes=QUOTA)
         url = fleet.show("old")["url"]
         fleet.stop()
         for words in ("ci --expires=1ms", "ci/keep --expires=1h"):
-            subprocess.run([release, "branch", "fork", *words.split(), "--object-store=" + url], check=True, capture_output=True)
-        if release == t4test.T4.binary:
-            for path in pathlib.Path(url.partition("://")[2]).glob("branches+/*/branches+/latest"):
-                text, rest = path.read_bytes().replace(b"until-ms 1\n", b"until-ms 0\n").split(b"crc ", 1)
-                path.write_bytes(text + b"crc %08x" % t4test.crc32c(text) + rest[8:])
-        fleet.binary = t4test.T4.binary
+            subprocess.run([t4test.T4.binary, "branch", "fork", *words.split(), "--object-store=" + url], check=True, capture_output=True)
+        for path in pathlib.Path(url.partition("://")[2]).glob("branches+/*/branches+/latest"):
+            text, rest = path.read_bytes().replace(b"until-ms 1\n", b"until-ms 0\n").split(b"crc ", 1)
+            path.write_bytes(text + b"crc %08x" % t4test.crc32c(text) + rest[8:])
         text = must(fleet.start(), "branch list --database=old")
         TAP.ok("does not expire" in text and text.count("does not count") == 2, "older branches get warnings", text)
         wait_for("the warning", lambda: "keeping an expired branch" in fleet.log(), 60)
         must(fleet, "branch fork new --database=old")
         TAP.equal([fill(fleet, "old" + name, 4) for name in ("/ci", "/ci/keep", "", "/new")], [4, 4, 4, 1], "but only new ones are bound")
-        if release != t4test.T4.binary:
-            fleet.stop()
-            fleet.binary = release
-            must(fleet.start(), "branch fork new/inner --database=old")
-            TAP.equal(fill(fleet, "old/new", 1), 1, "the older release serves a new branch")
-            fleet.stop()
-            fleet.binary = t4test.T4.binary
-            TAP.equal(fill(fleet.start(), "old/new"), 0, "which is bound again afterwards")
 
 
 def three_servers():
@@ -206,22 +191,9 @@ def three_servers():
         TAP.equal([fill(b, "red" + name) for name in ("", "/x", "/y")], [0] * 3, "whichever server leads")
 
 
-def raised_format():
-    with t4test.T4(["--data-format=3"]) as server:
-        branchtest.must(branchtest.ask(server.start(), "branch", "fork", "old"))
-        server.stop()
-        server.options[server.options.index("--data-format=3")] = "--data-format=4"
-        branchtest.must(branchtest.ask(server.start(), "quota", "set", "prefix", "p", "--bytes=1MiB", "--branch=old"))
-        TAP.ok(True, "a server's --data-format also raises its branches, so they can have quotas")
-
-
-if "T4_RELEASE" not in os.environ:
-    with Fleet(*QUICK, "--sleep-after=300ms") as FLEET:
-        for part in (quota, whole_restores, coming_back, keeping_main, same_name, expiry):
-            part(FLEET)
-    three_servers()
-    raised_format()
-elif Release(os.environ["T4_RELEASE"]).data_format != 4:
-    TAP.skip_all("only the fleets of 0.4.0 have branches without these limits")
+with Fleet(*QUICK, "--sleep-after=300ms") as FLEET:
+    for part in (quota, whole_restores, coming_back, keeping_main, same_name, expiry):
+        part(FLEET)
+three_servers()
 older_branches()
 TAP.done()

@@ -11,6 +11,7 @@ import json
 import os
 import random
 import sys
+import tarfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -29,8 +30,14 @@ CONFLICT = object()
 class Branches(Family):
     """A running server for each branch.  Keys and values are text."""
 
-    def __init__(self, *options):
+    def __init__(self, *options, frozen=None):
+        """`frozen` names a store of format 3, whose merges left no record."""
         super().__init__()
+        if frozen:
+            with tarfile.open(t4test.SRC_DIR + "/regress/upgrade/unrecorded3.tar.xz") as archive:
+                archive.extractall(self.store.folder)
+            os.rename(os.path.join(self.store.folder, frozen), self.store.path)
+            options = ("--history-retention=3650d", *options)
         self.options = options
         self.of = {"main": self.start("main", *options)}
 
@@ -43,6 +50,9 @@ class Branches(Family):
 
     def fork(self, name):
         call(self.of[name.rpartition("/")[0] or "main"].client, "Fork", branch=name)
+        self.serve(name)
+
+    def serve(self, name):
         self.of[name] = self.start(name, *self.options)
 
     def set(self, name, **changes):
@@ -152,36 +162,34 @@ def base_is_gone():
 
 
 def format_3():
-    with rolled_back("--data-format=3", "--checkpoint-interval=100ms") as b:
+    with Branches(frozen="undone") as b:
         before = b.get("main")
         TAP.equal((b.merge("stage", "main"), b.get("main")), (["flag", "guest", "scratch"], before),
-                  "on format 3 a second merge conflicts")
+                  "after a merge of format 3, a second one conflicts")
+        b.serve("stage")
         TAP.equal(b.merge("main", "stage"), ["flag", "guest", "scratch"], "in both directions")
-        for server in b.of.values():
-            server.stop()
-            server.options[server.options.index("--data-format=3")] = "--data-format=4"
-            start(server)
         TAP.equal(b.merge("stage", "main", "--strategy=ours"), ["flag", "guest", "scratch"],
                   "raising the format does not hide the earlier merges")
         b.set("stage", other="2")
         TAP.equal((b.merge("stage", "main"), b.get("main")), ([], before | {"other": "2"}),
                   "but from then on the base moves")
-    with rolled_back("--data-format=3", *EAGER) as b:
+    with Branches(*EAGER, frozen="undone") as b:
         b.forget("main")
         TAP.ok({"flag", "guest"} <= set(b.merge("stage", "main")), "it also conflicts without the history")
 
 
 def restored_before_fork():
-    for options in ([], ["--data-format=3"]):
-        with Branches(*options) as b:
-            good = b.set("main", app="1", flag="off", both="1")
-            b.set("main", app=None, flag="on", junk="1", both=None)
-            b.fork("b")
-            b.set("b", x="1")
-            must(ask(b.of["main"], "restore", "--in-place", "--to-revision=%d" % good))
-            wanted = b.get("main") | {"x": "1"}
-            TAP.equal((b.merge("b", "main"), b.get("main")), ([], wanted),
-                      "a branch does not bring back what a restore took back before its fork %s" % options)
+    wanted = {"app": "1", "flag": "off", "both": "1", "x": "1"}
+    with Branches() as b:
+        good = b.set("main", app="1", flag="off", both="1")
+        b.set("main", app=None, flag="on", junk="1", both=None)
+        b.fork("b")
+        b.set("b", x="1")
+        must(ask(b.of["main"], "restore", "--in-place", "--to-revision=%d" % good))
+        TAP.equal((b.merge("b", "main"), b.get("main")), ([], wanted),
+                  "a branch does not bring back what a restore took back before its fork")
+    with Branches(frozen="restored") as b:
+        TAP.equal((b.merge("b", "main"), b.get("main")), ([], wanted), "nor does one of format 3")
     with Branches() as b:
         good = b.set("main", app="1")
         b.fork("a")
@@ -212,22 +220,11 @@ def leased():
 
 
 def through_format_3():
-    def raise_format(server):
-        server.stop()
-        server.options[server.options.index("--data-format=3")] = "--data-format=4"
-        start(server)
-
+    """Main has merged `k` into c, which had format 3."""
     for is_raised in (False, True):
-        with Branches("--data-format=3") as b:
-            b.fork("c")
-            raise_format(b.of["main"])
-            b.options = ()
-            b.fork("a")
-            b.fork("d")
-            b.set("main", k="1")
-            b.merge("main", "c")
-            if is_raised:
-                raise_format(b.of["c"])
+        with Branches(frozen="through") as b:
+            for name in "adc" if is_raised else "ad":
+                b.serve(name)
             b.merge("c", "a")
             b.merge("a", "d")
             assert b.get("d") == {"k": "1"}
@@ -364,11 +361,8 @@ class Walk:
 def walks():
     for exact, options, name in (
             (True, [], "merges of relatives and prefixes agree with git, also after restores and resets"),
-            (False, EAGER, "without their bases, they agree or conflict"),
-            (False, ["--data-format=3", "--checkpoint-interval=1h"], "so they do on format 3")):
+            (False, EAGER, "without their bases, they agree or conflict")):
         with Branches(*options) as b:
-            if "--data-format=3" in options:
-                b.forget = lambda _name: None
             TAP.equal(Walk(b, exact).run(), None, name)
 
 

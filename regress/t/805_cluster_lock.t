@@ -24,18 +24,18 @@ def formats(cluster):
 
 
 def raising():
-    with Cluster("--data-format=4") as cluster:
+    with Cluster("--data-format=6") as cluster:
         leader, raiser, absent = cluster.start(3)
-        raiser.options[raiser.options.index("--data-format=4")] = "--data-format=5"
+        raiser.options[raiser.options.index("--data-format=6")] = "--data-format=7"
         raiser.restart(False)
         cluster.settle()
         absent.stop()
         shutil.rmtree(absent.data_dir)
-        absent.options.remove("--data-format=4")
+        absent.options.remove("--data-format=6")
         absent.start()
         cluster.settle()
         retry(leader.client.put, b"before", b"1")
-        TAP.equal(formats(cluster), [4] * 4, "a follower with --data-format=5 raises nothing, nor does one with a new disk")
+        TAP.equal(formats(cluster), [6] * 4, "a follower with --data-format=7 raises nothing, nor does one with a new disk")
         absent.kill()
         cluster.settle()
         leader.etcdctl("move-leader", "%x" % raiser.id())
@@ -43,14 +43,14 @@ def raising():
         retry(raiser.client.put, b"after", b"2")
         retry(leader.client.range, b"after")
         TAP.equal((formats(cluster)[0], identity(raiser)[0], identity(leader)[0]),
-                  (5, "t4-identity 5", "t4-identity 5"),
+                  (7, "t4-identity 7", "t4-identity 7"),
                   "its election raises the store, and a running follower goes along")
         absent.start()
         cluster.settle()
-        TAP.equal(formats(cluster), [5] * 4, "so does a server that was down")
+        TAP.equal(formats(cluster), [7] * 4, "so does a server that was down")
         raiser.kill()
         retry(absent.client.put, b"later", b"3")
-        TAP.equal((formats(cluster), len(retry(absent.client.range, b"a", b"z").kvs)), ([5] * 4, 3),
+        TAP.equal((formats(cluster), len(retry(absent.client.range, b"a", b"z").kvs)), ([7] * 4, 3),
                   "a leader without the flag keeps the format and the keys")
 
 

@@ -41,21 +41,6 @@ def started(server, learner=False):
     return server.name, ["https://" + server.peer], True, learner
 
 
-def old_format(cluster):
-    a, b = cluster.add("--data-format=3"), cluster.add("--data-format=3")
-    for server in (a, b):
-        server.start(wait=False)
-    _, follower = cluster.settle()
-    tap.ok("--data-format=4" in change(follower, "Add", peerURLs=["http://new:1"]),
-           "nothing is announced while t4 0.3.0 may be a member")
-    for server in (a, b):
-        server.stop()
-        server.options.remove("--data-format=3")
-    for server in (a, b):
-        server.options.append("--data-format=4")
-        server.start(wait=False)
-
-
 def announce(cluster, c):
     leader, follower = cluster.settle()
     said = follower.etcdctl("member", "add", "c", "--learner", "--peer-urls=http://old.example:1")
@@ -79,7 +64,7 @@ def announce(cluster, c):
             (NOT_LEARNER, "Promote", {"ID": voter}),
             (NOT_LEARNER + " which is in sync with leader", "Promote", {"ID": learner}),
             ("etcdserver: too many learner members in cluster", "Add", {"peerURLs": ["http://x:1"], "isLearner": True}),
-            (OK, "Update", {"ID": follower.id(), "peerURLs": ["http://" + follower.peer]})):
+            (OK, "Update", {"ID": follower.id(), "peerURLs": ["https://" + follower.peer]})):
         tap.equal(change(follower, verb, **fields), expected, "Member%s: %s" % (verb, expected))
     tap.ok(all("by themselves" in change(follower, "Update", ID=server.id(), peerURLs=["http://x:1"])
                for server in (leader, follower)), "a running server cannot be given another address")
@@ -228,7 +213,7 @@ def last_running(cluster):
 
 
 with Cluster("--election-timeout=60000", "--member-wait=forever") as three:
-    old_format(three)
+    three.start(2)
     third = three.add()
     learner_id, voter_id = announce(three, third)
     never_counted(three)

@@ -310,7 +310,7 @@ def different_stores(cluster):
 
 
 def without_bucket(cluster):
-    a, b = cluster.add("--data-format=4", kind=Machine), cluster.add(kind=Machine)
+    a, b = cluster.add(kind=Machine), cluster.add(kind=Machine)
     a.has_bucket = b.has_bucket = False
     b.joins = True
     refuses(b, "needs --object-store", "without a bucket, a joining server starts no database of its own")
@@ -334,7 +334,6 @@ def without_bucket(cluster):
     refuses(a, "either may be stale", "a restore by etcd's own tools into t4's directory is not ignored")
     shutil.rmtree(a.data_dir + "/member")
     shutil.move(shutil.copytree(a.data_dir, a.directory + "/etcd"), a.data_dir)  # as kubeadm 1.34 after a failed upgrade
-    a.options.remove("--data-format=4")
     last = retry(a.start().client.put, b"/b").header.revision
     a.kill()
     a.has_bucket = b.has_bucket = True
@@ -345,7 +344,6 @@ def without_bucket(cluster):
     a.store.control()
     a.start().admit(b)
     tap.equal((keys(b), upload(b, b"/c")), (["/a", "/b"], last + 1), "--object-store moves the data, despite crashes before and during the move")
-    tap.equal([server.status()["data_format"] for server in (a, b)], [4, 4], "no start has raised the data format")
     b.stop()
     a.stop()
     a.has_bucket = False

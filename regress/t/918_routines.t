@@ -327,21 +327,7 @@ def restores_that_go_wrong(cluster):
     tap.equal(keys(c.start()), ["/a", "/b"], "a late member joins, and gets the writes since")
 
 
-def older_format(cluster):
-    """Servers of 0.5.0 may share such a database, and take a newer list of servers for damage."""
-    a, b, _ = start_three(cluster, "--data-format=5")
-    others = b.others
-    b.options.remove("--data-format=5")
-    b.reset().others = others
-    b.options.append("--advertise-client-urls=https://localhost:1")  # shows when it has written its entry
-    b.store.control("fail head leader-lock 1000000 before")  # as if the store came back while it copies a peer's data
-    b.start(wait=False)
-    listed = pathlib.Path(a.store.plain_url.removeprefix("file://"), "servers")
-    text = wait_for("its entry", lambda: "https://localhost:1" in (text := listed.read_text(errors="ignore")) and text)
-    tap.ok("listed-urls" not in text, "a member that has lost its disk during an outage keeps to the database's format", text)
-
-
-LONG = [lost_quorum, elections_by_lock, kubespray_recovery, restores_that_go_wrong, older_format]
+LONG = [lost_quorum, elections_by_lock, kubespray_recovery, restores_that_go_wrong]
 PARTS = [usual_day, one_machine, *LONG * bool(os.environ.get("T4_EXHAUSTIVE"))]
 for part in [globals()[name] for name in sys.argv[1:]] or PARTS:
     with Cluster() as machines:

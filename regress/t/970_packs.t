@@ -20,7 +20,7 @@ if not os.path.exists(t4test.T4.binary):
 
 from etcdclient import api  # noqa: E402
 from storetest import until  # noqa: E402
-from upgrade import command, connect, has_journal, see, settle, unpack  # noqa: E402
+from upgrade import command, connect, see, settle, unpack  # noqa: E402
 
 MAGIC = b"\xffref"  # the start of a reference
 KEYS, VERSIONS, SIZE = 40, 12, 4096
@@ -104,18 +104,6 @@ def stored_journal():
                "and again after the sweep has ended that journal", server.log_tail())
 
 
-def begins_journal(data_format):
-    with t4test.T4(["--data-format=%d" % data_format, "--plugin-option=lmdb.journal_above=0"]) as server:
-        with connect(server.start()) as client:
-            for step in (1, 7, 11):
-                for number in range(0, 400, step):
-                    revision = client.put(b"key/%03d" % number, b"%04d" % step * 150).header.revision
-                client.compact(revision, True)
-        server.stop()
-        return has_journal(server)
-
-
-TAP.equal((begins_journal(3), begins_journal(4)), (False, True), "a journal waits for data format 4")
 convert()
 locked()
 stored_and_damaged()

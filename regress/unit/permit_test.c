@@ -27,8 +27,7 @@ enum {
     TRIAL = 4,
     HOSTED = 8,
     NO_EXTENT = 16,
-    FORMAT_3 = 32,
-    STOPS_WRITES = 64
+    STOPS_WRITES = 32
 };
 
 /* From ANN on, they have the role "staff". */
@@ -106,7 +105,6 @@ start(unsigned new_mode)
         formats_load(build_folder("plugins"), "kubernetes", NULL, 0, &formats, &error),
         T4_OK);
     place.options.formats = formats;
-    place.options.database.data_format = mode & FORMAT_3 ? 3 : 0;
     place_open(&place);
     service_options_default(&options);
     options.node = place.node;
@@ -825,16 +823,15 @@ last_index(void)
 }
 
 static void
-only_a_change_is_logged_and_only_as_far_as_the_format_allows(void **unused)
+only_a_change_is_logged(void **unused)
 {
-    struct quota none = quota_without_limits(QUOTA_USER, slice_str("ann")), some = none;
+    struct quota none = quota_without_limits(QUOTA_USER, slice_str("ann"));
     struct service_request r = {SERVICE_ACCOUNTS, .node.accounts.op = ACCOUNTS_STATUS};
     Etcdserverpb__AuthStatusResponse *response;
     uint64_t index;
 
     (void)unused;
-    some.limit[QUOTA_LEASES] = 1;
-    start(ENABLED | FORMAT_3);
+    start(ENABLED);
     index = last_index();
     service_submit_and_wait(service, &r);
     response = unpack(&etcdserverpb__auth_status_response__descriptor, &r.node.response);
@@ -848,12 +845,9 @@ only_a_change_is_logged_and_only_as_far_as_the_format_allows(void **unused)
         TRY(ROLE_REVOKE_PERMISSION, .role = S("t4:backup"), .permission = staff),
         ETCD_PERMISSION_NOT_GRANTED);
     assert_int_equal(TRY(REVOKE_TOKENS, S("stranger")), ETCD_USER_NOT_FOUND);
-    assert_int_equal(TRY(REVOKE_TOKENS, S("rbac:ann")), ETCD_NEEDS_FORMAT_4);
-    assert_int_equal(TRY(QUOTA_SET, .quota = &some), ETCD_NEEDS_FORMAT_4);
     assert_int_equal(last_index(), index);
-    /* It reports that the tokens of other issuers remain, and ends our own. */
     assert_int_equal(ask(OUTDATED, REQUEST(STATUS, .bytes = 0)), ETCD_OK);
-    assert_int_equal(TRY(REVOKE_TOKENS, S("ann")), ETCD_FAILURE);
+    assert_int_equal(TRY(REVOKE_TOKENS, S("ann")), ETCD_OK);
     assert_int_equal(last_index(), index + 1);
     assert_int_equal(arrives(REQUEST(STATUS, .bytes = 0)), ETCD_AUTH_OLD_REVISION);
     stop();
@@ -872,7 +866,7 @@ main(void)
         cmocka_unit_test(a_visitor_sees_the_keys_of_one_lease_and_may_skip_some),
         cmocka_unit_test(a_script_has_the_rights_of_its_caller),
         cmocka_unit_test(a_question_names_the_rule_and_a_failing_plugin_permits_nothing),
-        cmocka_unit_test(only_a_change_is_logged_and_only_as_far_as_the_format_allows),
+        cmocka_unit_test(only_a_change_is_logged),
         cmocka_unit_test(a_failing_audit_log_stops_only_new_writes),
     };
 

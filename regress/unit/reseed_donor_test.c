@@ -748,7 +748,7 @@ a_branch_keeps_its_line_and_retires_only_a_lost_parent(void **state)
 int
 main(int argc, char **argv)
 {
-    static char oldest_seed[] = "3"; /* a format, which also selects the memory engine */
+    static char newest[] = "7"; /* a format, which also selects the memory engine */
     const struct CMUnitTest tests[] = {
         CASE(only_a_lost_store_is_filled_and_above_all_its_remains, NULL),
         CASE(a_request_that_does_not_fit_stores_no_lock, NULL),
@@ -757,7 +757,7 @@ main(int argc, char **argv)
         CASE(a_copy_is_told_whether_a_reseeded_store_has_its_writes, NULL),
         cmocka_unit_test(
             an_online_move_copies_locks_without_its_mark_and_notices_open_ones),
-        CASE(a_log_of_several_segments_arrives_whole, oldest_seed),
+        CASE(a_log_of_several_segments_arrives_whole, newest),
         CASE(the_previous_store_is_fenced_unless_another_uses_it, NULL),
         CASE(a_branch_keeps_its_line_and_retires_only_a_lost_parent, NULL)};
 

@@ -7,6 +7,7 @@
                         and a sealed copy of it
   make.py T4 mirror     makes mirror3.tar.xz: the store of a promoted mirror, with a mark
   make.py T4 merges     makes merges4.tar.xz: a store whose branch was reset, and merged in part
+  make.py T4 unrecorded makes unrecorded3.tar.xz: stores whose merges left no record; T4 must still write format 3
   make.py T4 members    makes members4.tar.xz: the store of a stopped cluster with an announced learner
   make.py T4 deployed   makes deployed4.tar.xz: a store with a module that a deployer loaded
   make.py T4 revoked    makes revoked4.tar.xz: a store in which the JWTs of a user were revoked
@@ -49,6 +50,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import authtest  # noqa: E402
 import mirrortest  # noqa: E402
 import outagetest  # noqa: E402
+import pasttest  # noqa: E402
 import resttest  # noqa: E402
 import t4test  # noqa: E402
 from branchtest import Family, ask, begin, end, must, start  # noqa: E402
@@ -225,6 +227,45 @@ def make_merges(name):
         pack(name, {"store": family.store.path}, {"k": "fork", "m/kept": "again", "unmerged": "a"})
 
 
+def make_unrecorded(name):
+    def start_all(family, *branches):
+        for branch in branches:
+            if branch != "main":
+                must(ask(family.servers[0], "branch", "fork", branch))
+            yield family.start(branch, NAME, "--data-format=3")
+
+    def put(server, **changes):
+        return pasttest.write(server.client, {key.encode(): value and value.encode() for key, value in changes.items()})
+
+    with Family() as undone, Family() as restored, Family() as through:
+        root, = start_all(undone, "main")
+        put(root, flag="off", same="1")
+        stage, = start_all(undone, "stage")
+        put(stage, flag="on", guest="admin", scratch="x", same="2")
+        must(ask(root, "branch", "merge", "stage", "--into=main"))
+        put(root, flag="off", guest=None)
+        put(stage, scratch=None, other="1")
+
+        root, = start_all(restored, "main")
+        good = put(root, app="1", flag="off", both="1")
+        put(root, app=None, flag="on", junk="1", both=None)
+        put(*start_all(restored, "b"), x="1")
+        must(ask(root, "restore", "--in-place", "--to-revision=%d" % good))
+
+        root, old = start_all(through, "main", "c")
+        root.stop()
+        root.options.append("--data-format=4")
+        start(root)
+        for branch in "ad":
+            must(ask(root, "branch", "fork", branch))
+        put(root, k="1")
+        must(through.run("branch", "merge", "main", "--into=c", "--endpoints=" + old.address))
+
+        for server in undone.servers + restored.servers + through.servers:
+            server.stop()
+        pack(name, {"undone": undone.store.path, "restored": restored.store.path, "through": through.store.path}, {})
+
+
 class RelativePrefixes(Prefixes):
     """A branch stores its parent's URL, which must not name a folder of this machine."""
 
@@ -391,7 +432,7 @@ def main():
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
               "counts4": lambda name: make(name, fill=write_counted),
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
-              "stopped6": make_stopped, "halted6": make_halted, "large7": make_large,
+              "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
