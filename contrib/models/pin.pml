@@ -22,7 +22,7 @@
  *  -DNAMED     an unfinished object carries the newest checkpoint's index, not a higher one
  *  -DBETWEEN   another checkpoint is published during a fold, but rounds do not spare it
  *
- * -DWAITS is correct too: as in data formats 2 and 3, checkpoints wait for the fold instead.
+ * -DWAITS is correct too: as when room is short, checkpoints wait for the fold instead.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -21,8 +21,7 @@
 #define STEP_ENTRIES 4096
 #define MAX_STEPS 8    /* per write */
 #define ROOM_FACTOR 16 /* times lmdb.journal_above */
-#define JOURNAL_DATA_FORMAT 4u
-#define PAGE_HEAD 24 /* at most */
+#define PAGE_HEAD 24   /* at most */
 
 /* --- blocks ------------------------------------------------------------------------- */
 
@@ -162,12 +161,6 @@ journal_examine(const struct view *v, const struct journal *j, const struct pend
 
 /* --- adding entries ----------------------------------------------------------------- */
 
-void
-journal_keep_format(struct t4_engine *e, uint32_t data_format)
-{
-    e->forgoes_journal = data_format < JOURNAL_DATA_FORMAT;
-}
-
 /* Returns how many entries should wait.  0: the tree is small, or has few references. */
 static uint64_t
 pending_limit(const struct t4_engine *e, const struct writer *w)
@@ -175,7 +168,7 @@ pending_limit(const struct t4_engine *e, const struct writer *w)
     uint64_t leaves = w->view.tree[TABLE_KEYS].leaf_pages;
     uint64_t bytes = leaves * w->environment->page_bytes;
 
-    if (e->forgoes_journal || bytes <= e->store->journal_above || bytes > w->state.live)
+    if (bytes <= e->store->journal_above || bytes > w->state.live)
         return 0;
     return MIN(leaves * ENTRIES_PER_LEAF, PENDING_MAX);
 }

@@ -96,8 +96,6 @@ bool journal_is_applied(const struct state *s, const uint8_t *entry);
 
 /* Decides whether this transaction may put its changes into the journal. */
 void journal_begin(struct t4_engine *e, struct writer *w);
-/* The engine's keep_format(). */
-void journal_keep_format(struct t4_engine *e, uint32_t data_format);
 /* The value is a reference, for a put. */
 int journal_add(struct writer *w, uint8_t kind, const MDB_val *key, const MDB_val *value);
 /* Stores the new blocks, and deletes those that the sweep has finished. */

@@ -806,7 +806,6 @@ static const struct t4_engine_ops ops = {
     .stats = store_stats,
     .open_reading = store_open_reading,
     .defragment = store_defragment,
-    .keep_format = journal_keep_format,
     .verify_with = store_verify_with,
     .avoid_disk = store_avoid_disk,
     .is_in_memory = store_is_in_memory,

@@ -180,7 +180,6 @@ struct t4_engine {
     struct state committed;      /* [writer] after the last commit */
     struct copy *copy;           /* [writer] NULL: no defragmentation */
     bool keeps_reserve;          /* [writer] puts leave the pages of the last commit */
-    bool forgoes_journal;        /* [writer] t4 0.3.0 must be able to open the file */
     uint64_t pending_limit;      /* [writer] as of the last transaction's start */
     uint64_t sums_due_ns;        /* [writer] when to save the checksums again */
     _Atomic uint64_t flushed;    /* committed.flushed, for any thread */

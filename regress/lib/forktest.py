@@ -8,7 +8,7 @@ from reseedtest import directories, t4
 from sitetest import pair
 
 MANIFEST = "manifest+/latest"
-OLD_FORMAT = "--data-format=5"
+OLD_FORMAT = "--data-format=test-5"  # as t4 0.5.0 wrote it
 FORMATS = {"the newest format": (), "format 5": (OLD_FORMAT,)}
 GIVEN_UP = ("owner=east", *("gone%d=1" % i for i in range(12)))
 

@@ -51,6 +51,12 @@ def collect_history(site, server):
     return found
 
 
+def upgraded(server):
+    """From now on it raises format 5, as every server does outside tests."""
+    server.options = [option for option in server.options if option != OLD_FORMAT]
+    return server
+
+
 def left_out(site, *more):
     """Re-seeds the store from an older disk. Returns that server, and the one with the newer disk."""
     old, new = site.first, single(site)
@@ -66,7 +72,7 @@ def discard():
         with Site(1, *options) as site:
             old, new = left_out(site)
             want = session(old, "k=current", *("paid%d=1" % i for i in range(6)))
-            TAP.ok("t4 recover" in refusal(new), name + ": a disk that a re-seed left out is refused")
+            TAP.ok("t4 recover" in refusal(upgraded(new)), name + ": a disk that a re-seed left out is refused")
             TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "... and with the flag has the store's keys")
             TAP.equal(session(new), want, "... also after a restart")
             saved = [t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")]
@@ -99,7 +105,7 @@ def collected_seed_without_eras():
     with Site(1, OLD_FORMAT) as site:
         old, new = left_out(site)
         want = collect_history(site, old)
-        TAP.equal(session(new), want, "format 5: a disk that cannot be compared begins from the checkpoint")
+        TAP.equal(session(upgraded(new)), want, "format 5: a disk that cannot be compared begins from the checkpoint")
         kept = list(pathlib.Path(new.data_dir).glob("engine/set-aside-*")) + list(pathlib.Path(new.data_dir).glob("divergent-*"))
         TAP.ok(len(kept) == 2 and all(str(path) in new.log() for path in kept), "... but keeps its engine and log, and says so")
 
@@ -195,7 +201,7 @@ def accepted_loss():
             for path in sorted(site.path.glob("wal+/*"))[-5:]:
                 path.unlink()
             session(single(site), options=["--accept-loss"])
-            said = refusal(newer)
+            said = refusal(upgraded(newer))
             TAP.ok(newer.data_dir in said and "acknowledged writes" in said,
                    name + ": after --accept-loss, an old disk blames itself, not the store")
 
@@ -305,7 +311,7 @@ def old_disk_as_standby():
             fork_sites(east, west, history == "a checkpoint")
             old = east.servers[-1]
             rejoin(east, old, again, west)
-            said = refusal(old)
+            said = refusal(upgraded(old))
             yield old.data_dir in said, f"{name}, {history}: the old primary's disk is refused as a standby's", said
 
     with ThreadPoolExecutor(4) as pool:  # each of them mostly waits
@@ -383,7 +389,7 @@ def earlier_fence():
         text = re.sub(rb"(next-slot|chain-term|last-index) \d+", rb"\1 0", memory.read_bytes()).rpartition(b"crc ")[0]
         text = re.sub(rb"hash \w+", b"hash " + b"0" * 64, text)
         memory.write_bytes(text + b"crc %08x\n" % t4test.crc32c(text))
-        TAP.equal(session(server), want, "another server's fence from before our own term does not make our writes divergent")
+        TAP.equal(session(upgraded(server)), want, "another server's fence from before our own term does not make our writes divergent")
 
 
 for case in (discard, collected_seed, collected_seed_without_eras, two_reseeds, set_back_prefix,

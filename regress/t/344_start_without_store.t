@@ -231,7 +231,7 @@ def lock_writes(server):
 
 def partial_return():
     # This format has no eras, so the server reads a segment before it judges the lock.
-    with DirStore() as bucket, single(bucket, FLAG, "--data-format=5") as a, single(bucket, "--take-over-now") as b:
+    with DirStore() as bucket, single(bucket, FLAG, "--data-format=test-5") as a, single(bucket, "--take-over-now") as b:
         await_upload(a.start(), put(a, b"shared"))
         a.stop()
         restart(a, "fail put leader-lock 1000000 before")
@@ -242,6 +242,19 @@ def partial_return():
         b.start()
         a.store.control("fail get wal/ 1000000 before")
         yield wait_for("its end", lambda: "deposed" in a.log()), "a successor's lock deposes it, even if other reads fail"
+
+
+def upgrade():
+    with DirStore() as bucket, single(bucket, FLAG, "--data-format=test-5") as a, single(bucket, "--take-over-now") as b:
+        await_upload(a.start(), put(a, b"before"))
+        a.options[a.options.index("--data-format=test-5")] = "--data-format=6"
+        revision = put(restart(a, "outage"), b"during")
+        yield a.status()["data_format"] == 6, "an upgrade during an outage raises the directory before it writes"
+        a.store.control()
+        await_upload(a, revision)
+        a.kill()
+        yield Path(bucket.path, "leader-lock").read_bytes().startswith(b"t4-lock 6"), "the store follows when it is back"
+        yield keys(b.start()) == [b"before", b"during"], "and has all writes"
 
 
 def needs_store():
@@ -363,7 +376,7 @@ def kubeadm():
 def main():
     tap = t4test.Tap()
     cases = [interrupted_return, outage, successor, seen_successor, old_store, old_disk, older_disk, needs_store, restore,
-             reseed, sealed, partial_return, flags, kubeadm]
+             reseed, sealed, partial_return, upgrade, flags, kubeadm]
     with ThreadPoolExecutor(4) as pool:
         for checks in pool.map(list, [case() for case in cases if case.__name__ in (sys.argv[1:] or [case.__name__])]):
             for check in checks:

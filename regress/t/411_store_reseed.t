@@ -30,7 +30,7 @@ from s3test import settings
 ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
 ROOT, PATIENT = "--user=root:secret", "--command-timeout=60s"
 JUMP = 1 << 36
-OLD_FORMAT = "--data-format=5"
+OLD_FORMAT = "--data-format=test-5"
 
 
 def single(cluster, *options, **kind):

@@ -222,7 +222,7 @@ def two_steps():
                       f"a start that ended before it wrote {first_missing} is continued")
 
     with Prefixes() as stores:
-        main, forked = production(stores, "--data-format=5")
+        main, forked = production(stores, "--data-format=test-5")
         refused(fork(stores, main), "needs data format 6", "--into needs format 6")
         key = must(stores.run("prod", "branch", "fork", "--branch-id=ci")).strip()
         job = stores.start("ci", "--branch-prefix=prod/", "--branch-checkpoint=" + key)

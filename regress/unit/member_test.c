@@ -400,18 +400,18 @@ test_a_follower_takes_the_leaders_news(void **unused)
 
     (void)unused;
     prepare_member();
-    here.options.database.data_format = 4;
+    here.options.database.data_format = 6;
     start();
     join(false);
     append(5, 0, 2, 1);
     news.place = (struct chain_floor){.next_slot = 9, .term = 5, .last_index = 2};
     news.covered = 2;
-    news.data_format = 5;
+    news.data_format = 7;
     for (unsigned i = 2; i < 4; i++) {
         append(5, 5000 + i, 1, 1);
         AWAIT(acknowledged == 5001 + i);
     }
-    assert_int_equal(status_now().data_format, 5);
+    assert_int_equal(status_now().data_format, 7);
     assert_int_equal(here.node->publication.covered, 0);
     append(5, 5004, 0, 2);
     AWAIT(here.node->publication.covered == 2);
@@ -1201,16 +1201,16 @@ test_the_lock_gets_a_newer_format(void **unused)
         struct lock_object lock;
 
         prepare_member();
-        here.options.database.data_format = 4;
+        here.options.database.data_format = 6;
         start();
         join(leads);
         AWAIT(!leads || (elections == 1 && put(&here, 1, 10, 0) == ETCD_OK &&
                          has_judged(here.node->core.member, &(enum reaction){0})));
         lock = stored_lock();
-        lock.data_format = leads ? 5 : 100;
+        lock.data_format = leads ? 7 : 100;
         store_lock(lock);
         clock_ahead += leads ? 3 * SECOND : 0;
-        AWAIT(leads ? status_now().data_format == 5
+        AWAIT(leads ? status_now().data_format == 7
                     : is_behind_because("") && here.fatals == 1);
         clean_up(!leads);
     }

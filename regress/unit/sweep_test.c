@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "base/crc32c.h"
+#include "data/mvcc/engine_hash.h"
 #include "data/mvcc/sweep.h"
 #include "engine_bed.h"
 
@@ -18,7 +20,7 @@
 struct world {
     struct bed bed;
     struct mvcc *mvcc;
-    uint64_t epoch, index;
+    uint64_t index;
     int64_t compacted;
 };
 
@@ -86,14 +88,34 @@ write_through(struct world *w, uint64_t last)
     mvcc_publish(w->mvcc, last, w->compacted);
 }
 
+/* Gives the hash an epoch, as t4 0.6.0 did in a data format below 5. */
+static void
+outdate_hash(struct world *w)
+{
+    struct t4_op op = {.kind = T4_OP_PUT, .key = HASH_KEY};
+    struct buffer value = {0};
+    struct mvcc_reader r;
+
+    assert_int_equal(mvcc_read_begin(w->mvcc, &r), T4_OK);
+    assert_int_equal(engine_get(w->bed.engine, r.snap, HASH_KEY, &op.value), T4_OK);
+    buffer_append(&value, op.value.data, op.value.len - 4);
+    mvcc_read_end(&r);
+    value.data[1] = 1;
+    buffer_append_u32(
+        &value, crc32c(crc32c(0, HASH_KEY.data, HASH_KEY.len), value.data, value.len));
+    op.value = buffer_slice(&value);
+    next_write = WORKS;
+    assert_int_equal(
+        engine_write(w->bed.engine, &op, 1, mvcc_flushed_index(w->mvcc), NULL), T4_OK);
+    buffer_free(&value);
+}
+
 /* As after a crash. */
 static void
 restart(struct world *w)
 {
-    struct mvcc_options o = {.engine = w->bed.engine,
-                             .memtable_bytes = 1 << 20,
-                             .flush_slice = 40,
-                             .hash_epoch = w->epoch};
+    struct mvcc_options o = {
+        .engine = w->bed.engine, .memtable_bytes = 1 << 20, .flush_slice = 40};
     struct mvcc_state state;
     uint64_t last = w->index;
 
@@ -240,13 +262,13 @@ our_own_writes_keep_the_hash(void **kind)
         for (int i = 0; i < 4; i++)
             do_something(&w, &c);
         if (round % 100 == 0) {
-            w.epoch++;
+            outdate_hash(&w);
             restart(&w);
         }
         if (mvcc_sweep(w.mvcc, &slice, &error) != T4_OK)
             fail_msg("round %u: %s", round, error.message);
         assert_int_equal(check_system(&w), T4_OK);
-        assert_false(slice.made_hash && w.epoch == 0);
+        assert_false(slice.made_hash && round < 100);
         sweeps += slice.is_last;
         hashes += slice.made_hash;
     }
@@ -348,7 +370,7 @@ an_older_release_may_write(void **unused)
     (void)unused;
     world_open(&w, "memory");
     compacted = harm(&w, "s", LOST);
-    w.epoch++;
+    outdate_hash(&w);
     restart(&w);
     assert_int_equal(check_system(&w), T4_OK);
     hidden_records = 1;

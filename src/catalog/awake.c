@@ -115,8 +115,8 @@ awake_publish(struct catalog *c)
     struct node_status status;
 
     node_status(n, &status);
-    if (!node_leads(n) || status.data_format < DATA_FORMAT_STANDBY ||
-        status.leadership.degraded || status.loss.level == LOSS_OF_RECOVERY)
+    if (!node_leads(n) || status.leadership.degraded ||
+        status.loss.level == LOSS_OF_RECOVERY)
         return;
     if (c->awake_term != status.term && begin_series(c, store) != T4_OK)
         return;

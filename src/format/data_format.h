@@ -24,28 +24,22 @@
 #define DATA_FORMAT_PREVIOUS 6u /* the last release's; whoever leads raises a lower one */
 #define DATA_FORMAT_NEWEST 7u
 
-/* The first format with each feature. */
+/*
+ * The first format with a feature.  A node logs entries only in format 6 or later, or as a voter
+ * without the bucket in format 5.  The lower numbers are for readers, and for commands that work
+ * on a store which no server has raised yet.
+ */
 #define DATA_FORMAT_ORIGINS 3u
 #define DATA_FORMAT_BRANCHES 3u
-#define DATA_FORMAT_USERS 3u
-#define DATA_FORMAT_SCRIPTS 3u
-#define DATA_FORMAT_RESTORES 3u
 #define DATA_FORMAT_CLAIMS 3u
 #define DATA_FORMAT_MEMBERS 3u
-#define DATA_FORMAT_MARKS 3u
 #define DATA_FORMAT_SEEDS 3u /* a store that begins with a checkpoint */
 #define DATA_FORMAT_MERGES 4u
-#define DATA_FORMAT_REVOCATIONS 4u
-#define DATA_FORMAT_QUOTAS 4u /* and the owners of leases */
-#define DATA_FORMAT_ANNOUNCED 4u
-#define DATA_FORMAT_DEPLOYERS 4u
 #define DATA_FORMAT_COUNTS 4u
 #define DATA_FORMAT_INDEX_HASHES 4u /* sorted files of format 2 */
 #define DATA_FORMAT_LONG_FOLDS 4u   /* a removal spares the objects of unfinished folds */
-#define DATA_FORMAT_UNFINISHED 5u /* the record of a change that takes several entries */
 #define DATA_FORMAT_VOTES 5u
 #define DATA_FORMAT_STANDBY 5u
-#define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */
 #define DATA_FORMAT_ERAS 6u
 #define DATA_FORMAT_FORGETTING 6u
 #define DATA_FORMAT_PEER_URLS 6u     /* `servers` of format 3 */

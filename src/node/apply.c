@@ -157,34 +157,6 @@ weigh(struct evaluation *e, const struct effects *f, const struct mutation **fig
     return status;
 }
 
-enum etcd_error
-apply_require_format(struct evaluation *e, uint32_t data_format)
-{
-    const struct node_options *o = &e->core->options;
-    struct error error = {0};
-    t4_status status;
-
-    if (e->core->identity.format >= data_format)
-        return ETCD_OK;
-    if (o->database.data_format != 0 || (o->store != NULL && !o->store_is_built_in))
-        return ETCD_FORMAT_TOO_OLD;
-    status = identity_raise(e->core, data_format, &error);
-    if (status == T4_OK && e->core->leadership != NULL)
-        leadership_require_format(e->core->leadership, data_format);
-    if (status == T4_OK)
-        return ETCD_OK;
-    LOG_ERROR("cannot raise the data format", "reason", error.message, NULL);
-    return status == T4_E_NOSPACE ? ETCD_NO_SPACE : ETCD_FORMAT_TOO_OLD;
-}
-
-static void
-add_mutation(struct evaluation *e, struct mutation m)
-{
-    if (e->core->identity.format < DATA_FORMAT_COUNTS)
-        m.flags &= MUTATION_TOMBSTONE;
-    entry_add(&e->entry, &m);
-}
-
 /* A hosted database flushes early when the memtables of all of them hold too much. */
 static void
 keep_within_budget(struct evaluation *e)
@@ -239,6 +211,7 @@ apply_effects(struct evaluation *e, const struct effects *f)
 
     ASSERT(role_is_held(e->role));
     CHECK(!e->has_entry); /* apply_hand_over() must have taken the previous entry */
+    CHECK(e->core->identity.format >= DATA_FORMAT_VOTES); /* I15; see data_format.h */
     if (e->prefixes.n > 0 &&
         (error = etcd_read_error(weigh(e, f, &figures, &n_figures))) != ETCD_OK)
         return error;
@@ -250,13 +223,12 @@ apply_effects(struct evaluation *e, const struct effects *f)
     }
     has_eras = core_eras_are_due(e->core, &head);
     head.mutations += (uint32_t)n_figures + has_eras;
-    if (e->core->identity.format >= DATA_FORMAT_ORIGINS)
-        head.origin = e->origin;
+    head.origin = e->origin;
     entry_encode_head(&e->entry, &head);
     if (has_eras)
         add_eras(e, &head);
     for (size_t i = 0; i < f->n; i++)
-        add_mutation(e, f->mutation[i]);
+        entry_add(&e->entry, &f->mutation[i]);
     for (size_t i = 0; i < f->n_extra; i++)
         entry_add(&e->entry, &f->extra[i]);
     for (size_t i = 0; i < n_figures; i++)
@@ -331,7 +303,6 @@ apply_voters(struct evaluation *e, const struct voters_record *list, bool jumps)
     struct buffer voters = {0}, compacted = {0};
     enum etcd_error error;
 
-    CHECK(e->core->identity.format >= DATA_FORMAT_VOTES); /* I15 */
     voters_encode(&voters, list);
     buffer_append_varint(&compacted, (uint64_t)f.compact_to);
     record[0].value = buffer_slice(&voters);

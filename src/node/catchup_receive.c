@@ -155,8 +155,7 @@ open_staged_files(struct reception *r, uint64_t *lacking, struct error *error)
 {
     struct core *c = r->core;
     uint64_t needed = r->copy.bytes + r->copy.bytes / 8, room = disk_engine_room(c);
-    struct mvcc_options options = {
-        .env = c->options.env, .memtable_bytes = 65536, .hash_epoch = core_hash_epoch(c)};
+    struct mvcc_options options = {.env = c->options.env, .memtable_bytes = 65536};
     t4_status status;
 
     if (room < needed) {

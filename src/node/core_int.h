@@ -33,7 +33,6 @@ struct identity {
     /* A new directory may get these with a peer's copy, while other threads read them. */
     _Atomic uint64_t cluster_id, lineage, generation;
     uint64_t incarnation; /* of this data directory */
-    uint64_t process;     /* see identity_record_catching_up(); 0: none */
     uint64_t member_id;
     _Atomic uint32_t format; /* data format; changed only with the commit role */
     bool fresh;              /* not written yet */
@@ -191,12 +190,8 @@ t4_status identity_upgrade(struct core *c, struct error *error);
 bool identity_has_lost_entries(struct core *c);
 /* Returns the highest `lost_index` since the directory last caught up, or 0. */
 uint64_t identity_lost_index(struct core *c);
-/*
- * Records that this process has caught up with a leader. While the format allows going back, it
- * also stores the process's incarnation as the directory's: t4 0.3.0 may lead after a crash only
- * if the lock has exactly what the file says. A failure costs availability at most.
- */
-void identity_record_catching_up(struct core *c, uint64_t incarnation);
+/* Records that this process has caught up with a leader. A failure costs availability at most. */
+void identity_record_catching_up(struct core *c);
 /* Logs a warning if etcd or Go t4 has left a database in the directory. */
 void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
@@ -223,8 +218,6 @@ t4_status core_open_incoming_engine(struct core *c, struct engine **out,
 [[nodiscard]] t4_status core_adopt_engine(struct core *c, struct error *error);
 /* Adds what the operator should know of such an engine to the failure of a start. */
 void core_explain_engine_aside(const struct core *c, struct error *error);
-/* Returns mvcc_options.hash_epoch. */
-uint64_t core_hash_epoch(struct core *c);
 /* Makes the next start empty the engine. False: that could not be recorded. */
 bool core_doom_engine(struct core *c);
 /* The same for a latecomer, whose next start must also leave its log unapplied. */

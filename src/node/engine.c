@@ -304,39 +304,6 @@ core_explain_engine_aside(const struct core *c, struct error *error)
 
 /* --- opening ------------------------------------------------------------------------ */
 
-static void
-epoch_bytes(void *epoch, const struct env_stat *st, struct buffer *out)
-{
-    (void)st;
-    buffer_append(out, epoch, sizeof(uint64_t));
-}
-
-/*
- * An older release changes the engine without its hash, and a compaction leaves no sign of that
- * there.  But each of them first deletes this file.  Losing it otherwise only costs the hash.
- */
-uint64_t
-core_hash_epoch(struct core *c)
-{
-    struct env *env = c->options.env;
-    char *dir = env_path(c->data_dir, "tmp"), *path = env_path(dir, TEMPORARY_EPOCH);
-    uint8_t epoch[sizeof(uint64_t)] = {0};
-    struct env_file *file;
-    size_t got = 0;
-
-    if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
-        env->pread(env->state, file, epoch, sizeof epoch, 0, &got, NULL);
-        env->close(env->state, file);
-    }
-    if (got != sizeof epoch && c->identity.format < DATA_FORMAT_ENGINE_HASH) {
-        env->random(env->state, epoch, sizeof epoch);
-        (void)env_replace_file(env, dir, TEMPORARY_EPOCH, epoch_bytes, epoch, NULL);
-    }
-    mem_free(path);
-    mem_free(dir);
-    return get_u64le(epoch);
-}
-
 static t4_status
 open_engine(struct core *c, const char *dir, struct engine **out, struct error *error)
 {

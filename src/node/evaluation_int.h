@@ -105,11 +105,6 @@ void evaluate_measured(struct evaluation *e, enum node_op op, uint64_t ns,
 bool evaluate_store_is_behind(const struct evaluation *e);
 
 /* apply.c */
-/*
- * Call this before logging a record that needs a data format.  It raises the format if no
- * other server can share the store and --data-format allows it.
- */
-enum etcd_error apply_require_format(struct evaluation *e, uint32_t data_format);
 /* Returns the timestamp for the next entry. */
 uint64_t apply_next_time_ms(struct evaluation *e);
 /* Continues from the timestamps of replayed entries. */

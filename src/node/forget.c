@@ -24,7 +24,9 @@ forget_evaluate(struct evaluation *e, struct node_request *r)
     struct node_forget *f = r->forget;
     struct receipt_blanks *blanks = mem_zalloc(sizeof *blanks);
     enum etcd_error error =
-        r->dry_run ? ETCD_OK : apply_require_format(e, DATA_FORMAT_FORGETTING);
+        r->dry_run || e->core->identity.format >= DATA_FORMAT_FORGETTING
+            ? ETCD_OK
+            : ETCD_FORMAT_TOO_OLD;
     struct mvcc_reader reader;
 
     if (error == ETCD_OK && f->revision > e->now.revision)

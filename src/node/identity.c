@@ -59,12 +59,6 @@ random_id(struct env *env)
     return id;
 }
 
-static uint64_t
-stored_incarnation(const struct identity *id)
-{
-    return id->process != 0 ? id->process : id->incarnation;
-}
-
 /* A cluster still knows it as the same directory, but no lock names it as it is now. */
 static void
 renew_incarnation(struct core *c)
@@ -81,7 +75,7 @@ place_text(void *arg, const struct env_stat *st, struct buffer *out)
     const struct identity *id = arg;
 
     text_begin(out, "t4-place", PLACE_FORMAT);
-    text_hex(out, "incarnation", stored_incarnation(id));
+    text_hex(out, "incarnation", id->incarnation);
     text_u64(out, "inode", st->inode);
     text_hex(out, "device", st->device);
     text_u64(out, "born", st->born_ns);
@@ -166,7 +160,7 @@ identity_text(void *arg, const struct env_stat *st, struct buffer *out)
     text_hex(out, "cluster", id->cluster_id);
     text_hex(out, "lineage", id->lineage);
     text_u64(out, "generation", id->generation);
-    text_hex(out, "incarnation", stored_incarnation(id));
+    text_hex(out, "incarnation", id->incarnation);
     text_hex(out, "member", id->member_id);
     text_u64(out, "inode", st->inode);
     text_hex(out, "device", st->device);
@@ -277,7 +271,7 @@ identity_has_lost_entries(struct core *c)
 }
 
 void
-identity_record_catching_up(struct core *c, uint64_t incarnation)
+identity_record_catching_up(struct core *c)
 {
     struct env *env = c->options.env;
     static const char *const notes[] = {WAL_INCOMPLETE, WAL_NEW};
@@ -289,10 +283,6 @@ identity_record_catching_up(struct core *c, uint64_t incarnation)
         if (env->unlink(env->state, path, NULL) == T4_OK)
             (void)!env->sync_dir(env->state, c->data_dir, NULL);
         mem_free(path);
-    }
-    if (c->identity.format <= DATA_FORMAT_MEMBERS) {
-        c->identity.process = incarnation;
-        (void)identity_write(c, &(struct error){0});
     }
 }
 

@@ -119,8 +119,6 @@ logged_owner(const struct evaluation *e, int64_t id)
 {
     const struct lease *l = lease_find(e->leases, id);
 
-    if (e->core->identity.format < DATA_FORMAT_QUOTAS)
-        return slice_str("");
     return l != NULL ? l->owner : e->origin.user;
 }
 

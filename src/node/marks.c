@@ -70,8 +70,6 @@ marks_evaluate(struct evaluation *e, struct node_request *r)
     record[0].value = buffer_slice(&value);
     record[1].key = buffer_slice(&oldest);
     if (error == ETCD_OK)
-        error = apply_require_format(e, DATA_FORMAT_MARKS);
-    if (error == ETCD_OK)
         error = apply_effects(
             e, &(struct effects){.extra = record, .n_extra = oldest.len > 0 ? 2 : 1});
     buffer_free(&value);

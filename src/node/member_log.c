@@ -749,7 +749,7 @@ record_catching_up(struct member *m)
 {
     role_take(m->role);
     note_disk_wait(m, true);
-    identity_record_catching_up(m->core, m->machine.inc);
+    identity_record_catching_up(m->core);
     note_disk_wait(m, false);
     leave_role(m);
     mutex_lock(&m->lock);

@@ -148,14 +148,13 @@ static enum etcd_error
 log_phase(struct evaluation *e, struct mirror_record *record)
 {
     struct mutation m = {.space = SPACE_SYSTEM, .key = slice_str(MIRROR_KEY)};
-    enum etcd_error error = apply_require_format(e, DATA_FORMAT_RESTORES);
     struct buffer value = {0};
+    enum etcd_error error;
 
     record->revision = e->now.revision;
     mirror_record_encode(&value, record);
     m.value = buffer_slice(&value);
-    if (error == ETCD_OK)
-        error = apply_record(e, &m, true);
+    error = apply_record(e, &m, true);
     if (error == ETCD_OK) {
         mirroring_set(e, *record);
         leases_renew_all(e); /* etcd may have renewed any of them just now */

@@ -313,7 +313,6 @@ open_versions(struct evaluation *e, struct error *error)
         .flush_slice = disk_flush_slice(c),
         .flush_pause_ns = 5000000,
         .metrics = &c->metrics,
-        .hash_epoch = core_hash_epoch(c),
         .damaged = core_engine_damaged,
         .damaged_arg = c,
     };

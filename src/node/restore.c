@@ -277,22 +277,14 @@ wait_for_store(struct restore *r, uint64_t index, struct error *error)
 static t4_status
 log_attempt(const struct restore *r, struct evaluation *e, struct error *error)
 {
-    enum etcd_error refusal = apply_require_format(e, DATA_FORMAT_RESTORES);
+    enum etcd_error refusal;
 
-    if (refusal == ETCD_FORMAT_TOO_OLD) {
-        error_set(error, T4_E_INVALID, "a restore in place needs data format %u",
-                  DATA_FORMAT_RESTORES);
-        return error_hint(
-            error, "give --data-format=%u to the server, or to this command if none runs",
-            DATA_FORMAT_RESTORES);
-    }
     e->origin = r->request->origin;
     if (e->origin.via == VIA_NONE)
         e->origin.via = VIA_SERVER;
     if (e->origin.name.len == 0)
         e->origin.name = slice_str("restore");
-    if (refusal == ETCD_OK)
-        refusal = apply_effects(e, &(struct effects){.urgent = true});
+    refusal = apply_effects(e, &(struct effects){.urgent = true});
     apply_hand_over(e);
     if (refusal == ETCD_OK)
         return T4_OK;
@@ -576,8 +568,7 @@ write_checkpoint(struct restore *r, struct evaluation *e, struct error *error)
         add_mirror_records(*r->request->mirror, r->facts.revision, &present, &next);
     if (status == T4_OK)
         keep_marks(&present, &next);
-    if (status == T4_OK && e->core->identity.format >= DATA_FORMAT_MERGES &&
-        r->request->foreign == NULL)
+    if (status == T4_OK && r->request->foreign == NULL)
         system_records_continue(
             &next,
             &(struct merged_state){.database = object_folder(e->core->options.store),

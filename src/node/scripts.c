@@ -59,7 +59,6 @@ store_receipt(struct evaluation *e, struct node_work *n, struct receipt *receipt
     enum etcd_error error;
 
     receipt->account = n->request->account;
-    receipt->may_name_owner = e->core->identity.format >= DATA_FORMAT_QUOTAS;
     error = receipt_store(&n->work, &e->reader, receipt, time_ms, e->leap_ms, records);
     n->request->refusal = receipt->refusal;
     return error;
@@ -112,8 +111,7 @@ store_write_receipt(struct evaluation *e, struct node_work *n, struct buffer *re
     /* There must be room for a conflicting value of the largest size. */
     if (response->length > 2 * (uint64_t)e->core->options.requests.max_bytes)
         return ETCD_REQUEST_TOO_LARGE;
-    error = apply_require_format(e, DATA_FORMAT_SCRIPTS);
-    if (error != ETCD_OK || (error = find_write_receipt(e, n, &receipt)) != ETCD_OK)
+    if ((error = find_write_receipt(e, n, &receipt)) != ETCD_OK)
         return error;
     chain_copy(response, buffer_reserve(&result, response->length));
     receipt.revision = e->now.revision + (txn_count_writes(e->txn) > 0);
@@ -360,20 +358,6 @@ evaluate_call(struct evaluation *e, struct node_request *r)
 /* --- modules ------------------------------------------------------------------------ */
 
 static enum etcd_error
-require_format_of(struct evaluation *e, const struct effects *f)
-{
-    struct module_version v;
-
-    for (const struct mutation *m = f->extra; m < f->extra + f->n_extra; m++)
-        if (module_version_decode(m->key, m->value, &v) && v.by_deployer) {
-            enum etcd_error error = apply_require_format(e, DATA_FORMAT_DEPLOYERS);
-
-            return error == ETCD_FORMAT_TOO_OLD ? ETCD_NEEDS_FORMAT_4 : error;
-        }
-    return apply_require_format(e, DATA_FORMAT_SCRIPTS);
-}
-
-static enum etcd_error
 log_catalog(struct evaluation *e, struct catalog *next)
 {
     /* Urgent: a full disk must not prevent repairing a trigger that blocks deletes. */
@@ -386,10 +370,7 @@ log_catalog(struct evaluation *e, struct catalog *next)
     f.n_extra = records.len / sizeof *f.extra;
     if (f.n_extra == 0)
         return ETCD_OK;
-    error =
-        scripting_can_stage(e->scripting) ? require_format_of(e, &f) : ETCD_BACKLOG_FULL;
-    if (error == ETCD_OK)
-        error = apply_effects(e, &f);
+    error = scripting_can_stage(e->scripting) ? apply_effects(e, &f) : ETCD_BACKLOG_FULL;
     buffer_free(&records);
     if (error == ETCD_OK) {
         catalog_unref(e->catalog);

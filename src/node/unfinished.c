@@ -5,7 +5,6 @@
  */
 #include "node/unfinished.h"
 
-#include "format/data_format.h"
 #include "node/evaluation_int.h"
 #include "node/node_int.h"
 
@@ -34,12 +33,6 @@ node_unfinished(struct node *n, struct buffer *out)
     buffer_append_slice(out, buffer_slice(&n->core.lead_change.unfinished));
     mutex_unlock(&n->core.lead_change.lock);
     return out->len > had;
-}
-
-bool
-node_can_record_unfinished(const struct evaluation *e)
-{
-    return e->core->identity.format >= DATA_FORMAT_UNFINISHED;
 }
 
 bool

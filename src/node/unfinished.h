@@ -20,8 +20,6 @@ void node_on_unfinished(struct node *n, void (*fn)(void *arg), void *arg);
 void node_tell_unfinished(struct node *n);
 /* Appends the record.  False: there is none. */
 bool node_unfinished(struct node *n, struct buffer *out);
-/* [commit role] Does the data format allow the record? */
-bool node_can_record_unfinished(const struct evaluation *e);
 /* [commit role] Would the quota and the disk admit this much for the parts of a change? */
 bool node_has_room_for_unfinished(struct evaluation *e, uint64_t bytes);
 

@@ -18,12 +18,9 @@ users_log(struct evaluation *e, const struct auth_records *records)
 {
     /* Urgent: a full disk must not prevent taking a permission away. */
     struct effects f = {.extra = records->at, .n_extra = records->n, .urgent = true};
-    enum etcd_error error = publication_can_stage(e->publication)
-                                ? apply_require_format(e, DATA_FORMAT_USERS)
-                                : ETCD_BACKLOG_FULL;
+    enum etcd_error error =
+        publication_can_stage(e->publication) ? apply_effects(e, &f) : ETCD_BACKLOG_FULL;
 
-    if (error == ETCD_OK)
-        error = apply_effects(e, &f);
     if (error != ETCD_OK)
         return error;
     for (const struct mutation *m = records->at; m < records->at + records->n; m++) {
@@ -37,40 +34,14 @@ users_log(struct evaluation *e, const struct auth_records *records)
     return ETCD_OK;
 }
 
-/* In an older data format, a local user's own tokens can still be revoked. */
-static enum etcd_error
-log_revocation(struct evaluation *e, struct node_request *r, struct auth_records records)
-{
-    bool has_time = slice_has_prefix(records.at[records.n - 1].key,
-                                     slice_str(ACCOUNTS_REVOKED_PREFIX));
-    enum etcd_error error =
-        has_time ? apply_require_format(e, DATA_FORMAT_REVOCATIONS) : ETCD_OK;
-    bool is_full = error == ETCD_NO_SPACE;
-
-    if (error == ETCD_OK)
-        return users_log(e, &records);
-    if (--records.n == 0)
-        return error == ETCD_FORMAT_TOO_OLD ? ETCD_NEEDS_FORMAT_4 : error;
-    if ((error = users_log(e, &records)) != ETCD_OK)
-        return error;
-    return failure_set(
-        r->failure, is_full ? CODE_RESOURCE_EXHAUSTED : CODE_FAILED_PRECONDITION,
-        "t4: the tokens from this user's logins are revoked, but those of other issuers "
-        "are not, which needs data format 4; %s, and repeat the request",
-        is_full ? "free some disk space"
-                : "upgrade all servers of the database, start with --data-format=4");
-}
-
 static enum etcd_error
 log_quota(struct evaluation *e, const struct quota *q, const struct auth_records *records)
 {
-    enum etcd_error error = apply_require_format(e, DATA_FORMAT_QUOTAS);
+    enum etcd_error error = users_log(e, records);
 
-    if (error == ETCD_OK)
-        error = users_log(e, records);
     if (error == ETCD_OK && q->subject == QUOTA_PREFIX)
         quotas_begin_count(e, q->name);
-    return error == ETCD_FORMAT_TOO_OLD ? ETCD_NEEDS_FORMAT_4 : error;
+    return error;
 }
 
 void
@@ -83,9 +54,7 @@ users_evaluate(struct evaluation *e, struct node_request *r)
     wire_header_field(&r->response, PB_HEADER, &header);
     error = accounts_evaluate(e->accounts, &r->accounts, e->core->options.env,
                               &r->response, &records);
-    if (error == ETCD_OK && r->accounts.op == ACCOUNTS_REVOKE_TOKENS)
-        error = log_revocation(e, r, records);
-    else if (error == ETCD_OK && records.n > 0 && r->accounts.quota != NULL)
+    if (error == ETCD_OK && records.n > 0 && r->accounts.quota != NULL)
         error = log_quota(e, r->accounts.quota, &records);
     else if (error == ETCD_OK && records.n > 0)
         error = users_log(e, &records);

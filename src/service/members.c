@@ -182,15 +182,11 @@ static void
 add_member(struct service_request *r)
 {
     struct env *env = env_posix();
-    struct node_status status;
 
-    node_status(r->service->node, &status);
     for (r->member.id = 0; r->member.id == 0;)
         env->random(env->state, &r->member.id, sizeof r->member.id);
     if (member_of(r).peer_urls[0] == '\0')
         service_refuse(r, ETCD_MEMBER_URLS);
-    else if (status.data_format < DATA_FORMAT_ANNOUNCED)
-        service_refuse(r, ETCD_NEEDS_FORMAT_4);
     else
         change_member(r, ROSTER_ANNOUNCE);
 }

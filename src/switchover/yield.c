@@ -313,8 +313,7 @@ check_can_yield(struct objectlog *c, bool can_be_hosted, struct error *error)
         return objectlog_check_role(c, USE_WRITE, error);
     error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
               DATA_FORMAT_STANDBY, url_of_log(c), lock->data_format);
-    return error_hint(error, "restart its servers with --data-format=%u",
-                      DATA_FORMAT_STANDBY);
+    return error_hint(error, "upgrade its servers, which raises the format");
 }
 
 /* The last one counts.  Only one child can replace its parent, so no two threads write at once. */

@@ -375,8 +375,8 @@ check_server(const struct travel_context *c, struct error *error)
     if (s.data_format < DATA_FORMAT_FORGETTING) {
         error_set(error, T4_E_PRECONDITION, "forgetting needs data format %u",
                   DATA_FORMAT_FORGETTING);
-        return error_hint(error, "upgrade all servers, then start with --data-format=%u",
-                          DATA_FORMAT_FORGETTING);
+        return error_hint(error, "upgrade all servers; the leader raises the format as "
+                                 "soon as it reaches the object store");
     }
     if (c->node_options->checkpoint.interval_ns > 0)
         return T4_OK;

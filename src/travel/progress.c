@@ -80,7 +80,7 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
     if (p->step == NULL)
         g->planned = p->report->count;
     /* Only a caller may make a server read an outside branch, so the next leader cannot. */
-    g->is_recorded = c->outside == NULL && node_can_record_unfinished(e);
+    g->is_recorded = c->outside == NULL;
     if (c->save_caller != NULL && p->node == c->node) /* a branch has other users */
         c->save_caller(c->arg, e, &caller);
     travel_request_encode(&request, &q);

@@ -10,11 +10,9 @@
 #include "clients/clients.h"
 #include "format/objects.h"
 #include "format/segment.h"
-#include "format/sst/sst.h"
 #include "os/disk.h"
 #include "os/store.h"
 
-#define SST_FORMAT_FROM_END 16 /* bytes; see formats.md */
 #define VOTER_RAISE_NS (5 * SECOND)
 
 static unsigned raised; /* the last raise that was seen to finish */
@@ -34,7 +32,7 @@ see_object(const char *key, struct t4_slice body)
     if (strcmp(key, LOCK_KEY) == 0 && lock_decode(body, &lock) == T4_OK) {
         /* A lock that is made anew gets the lowest format that fits what is stored. */
         if ((lock.data_format < locked && world.keeper == NULL) ||
-            lock.data_format > world.data_format)
+            lock.data_format > MAX(world.data_format, DATA_FORMAT_PREVIOUS))
             sim_fail("wrong-format",
                      "the lock goes from format %u to %u, and %u was asked for", locked,
                      lock.data_format, world.data_format);
@@ -45,10 +43,8 @@ see_object(const char *key, struct t4_slice body)
     }
     if (locked == 0)
         return;
-    if ((strncmp(key, "sst/", 4) == 0 && locked < DATA_FORMAT_INDEX_HASHES &&
-         get_u32le(body.data + body.len - SST_FORMAT_FROM_END) == SST_HASHES_INDEX) ||
-        (locked < DATA_FORMAT_LARGE_ENTRIES && segment_decode(body, &segment) == T4_OK &&
-         segment.raw_bytes > SMALL_SEGMENT_MAX))
+    if (locked < DATA_FORMAT_LARGE_ENTRIES && segment_decode(body, &segment) == T4_OK &&
+        segment.raw_bytes > SMALL_SEGMENT_MAX)
         sim_fail("wrong-format", "%s is too new for a store of format %u", key, locked);
 }
 

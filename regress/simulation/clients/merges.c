@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 #include "clients/clients.h"
-#include "format/data_format.h"
 #include "os/disk.h"
 
 #define KEYS 5
@@ -182,7 +181,7 @@ merge_both_ways(void)
     struct machine *m;
     unsigned n_merges = 0;
 
-    if (!world.has_bucket || stored_format() < DATA_FORMAT_MERGES)
+    if (!world.has_bucket)
         return false;
     m = spare_machine(&brancher, "brancher");
     if (!server_take(brancher.server))

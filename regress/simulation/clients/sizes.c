@@ -484,7 +484,7 @@ merge_keys(struct round *r)
     bool is_merged;
 
     fork.branch = unfork.branch = name.key;
-    if (r->format < DATA_FORMAT_MERGES || ask(&c, "Branch/Fork", &fork) == NULL)
+    if (ask(&c, "Branch/Fork", &fork) == NULL)
         return false;
     is_merged = fill(r) && merge_into(r, name.key);
     ask(&(struct call){.server = client_server()}, "Branch/Unfork", &unfork);

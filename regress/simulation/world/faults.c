@@ -12,7 +12,6 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
-#include "format/data_format.h"
 #include "os/disk.h"
 #include "world/storage.h"
 #include "world/world_int.h"
@@ -337,7 +336,7 @@ faults_settle(void)
 {
     clients_expect_service("the faults");
     if (world.may_have_votes)
-        elections_expect(world.wants_majority && world.data_format >= DATA_FORMAT_VOTES);
+        elections_expect(world.wants_majority);
 }
 
 void
@@ -358,8 +357,7 @@ faults_outlast_bucket(void)
 {
     struct store_fault f = {.hangs = sim_percent(50), .failed = 100};
 
-    if (!world.has_both_modes || world.data_format < DATA_FORMAT_VOTES ||
-        !is_chosen("lasting-outage", 70))
+    if (!world.has_both_modes || !is_chosen("lasting-outage", 70))
         return;
     clients_expect_service("the faults");
     elections_expect(true);

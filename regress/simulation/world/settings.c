@@ -275,10 +275,9 @@ settings_choose(void)
     if (world.has_bucket)
         settings_use_place(settings_new_place());
     world.data_format = DATA_FORMAT_NEWEST;
-    if (is_chosen("raise-format",
-                  30)) /* fleets began with the format after that of users */
-        world.data_format = (unsigned)sim_between(DATA_FORMAT_USERS + world.is_fleet,
-                                                  DATA_FORMAT_NEWEST - 1);
+    if (is_chosen("raise-format", 30))
+        world.data_format =
+            (unsigned)sim_between(DATA_FORMAT_VOTES, DATA_FORMAT_NEWEST - 1);
     choose_guests();
     if (world.is_cluster)
         choose_cluster();
@@ -309,6 +308,14 @@ settings_choose(void)
              world.drift_ppm, 1u << scale_shift);
 }
 
+const char *
+settings_format_flag(void)
+{
+    return world.data_format == DATA_FORMAT_VOTES
+               ? "--data-format=test-5"
+               : text_of("--data-format=%u", world.data_format);
+}
+
 const char *const *
 settings_command(const struct server *s)
 {
@@ -325,7 +332,7 @@ settings_command(const struct server *s)
         return w->at;
     }
     add(w, "--data-dir=%s", world.is_fleet ? FLEET_DIR : DATA_DIR);
-    add(w, "--data-format=%u", world.data_format);
+    add(w, "%s", settings_format_flag());
     add_all(w, clustered.at);
     if (s->odd_flag != NULL)
         add(w, "%s", s->odd_flag);

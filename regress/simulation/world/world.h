@@ -111,6 +111,7 @@ const char *settings_new_place(void);
 void settings_use_place(const char *url);
 /* The text stays valid. */
 const char *text_of(const char *format, ...) __attribute__((format(printf, 1, 2)));
+const char *settings_format_flag(void); /* for world.data_format */
 
 /* --- servers.c ----------------------------------------------------------------------- */
 

@@ -4,7 +4,7 @@
  *   "auth/quota/" subject "/" name   u8 format (1), then to the end, by ascending number:
  *                                    u8 enum quota_limit, varint value
  *
- * They need DATA_FORMAT_QUOTAS.  Pure functions, any thread.
+ * Pure functions, any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -173,10 +173,8 @@ folding_has_base(struct checkpointer *c, uint64_t index, bool *has_result)
 bool
 folding_holds_checkpoints(const struct checkpointer *c)
 {
-    /* With little room, a checkpoint could also take the space that the fold needs. */
-    return folding_is_under_way(c) &&
-           (objectlog_lock(c->log)->data_format < DATA_FORMAT_LONG_FOLDS ||
-            c->space.room != UINT64_MAX);
+    /* With little room, a checkpoint could take the space that the fold needs. */
+    return folding_is_under_way(c) && c->space.room != UINT64_MAX;
 }
 
 /* [lock] */

@@ -117,8 +117,6 @@ write_with_eras(struct run_target *target, const struct checkpoint_seed *seed,
     struct sst_merge *merge;
     t4_status status;
 
-    if (eras->n == 0)
-        return seed_write_base(target, seed, records, o, error);
     eras_encode(&value, eras);
     sst_sorter_add(&record, &(struct entry){.index = seed->index},
                    &(struct mutation){.space = SPACE_SYSTEM,
@@ -149,8 +147,8 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
     struct lock_object lock;
     struct manifest_object manifest;
     uint8_t sha[SHA256_BYTES];
-    uint32_t data_format =
-        seed->data_format != 0 ? seed->data_format : DATA_FORMAT_NEWEST;
+    uint32_t asked = seed->data_format != 0 ? seed->data_format : DATA_FORMAT_NEWEST;
+    uint32_t data_format = asked > DATA_FORMAT_PREVIOUS ? asked : DATA_FORMAT_PREVIOUS;
     struct run_target target = {.log = log,
                                 .term = TERM,
                                 .index = seed->index,
@@ -159,8 +157,7 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
     struct era_list eras = {0};
     t4_status status;
 
-    if (data_format >= DATA_FORMAT_ERAS)
-        checkpoint_found_eras(&o, &eras);
+    checkpoint_found_eras(&o, &eras);
     status = write_with_eras(&target, seed, records, &eras, &o, error);
     if (status == T4_OK)
         status = checkpoint_put(log, &o, sha, error);

@@ -119,7 +119,7 @@ void lease_key_encode(uint8_t key[LEASE_KEY_BYTES], int64_t id);
 bool lease_key_decode(struct t4_slice key, int64_t *id);
 /*
  * u8 format (1; 2 if it rests) · varint ttl · varint remaining · [counted owner].  An empty
- * owner is left out.  Any other needs DATA_FORMAT_QUOTAS.
+ * owner is left out.
  */
 void lease_value_encode(struct buffer *out, int64_t ttl, int64_t remaining,
                         struct t4_slice owner);

@@ -5,8 +5,8 @@
  * u64 writes · u64 newest stamp · total and swept, each as u64 records, all, system ·
  * the position · u32 CRC-32C of the key and of the bytes before it.
  *
- * An older release ignores the record, and writes without updating it.  The epoch
- * (mvcc_options) is then another one.
+ * We write the epoch 0.  A record with another one dates from a data format below 5, in which
+ * t4 0.4.0 may have written without updating it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -58,10 +58,10 @@ sums_decode(struct byte_reader *in, struct record_sums *s)
 }
 
 static void
-encode(struct buffer *out, const struct engine_hash *h, uint64_t epoch, uint64_t flushed)
+encode(struct buffer *out, const struct engine_hash *h, uint64_t flushed)
 {
     buffer_append_u8(out, HASH_FORMAT);
-    buffer_append_u64(out, epoch);
+    buffer_append_u64(out, 0);
     buffer_append_u64(out, flushed);
     buffer_append_u8(out, h->is_known);
     buffer_append_u64(out, h->writes);
@@ -75,14 +75,14 @@ encode(struct buffer *out, const struct engine_hash *h, uint64_t epoch, uint64_t
 
 /* An outdated record leaves *h unknown. */
 static t4_status
-decode(struct t4_slice value, uint64_t epoch, uint64_t flushed, struct engine_hash *h)
+decode(struct t4_slice value, uint64_t flushed, struct engine_hash *h)
 {
     struct byte_reader in;
 
     if (!record_verify(HASH_KEY, value))
         return T4_E_CORRUPT;
     in = reader_of(slice_of(value.data, value.len - 4));
-    if (reader_u8(&in) != HASH_FORMAT || reader_u64(&in) != epoch ||
+    if (reader_u8(&in) != HASH_FORMAT || reader_u64(&in) != 0 ||
         reader_u64(&in) != flushed)
         return T4_OK;
     h->is_known = reader_u8(&in) != 0;
@@ -109,7 +109,7 @@ engine_hash_read(struct mvcc_reader *r, struct engine_hash *h)
     if (status == T4_OK)
         status = engine_get(e, r->snap, HASH_KEY, &value);
     if (status == T4_OK)
-        return decode(value, r->mvcc->options.hash_epoch, state.flushed, h);
+        return decode(value, state.flushed, h);
     if (status != T4_E_NOTFOUND || (status = engine_iter(e, r->snap, &it)) != T4_OK)
         return status;
     status = engine_seek(e, it, slice_of("", 0), &key, &value);
@@ -275,7 +275,7 @@ hashing_write(struct mvcc *m, uint64_t flushed, struct error *error)
     status = apply_slice(m, &next);
     if (status != T4_OK)
         return cannot_read(m, status, error);
-    encode(&value, &next, m->options.hash_epoch, flushed);
+    encode(&value, &next, flushed);
     job->op[job->n_ops] =
         (struct t4_op){.kind = T4_OP_PUT, .key = HASH_KEY, .value = buffer_slice(&value)};
     status = engine_write(m->options.engine, job->op, job->n_ops + 1, flushed, error);

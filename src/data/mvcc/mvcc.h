@@ -54,8 +54,6 @@ struct mvcc_options {
     /* The pause between slices, so that the log's fdatasync is not delayed. */
     uint64_t flush_pause_ns;
     struct metrics *metrics;
-    /* Must change whenever a release without engine_hash.h may have written to the engine. */
-    uint64_t hash_epoch;
     /*
      * Called when a record of the engine fails its checksum, in a read or in a
      * compaction.  It runs on the thread that found the damage; that thread then

@@ -240,15 +240,15 @@ static enum etcd_error
 make_room(struct script_work *w, struct ledger *l, struct mvcc_reader *reader,
           struct receipt *r, const uint8_t *owner, uint64_t size)
 {
-    struct share everything = {.bytes = l->bytes - size}, *share = &everything;
-    enum etcd_error error =
-        owner != NULL ? find_share(l, reader, owner, &share) : ETCD_OK;
+    struct share *share;
+    enum etcd_error error = find_share(l, reader, owner, &share);
 
-    share->bytes += size;
-    if (error != ETCD_OK ||
-        usage_is_within_share(w->runtime->options.set.receipt_bytes, l->bytes,
-                              share->bytes, usage_is_root(r->account)))
+    if (error != ETCD_OK)
         return error;
+    share->bytes += size;
+    if (usage_is_within_share(w->runtime->options.set.receipt_bytes, l->bytes,
+                              share->bytes, usage_is_root(r->account)))
+        return ETCD_OK;
     r->refusal = usage_refuse(r->account, USAGE_RECEIPTS, false);
     return WORK_FAIL(w, CODE_RESOURCE_EXHAUSTED,
                      "the stored results of calls have reached --idempotency-max-bytes; "
@@ -272,7 +272,7 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     if (error == ETCD_OK)
         error = sweep(&l, reader, &w->runtime->options.set, time_ms, leap_ms);
     if (error == ETCD_OK)
-        error = make_room(w, &l, reader, r, r->may_name_owner ? owner : NULL, size);
+        error = make_room(w, &l, reader, r, owner, size);
     if (error != ETCD_OK) {
         buffer_free(&l.shares);
         return error;
@@ -285,8 +285,7 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     buffer_append_counted(&value, r->result);
     add(&l, id_key(key, r->id), &value);
     buffer_append_varint(&value, size);
-    if (r->may_name_owner)
-        buffer_append(&value, owner, OWNER_BYTES);
+    buffer_append(&value, owner, OWNER_BYTES);
     add(&l, time_key(key, time_ms, r->id), &value);
     buffer_append_varint(&value, l.bytes);
     buffer_append_varint(&value, l.swept_ms);

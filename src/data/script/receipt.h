@@ -12,8 +12,8 @@
  *
  * The result of a transaction is its TxnResponse, and its module version is 0.
  *
- * The owner is a hash of the account, so that shares survive a failover.  It needs
- * DATA_FORMAT_QUOTAS.
+ * The owner is a hash of the account, so that shares survive a failover.  Receipts from
+ * before data format 4 have none.
  *
  * The id is the SHA-256 of the user and the key.  Nothing is kept in memory.  Each new
  * receipt deletes a few expired ones in the same log entry.  Runs in the commit role.
@@ -34,7 +34,6 @@ struct receipt {
     struct t4_slice result;
     /* For receipt_store(), which sets the refusal if there is no room. */
     struct usage_account *account;
-    bool may_name_owner;
     const struct usage_refusal *refusal;
 };
 

@@ -459,20 +459,6 @@ load_accounts(struct load *l)
     return &l->accounts;
 }
 
-bool
-load_has_deployed_modules(const struct load *l)
-{
-    struct module_version v;
-
-    for (size_t i = 0; i < l->catalog->n_records; i++) {
-        const struct catalog_record *r = l->catalog->records[i];
-
-        if (module_version_decode(r->key, r->value, &v) && v.by_deployer)
-            return true;
-    }
-    return false;
-}
-
 /* --- output ------------------------------------------------------------------------- */
 
 /*

@@ -92,25 +92,6 @@ claim(struct restore *r, struct error *error)
 
 /* --- the whole restore -------------------------------------------------------------- */
 
-static t4_status
-check_format(const struct restore *r, const struct load *l, struct error *error)
-{
-    uint32_t format = r->options->data_format;
-
-    if (format != 0 && format < DATA_FORMAT_DEPLOYERS && load_has_deployed_modules(l)) {
-        error_set(error, T4_E_INVALID,
-                  "it has modules that a deployer loaded, which need data format %u",
-                  DATA_FORMAT_DEPLOYERS);
-        return error_hint(error, "leave out --data-format");
-    }
-    if (r->accounts->quotas.n == 0 || format == 0 || format >= DATA_FORMAT_QUOTAS)
-        return T4_OK;
-    error_set(error, T4_E_INVALID, "it has quotas, which need data format %u",
-              DATA_FORMAT_QUOTAS);
-    return error_hint(error, "leave out --data-format, or remove the quotas and save "
-                             "another snapshot");
-}
-
 /* The key comes from the mark, because a retry must write the same bytes. */
 static t4_status
 set_token_key(struct restore *r, struct error *error)
@@ -184,7 +165,6 @@ snapshot_restore(struct snapshot_file *f, const struct snapshot_restore_options 
         r.accounts = load_accounts(l);
         if (options->drops_users)
             loaded_accounts_replace(r.accounts, options->root_hash);
-        status = check_format(&r, l, error);
     }
     if (status == T4_OK)
         status = claim(&r, error);

@@ -89,7 +89,6 @@ t4_status load_new(struct snapshot_file *f, const char *dir, struct load **out,
 void load_free(struct load *l); /* NULL is allowed */
 void load_describe(const struct load *l, struct snapshot_restored *out);
 struct loaded_accounts *load_accounts(struct load *l);
-bool load_has_deployed_modules(const struct load *l);
 /* Returns the records of a checkpoint in order, before any reduction. */
 struct sst_source load_source(struct load *l);
 

@@ -53,7 +53,5 @@ char *temporary_path(struct env *env, const char *dir);
 void temporary_remove(struct env *env, const char *path); /* a file, or a whole folder */
 /* Creates the folder if necessary, and empties it. */
 t4_status temporary_clean(struct env *env, const char *dir, struct error *error);
-/* It spares this name.  Releases up to 0.4.0 do not, which shows that one of them has run. */
-#define TEMPORARY_EPOCH "tmp-epoch"
 
 #endif

@@ -54,8 +54,7 @@ remove_leftover(void *arg, const char *name)
     struct cleaning *c = arg;
     char *path;
 
-    if (!slice_has_prefix(slice_str(name), slice_str(c->prefix)) ||
-        (c->prefix[0] != '\0' && strcmp(name, TEMPORARY_EPOCH) == 0))
+    if (!slice_has_prefix(slice_str(name), slice_str(c->prefix)))
         return;
     path = env_path(c->dir, name);
     temporary_remove(c->env, path);

@@ -261,8 +261,8 @@ check_data_format(struct walk *w, struct error *error)
         status =
             walk_wrong(w, LOCK_KEY, error,
                        "has data format %u, but the log has entries of data format %u: "
-                       "start the server with --data-format=%u",
-                       now.data_format, w->data_format, w->data_format);
+                       "start a server on it, which raises the format",
+                       now.data_format, w->data_format);
     buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }

@@ -161,14 +161,6 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
         status = turn_meet_host(l, error);
     if (status != T4_OK)
         return status;
-    if (l->ids.data_format < DATA_FORMAT_MEMBERS &&
-        objectlog_lock(l->chain)->data_format < DATA_FORMAT_MEMBERS) {
-        error_set(error, T4_E_INVALID, "--peer-listen needs data format %u",
-                  DATA_FORMAT_MEMBERS);
-        return error_hint(error,
-                          "add --data-format=%u; t4 0.1.0 then refuses this database",
-                          DATA_FORMAT_MEMBERS);
-    }
     status = name_forgotten_members(l, error);
     if (status == T4_OK && needs_conversion(l))
         status = convert(l, error);

@@ -91,7 +91,9 @@ detached_begin(struct leadership *l, struct leadership_acquired *out, struct err
     ASSERT(find_obstacle(l) == NULL && j.term >= l->stored.led_term);
     if (l->recovered_generation > j.generation) /* the log learns of a restore first */
         j.generation = l->ids.generation = l->recovered_generation;
-    if ((status = join_start_log(&j, error)) != T4_OK)
+    /* We write no older format, so here the directory rises before the lock (I15). */
+    if ((status = join_follow_format(l, 0, error)) != T4_OK ||
+        (status = join_start_log(&j, error)) != T4_OK)
         return status;
     /* The store may have more, so these are lower bounds. */
     if (l->recovered_frontier > uploaded && l->recovered_frontier <= l->local_end)

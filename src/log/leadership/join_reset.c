@@ -95,8 +95,7 @@ join_append_reset(struct join *j, uint64_t tail_end, struct error *error)
     e.reset.generation = ++j->generation;
     e.reset.base_index = l->local_end;
     e.reset.base_revision = base.revision;
-    if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
-        e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
+    e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
     jump.known = base.revision;
     jump.had_voters = lock_has_former_voters(objectlog_lock(l->chain));
     join_own_state(l, l->local_end, &last, &(struct error){0});
