@@ -327,12 +327,12 @@ settings_command(const struct server *s)
     add(w, "--listen=%s:%d", ip, CLIENT_PORT);
     add(w, "--metrics-addr=%s:%d", ip, PROBE_PORT);
     add_all(w, common.at);
+    add(w, "%s", settings_format_flag()); /* any server without it would raise to 7 */
     if (s->own_flags != NULL) {
         add_all(w, s->own_flags);
         return w->at;
     }
     add(w, "--data-dir=%s", world.is_fleet ? FLEET_DIR : DATA_DIR);
-    add(w, "%s", settings_format_flag());
     add_all(w, clustered.at);
     if (s->odd_flag != NULL)
         add(w, "%s", s->odd_flag);
