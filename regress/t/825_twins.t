@@ -8,7 +8,6 @@ SPDX-License-Identifier: Apache-2.0
 
 import contextlib
 import os
-import re
 import shutil
 import socket
 import ssl
