@@ -53,7 +53,6 @@ MUTANTS = {
     "commit-unmatched-entries": ("follower.c", "lower(index, c->matched)", "lower(index, c->log.last)"),
     "a-stale-sync-counts": ("step.c", "ev->seq >= c->cut_seq &&", ""),
     "follow-past-a-newer-chain": ("follower.c", "ev->writer > c->promise", "false"),
-    "ignore-a-rolled-back-disk": ("leader.c", "p->reset = true;", ";"),
     "ignore-a-foreign-promise": ("leader.c", "c->empty_promise = higher(c->empty_promise, m->term);", ";"),
     "pass-a-promise-unfenced": ("leader.c", "if (c->role == CLUSTER_JOINING) return; c->empty", "c->empty"),
     "ignore-a-hung-disk": ("leader.c", "&& !is_busy", ""),

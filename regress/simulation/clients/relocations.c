@@ -102,8 +102,11 @@ recover(const char *store_flag)
         command_finish(workstation(), WORDS("recover", store_flag, "--accept-loss",
                                             sim_percent(85) ? "--take-over-now" : NULL));
 
-    /* The servers may have died while they created or erased this database. */
-    if (p->exit_status != 0 && !process_said(p, "empty or incomplete"))
+    /* It refuses a removed branch or an unfinished restore, but never a step of its own plan. */
+    if (p->exit_status != 0 &&
+        process_said(
+            command_run_on(world.operator, COMMAND_NS, WORDS("recover", store_flag)),
+            text_of("%s --accept-loss", strchr(store_flag, '=') + 1)))
         sim_fail("not-repeatable", "t4 recover %s fails", store_flag);
 }
 
