@@ -45,7 +45,7 @@ MUTANTS = {
     "an-outsider-campaigns": ("lock.c", "!object && !was_member", "false"),
     "resume-the-old-term": ("lock.c", "if (c->invited == l->term)",
                             "if (own) leader_won(c); else if (c->invited == l->term)"),
-    "ignore-a-claim": ("lock.c", "!c->swap.open && c->lock.claimed", "false"),
+    "ignore-a-claim": ("lock.c", "c->lock.claimed || c->o.wants_swap", "c->o.wants_swap"),
     "no-fence": ("store.c", "S.fence > s->term", "false"),
     "trust-the-invitation": ("leader.c", "!m->yields || m->end != c->log.last ||", ""),
     "ignore-the-chain": ("follower.c", "c->log = *ev->log;", ""),
