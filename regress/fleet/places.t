@@ -35,9 +35,13 @@ def single(path):
 
 
 def frozen(path, number):
-    """A store of that data format, as its release left it."""
+    """A store of that data format, with its lock released as after a clean stop."""
     with tarfile.open("%s/regress/upgrade/bucket%s.tar.xz" % (t4test.SRC_DIR, number)) as archive:
         archive.extractall(path)
+    with open(path + "/store/leader-lock", "r+b") as lock:  # the text keeps its length
+        text = lock.read().split(b"crc ")[0].replace(b"6000\nreleased no", b"600\nreleased yes")
+        lock.seek(0)
+        lock.write(text + b"crc %08x" % t4test.crc32c(text))
     return "fault+file://%s/store" % path
 
 
@@ -53,7 +57,7 @@ def formats_and_seals():
     with fleet:
         for number in "23":
             url = frozen(fleet.store.path + "/old" + number, number)
-            reply = fleet.act("old" + number, "attach", {"url": url, "no_auth": True, "force": True})
+            reply = fleet.act("old" + number, "attach", {"url": url, "no_auth": True})
             TAP.equal((reply.get("detail"), fleet.rest("old" + number).get("/keys/above").get("value")), (None, "the compaction"),
                       "attach adopts format " + number)
         single(fleet.store.path + "/outer")
@@ -81,7 +85,7 @@ def formats_and_seals():
 def unservable():
     with FleetCluster() as servers:
         server, = servers.start(1)
-        reply = server.act("old", "attach", {"url": frozen(servers.store.folder + "/old", 2), "no_auth": True, "force": True})
+        reply = server.act("old", "attach", {"url": frozen(servers.store.folder + "/old", 2), "no_auth": True})
         TAP.ok("cannot serve" in reply.get("detail", ""), "a cluster refuses format 2", reply)
         with t4test.T4(["--object-store=file://%s/killed" % servers.store.folder, "--wal-sync-upload=false"]).start() as killed:
             killed.kill()
