@@ -82,7 +82,6 @@ T4_LIBRARY([SSL],[libssl],[3.0],[-lssl],[libssl-dev])
 T4_LIBRARY([NGHTTP2],[libnghttp2],[1.52],[-lnghttp2],[libnghttp2-dev])
 T4_LIBRARY([SNAPPY],[snappy],[1.1],[-lsnappy],[libsnappy-dev])
 T4_LIBRARY([YAML],[yaml-0.1],[0.2.5],[-lyaml],[libyaml-dev])
-T4_LIBRARY([SYSTEMD],[libsystemd],[252],[-lsystemd],[libsystemd-dev])
 dnl protobuf-c 1.5 deprecates protoc-c in favour of protoc with its plugin.
 AC_PATH_PROG([PROTOC_GEN_C],[protoc-gen-c],[no])
 AS_IF([test "$PROTOC_GEN_C" != no],[AC_PATH_PROGS([PROTOC_C],[protoc protoc-c],[no])],[PROTOC_C=no])

@@ -177,7 +177,7 @@ make_listen(struct options_reader *r)
     const char *metrics = o->set.process.metrics_addr;
     struct systemd_socket sockets[SYSTEMD_MAX];
     size_t n;
-    const char *why = systemd_sockets(sockets, &n);
+    const char *why = systemd_sockets(r->environment, sockets, &n);
 
     if (why != NULL) {
         error_set(r->error, T4_E_INVALID, "a socket passed by systemd %s", why);

@@ -1,21 +1,24 @@
 /*
- * systemd.c - socket activation and notification, by libsystemd.  See systemd.h.
+ * systemd.c - socket activation and notification, by the documented protocols alone
+ * (sd_listen_fds(3), sd_notify(3)): environment variables and one datagram socket.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "server/systemd.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-
-#include <systemd/sd-daemon.h>
+#include <unistd.h>
 
 #include "base/log.h"
+
+#define FIRST_DESCRIPTOR 3
 
 /* --- sockets -------------------------------------------------------------------------- */
 
@@ -41,13 +44,15 @@ static const char *
 describe(int fd, struct address *out)
 {
     struct sockaddr_storage a = {0};
-    socklen_t n = sizeof a;
+    socklen_t n = sizeof a, m = sizeof(int);
+    int listens = 0, type = 0;
     const char *why;
 
     *out = (struct address){.fd = fd};
     if (getsockname(fd, (struct sockaddr *)&a, &n) != 0)
         return "is not a socket";
-    if (sd_is_socket(fd, AF_UNSPEC, SOCK_STREAM, true) <= 0)
+    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &m) != 0 || !listens ||
+        getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &m) != 0 || type != SOCK_STREAM)
         return "is not a listening stream socket: use ListenStream= and Accept=no";
     if (a.ss_family == AF_UNIX) {
         const char *path = ((const struct sockaddr_un *)&a)->sun_path;
@@ -65,21 +70,29 @@ describe(int fd, struct address *out)
 }
 
 const char *
-systemd_sockets(struct systemd_socket *out, size_t *n)
+systemd_sockets(char *const *environment, struct systemd_socket *out, size_t *n)
 {
-    char **names = NULL;
-    int count = sd_listen_fds_with_names(false, &names);
-    const char *why = count < 0 ? "does not match LISTEN_FDS or LISTEN_FDNAMES"
-                      : count > SYSTEMD_MAX ? "exceeds the limit of 16 sockets"
-                                            : NULL;
+    const char *pid = environment_value(environment, "LISTEN_PID");
+    const char *count = environment_value(environment, "LISTEN_FDS");
+    const char *names = environment_value(environment, "LISTEN_FDNAMES"), *why = NULL;
+    int64_t to, number;
 
-    for (*n = 0; why == NULL && *n < (size_t)count; ++*n) {
-        snprintf(out[*n].name, sizeof out[*n].name, "%s", names[*n]);
-        why = describe(SD_LISTEN_FDS_START + (int)*n, &out[*n].address);
+    *n = 0;
+    if (pid == NULL || count == NULL || !value_parse_int(pid, &to) || to != getpid() ||
+        !value_parse_int(count, &number) || number < 1)
+        return NULL;
+    if (number > SYSTEMD_MAX)
+        return "exceeds the limit of 16 sockets";
+    for (; why == NULL && *n < (size_t)number; ++*n) {
+        struct systemd_socket *s = &out[*n];
+        size_t length = names != NULL ? strcspn(names, ":") : 0;
+
+        snprintf(s->name, sizeof s->name, "%.*s", (int)length,
+                 names != NULL ? names : "");
+        if (names != NULL)
+            names += length + (names[length] == ':');
+        why = describe(FIRST_DESCRIPTOR + (int)*n, &s->address);
     }
-    for (int i = 0; i < count; i++)
-        free(names[i]);
-    free(names);
     return why;
 }
 
@@ -88,17 +101,38 @@ systemd_sockets(struct systemd_socket *out, size_t *n)
 void
 systemd_notify(const char *state)
 {
-    int result = sd_notify(false, state);
+    const char *path = getenv("NOTIFY_SOCKET");
+    struct sockaddr_un a = {.sun_family = AF_UNIX};
+    size_t n = path != NULL ? strlen(path) : 0;
+    int fd;
 
-    if (result < 0)
-        LOG_WARN("cannot notify the service manager", "socket", getenv("NOTIFY_SOCKET"),
-                 "reason", strerror(-result), NULL);
+    if (n < 2 || n >= sizeof a.sun_path || (path[0] != '/' && path[0] != '@'))
+        return;
+    memcpy(a.sun_path, path, n);
+    if (path[0] == '@')
+        a.sun_path[0] = '\0';
+    fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return;
+    /* Do not hang if the service manager does. */
+    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &(struct timeval){.tv_sec = 1},
+               sizeof(struct timeval));
+    if (sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&a,
+               (socklen_t)(offsetof(struct sockaddr_un, sun_path) + n)) < 0)
+        LOG_WARN("cannot notify the service manager", "socket", path, "reason",
+                 strerror(errno), NULL);
+    close(fd);
 }
 
 uint64_t
 systemd_watchdog_ns(void)
 {
-    uint64_t usec;
+    const char *usec = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
+    int64_t n, to;
 
-    return sd_watchdog_enabled(false, &usec) > 0 ? usec * 1000 / 2 : 0;
+    if (usec == NULL || !value_parse_int(usec, &n) || n <= 0)
+        return 0;
+    if (pid != NULL && (!value_parse_int(pid, &to) || to != getpid()))
+        return 0;
+    return (uint64_t)n * 1000 / 2;
 }

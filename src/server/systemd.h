@@ -22,7 +22,8 @@ struct systemd_socket {
  * Lists the sockets passed to this process (LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES).
  * Returns NULL, or why one is unusable.
  */
-const char *systemd_sockets(struct systemd_socket *out, size_t *n);
+const char *systemd_sockets(char *const *environment, struct systemd_socket *out,
+                            size_t *n);
 
 /* Sends lines such as "READY=1" or "STATUS=..." to $NOTIFY_SOCKET.  Any thread. */
 void systemd_notify(const char *state);

@@ -41,21 +41,6 @@ SYS(const char *, getenv, const char *name)
     return strcmp(name, "T4_PLUGIN_DIR") == 0 ? PLUGIN_DIR : NULL;
 }
 
-/* libsystemd would read the real environment. */
-SYS(int, sd_notify, int unset, const char *state)
-{
-    (void)unset;
-    (void)state;
-    return 0;
-}
-
-SYS(int, sd_watchdog_enabled, int unset, uint64_t *usec)
-{
-    (void)unset;
-    *usec = 0;
-    return 0;
-}
-
 SYS(const char *, secure_getenv, const char *name)
 {
     return sys_getenv(name);
