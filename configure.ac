@@ -99,10 +99,6 @@ AC_CHECK_HEADER([lmdb.h],
      [T4_MISSING([library lmdb],[liblmdb-dev])])],
   [T4_MISSING([header lmdb.h],[liblmdb-dev])])
 AC_SUBST([LMDB_LIBS])
-dnl libunistring has none at all.
-AC_CHECK_LIB([unistring],[u8_check],[UNISTRING_LIBS=-lunistring],
-  [T4_MISSING([library unistring],[libunistring-dev])])
-AC_SUBST([UNISTRING_LIBS])
 
 AS_IF([test -n "$missing"],
   [AC_MSG_ERROR([this is missing:$missing

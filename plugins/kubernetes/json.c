@@ -7,7 +7,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdlib.h>
-#include <unistr.h>
+
+#include <openssl/asn1.h>
 
 #include "tree.h"
 
@@ -120,7 +121,7 @@ unescape(struct reader *r, struct t4_slice *s, uint8_t **copy)
             (*copy)[n++] = rest.data[0];
             rest = kube_after(rest, 1);
         } else if ((c = take_escape(&rest)) >= 0) {
-            n += (size_t)u8_uctomb(*copy + n, (ucs4_t)c, 4);
+            n += (size_t)UTF8_putc(*copy + n, 4, (unsigned long)c);
         } else {
             return tree_fail(r, BAD_JSON) != NULL;
         }

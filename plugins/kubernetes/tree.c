@@ -6,9 +6,9 @@
 #include "tree.h"
 
 #include <math.h>
+#include <openssl/asn1.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
-#include <unistr.h>
 
 json_t *
 tree_fail(struct reader *r, const char *why)
@@ -36,9 +36,10 @@ tree_new(struct reader *r, json_t *value)
 size_t
 tree_character_length(struct t4_slice s)
 {
-    int length = u8_mbtoucr(&(ucs4_t){0}, s.data, s.len);
+    unsigned long c;
+    int length = UTF8_getc(s.data, s.len < 4 ? (int)s.len : 4, &c);
 
-    return length > 0 ? (size_t)length : 0;
+    return length > 0 && c <= 0x10ffff ? (size_t)length : 0;
 }
 
 /* Returns valid UTF-8 with a NUL at the end, to be freed.  A name cannot hold a NUL. */

@@ -6,7 +6,8 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistr.h>
+
+#include <openssl/asn1.h>
 
 #include "sandbox.h"
 
@@ -49,9 +50,10 @@ text_push(const struct text *t, lua_State *L)
 size_t
 utf8_length(const uint8_t *s, size_t n)
 {
-    int length = u8_mbtoucr(&(ucs4_t){0}, s, n);
+    unsigned long c;
+    int length = UTF8_getc(s, n < 4 ? (int)n : 4, &c);
 
-    return length > 0 ? (size_t)length : 0;
+    return length > 0 && c <= 0x10ffff ? (size_t)length : 0;
 }
 
 size_t

@@ -11,15 +11,23 @@
 #include <string.h>
 #include <strings.h>
 #include <time.h>
-#include <unistr.h>
+
+#include <openssl/asn1.h>
 
 /* --- names and numbers -------------------------------------------------------------- */
 
 bool
 text_is_plain(struct t4_slice s)
 {
-    return s.len == 0 || (text_is_header((const char *)s.data, s.len) &&
-                          u8_check(s.data, s.len) == NULL);
+    for (size_t at = 0, left; (left = s.len - at) > 0;) {
+        unsigned long c;
+        int length = UTF8_getc(s.data + at, left < 4 ? (int)left : 4, &c);
+
+        if (length <= 0 || c > 0x10ffff)
+            return false;
+        at += (size_t)length;
+    }
+    return s.len == 0 || text_is_header((const char *)s.data, s.len);
 }
 
 bool

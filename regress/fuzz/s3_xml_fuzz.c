@@ -9,7 +9,7 @@
  * libFuzzer:   clang -fsanitize=fuzzer,address -I src/include -I plugins -I plugins/s3
  *              -I /usr/include/libxml2 s3_xml_fuzz.c plugins/s3/{xml,text,files}.c
  *              plugins/xml_common/xml_walk.c
- *              plugins/http_common/http_text.c -lxml2 -ljansson -lcurl -lcrypto -lunistring
+ *              plugins/http_common/http_text.c -lxml2 -ljansson -lcurl -lcrypto
  * alone:       gcc -DFUZZ_ALONE ...; then s3_xml_fuzz [rounds [seed]] mutates generated
  *              documents, or runs the files it is given.
  *

@@ -6,6 +6,11 @@
 #include "base/crc32c.h"
 
 #include <isa-l/crc.h>
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/asan_interface.h>
+#endif
+
+#include "base/assert.h"
 
 #define POLYNOMIAL 0x82f63b78u /* reflected */
 #define STEP_BYTES (1 << 30)   /* the library takes an int */
@@ -22,6 +27,9 @@ crc32c(uint32_t seed, const void *data, size_t n)
     uint8_t *p = (uint8_t *)(uintptr_t)data; /* it only reads */
     uint32_t c = ~seed;
 
+#ifdef __SANITIZE_ADDRESS__ /* the library is not instrumented, and lengths come from damaged data */
+    CHECK(__asan_region_is_poisoned(p, n) == nullptr);
+#endif
     for (; n > STEP_BYTES; n -= STEP_BYTES, p += STEP_BYTES)
         c = crc32_iscsi(p, STEP_BYTES, c);
     return ~crc32_iscsi(p, (int)n, c);

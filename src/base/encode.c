@@ -8,30 +8,37 @@
 #include <limits.h>
 #include <stdio.h>
 
+#include <openssl/asn1.h>
 #include <openssl/evp.h>
-#include <unistr.h>
 
 #include "base/assert.h"
 
 size_t
 utf8_length(const uint8_t *p, size_t n)
 {
-    int length = u8_mbtoucr(&(ucs4_t){0}, p, n);
+    unsigned long c;
+    int length;
 
-    return length > 0 ? (size_t)length : 0;
+    if (n > 0 && p[0] < 0x80) /* most text */
+        return 1;
+    length = UTF8_getc(p, n < 4 ? (int)n : 4, &c);
+    return length > 0 && c <= 0x10ffff ? (size_t)length : 0;
 }
 
 bool
 utf8_valid(struct t4_slice s)
 {
-    return s.len == 0 || u8_check(s.data, s.len) == NULL;
+    for (size_t at = 0, n; at < s.len; at += n)
+        if ((n = utf8_length(s.data + at, s.len - at)) == 0)
+            return false;
+    return true;
 }
 
 bool
 utf8_append(struct buffer *out, uint32_t character)
 {
     uint8_t bytes[4];
-    int n = u8_uctomb(bytes, character, sizeof bytes);
+    int n = UTF8_putc(bytes, sizeof bytes, character);
 
     if (n > 0)
         buffer_append(out, bytes, (size_t)n);
@@ -185,9 +192,11 @@ excerpt_of(struct t4_slice s)
 void
 utf8_repair(char *text)
 {
-    const char *end = text + strlen(text);
+    for (const char *end = text + strlen(text); text != end;) {
+        size_t n = utf8_length((const uint8_t *)text, (size_t)(end - text));
 
-    for (size_t n; text<end; text += n> 0 ? n : 1)
-        if ((n = utf8_length((const uint8_t *)text, (size_t)(end - text))) == 0)
+        if (n == 0)
             *text = '?';
+        text += n;
+    }
 }

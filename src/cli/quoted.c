@@ -7,11 +7,11 @@
 #include "base/encode.h"
 
 #include <ctype.h>
+#include <openssl/asn1.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistr.h>
 
 /* Parses exactly n digits in the given base. */
 static bool
@@ -117,15 +117,18 @@ quoted_write(struct buffer *out, struct t4_slice text)
         uint32_t c = text.data[i];
         const char *value = c == 0 || c > 0x7f ? NULL : strchr(values, (int)c);
         char escaped[16] = "";
-        int length = u8_mbtoucr(&c, text.data + i, text.len - i);
+        size_t length = utf8_length(text.data + i, text.len - i);
+        unsigned long wide;
 
+        if (length > 1 && UTF8_getc(text.data + i, (int)length, &wide) > 0)
+            c = (uint32_t)wide;
         if (value != NULL)
             snprintf(escaped, sizeof escaped, "\\%c", names[value - values]);
-        else if (length < 0 || c < 0x20 || c == 0x7f)
+        else if (length == 0 || c < 0x20 || c == 0x7f)
             snprintf(escaped, sizeof escaped, "\\x%02x", text.data[i]);
         else if (!is_printable(c))
             snprintf(escaped, sizeof escaped, c > 0xffff ? "\\U%08x" : "\\u%04x", c);
-        n = length < 0 ? 1 : (size_t)length;
+        n = length == 0 ? 1 : length;
         if (escaped[0] != '\0')
             buffer_append(out, escaped, strlen(escaped));
         else

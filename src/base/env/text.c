@@ -12,7 +12,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <unistr.h>
 
 #include "base/encode.h"
 #include "base/parse.h"
@@ -69,21 +68,16 @@ next_unit(struct text_reader *r)
 static int
 next_character(struct text_reader *r)
 {
-    uint16_t units[2];
-    ucs4_t character;
+    int high, low;
 
     if (r->form == TEXT_BYTES)
         return next_byte(r);
-    for (size_t n = 0; n < 2; n++) {
-        int unit = next_unit(r);
-
-        if (unit < 0)
-            return n == 0 ? unit : NOT_TEXT;
-        units[n] = (uint16_t)unit;
-        if (u16_mbtoucr(&character, units, n + 1) > 0)
-            return (int)character;
-    }
-    return NOT_TEXT;
+    high = next_unit(r);
+    if (high < 0xd800 || high > 0xdfff)
+        return high;
+    if (high > 0xdbff || (low = next_unit(r)) < 0xdc00 || low > 0xdfff)
+        return NOT_TEXT;
+    return 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
 }
 
 /* --- lines -------------------------------------------------------------------------- */
