@@ -6,7 +6,7 @@ write, or take the shortage for damage. 225_no_memory.t covers each kind of requ
 
 We fail the n-th call of each piece of work, for a few n. T4_EXHAUSTIVE=1 tries every n.
 Arguments select parts by their names. Most rounds wait
-for a retry, so several processes can share them: T4_NOMEM_SHARD=0/8 is the first of eight.
+for a retry, so eight processes then share them: T4_NOMEM_SHARD=0/8 is the first.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -373,6 +373,12 @@ def cores():
                 TAP.equal(list(server.threads("comm")).count("t4-grpc\n"), wanted, "the threads for clients follow " + what)
 
 
+if t4test.EXHAUSTIVE and SHARDS == 1:
+    for shard in [subprocess.Popen(sys.argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                                   env={**os.environ, "T4_NOMEM_SHARD": f"{n}/8"}) for n in range(8)]:
+        output = shard.communicate()[0]
+        TAP.ok(shard.returncode == 0, "a share of the rounds passes", output)
+    TAP.done()
 for part in (wakes, background, cluster, takeover, stop, real_limits, starts, endless, plans, cores):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()

@@ -9,9 +9,11 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import base64
+import ctypes
 import glob
 import json
 import os
+import pathlib
 import shutil
 import subprocess
 import sys
@@ -27,6 +29,7 @@ import t4test  # noqa: E402
 from branchtest import begin, end, must  # noqa: E402
 from calltest import PATIENT, Scripts, failure  # noqa: E402
 from clustertest import Cluster, retry, wait_for  # noqa: E402
+from diskfault import Disk, wait_for_reserve  # noqa: E402
 from fleettest import Fleet  # noqa: E402
 from pasttest import call, sides  # noqa: E402
 from upgrade import JWT, write_jwt_key  # noqa: E402
@@ -339,6 +342,12 @@ def raised_fleet(fleet):
     fleet.rest("empty").post("/branches", {"name": "b"})
     TAP.equal(formats_of("catalog", "asleep", "forked/fix", "restored", "empty", "copy", "empty/b"), {HELD},
               "its databases rise to the format that is held, and new ones get it")
+    url = fleet.store.plain_url + "/newer"
+    with t4test.T4(["--object-store=" + url]) as newer:
+        put(newer.start(), b"a")
+        newer.stop()
+    refused = fleet.act("newer", "attach", {"url": "fault+" + url, "no_auth": True})
+    TAP.ok(refused.status != 200 and "data format 7" in refused["detail"], "it attaches no database of a newer format", refused)
     fleet.options.remove(HOLD)
     fleet.restart(False).create("later", no_auth=True)
     TAP.equal(formats_of("catalog", "asleep", "forked/fix", "later"), {FORMAT}, "without the flag, all get the newest")
@@ -370,7 +379,7 @@ def release(server):
 
 
 def waiting_cluster():
-    with Cluster(HOLD) as cluster:
+    with Cluster(HOLD, "--election-timeout=10000") as cluster:
         last, *others = cluster.start(3)
         for server in others:
             release(server)
@@ -385,6 +394,46 @@ def waiting_cluster():
         release(last)
         wait_for("the raise", lambda: all(formats(server, cluster.store.path) == {FORMAT} for server in cluster.servers))
         TAP.equal(cluster.settle()[0].status()["term"], term, "when it returns upgraded, the format rises without an election")
+
+
+def raise_on_bad_disks():
+    with Cluster(HOLD, "--election-timeout=10000") as cluster:
+        disks = {server: Disk(server) for server in (cluster.add(), cluster.add(), cluster.add())}
+        for server in disks:
+            server.start(wait=False)
+        last, *others = cluster.settle()
+        for server in others:
+            release(server)
+            cluster.settle()
+        last.stop()
+        leader, follower = cluster.settle()
+        wait_for_reserve(follower)
+        disks[follower].says("free 0")
+        blocker = pathlib.Path(leader.data_dir, "identity.new")
+        (blocker / "inside").mkdir(parents=True)
+        release(last)
+        wait_for("the follower's raise", lambda: formats(follower, cluster.store.path) == {FORMAT})
+        TAP.ok(retry(leader.client.delete, b"k"), "a follower with a full disk follows the raise")
+        wait_for("the leader's failure", lambda: "cannot raise the data format" in leader.log())
+        term = leader.status()["term"]
+        shutil.rmtree(blocker)
+        wait_for("the leader's raise", lambda: formats(leader, cluster.store.path) == {FORMAT})
+        TAP.equal(leader.status()["term"], term, "a leader that could not raise its directory tries again")
+
+
+def program_in_bucket():
+    if os.environ.get("T4_SANITIZER"):
+        return TAP.skip("under a sanitizer, Python cannot load libt4")
+    with storetest.DirStore() as store, storetest.server(store, HOLD) as server:
+        put(server.start(), b"a")
+        server.stop()
+        lib, db = ctypes.CDLL(t4test.BUILD_DIR + "/libt4.so"), ctypes.c_void_p()
+        lib.t4_options_new.restype = ctypes.c_void_p
+        options = ctypes.c_void_p(lib.t4_options_new())
+        lib.t4_options_set(options, b"object_store", store.plain_url.encode())
+        lib.t4_options_set(options, b"plugin_dir", t4test.BUILD_DIR.encode() + b"/plugins")
+        statuses = lib.t4_open(server.directory.encode() + b"/program", options, ctypes.byref(db), None), lib.t4_close(db)
+        return TAP.equal((statuses, lock_number(store.path)), ((0, 0), HELD), "libt4 leaves a bucket readable for the servers that share it")
 
 
 def waiting_primary():
@@ -498,6 +547,8 @@ def main():
     standby()
     shared_bucket()
     waiting_cluster()
+    raise_on_bad_disks()
+    program_in_bucket()
     waiting_primary()
     offspring(HELD)
     offspring(FORMAT)

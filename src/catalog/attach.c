@@ -142,6 +142,7 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
     const struct lock_object *lock = objectlog_lock(f->at[0].log);
     bool is_ours = claim == T4_OK || (claim != T4_E_PRECONDITION &&
                                       fleet_has_log(c->fleet, r->tenant.id, lock));
+    struct node_status catalog;
 
     if (node_is_clustered(service_node(c->service)) &&
         lock->data_format < DATA_FORMAT_MEMBERS) {
@@ -149,7 +150,18 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
                   "it has data format %u, which a cluster cannot serve",
                   lock->data_format);
         return error_hint(&w->error, "run t4 run --data-format=%u on it once",
-                          DATA_FORMAT_NEWEST);
+                          DATA_FORMAT_PREVIOUS);
+    }
+    node_status(service_node(c->service), &catalog);
+    if (lock->data_format > DATA_FORMAT_PREVIOUS &&
+        lock->data_format > catalog.data_format) {
+        error_set(&w->error, T4_E_PRECONDITION,
+                  "it has data format %u, but this fleet must stay readable for the "
+                  "previous release",
+                  lock->data_format);
+        return error_hint(
+            &w->error,
+            "finish the fleet's upgrade first; t4 doctor says what holds its format");
     }
     if (w->in.attach->dry_run || !w->in.attach->force || lock->released ||
         lock->move != MOVE_NONE || (is_ours && lock_is_hosted(lock)) ||

@@ -430,7 +430,8 @@ open_node(struct opening *o, const struct settings *set)
     options.store = db->backends.store;
     options.formats = db->backends.formats;
     options.avoids_sigbus = true;
-    options.format_holds = &db->format_holds;
+    /* It knows nothing of the servers and standbys that may share a bucket with it. */
+    options.format_holds = options.store_is_built_in ? &db->format_holds : NULL;
     options.fatal = on_fatal;
     options.fatal_arg = db;
     options.deposed = on_deposed;

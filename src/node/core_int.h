@@ -73,8 +73,10 @@ struct core {
     _Atomic bool follows;  /* a standby has joined its store, and started its log */
     _Atomic bool leading;  /* writes may be evaluated; core_set_leading() */
     _Atomic bool stopping; /* node_stop() has begun */
-    _Atomic bool stopped;  /* it only waits for the workers, or has returned */
-    _Atomic bool failed;   /* core_fatal() has been called */
+    _Atomic uint32_t
+        owed_format;      /* the lock has it, but a leading member could not follow */
+    _Atomic bool stopped; /* it only waits for the workers, or has returned */
+    _Atomic bool failed;  /* core_fatal() has been called */
     _Atomic bool hub_stopped;
     _Atomic bool is_mirror; /* and not promoted; mirroring_set() */
     struct lazy_thread keeper;

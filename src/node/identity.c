@@ -295,6 +295,11 @@ identity_raise(struct core *c, uint32_t format, struct error *error)
     if (format <= c->identity.format)
         return T4_OK;
     status = write_with_format(c, format, error);
+    /* On a full disk, a server must still be able to log the deletes that free it. */
+    if (status == T4_E_NOSPACE && c->wal != NULL) {
+        wal_give_up_reserve(c->wal);
+        status = write_with_format(c, format, error);
+    }
     if (status != T4_OK) /* the file may have either number; the lower one is safe */
         return status;
     /* Only now, because the engine thread starts to use the format as soon as it sees it. */

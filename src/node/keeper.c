@@ -199,23 +199,23 @@ compact(struct keeper *k, uint64_t now)
     return LOOK_NS;
 }
 
-/* The members of a cluster raise it with the lock instead: see member_step.c. */
+/* The members of a cluster raise it with the lock (member_step.c), and only retry here. */
 static uint64_t
 raise_format(struct keeper *k, uint64_t)
 {
     struct core *c = k->core;
     struct format_holds *holds = c->options.format_holds;
-    uint32_t wanted = identity_wanted_format(c);
+    uint32_t wanted = c->member != NULL ? c->owed_format : identity_wanted_format(c);
     struct error error = {0};
     t4_status status = T4_OK;
 
     if (holds == NULL || c->options.database.data_format != 0 || c->awaits_copy)
         return REST_NS;
-    if (wanted > c->identity.format && c->member == NULL && atomic_load(&c->leading)) {
+    if (wanted > c->identity.format && atomic_load(&c->leading)) {
         if (!role_try(k->role)) /* its holder may be waiting for us to stop */
             return 10 * MILLISECOND;
         status = identity_raise(c, wanted, &error);
-        if (status == T4_OK && c->leadership != NULL)
+        if (status == T4_OK && c->leadership != NULL && c->member == NULL)
             leadership_require_format(c->leadership, wanted);
         role_leave(k->role);
         intake_wake(k->intake);

@@ -172,11 +172,6 @@ on_raise_format(void *arg, uint32_t data_format, struct error *error)
 
     role_take(l->role);
     status = identity_raise(l->core, data_format, error);
-    /* An upgrade on a full disk must still start, to serve deletes. */
-    if (status == T4_E_NOSPACE && l->core->wal != NULL) {
-        wal_give_up_reserve(l->core->wal);
-        status = identity_raise(l->core, data_format, error);
-    }
     leave_role(l);
     return status;
 }

@@ -367,15 +367,17 @@ log_voters(struct member *m)
         member_stored(m, m->led_term, NULL);
 }
 
-/* A leader cannot wait for room.  Until a later term, its entries then keep the old format. */
+/* A leader cannot wait for room.  Its entries keep the old format until the keeper succeeds. */
 static void
 raise_while_leading(struct member *m, uint32_t data_format)
 {
     struct error error = {0};
 
     role_take(m->role);
-    if (identity_raise(m->core, data_format, &error) != T4_OK)
-        LOG_ERROR("cannot raise the data format", "reason", error.message, NULL);
+    if (identity_raise(m->core, data_format, &error) != T4_OK) {
+        m->core->owed_format = data_format;
+        LOG_WARN("cannot raise the data format; retrying", "reason", error.message, NULL);
+    }
     leave_role(m);
 }
 
