@@ -247,7 +247,7 @@ def pages():
         TAP.equal(json.loads(get(at, "/health")[1]), {"health": "true", "reason": ""},
                   "/health as etcd's")
         TAP.equal(json.loads(get(at, "/version")[1]),
-                  {"etcdserver": "3.7.4", "etcdcluster": "3.7.0", "storage": "3.7.0"},
+                  {"etcdserver": "3.7.5", "etcdcluster": "3.7.0", "storage": "3.7.0"},
                   "/version as etcd's")
         status, text, headers = get(at, "/nothing")
         TAP.ok(status == 404 and "/metrics" in text, "a 404 lists the valid paths", text)

@@ -175,7 +175,7 @@ EQUAL = [SERIES % ("started", "", "Put", "KV", "unary"),
          "etcd_server_has_leader", "etcd_server_is_leader", "etcd_server_is_learner",
          "etcd_server_quota_backend_bytes", "etcd_debugging_mvcc_total_put_size_in_bytes",
          "etcd_server_proposals_failed_total", "etcd_server_leader_changes_seen_total",
-         "etcd_server_health_success", 'etcd_server_version{server_version="3.7.4"}',
+         "etcd_server_health_success", 'etcd_server_version{server_version="3.7.5"}',
          'etcd_cluster_version{cluster_version="3.7"}']
 
 

@@ -36,7 +36,7 @@
 
 /* The etcd version that we reproduce, as reported by Status and /version. */
 #define NODE_ETCD_MINOR "3.7"
-#define NODE_ETCD_VERSION NODE_ETCD_MINOR ".4"
+#define NODE_ETCD_VERSION NODE_ETCD_MINOR ".5"
 
 /*
  * This file in the data directory marks the engine as unusable. We create it on finding
