@@ -5,30 +5,14 @@
  * constant descriptor.  Everything else goes through tables: the descriptor tells the
  * host what the plugin offers, and struct t4_host tells the plugin what the host offers.
  *
- * Frozen since 1.0, in size and offsets (regress/abi): struct t4_plugin, t4_role,
- * t4_option, t4_value, t4_values, t4_host, t4_slice, the storage engine's t4_op,
- * t4_engine_stats and t4_engine_ops, and all their constants.
- * Frozen since 1.1: the object store's t4_put, t4_object_info, t4_store_open and
- * t4_object_ops, and their constants.
- *
+ * The offsets in all tables and the values of all constants are frozen (regress/abi).
  * The ABI grows only at the end.  A new member is appended to a struct that has a `size`
  * (for t4_option: `option_size`), constants are added, and T4_ABI_MINOR is raised.
  * t4_slice, t4_value, t4_op, t4_permission, t4_order and t4_role never grow.  Any other
  * change raises T4_ABI_MAJOR and the number in the entry symbol.  Before you read a
- * member of a table, check the table's `size` (T4_HAS).
+ * member that is newer than your plugin's needs_minor, check the table's `size` (T4_HAS).
  *
- *   1.0  plugin, host, storage engine and object store tables
- *   1.1  host->read_text()
- *   1.2  the auth table: t4_permission, t4_user, t4_identity and t4_auth_ops, frozen;
- *        the language role: t4_language_ops and the structs that it uses, frozen
- *   1.3  host->count_request()
- *   1.4  t4_identity.issued_ms and .databases; the engine's keep_format() and
- *        copied_records; the value format role: t4_format_ops and the structs that it
- *        uses; t4_script_host.decode() and t4_scan.object
- *   1.5  the engine's verify_with(), avoid_disk() and is_in_memory();
- *        host->known_sha256(); t4_review.danger(), and a value format's functions
- *        from match() on
- *   1.6  host->announce_end()
+ * The host loads plugins that were built for 1.6 or later.
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -120,7 +104,7 @@ struct t4_host {
     uint64_t (*now_ns)(void);
     void (*random)(void *buffer, size_t n);
     /*
-     * Since 1.1: reads a text file that a person has saved (settings, keys,
+     * Reads a text file that a person has saved (settings, keys,
      * certificates), whichever editor wrote it.  The result is UTF-8 without a byte-order
      * mark, with LF line ends and a NUL at the end.  Release it with free(); if it holds
      * secrets, overwrite it first.  `what` names the file in messages, for example "the
@@ -130,19 +114,19 @@ struct t4_host {
     t4_status (*read_text)(const struct t4_host *, struct t4_call *, const char *what,
                            const char *path, char **text);
     /*
-     * Since 1.3: an object store reports each request that a call makes, for the metrics.
+     * An object store reports each request that a call makes, for the metrics.
      * `kind` is a T4_REQUEST_*.  `result` is OK, NOTFOUND, PRECONDITION, BUSY (throttled),
      * DENIED, UNKNOWN (no response), UNAVAILABLE (not sent) or any other error.  A call
      * that reports nothing counts as one request.  A success may move the deadline.
      */
     void (*count_request)(struct t4_call *, uint32_t kind, t4_status result);
     /*
-     * Since 1.5: the 32 bytes of the SHA-256 of `body`, if the host has given this very slice to
+     * The 32 bytes of the SHA-256 of `body`, if the host has given this very slice to
      * put() in this call, and had hashed it anyway.  Otherwise NULL.
      */
     const uint8_t *(*known_sha256)(const struct t4_call *, struct t4_slice body);
     /*
-     * Since 1.6: tells t4 doctor when a credential ends that the plugin cannot renew, in
+     * Tells t4 doctor when a credential ends that the plugin cannot renew, in
      * milliseconds since 1970; 0 withdraws that, and so does unloading.  `what` identifies it and
      * begins the sentence, as in "The Azure SAS".  It is copied, up to 99 bytes, and has no secret.
      */
@@ -194,7 +178,7 @@ struct t4_engine_stats {
     uint64_t records;      /* key/value pairs stored */
     uint64_t file_bytes;   /* disk space that the engine uses (0: in memory only) */
     uint64_t in_use_bytes; /* the part of file_bytes that the engine cannot reuse */
-    /* Since 1.4, so check `size`.  How far a defragmentation has got; 0: unknown. */
+    /* How far a defragmentation has got; 0: unknown. */
     uint64_t copied_records;
 };
 
@@ -279,9 +263,9 @@ struct t4_engine_ops {
                               struct t4_engine **);
     /* May be NULL.  Shrinks the file to what it holds; see the contract. */
     t4_status (*defragment)(struct t4_engine *, struct t4_call *, int32_t *more);
-    /* Since 1.4; may be NULL.  Tells the database's data format; see the contract. */
+    /* May be NULL.  Tells the database's data format; see the contract. */
     void (*keep_format)(struct t4_engine *, uint32_t data_format);
-    /* Since 1.5; may be NULL.  See the contract. */
+    /* May be NULL.  See the contract. */
     uint64_t (*verify_with)(struct t4_engine *,
                             int32_t (*is_intact)(struct t4_slice key,
                                                  struct t4_slice value));
@@ -393,7 +377,7 @@ struct t4_object_ops {
                       struct t4_slice after, uint32_t max, t4_list_fn *, void *arg);
 };
 
-/* --- role: auth (since 1.2) --------------------------------------------------------- */
+/* --- role: auth --------------------------------------------------------------------- */
 
 struct t4_rights; /* what one user may do; the plugin's handle, opaque to the host */
 
@@ -435,14 +419,13 @@ struct t4_identity {
     size_t n_roles;
     uint64_t expires_ms; /* since 1970 */
     /*
-     * Since 1.4: the earliest time at which the token may have been issued.  0 means unknown;
+     * The earliest time at which the token may have been issued.  0 means unknown;
      * then every revocation of this name applies to it.
      */
     uint64_t issued_ms;
     /*
-     * Since 1.4: the databases that the token is for, such as "blue" or "blue/preview".  An
-     * empty name stands for the server's own, and so does an empty list.  An older host
-     * ignores the list, so refuse a token there unless it is for the server's own.
+     * The databases that the token is for, such as "blue" or "blue/preview".  An
+     * empty name stands for the server's own, and so does an empty list.
      */
     const struct t4_slice *databases;
     size_t n_databases;
@@ -509,7 +492,7 @@ struct t4_auth_ops {
     t4_status (*refresh)(void *plugin, struct t4_call *, int32_t *changed);
 };
 
-/* --- role: language (since 1.2) ----------------------------------------------------- */
+/* --- role: language ----------------------------------------------------------------- */
 
 struct t4_vm;      /* runs one script at a time; the plugin's handle */
 struct t4_program; /* a module compiled for one VM; the plugin's handle */
@@ -532,7 +515,7 @@ struct t4_scan {
     struct t4_slice key, range_end; /* as in t4_permission */
     int64_t revision;               /* 0: the snapshot, with the script's own writes */
     int64_t limit;                  /* 0: none */
-    /* Since 1.4: only the keys of these objects, such as "deployment/web" in "shop". */
+    /* Only the keys of these objects, such as "deployment/web" in "shop". */
     struct t4_slice object, name_space;
 };
 
@@ -593,7 +576,7 @@ struct t4_script_host {
     t4_status (*test)(struct t4_session *, struct t4_slice request,
                       struct t4_slice *response);
     /*
-     * Since 1.4: what the server's value formats make of a row.  Both results are JSON.
+     * What the server's value formats make of a row.  Both results are JSON.
      * *name is empty if no format knows the key, and *value if none can decode the value.
      * `flags` are T4_RENDER_*.
      */
@@ -750,7 +733,7 @@ struct t4_language_ops {
                 const struct t4_run *, struct t4_outcome *);
 };
 
-/* --- role: value format (since 1.4) ------------------------------------------------- */
+/* --- role: value format ------------------------------------------------------------- */
 
 struct t4_selection; /* a set of keys; the plugin's handle */
 
@@ -816,13 +799,13 @@ struct t4_review {
     /* One for each row, zeroed; review() may raise them.  NULL: all are written at once. */
     struct t4_order *order;
     /*
-     * Since 1.5.  A warning that stops the restore until the person accepts `name`, which
+     * A warning that stops the restore until the person accepts `name`, which
      * consists of up to 32 small letters and hyphens.
      */
     void (*danger)(void *arg, struct t4_slice key, const char *name, const char *text);
 };
 
-/* Changes as a person selects them (since 1.5).  An empty member matches everything. */
+/* Changes as a person selects them.  An empty member matches everything. */
 struct t4_filter {
     uint32_t size;
     uint32_t reserved;
@@ -835,7 +818,7 @@ struct t4_filter {
 
 #define T4_REVERSE_OVERWRITE 1u /* flags: in a conflict, `before` wins instead of `now` */
 #define T4_REVERSE_INTERIM 2u /* the result is not stored, so advance no counter in it */
-/* A change from `before` to `after`, which is to be taken out of `now` (since 1.5). */
+/* A change from `before` to `after`, which is to be taken out of `now`. */
 struct t4_reversal {
     uint32_t size;
     uint32_t flags;                   /* T4_REVERSE_* */
@@ -845,7 +828,7 @@ struct t4_reversal {
 #define T4_REVERSED_CONFLICT 1u /* outcome: a field of the change has changed again */
 #define T4_REVERSED_MISSING 2u  /* the key should not exist */
 
-/* How deletions spread between objects (since 1.5).  The host only compares the names. */
+/* How deletions spread between objects.  The host only compares the names. */
 #define T4_LINK_IS 1u        /* a name that no other object will ever have */
 #define T4_LINK_HOLDS 2u     /* a name that a successor has too, such as a namespace's */
 #define T4_LINK_NEEDS 3u     /* it is deleted after the object with this name */
@@ -855,7 +838,7 @@ typedef void t4_link_fn(void *arg, uint32_t link, struct t4_slice name);
 #define T4_EXPORT_SECRETS 1u /* flags: the output may contain secrets */
 #define T4_EXPORT_COMMAND                                                                \
     2u /* shell commands for the change, instead of `after` as JSON */
-/* A change that the application's own tools are to make (since 1.5). */
+/* A change that the application's own tools are to make. */
 struct t4_export {
     uint32_t size;
     uint32_t flags;              /* T4_EXPORT_* */
@@ -919,7 +902,6 @@ struct t4_format_ops {
     t4_status (*next)(struct t4_selection *, struct t4_slice key, struct t4_slice *after);
     void (*selection_free)(struct t4_selection *);
     t4_status (*review)(void *plugin, struct t4_call *, const struct t4_review *);
-    /* Since 1.5. */
     t4_status (*match)(void *plugin, struct t4_call *, const struct t4_filter *,
                        const struct t4_change *, uint32_t *verdict);
     t4_status (*reverse)(void *plugin, struct t4_call *, const struct t4_reversal *,
