@@ -7,8 +7,7 @@
  * short folds of their runs.
  *
  * The objects of a fold have the index after that of the checkpoint where it began.  Once
- * there is a newer checkpoint they look like orphans, so every removal spares them.  The
- * `t4 gc` of older releases does not, so in their formats checkpoints wait for the fold.
+ * there is a newer checkpoint they look like orphans, so every removal spares them.
  *
  * A compaction also makes a fold due, or a deleted value would stay in an idle database's base.
  *
