@@ -1465,7 +1465,7 @@ def format_is_lost_with_lock(d):
     d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + d.world.other.store)
     east.start("--take-over-now", "--accept-loss")
     d.must("a write", lambda: serves(d, east.machines[0]))
-    yield (store / "leader-lock").read_bytes().startswith(b"t4-lock 6"), "the server takes the format from the entries that came back"
+    yield any((store / "leader-lock").read_bytes().startswith(b"t4-lock 7") for _ in t4test.polls(60)), "the lock gets its format back"
     yield d.operator.is_well(30) is None, "so the standby copies again"
 
 

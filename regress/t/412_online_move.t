@@ -168,7 +168,7 @@ def interrupted(cluster, new):
                             "--to=" + new.plain_url, status=1)
     with t4test.T4(["--object-store=" + new.plain_url]) as early:
         assert early.start(wait=False).wait(60) == 1 and "is not finished" in early.log()
-    assert "add --alone" in t4("recover", "--object-store=" + cluster.store.plain_url, "--next-object-store=" + new.plain_url)
+    assert "finishes or aborts the move" in t4("recover", "--object-store=" + cluster.store.plain_url, "--next-object-store=" + new.plain_url)
     assert "keep their store" in t4(*words(a, new), "--abort")
     t4("verify", "--object-store=" + cluster.store.plain_url)
 

@@ -94,7 +94,7 @@ def lone_survivor(cluster):
         wait_for("its old state", lambda: c.client.range(b"stored", serializable=True))
         save = ["snapshot", "save", c.directory + "/snapshot", endpoints([c]), PATIENT]
         assert "t4 recover" in t4(*save, status=1) and not os.path.exists(save[2])
-        assert "add --alone" in on_store(cluster, "recover") and has_votes(cluster.store.path)
+        assert "--alone" in on_store(cluster, "recover", endpoints([c])) and has_votes(cluster.store.path)
         on_store(cluster, "recover", "--alone", "--accept-loss", status=2)
         assert "may be lost: acknowledged writes" in on_store(cluster, "recover", "--alone", "--take-over-now")
         assert put(c, b"alone") > lost + JUMP
