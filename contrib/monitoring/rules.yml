@@ -64,7 +64,7 @@ groups:
 
       # Every check of t4 doctor, except for the notes and those with a rule of their own.
       - alert: T4NeedsAttention
-        expr: t4_doctor_findings{job=~".*(t4|etcd).*", check!~"store_lost|hosted_damaged|different_databases|diverged|servers_differ|not_ready|mirror_behind|corrupt|disk_full|quota_full|store_failing|disk_filling|uploads_behind|standby_behind|certificate_expired|audit_failing|not_fenced|member_unreachable|history_lost|checkpoints_failing|clock|sync_set_small|few_voters|certificate_expiring|certificate_unusable|quota_nearly_full|disk_slow|connections|recovery_slow|versions_differ|no_auth|peer_ca_pending|old_key|scrub_off|history_overdue"} > 0
+        expr: t4_doctor_findings{job=~".*(t4|etcd).*", check!~"store_lost|hosted_damaged|different_databases|diverged|servers_differ|not_ready|mirror_behind|corrupt|disk_full|quota_full|store_failing|disk_filling|uploads_behind|standby_behind|certificate_expired|audit_failing|not_fenced|member_unreachable|history_lost|checkpoints_failing|clock|sync_set_small|few_voters|certificate_expiring|certificate_unusable|quota_nearly_full|disk_slow|connections|recovery_slow|versions_differ|format_held|no_auth|peer_ca_pending|old_key|scrub_off|history_overdue"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
