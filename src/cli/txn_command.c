@@ -47,6 +47,13 @@ struct transaction {
     size_t bytes; /* of all those, encoded */
 };
 
+/* Returns a list of n pointers with room for one more.  It doubles, since realloc() may copy. */
+static void *
+with_room(void *list, size_t n)
+{
+    return (n & (n - 1)) == 0 ? mem_realloc(list, (2 * n + 1) * sizeof(void *)) : list;
+}
+
 /* --- conditions ---------------------------------------------------------------------------- */
 
 static t4_status
@@ -156,7 +163,7 @@ read_compare(struct transaction *t, const char *line, struct error *error)
     status = set_target(c, line, line, (size_t)(parenthesis - line), &value, error);
     if (status != T4_OK)
         return status;
-    t->compare = mem_realloc(t->compare, (t->n_compare + 1) * sizeof *t->compare);
+    t->compare = with_room(t->compare, t->n_compare);
     t->compare[t->n_compare++] = c;
     t->bytes += protobuf_c_message_get_packed_size(&c->base);
     return T4_OK;
@@ -266,7 +273,7 @@ read_request(struct transaction *t, int part, const char *line, struct error *er
             error_wrap(error, "%.200s", line);
             return status;
         }
-        *list = mem_realloc(*list, (t->n_part[part] + 1) * sizeof **list);
+        *list = with_room(*list, t->n_part[part]);
         (*list)[t->n_part[part]++] = op;
         t->bytes += protobuf_c_message_get_packed_size(&op->base);
         return T4_OK;
