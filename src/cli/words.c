@@ -39,8 +39,8 @@ struct reader {
 void *
 pool_alloc(struct pool *p, size_t n)
 {
-    if (p->n % 16 == 0)
-        p->piece = mem_realloc(p->piece, (p->n + 16) * sizeof *p->piece);
+    if ((p->n & (p->n - 1)) == 0) /* it doubles, since realloc() may copy */
+        p->piece = mem_realloc(p->piece, (2 * p->n + 1) * sizeof *p->piece);
     p->piece[p->n] = (struct pool_piece){mem_zalloc(n), n};
     return p->piece[p->n++].at;
 }
