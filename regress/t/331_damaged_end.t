@@ -122,8 +122,13 @@ def cluster(site, elections="lock"):
     site.kill()
     check_restored(site, damage(site, 3))
     site.await_members()
-    site.put(3)
+    site.put(2)
+    # A successor must see its fence stored before it stops. Otherwise it cannot prove that the slot is its own.
+    first = site.servers.pop(0)
+    first.stop(120)
+    site.put()
     site.stop()
+    site.servers.insert(0, first)
     check_restored(site, damage(site, 6))
     assert site.verifies()
 
