@@ -360,7 +360,7 @@ look_at_other(void *watch)
     mutex_lock(&w->lock);
     own = w->site;
     mutex_unlock(&w->lock);
-    if (own.role == SITE_PRIMARY) /* it is not a standby until it has been fenced */
+    if (own.role == SITE_PRIMARY) /* the old primary is not a standby until fenced */
         status = own.must_fence ? T4_E_NOTFOUND : read_other(w, &own, &signs);
     w->holds->by_standby = standby_holds_format(w, status, &signs.other_site);
     if (status != T4_OK)
