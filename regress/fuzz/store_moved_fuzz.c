@@ -66,7 +66,7 @@ store_moved_fuzz(unsigned long rounds, uint64_t seed)
         text = damage(buffer_slice(&lines));
         text_end(&text); /* or the checksum would hide the parser */
         file = damage(buffer_slice(&text));
-        if (moved_decode(buffer_slice(&file), &m) == T4_OK) {
+        if (text_decode(buffer_slice(&file), &moved_text, &m) == T4_OK) {
             MUST(memchr(m.to, '\0', sizeof m.to) != NULL);
             follow(&m);
             accepted++;

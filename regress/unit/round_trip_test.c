@@ -10,11 +10,15 @@
 #include "base/memory.h"
 #include "base/owned.h"
 #include "base/trace/trace.h"
+#include "base/units.h"
 #include "base/usage/budget.h"
+#include "catalog/record.h"
 #include "data/accounts/quota.h"
+#include "data/checkpoint/expiry.h"
 #include "data/copier/image.h"
 #include "data/lease/lease.h"
 #include "data/script/record.h"
+#include "data/scrub/overdue.h"
 #include "fleet/cluster_message_int.h"
 #include "format/ages.h"
 #include "format/archive.h"
@@ -29,14 +33,19 @@
 #include "format/site.h"
 #include "format/sst/sst.h"
 #include "format/standby_report.h"
+#include "format/text.h"
 #include "format/transit.h"
 #include "format/travel/travel.h"
 #include "format/unfinished.h"
 #include "format/voters.h"
+#include "log/leadership/leadership_int.h"
 #include "log/wal/frame_int.h"
 #include "node/catchup_message_int.h"
 #include "node/check_message_int.h"
+#include "node/core_int.h"
+#include "node/erasure_int.h"
 #include "node/peer_message_int.h"
+#include "reseed/donor_int.h"
 #include "service/forward_int.h"
 #include "service/member_health.h"
 #include "tools/backup/backup.h"
@@ -53,6 +62,16 @@
         assert_int_equal(name##_decode(WIRE, &got), good);                               \
         SAME(sent, &got);                                                                \
         __VA_ARGS__; /* frees `got` */                                                   \
+    } while (0)
+
+/* For a record that is one table of lines. */
+#define AS_TEXT(record, sent)                                                            \
+    do {                                                                                 \
+        typeof(*(sent)) got = {0};                                                       \
+                                                                                         \
+        text_encode(&wire, &(record), sent);                                             \
+        OK(text_decode(WIRE, &(record), &got));                                          \
+        SAME(sent, &got);                                                                \
     } while (0)
 
 /* --- parts of several formats ------------------------------------------------------- */
@@ -578,6 +597,22 @@ eras(void)
 
     fill_eras(l, ONE_OF(1u, ERAS_MAX), false);
     THERE_AND_BACK(eras, l, true);
+}
+
+static void
+eras_as_text(void)
+{
+    struct era_list *l = SOME(struct era_list), got = {0};
+    struct text_reader r;
+
+    fill_eras(l, ONE_OF(1u, ERAS_MAX), true);
+    text_begin(&wire, "t4-eras", 1);
+    eras_write_lines(&wire, l);
+    text_end(&wire);
+    text_open(&r, WIRE, "t4-eras", &(unsigned){0});
+    eras_read_lines(&r, &got);
+    assert_true(text_close(&r));
+    SAME(l, &got);
 }
 
 static void
@@ -1112,6 +1147,80 @@ unfinished(void)
     THERE_AND_BACK(unfinished, u, true);
 }
 
+static void
+scrub_duty(void)
+{
+    struct scrub_times *t = SOME(struct scrub_times);
+
+    AS_TEXT(scrub_times_text, t);
+}
+
+static void
+expiry_plan(void)
+{
+    struct expiry_plan *p = SOME(struct expiry_plan);
+
+    UNSENT(p->delays.late_ms); /* only a leader uses it */
+    for (enum history_keeper k = 0; k < KEPT_REASONS; k++)
+        if (k != KEPT_BY_CLOCKS && k != KEPT_BY_BRANCHES)
+            UNSENT(p->delays.from_ms[k]); /* a visit that meets these leaves no plan */
+    AS_TEXT(expiry_plan_text, p);
+}
+
+static void
+set_number(json_t *o, const char *name, uint64_t *member)
+{
+    *member = OPTION() ? *member >> 9 : 0; /* below 2^53 */
+    member_set_int(o, name, (int64_t)*member);
+}
+
+static void
+catalog_record(void)
+{
+    struct tenant *t = SOME(struct tenant);
+    struct record sent = {.json =
+                              json_pack("{sis{}s[s]}", "version", RECORD_VERSION,
+                                        "limits", "from a later release", "\"\\\u00e9")},
+                  got = {0};
+    json_t *o = sent.json, *limits = json_object_get(o, "limits");
+    enum record_state state = ANY_OF(RECORD_CREATING, RECORD_DELETED);
+    struct settings defaults;
+
+    settings_default(&defaults);
+    FLAGS(&t->never_sleeps, &t->lua, &t->no_auth);
+    t->quota_bytes = OPTION() ? t->quota_bytes >> 9 : -1;
+    t->retention_ns = ANY_OF(1, 999) * MINUTE;
+    t->upload_age_ns = ANY_OF(1, 999) * SECOND;
+    t->compaction_mode = COMPACTION_REVISION;
+    t->compaction_retention = ANY_OF(1, 999);
+    member_set_text(o, "name", "a-1");
+    member_set_id(o, "id", t->id);
+    member_set_text(o, "state", record_state_names[state]);
+    member_set_int(o, "quota_bytes", t->quota_bytes);
+    member_set(o, "history_retention",
+               json_sprintf("%" PRIu64 "m", t->retention_ns / MINUTE));
+    member_set(o, "upload_max_age",
+               json_sprintf("%" PRIu64 "s", t->upload_age_ns / SECOND));
+    member_set(o, "auto_compaction_retention",
+               json_sprintf("%" PRIu64, t->compaction_retention));
+    member_set_text(o, "auto_compaction_mode", OPTION() ? "revision" : "");
+    record_set_unit(o, t->compaction_mode);
+    member_set_text(o, "sleep", t->never_sleeps ? "never" : "");
+    member_set_text(o, "etcd_prefix", SENTENCE(t->etcd_prefix));
+    member_set(o, "lua", t->lua ? json_true() : NULL);
+    member_set(o, "no_auth", t->no_auth ? json_true() : NULL);
+    set_number(limits, "connections", &t->limits.connections);
+    set_number(limits, "watchers", &t->limits.watchers);
+    set_number(limits, "requests_per_second", &t->limits.requests_per_second);
+    set_number(limits, "bytes_in_flight", &t->limits.bytes_in_flight);
+    record_encode(&wire, &sent);
+    OK(record_decode(WIRE, &defaults, &got, &(struct error){0}));
+    assert_true(json_equal(o, got.json) && got.state == state);
+    SAME(t, &got.tenant);
+    record_free(&sent);
+    record_free(&got);
+}
+
 /* --- the local log ------------------------------------------------------------------ */
 
 static void
@@ -1160,6 +1269,94 @@ log_frame(void)
     frame_finish(wire.data, salt, f->offset, f->synced_through, f->object_frontier);
     assert_true(frame_parse(wire.data, wire.len, salt, f->offset, &got));
     SAME(f, &got);
+}
+
+/* --- the other files of a data directory --------------------------------------------- */
+
+static void
+identity_and_place(void)
+{
+    struct identity_file *f = SOME(struct identity_file);
+
+    UNSENT(f->id.format); /* it is the record's number */
+    UNSENT(f->id.fresh), UNSENT(f->id.placed), UNSENT(f->id.copied);
+    UNSENT(f->self.size), UNSENT(f->self.modified_ns), UNSENT(f->self.volume_bytes);
+    SENTENCE(f->version);
+    if (OPTION()) {
+        UNSENT(f->self.born_ns);
+        AS_TEXT(identity_text, f);
+    } else {
+        UNSENT(f->version), UNSENT(f->id.member_id);
+        UNSENT(f->id.cluster_id), UNSENT(f->id.lineage), UNSENT(f->id.generation);
+        AS_TEXT(place_text, f);
+    }
+}
+
+static void
+store_memory(void)
+{
+    struct store_memory *m = SOME(struct store_memory);
+
+    SENTENCE(m->url);
+    FLAGS(&m->probed, &m->joining, &m->taken.was_ours, &m->taken.released);
+    UNSENT(m->taken.was_half_taken);
+    AS_TEXT(store_memory_text, m);
+}
+
+static void
+store_slots(void)
+{
+    struct slot_note *n = SOME(struct slot_note), got;
+
+    /* The directory and its log have these. */
+    UNSENT(n->head.cluster_id), UNSENT(n->head.lineage);
+    UNSENT(n->head.raw_bytes), UNSENT(n->head.payload);
+    FLAGS(&n->head.fence, &n->is_stored);
+    n->head.rule = EACH_OF(RULE_OBJECT, RULE_LOCAL);
+    slot_note_encode(buffer_reserve(&wire, SLOT_NOTE_BYTES), n);
+    wire.len = SLOT_NOTE_BYTES;
+    assert_true(slot_note_decode(&wire, 0, &got));
+    SAME(n, &got);
+}
+
+static void
+store_moved(void)
+{
+    struct moved *m = SOME(struct moved);
+
+    SENTENCE(m->first), SENTENCE(m->from), SENTENCE(m->to);
+    AS_TEXT(moved_text, m);
+}
+
+static void
+kept_lock(void)
+{
+    struct kept_lock *k = SOME(struct kept_lock);
+
+    UNSENT(k->may_exist), UNSENT(k->has_failed);
+    AS_TEXT(kept_lock_text, k);
+}
+
+static void
+diverged(void)
+{
+    struct divergence_state *s = SOME(struct divergence_state);
+
+    s->phase = EACH_OF(DIVERGENCE_NONE, DIVERGENCE_WAITING);
+    FLAGS(&s->suspects_log);
+    SENTENCE(s->reason);
+    AS_TEXT(divergence_text, s);
+}
+
+static void
+forgotten(void)
+{
+    struct erasure_record *r = SOME(struct erasure_record);
+
+    FLAGS(&r->request.with_unapplied);
+    UNSENT(r->request.is_unlisted); /* only the manifest can say that */
+    SENTENCE(r->doomed);
+    AS_TEXT(erasure_text, r);
 }
 
 /* --- backups ------------------------------------------------------------------------ */
@@ -1222,6 +1419,9 @@ main(void)
         CASE(registry), CASE(hosted_branches), CASE(ancestry), CASE(trail_and_sizes),
         CASE(bound_names), CASE(backup_index), CASE(backup_image),
         CASE(unfinished), CASE(log_header), CASE(log_frame),
+        CASE(eras_as_text), CASE(scrub_duty), CASE(expiry_plan), CASE(catalog_record),
+        CASE(identity_and_place), CASE(store_memory), CASE(store_slots), CASE(store_moved),
+        CASE(kept_lock), CASE(diverged), CASE(forgotten),
     };
     /* clang-format on */
 

@@ -282,3 +282,22 @@ text_verdict(struct text_reader *r, unsigned format, unsigned newest)
         return T4_E_UNSUPPORTED;
     return text_close(r) && format >= 1 ? T4_OK : T4_E_CORRUPT;
 }
+
+void
+text_encode(struct buffer *out, const struct text_record *r, const void *object)
+{
+    text_begin(out, r->kind, r->format);
+    text_lines(out, r->lines, r->n, object);
+    text_end(out);
+}
+
+t4_status
+text_decode(struct t4_slice text, const struct text_record *r, void *object)
+{
+    struct text_reader in;
+    unsigned format;
+
+    text_open(&in, text, r->kind, &format);
+    text_read_lines(&in, r->lines, r->n, object);
+    return text_verdict(&in, format, r->format);
+}

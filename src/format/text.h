@@ -84,4 +84,19 @@ void text_read_lines(struct text_reader *r, const struct text_line *lines, size_
 #define TEXT_READ_LINES(r, table, object)                                                \
     text_read_lines(r, table, sizeof(table) / sizeof(table)[0], object)
 
+/* A record that is one such table. */
+struct text_record {
+    const char *kind;
+    unsigned format; /* the one that is written, and the newest that is read */
+    const struct text_line *lines;
+    size_t n;
+};
+#define TEXT_RECORD(kind, format, table)                                                 \
+    {                                                                                    \
+        kind, format, table, sizeof(table) / sizeof(table)[0]                            \
+    }
+void text_encode(struct buffer *out, const struct text_record *r, const void *object);
+/* Returns what text_verdict() does.  After a failure, parts of *object may have changed. */
+t4_status text_decode(struct t4_slice text, const struct text_record *r, void *object);
+
 #endif

@@ -40,6 +40,14 @@ struct identity {
     bool copied;             /* the directory is a copy: its engine is not trusted */
 };
 
+/* The files `identity` and `place` each have a part of this. */
+struct identity_file {
+    char version[64];
+    struct identity id;
+    struct env_stat self; /* the file that holds the text */
+};
+extern const struct text_record identity_text, place_text;
+
 enum keeper_mode { KEEPER_RESTS, KEEPER_LOOKS, KEEPER_STIRRED };
 
 struct core {

@@ -17,8 +17,6 @@
 #include "node/eras.h"
 
 #define FILE_NAME "diverged"
-#define KIND "t4-diverged"
-#define FORMAT 1u
 #define REBUILDS_MAX 3u /* a server that keeps going wrong waits for the operator */
 #define FORGET_MS (UINT64_C(24) * 3600 * 1000)
 
@@ -174,14 +172,13 @@ static const struct text_line lines[] = {
     LINE(NUMBER, "rebuilds", rebuilds), LINE(NUMBER, "found-ms", found_ms),
     LINE(SENTENCE, "reason", reason),
 };
+const struct text_record divergence_text = TEXT_RECORD("t4-diverged", 1, lines);
 
 static void
 write_text(void *state, const struct env_stat *st, struct buffer *out)
 {
     (void)st;
-    text_begin(out, KIND, FORMAT);
-    TEXT_LINES(out, lines, state);
-    text_end(out);
+    text_encode(out, &divergence_text, state);
 }
 
 t4_status
@@ -198,14 +195,9 @@ static struct divergence_state
 parse(struct t4_slice text)
 {
     struct divergence_state s = {0};
-    struct text_reader r;
-    unsigned format;
 
-    if (text_open(&r, text, KIND, &format)) {
-        TEXT_READ_LINES(&r, lines, &s);
-        if (text_verdict(&r, format, FORMAT) == T4_OK && s.phase <= DIVERGENCE_WAITING)
-            return s;
-    }
+    if (text_decode(text, &divergence_text, &s) == T4_OK && s.phase <= DIVERGENCE_WAITING)
+        return s;
     return (struct divergence_state){.phase = DIVERGENCE_WAITING,
                                      .reason = "its file '" FILE_NAME "' cannot be read"};
 }

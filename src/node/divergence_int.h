@@ -35,6 +35,7 @@ struct divergence_state {
     uint64_t found_ms; /* by the wall clock; 0: never */
     char reason[256];
 };
+extern const struct text_record divergence_text;
 
 struct divergence {
     _Atomic bool is_raised;

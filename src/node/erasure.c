@@ -22,8 +22,6 @@
 #include "node/reseed.h"
 
 #define FILE_NAME "forgotten"
-#define KIND "t4-forgetting"
-#define FORMAT 1
 #define FILE_BYTES 4096u
 #define LOOK_NS (SECOND / 4)
 #define PATIENCE_NS MINUTE /* a longer wait without progress is a problem */
@@ -44,6 +42,7 @@ static const struct text_line lines[] = {
     LINE(NUMBER, "deleter", deleter),
     LINE(SENTENCE, "doomed", doomed),
 };
+const struct text_record erasure_text = TEXT_RECORD("t4-forgetting", 1, lines);
 
 static uint64_t
 least(uint64_t a, uint64_t b)
@@ -71,18 +70,12 @@ static void
 read_record(struct env *env, const char *dir, struct erasure_record *out)
 {
     struct buffer text = {0};
-    struct text_reader r;
-    unsigned format;
     t4_status status =
         env_read_file(env, dir, FILE_NAME, FILE_BYTES, &text, &(struct error){0});
 
     memset(out, 0, sizeof *out);
-    if (status == T4_OK) {
-        text_open(&r, buffer_slice(&text), KIND, &format);
-        TEXT_READ_LINES(&r, lines, out);
-        if (text_verdict(&r, format, FORMAT) != T4_OK)
-            memset(out, 0, sizeof *out);
-    }
+    if (status == T4_OK && text_decode(buffer_slice(&text), &erasure_text, out) != T4_OK)
+        memset(out, 0, sizeof *out);
     buffer_free(&text);
 }
 
@@ -90,9 +83,7 @@ static void
 record_text(void *record, const struct env_stat *st, struct buffer *out)
 {
     (void)st;
-    text_begin(out, KIND, FORMAT);
-    TEXT_LINES(out, lines, record);
-    text_end(out);
+    text_encode(out, &erasure_text, record);
 }
 
 /* I2 */

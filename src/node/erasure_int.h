@@ -41,6 +41,7 @@ struct erasure_record {
     uint32_t deleter; /* the tag of the last request that could delete unapplied writes */
     char doomed[2048]; /* the files that it has yet to delete; a space follows each */
 };
+extern const struct text_record erasure_text;
 
 struct erasure {
     struct core *core;

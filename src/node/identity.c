@@ -25,10 +25,26 @@
 #include "node/cluster.h"
 #include "node/core_int.h"
 
-#define PLACE_FORMAT 1
 #define FILE_MAX 1024
-#define VERSION_BYTES 64
 #define HOUR_NS UINT64_C(3600000000000)
+
+#define LINE(form, name, member)                                                         \
+    TEXT_LINE(name, TEXT_##form, struct identity_file, member)
+static const struct text_line identity_lines[] = {
+    LINE(SENTENCE, "version", version),      LINE(ID, "cluster", id.cluster_id),
+    LINE(ID, "lineage", id.lineage),         LINE(NUMBER, "generation", id.generation),
+    LINE(ID, "incarnation", id.incarnation), LINE(ID, "member", id.member_id),
+    LINE(NUMBER, "inode", self.inode),       LINE(ID, "device", self.device),
+};
+static const struct text_line place_lines[] = {
+    LINE(ID, "incarnation", id.incarnation),
+    LINE(NUMBER, "inode", self.inode),
+    LINE(ID, "device", self.device),
+    LINE(NUMBER, "born", self.born_ns),
+};
+const struct text_record identity_text =
+    TEXT_RECORD("t4-identity", DATA_FORMAT_NEWEST, identity_lines);
+const struct text_record place_text = TEXT_RECORD("t4-place", 1, place_lines);
 
 t4_status
 node_directory_lock(struct env *env, const char *data_dir, struct env_file **lock,
@@ -70,16 +86,11 @@ renew_incarnation(struct core *c)
 /* --- is it a copy? ------------------------------------------------------------------------- */
 
 static void
-place_text(void *arg, const struct env_stat *st, struct buffer *out)
+fill_place(void *arg, const struct env_stat *st, struct buffer *out)
 {
     const struct identity *id = arg;
 
-    text_begin(out, "t4-place", PLACE_FORMAT);
-    text_hex(out, "incarnation", id->incarnation);
-    text_u64(out, "inode", st->inode);
-    text_hex(out, "device", st->device);
-    text_u64(out, "born", st->born_ns);
-    text_end(out);
+    text_encode(out, &place_text, &(struct identity_file){.id = *id, .self = *st});
 }
 
 /* On a full disk we rely on the inode recorded in `identity`. The next start retries. */
@@ -87,7 +98,7 @@ static void
 place_write(struct core *c)
 {
     c->identity.placed = env_replace_file(c->options.env, c->data_dir, "place",
-                                          place_text, &c->identity, NULL) == T4_OK;
+                                          fill_place, &c->identity, NULL) == T4_OK;
 }
 
 /* Returns false, changing nothing, if the file is missing or from another incarnation. */
@@ -97,29 +108,24 @@ place_read(const struct core *c, struct env_stat *written, struct env_stat *now)
     struct env *env = c->options.env;
     char *path = env_path(c->data_dir, "place"), text[FILE_MAX];
     struct env_file *file = NULL;
-    struct env_stat then = {0}, st;
-    struct text_reader r = {.bad = true};
-    uint64_t incarnation = 0;
-    unsigned format = 0;
+    struct identity_file then = {0};
+    struct env_stat st;
+    bool is_ours = false;
     size_t got = 0;
 
     if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
-        if (env->pread(env->state, file, text, FILE_MAX, 0, &got, NULL) == T4_OK &&
-            env->stat(env->state, path, &st, NULL) == T4_OK)
-            text_open(&r, slice_of(text, got), "t4-place", &format);
+        is_ours = env->pread(env->state, file, text, FILE_MAX, 0, &got, NULL) == T4_OK &&
+                  env->stat(env->state, path, &st, NULL) == T4_OK &&
+                  text_decode(slice_of(text, got), &place_text, &then) == T4_OK &&
+                  then.id.incarnation == c->identity.incarnation;
         env->close(env->state, file);
     }
     mem_free(path);
-    incarnation = text_read_hex(&r, "incarnation");
-    then.inode = text_read_u64(&r, "inode");
-    then.device = text_read_hex(&r, "device");
-    then.born_ns = text_read_u64(&r, "born");
-    if (!text_close(&r) || format != PLACE_FORMAT ||
-        incarnation != c->identity.incarnation)
-        return false;
-    *written = then;
-    *now = st;
-    return true;
+    if (is_ours) {
+        *written = then.self;
+        *now = st;
+    }
+    return is_ours;
 }
 
 /* See struct env_stat. */
@@ -148,23 +154,23 @@ is_copy(const struct env_stat *written, const struct env_stat *now)
 
 /* --- the file -------------------------------------------------------------------------------- */
 
-/* Formats the ids, with the inode of the file that will hold them. */
+/* Its number is the directory's data format.  Format 1 had no version. */
+static struct text_record
+identity_text_of(unsigned format)
+{
+    const struct text_record *r = &identity_text;
+
+    return (struct text_record){r->kind, format, r->lines + (format < 2),
+                                r->n - (format < 2)};
+}
+
 static void
-identity_text(void *arg, const struct env_stat *st, struct buffer *out)
+fill_identity(void *arg, const struct env_stat *st, struct buffer *out)
 {
     const struct identity *id = arg;
+    struct text_record record = identity_text_of(id->format);
 
-    text_begin(out, "t4-identity", id->format);
-    if (id->format >= 2)
-        text_string(out, "version", T4_VERSION);
-    text_hex(out, "cluster", id->cluster_id);
-    text_hex(out, "lineage", id->lineage);
-    text_u64(out, "generation", id->generation);
-    text_hex(out, "incarnation", id->incarnation);
-    text_hex(out, "member", id->member_id);
-    text_u64(out, "inode", st->inode);
-    text_hex(out, "device", st->device);
-    text_end(out);
+    text_encode(out, &record, &(struct identity_file){T4_VERSION, *id, *st});
 }
 
 /*
@@ -187,7 +193,7 @@ write_with_format(struct core *c, uint32_t format, struct error *error)
     t4_status status;
 
     next.format = format;
-    status = env_replace_file(c->options.env, c->data_dir, "identity", identity_text,
+    status = env_replace_file(c->options.env, c->data_dir, "identity", fill_identity,
                               &next, error);
     if (status != T4_OK)
         return status;
@@ -364,26 +370,23 @@ static t4_status
 identity_parse(struct core *c, struct t4_slice text, struct env_stat *written,
                struct error *error)
 {
-    struct identity *id = &c->identity;
-    char version[VERSION_BYTES] = "";
+    struct identity_file f = {.id = c->identity};
+    struct text_record record;
     struct text_reader r;
     unsigned format;
 
-    text_open(&r, text, "t4-identity", &format);
-    id->format = format;
-    if (id->format >= 2)
-        text_read_string(&r, "version", version, sizeof version);
-    if (id->format > DATA_FORMAT_NEWEST)
-        return refuse_newer(c, id->format, r.bad ? "(not known)" : version, error);
-    id->cluster_id = text_read_hex(&r, "cluster");
-    id->lineage = text_read_hex(&r, "lineage");
-    id->generation = text_read_u64(&r, "generation");
-    id->incarnation = text_read_hex(&r, "incarnation");
-    id->member_id = text_read_hex(&r, "member");
-    written->inode = text_read_u64(&r, "inode");
-    written->device = text_read_hex(&r, "device");
-    if (text_close(&r))
+    text_open(&r, text, identity_text.kind, &format);
+    f.id.format = c->identity.format = format;
+    if (format > DATA_FORMAT_NEWEST) {
+        text_read_string(&r, "version", f.version, sizeof f.version);
+        return refuse_newer(c, format, r.bad ? "(not known)" : f.version, error);
+    }
+    record = identity_text_of(format);
+    if (text_decode(text, &record, &f) == T4_OK) {
+        c->identity = f.id;
+        *written = f.self;
         return T4_OK;
+    }
     error_set(error, T4_E_CORRUPT, "the file %s/identity is damaged", c->data_dir);
     error_at(error, FILE_OP_READ, c->data_dir);
     return error_hint(error,

@@ -79,7 +79,7 @@ struct moved {
     char first[LOCATION_BYTES]; /* differs from `from` after several moves */
     char from[LOCATION_BYTES], to[LOCATION_BYTES];
 };
-t4_status moved_decode(struct t4_slice text, struct moved *out);
+extern const struct text_record moved_text;
 bool url_is_directory(const char *url);
 [[nodiscard]] t4_status moved_record(const struct donor *d, struct error *error);
 [[nodiscard]] t4_status moved_record_online(const struct donor *d, struct error *error);

@@ -14,14 +14,12 @@
 #include "format/text.h"
 #include "reseed/donor_int.h"
 
-#define KIND "t4-store-moved"
-#define FORMAT 1
-
 static const struct text_line lines[] = {
     TEXT_LINE("first", TEXT_SENTENCE, struct moved, first),
     TEXT_LINE("from", TEXT_SENTENCE, struct moved, from),
     TEXT_LINE("to", TEXT_SENTENCE, struct moved, to),
 };
+const struct text_record moved_text = TEXT_RECORD("t4-store-moved", 1, lines);
 
 /* --- URLs --------------------------------------------------------------------------- */
 
@@ -73,17 +71,6 @@ url_is_directory(const char *url)
 
 /* --- the file ----------------------------------------------------------------------- */
 
-t4_status
-moved_decode(struct t4_slice text, struct moved *out)
-{
-    struct text_reader r;
-    unsigned format;
-
-    text_open(&r, text, KIND, &format);
-    TEXT_READ_LINES(&r, lines, out);
-    return text_verdict(&r, format, FORMAT);
-}
-
 static bool
 read_file(struct env *env, const char *data_dir, struct moved *m)
 {
@@ -93,7 +80,7 @@ read_file(struct env *env, const char *data_dir, struct moved *m)
         env_read_file(env, data_dir, MOVED_FILE, OBJECT_TEXT_MAX, &text, NULL);
 
     if (status == T4_OK)
-        status = moved_decode(buffer_slice(&text), m);
+        status = text_decode(buffer_slice(&text), &moved_text, m);
     if (status == T4_E_CORRUPT && !atomic_exchange(&has_warned, true))
         LOG_WARN("ignoring the damaged file " MOVED_FILE, "data_dir", data_dir, "hint",
                  "check that --object-store names the new store, and delete it", NULL);
@@ -105,9 +92,7 @@ static void
 fill(void *moved, const struct env_stat *st, struct buffer *text)
 {
     (void)st;
-    text_begin(text, KIND, FORMAT);
-    TEXT_LINES(text, lines, moved);
-    text_end(text);
+    text_encode(text, &moved_text, moved);
 }
 
 t4_status

@@ -13,15 +13,6 @@
 #include "format/text.h"
 
 #define PLAN_KEY PROBE_PREFIX "expiry"
-#define PLAN_KIND "t4-expiry"
-#define PLAN_FORMAT 1
-
-struct expiry_plan {
-    uint8_t manifest[PUT_ID_BYTES];
-    uint64_t registry, retention_ms;
-    uint64_t made_ms, due_ms; /* due 0: never */
-    struct history_delays delays;
-};
 
 static const struct text_line plan_lines[] = {
     TEXT_LINE("manifest", TEXT_DIGEST, struct expiry_plan, manifest),
@@ -34,6 +25,7 @@ static const struct text_line plan_lines[] = {
     TEXT_LINE("branches-ms", TEXT_NUMBER, struct expiry_plan,
               delays.from_ms[KEPT_BY_BRANCHES]),
 };
+const struct text_record expiry_plan_text = TEXT_RECORD("t4-expiry", 1, plan_lines);
 
 struct visit {
     struct expiry_options options;
@@ -67,20 +59,15 @@ follow_plan(struct visit *v)
 {
     const struct expiry_plan *now = &v->plan;
     struct buffer text = {0};
-    struct text_reader in;
     struct expiry_plan p = {0};
-    unsigned format;
-    bool holds = objectlog_fetch(v->c->log, PLAN_KEY, OBJECT_TEXT_MAX, &text,
-                                 &(struct error){0}) == T4_OK;
+    bool holds =
+        objectlog_fetch(v->c->log, PLAN_KEY, OBJECT_TEXT_MAX, &text,
+                        &(struct error){0}) == T4_OK &&
+        text_decode(buffer_slice(&text), &expiry_plan_text, &p) == T4_OK &&
+        memcmp(p.manifest, now->manifest, PUT_ID_BYTES) == 0 &&
+        p.registry == now->registry && p.retention_ms == now->retention_ms &&
+        (p.due_ms == 0 || (p.made_ms <= now->made_ms && now->made_ms < p.due_ms));
 
-    if (holds) {
-        text_open(&in, buffer_slice(&text), PLAN_KIND, &format);
-        TEXT_READ_LINES(&in, plan_lines, &p);
-        holds = text_verdict(&in, format, PLAN_FORMAT) == T4_OK &&
-                memcmp(p.manifest, now->manifest, PUT_ID_BYTES) == 0 &&
-                p.registry == now->registry && p.retention_ms == now->retention_ms &&
-                (p.due_ms == 0 || (p.made_ms <= now->made_ms && now->made_ms < p.due_ms));
-    }
     buffer_free(&text);
     if (holds && p.due_ms != 0)
         v->result->wait_ns = (p.due_ms - now->made_ms) * MILLISECOND;
@@ -100,9 +87,7 @@ save_plan(struct visit *v, struct error *error)
     v->plan.delays = v->result->delays;
     if (v->result->wait_ns != UINT64_MAX)
         v->plan.due_ms = v->plan.made_ms + v->result->wait_ns / MILLISECOND;
-    text_begin(&text, PLAN_KIND, PLAN_FORMAT);
-    TEXT_LINES(&text, plan_lines, &v->plan);
-    text_end(&text);
+    text_encode(&text, &expiry_plan_text, &v->plan);
     put.body = buffer_slice(&text);
     status = object_put(v->options.store, &put, OBJECT_ONCE(v->options.timeout_ns), NULL,
                         error);

@@ -35,6 +35,15 @@ struct expiry_result {
     struct history_delays delays;
 };
 
+/* What a visit leaves for the next one. */
+struct expiry_plan {
+    uint8_t manifest[PUT_ID_BYTES];
+    uint64_t registry, retention_ms;
+    uint64_t made_ms, due_ms; /* due 0: never */
+    struct history_delays delays;
+};
+extern const struct text_record expiry_plan_text;
+
 /* It always sets out->delays.  BUSY: its lock is not released. */
 t4_status expiry_visit(const struct expiry_options *o, struct expiry_result *out,
                        struct error *error);

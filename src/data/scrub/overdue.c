@@ -10,14 +10,12 @@
 #include "format/text.h"
 #include "plugin/object/guest.h"
 
-#define KIND "t4-scrub-duty"
-#define FORMAT 1
-
 static const struct text_line duty_lines[] = {
     TEXT_LINE("since-ms", TEXT_NUMBER, struct scrub_times, since_ms),
     TEXT_LINE("seen-ms", TEXT_NUMBER, struct scrub_times, seen_ms),
     TEXT_LINE("round-ms", TEXT_NUMBER, struct scrub_times, round_ms),
 };
+const struct text_record scrub_times_text = TEXT_RECORD("t4-scrub-duty", 1, duty_lines);
 
 static uint64_t
 distance(uint64_t a, uint64_t b)
@@ -32,8 +30,6 @@ load_duty(struct scrub_duty *d, const struct scrub_options *o)
     struct branch_folder own = object_folder(o->store);
     struct error error = {0};
     struct scrub_record r;
-    struct text_reader in;
-    unsigned format;
 
     if (scrub_get_hint(o, own, SCRUB_KEY, &text, &error) == T4_OK) {
         scrub_record_decode(buffer_slice(&text), &r);
@@ -41,9 +37,7 @@ load_duty(struct scrub_duty *d, const struct scrub_options *o)
         d->is_loaded = scrub_get_hint(o, own, SCRUB_DUTY_KEY, &text, &error) == T4_OK;
     }
     if (d->is_loaded) {
-        text_open(&in, buffer_slice(&text), KIND, &format);
-        TEXT_READ_LINES(&in, duty_lines, &d->saved);
-        if (text_verdict(&in, format, FORMAT) != T4_OK)
+        if (text_decode(buffer_slice(&text), &scrub_times_text, &d->saved) != T4_OK)
             d->saved = (struct scrub_times){0};
         d->now.since_ms = d->saved.since_ms;
         d->now.seen_ms = d->saved.seen_ms;
@@ -59,9 +53,7 @@ save_duty(struct scrub_duty *d, const struct scrub_options *o)
     struct buffer text = {0};
     t4_status status;
 
-    text_begin(&text, KIND, FORMAT);
-    TEXT_LINES(&text, duty_lines, &d->now);
-    text_end(&text);
+    text_encode(&text, &scrub_times_text, &d->now);
     status = scrub_put(o->store, SCRUB_DUTY_KEY, buffer_slice(&text), o->timeout_ns);
     if (status == T4_OK)
         d->saved = d->now;

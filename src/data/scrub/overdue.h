@@ -17,6 +17,7 @@ struct scrub_times {
     uint64_t since_ms, seen_ms; /* no long stop lies between them */
     uint64_t round_ms;          /* when a round of the sleepers last succeeded */
 };
+extern const struct text_record scrub_times_text;
 
 /* Start with zeros whenever this server becomes the one that scrubs. */
 struct scrub_duty {

@@ -17,8 +17,6 @@
 #include "format/text.h"
 #include "log/leadership/leadership_int.h"
 
-#define KIND "t4-kept-lock"
-#define FORMAT 1u
 #define FILE_MAX 1024u
 
 static const struct text_line kept_lines[] = {
@@ -26,6 +24,7 @@ static const struct text_line kept_lines[] = {
     TEXT_LINE("term", TEXT_NUMBER, struct kept_lock, term),
     TEXT_LINE("revision", TEXT_NUMBER, struct kept_lock, revision),
 };
+const struct text_record kept_lock_text = TEXT_RECORD("t4-kept-lock", 1, kept_lines);
 
 /* Hosted databases and commands inherit the server's settings, but must give their locks back. */
 bool
@@ -60,15 +59,11 @@ void
 kept_lock_read(struct leadership *l)
 {
     struct buffer text = {0};
-    struct text_reader r = {.bad = true};
-    unsigned format = 0;
     t4_status status = env_read_file(l->options.env, l->data_dir, KEPT_LOCK_FILE,
                                      FILE_MAX, &text, &(struct error){0});
 
-    if (status == T4_OK)
-        text_open(&r, buffer_slice(&text), KIND, &format);
-    TEXT_READ_LINES(&r, kept_lines, &l->kept);
-    if (text_verdict(&r, format, FORMAT) != T4_OK)
+    if (status != T4_OK ||
+        text_decode(buffer_slice(&text), &kept_lock_text, &l->kept) != T4_OK)
         l->kept = (struct kept_lock){0};
     l->kept.may_exist = status != T4_E_NOTFOUND;
     buffer_free(&text);
@@ -78,9 +73,7 @@ static void
 kept_text(void *kept, const struct env_stat *st, struct buffer *out)
 {
     (void)st;
-    text_begin(out, KIND, FORMAT);
-    TEXT_LINES(out, kept_lines, kept);
-    text_end(out);
+    text_encode(out, &kept_lock_text, kept);
 }
 
 /* A failure only makes the next start wait for the store, and kept_lock_tend() tries again. */

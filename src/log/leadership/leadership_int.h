@@ -73,6 +73,7 @@ struct store_memory {
     struct previous_lock taken; /* ... from a lock that said this */
     struct chain_floor place;   /* read and accepted up to here */
 };
+extern const struct text_record store_memory_text;
 
 /* <data>/kept-lock */
 struct kept_lock {
@@ -81,6 +82,7 @@ struct kept_lock {
     int64_t revision;     /* the store has at least this one */
     bool may_exist, has_failed; /* the file; the last write.  These two are not stored */
 };
+extern const struct text_record kept_lock_text;
 
 struct probing {
     struct thread thread;
@@ -309,6 +311,15 @@ t4_status loss_skip_damaged_end(struct leadership *l, struct error *error);
 /* own_slots.c: objectlog_options.note_slot.  Any thread. */
 void own_slots_note(void *leadership, uint64_t slot, const struct segment *head,
                     const uint8_t hash[HASH_BYTES], bool is_stored);
+#define SLOT_NOTE_BYTES 152u
+struct slot_note {
+    uint64_t slot, boot;
+    struct segment head;
+    uint8_t hash[HASH_BYTES];
+    bool is_stored;
+};
+void slot_note_encode(uint8_t p[SLOT_NOTE_BYTES], const struct slot_note *n);
+bool slot_note_decode(const struct buffer *file, uint64_t position, struct slot_note *n);
 struct slots_restored {
     bool has_restored;
     uint64_t left_end; /* the slot after the highest one that is still damaged, or 0 */

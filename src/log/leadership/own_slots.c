@@ -29,22 +29,14 @@
 
 #define NAME "store-slots"
 #define NOTES 4096u
-#define NOTE_BYTES 152u
 #define CRC_OFFSET 148u
 #define INTACT_RUN 32u /* so many intact slots in a row end the search for damage */
 #define RETRY_NS (3 * SECOND)
 
-struct note {
-    uint64_t slot, boot;
-    struct segment head;
-    uint8_t hash[HASH_BYTES];
-    bool is_stored;
-};
-
 /* --- the file ----------------------------------------------------------------------- */
 
-static void
-encode_note(uint8_t p[NOTE_BYTES], const struct note *n)
+void
+slot_note_encode(uint8_t p[SLOT_NOTE_BYTES], const struct slot_note *n)
 {
     const struct segment *s = &n->head;
     const uint64_t numbers[] = {n->slot,   n->boot,        s->generation, s->term,
@@ -59,18 +51,18 @@ encode_note(uint8_t p[NOTE_BYTES], const struct note *n)
     put_u32le(p + CRC_OFFSET, crc32c(0, p, CRC_OFFSET));
 }
 
-static bool
-decode_note(const struct buffer *file, uint64_t position, struct note *n)
+bool
+slot_note_decode(const struct buffer *file, uint64_t position, struct slot_note *n)
 {
     struct segment *s = &n->head;
     uint64_t *numbers[] = {&n->slot,   &n->boot,        &s->generation, &s->term,
                            &s->writer, &s->first_index, &s->last_index, &s->committed};
     const uint8_t *p;
 
-    *n = (struct note){0};
-    if ((position + 1) * NOTE_BYTES > file->len)
+    *n = (struct slot_note){0};
+    if ((position + 1) * SLOT_NOTE_BYTES > file->len)
         return false;
-    p = file->data + position * NOTE_BYTES;
+    p = file->data + position * SLOT_NOTE_BYTES;
     for (size_t i = 0; i < 8; i++)
         *numbers[i] = get_u64le(p + 8 * i);
     memcpy(s->put_id, p + 64, PUT_ID_BYTES);
@@ -88,18 +80,18 @@ own_slots_note(void *arg, uint64_t slot, const struct segment *head,
 {
     const struct leadership *l = arg;
     struct env *env = l->options.env;
-    struct note n = {slot, l->boot_id, *head, .is_stored = is_stored};
+    struct slot_note n = {slot, l->boot_id, *head, .is_stored = is_stored};
     char *path = env_path(l->data_dir, NAME);
-    uint8_t bytes[NOTE_BYTES];
+    uint8_t bytes[SLOT_NOTE_BYTES];
     struct env_file *file;
     t4_status status =
         env->open(env->state, path, ENV_CREATE | ENV_IN_PLACE, &file, NULL);
 
     memcpy(n.hash, hash, HASH_BYTES);
-    encode_note(bytes, &n);
+    slot_note_encode(bytes, &n);
     if (status == T4_OK) {
         status = env->pwrite(env->state, file, bytes, sizeof bytes,
-                             slot % NOTES * NOTE_BYTES, NULL);
+                             slot % NOTES * SLOT_NOTE_BYTES, NULL);
         env->close(env->state, file);
     }
     /* Without its newest note, the file would make this disk look older than the store. */
@@ -110,26 +102,27 @@ own_slots_note(void *arg, uint64_t slot, const struct segment *head,
 
 /* Returns false if nothing has been recorded.  The caller must always free *out. */
 static bool
-read_notes(struct env *env, const char *data_dir, struct buffer *out, struct note *newest)
+read_notes(struct env *env, const char *data_dir, struct buffer *out,
+           struct slot_note *newest)
 {
     char *path = env_path(data_dir, NAME);
     struct env_file *file;
-    struct note n;
+    struct slot_note n;
 
     if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
-        uint8_t part[64 * NOTE_BYTES];
+        uint8_t part[64 * SLOT_NOTE_BYTES];
         size_t got = sizeof part;
 
-        while (got == sizeof part && out->len < NOTES * NOTE_BYTES &&
+        while (got == sizeof part && out->len < NOTES * SLOT_NOTE_BYTES &&
                env->pread(env->state, file, part, sizeof part, out->len, &got, NULL) ==
                    T4_OK)
             buffer_append(out, part, got);
         env->close(env->state, file);
     }
     mem_free(path);
-    *newest = (struct note){0};
+    *newest = (struct slot_note){0};
     for (uint64_t i = 0; i < NOTES; i++)
-        if (decode_note(out, i, &n) &&
+        if (slot_note_decode(out, i, &n) &&
             (n.head.term != newest->head.term ? n.head.term > newest->head.term
                                               : n.slot > newest->slot))
             *newest = n;
@@ -140,7 +133,7 @@ bool
 own_slots_are_older(const struct leadership *l, uint64_t slot)
 {
     struct buffer notes = {0};
-    struct note newest;
+    struct slot_note newest;
     bool is_older = read_notes(l->options.env, l->data_dir, &notes, &newest) &&
                     newest.head.term >= l->memory.led_term &&
                     (newest.head.last_index > l->local_end ||
@@ -161,7 +154,7 @@ own_slots_forget(struct env *env, const char *data_dir)
 
 /* A term can outlast a re-seed. */
 static bool
-is_segment_beside(const struct note *n, const struct note *newest)
+is_segment_beside(const struct slot_note *n, const struct slot_note *newest)
 {
     return !n->head.fence && n->head.term == newest->head.term &&
            epoch_of(n->slot) == epoch_of(newest->slot);
@@ -174,15 +167,15 @@ leadership_last_upload(struct env *env, const char *data_dir)
     struct chain_floor end = {0};
     uint64_t unanswered = UINT64_MAX;
     struct buffer notes = {0};
-    struct note newest, n;
+    struct slot_note newest, n;
 
     read_notes(env, data_dir, &notes, &newest);
-    for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
-        if (decode_note(&notes, i, &n) && is_segment_beside(&n, &newest) &&
+    for (uint64_t i = 0; i < notes.len / SLOT_NOTE_BYTES; i++)
+        if (slot_note_decode(&notes, i, &n) && is_segment_beside(&n, &newest) &&
             !n.is_stored && n.slot < unanswered)
             unanswered = n.slot;
-    for (uint64_t i = 0; i < notes.len / NOTE_BYTES; i++)
-        if (decode_note(&notes, i, &n) && is_segment_beside(&n, &newest) &&
+    for (uint64_t i = 0; i < notes.len / SLOT_NOTE_BYTES; i++)
+        if (slot_note_decode(&notes, i, &n) && is_segment_beside(&n, &newest) &&
             n.slot < unanswered && n.slot >= end.next_slot)
             end = (struct chain_floor){.next_slot = n.slot + 1,
                                        .term = n.head.term,
@@ -203,8 +196,8 @@ add_entry(void *raw, uint64_t index, struct t4_slice entry, struct error *error)
 
 /* Returns false if our log does not have the entries that the slot had. */
 static bool
-rebuild(const struct leadership *l, const struct manifest_object *m, const struct note *n,
-        struct buffer *object)
+rebuild(const struct leadership *l, const struct manifest_object *m,
+        const struct slot_note *n, struct buffer *object)
 {
     struct buffer raw = {0}, payload = {0};
     struct segment s = n->head;
@@ -230,12 +223,12 @@ is_replaced(struct objectlog *chain, const struct buffer *notes, uint64_t slot)
 {
     struct buffer object = {0};
     char key[SLOT_KEY_BYTES];
-    struct note n;
+    struct slot_note n;
     bool is_other;
 
     slot_key(key, slot);
-    is_other = decode_note(notes, slot % NOTES, &n) && n.slot == slot && n.is_stored &&
-               !n.head.fence &&
+    is_other = slot_note_decode(notes, slot % NOTES, &n) && n.slot == slot &&
+               n.is_stored && !n.head.fence &&
                objectlog_fetch(chain, key, SEGMENT_OBJECT_MAX, &object,
                                &(struct error){0}) == T4_OK &&
                !sha256_is(buffer_slice(&object), n.hash);
@@ -263,7 +256,7 @@ find_damaged(struct objectlog *chain, const struct buffer *notes, uint64_t newes
     for (unsigned intact = 0; status == T4_OK && state != SLOT_MARKED &&
                               intact < INTACT_RUN && slot-- > m->floor.next_slot &&
                               newest - slot < NOTES;) {
-        struct note n;
+        struct slot_note n;
 
         status = objectlog_read_slot(chain, slot, &state, error);
         intact = state == SLOT_DAMAGED ? 0 : intact + 1;
@@ -274,7 +267,7 @@ find_damaged(struct objectlog *chain, const struct buffer *notes, uint64_t newes
         }
         /* If we never saw the response, the slot may have gone to a later leader. */
         if (status == T4_OK && state == SLOT_DAMAGED &&
-            decode_note(notes, slot % NOTES, &n) && n.slot == slot &&
+            slot_note_decode(notes, slot % NOTES, &n) && n.slot == slot &&
             (n.is_stored || n.head.term == m->term))
             buffer_append(found, &n, sizeof n);
         else if (status == T4_OK && state == SLOT_DAMAGED && *others_end == 0)
@@ -291,7 +284,7 @@ own_slots_restore(const struct leadership *l, struct objectlog *chain,
     uint64_t term = objectlog_manifest(chain)->term, n_restored = 0;
     struct buffer notes = {0}, found = {0}, object = {0};
     t4_status status = T4_OK;
-    struct note n;
+    struct slot_note n;
 
     *out = (struct slots_restored){0};
     if (l->options.follow_ns == 0 && read_notes(l->options.env, l->data_dir, &notes, &n))
@@ -329,7 +322,7 @@ own_slots_restore(const struct leadership *l, struct objectlog *chain,
 /* --- in a cluster ------------------------------------------------------------------- */
 
 static t4_status
-check_once(struct leadership *l, const struct note *newest)
+check_once(struct leadership *l, const struct slot_note *newest)
 {
     struct objectlog_options options = {.env = l->options.env,
                                         .store = l->own_check.store,
@@ -377,7 +370,7 @@ check_main(void *arg)
 {
     struct leadership *l = arg;
     struct buffer notes = {0};
-    struct note newest;
+    struct slot_note newest;
     bool has_notes = read_notes(l->options.env, l->data_dir, &notes, &newest);
 
     buffer_free(&notes);

@@ -15,7 +15,6 @@
 #include "format/text.h"
 #include "log/leadership/leadership_int.h"
 
-#define FORMAT 2 /* 1 had no incarnation */
 #define FILE_MAX 4096
 #define REFUSED_NAME "store-refused"
 #define NAME "store-memory"
@@ -42,21 +41,17 @@ static const struct text_line memory_lines[] = {
     LINE(NUMBER, "last-index", place.last_index),
     LINE(DIGEST, "hash", place.hash),
 };
-#define N_LINES (sizeof memory_lines / sizeof memory_lines[0])
+const struct text_record store_memory_text =
+    TEXT_RECORD("t4-store-memory", 2, memory_lines);
 
 static bool
 parse(struct t4_slice text, struct store_memory *m)
 {
-    struct text_reader r;
-    unsigned format;
-    size_t first;
+    const struct text_record *r = &store_memory_text;
+    const struct text_record without_incarnation = {r->kind, 1, r->lines + 1, r->n - 1};
 
-    if (!text_open(&r, text, "t4-store-memory", &format) || format == 0 ||
-        format > FORMAT)
-        return false;
-    first = format < 2 ? 1 : 0; /* no incarnation */
-    text_read_lines(&r, memory_lines + first, N_LINES - first, m);
-    return text_close(&r);
+    return text_decode(text, r, m) == T4_OK ||
+           text_decode(text, &without_incarnation, m) == T4_OK;
 }
 
 /* Returns NOTFOUND if the file does not exist. */
@@ -131,12 +126,8 @@ leadership_recall(struct env *env, const char *data_dir,
 static void
 memory_text(void *arg, const struct env_stat *st, struct buffer *text)
 {
-    const struct store_memory *m = arg;
-
     (void)st;
-    text_begin(text, "t4-store-memory", FORMAT);
-    text_lines(text, memory_lines, N_LINES, m);
-    text_end(text);
+    text_encode(text, &store_memory_text, arg);
 }
 
 t4_status
