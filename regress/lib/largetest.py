@@ -4,13 +4,15 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import hashlib
 import os
+import subprocess
 
 import grpc
 
 from clustertest import retry, wait_for
 from etcdclient import api
-from t4test import EXHAUSTIVE
+from t4test import EXHAUSTIVE, T4
 
 LARGE = b"large/", b"large0"
 KEYS, LENGTH = (2_000_000, 100) if EXHAUSTIVE else (4400, 16000)
@@ -37,6 +39,14 @@ def fill(client, keys, length, lease=0):
 
 def count(client):
     return retry(client.range, *LARGE, count_only=True).count
+
+
+def digest(client):
+    total, start = hashlib.sha256(), LARGE[0]
+    while kvs := retry(client.range, start, LARGE[1], limit=20000).kvs:
+        total.update(b"".join(kv.key + kv.value for kv in kvs))
+        start = kvs[-1].key + b"\0"
+    return total.digest()
 
 
 def upload(client):
@@ -88,5 +98,20 @@ def remove(tap, name, client, how, keys=KEYS, length=LENGTH, grow=None):
 
 
 def remove_at_once(tap, name, client, how, grow=None):
+    """Returns a function that undoes it through a server.  Only the exhaustive run does, and not for a lease that would expire again."""
     keys = KEYS if EXHAUSTIVE or how is delete else KEYS // 2  # a leased key counts twice
-    tap.equal(remove(tap, name, client, how, keys, grow=grow), 1, "... and a watcher gets them all in one revision")
+    before = []
+
+    def look():
+        before.append(digest(client) if EXHAUSTIVE and how is not expire else None)
+        return grow() if grow else (client, client)
+
+    tap.equal(remove(tap, name, client, how, keys, grow=look), 1, "... and a watcher gets them all in one revision")
+    revision = client.range(b"none").header.revision
+
+    def undo(server):
+        if before[0]:
+            result = subprocess.run([T4.binary, "undo", str(revision), "--endpoints=" + server.address], capture_output=True, check=False)
+            tap.equal((result.returncode, digest(client)), (0, before[0]), "t4 undo brings every key back")
+
+    return undo

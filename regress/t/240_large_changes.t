@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """240_large_changes.t - a delete or a lease with more than 64 MiB of keys stops no server.
 
-It uses a few thousand long keys.  With T4_EXHAUSTIVE=1, it uses two million random ones of 100 bytes.
+It uses a few thousand long keys.  With T4_EXHAUSTIVE=1, it uses two million random ones of 100 bytes, and undoes their deletion.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -34,18 +34,26 @@ def verify(place):
 
 
 def single():
-    with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url]) as server:
+    for how in (delete, revoke, expire) if t4test.EXHAUSTIVE else (delete, expire):
+        with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url]) as server:
+            client = Client(server.start().address)
+            undo = remove_at_once(TAP, "one server", client, how)
+            upload(client)
+            server.kill()
+            shutil.rmtree(server.data_dir)
+            server.start()
+            TAP.ok(count(client) == 0 and client.range(b"uploaded").kvs, "it starts with an empty disk")
+            verify("--object-store=" + store.plain_url)
+            undo(server)
+
+
+def little_quota():
+    with t4test.T4(["--quota-backend-bytes=40MiB"]) as server:
         client = Client(server.start().address)
-        for how in delete, expire:
-            remove_at_once(TAP, "one server", client, how)
-            if t4test.EXHAUSTIVE:  # the history of both would exceed the default quota
-                client.call("KV/Compact", api.CompactionRequest(revision=client.status().header.revision, physical=True), 900)
-        upload(client)
-        server.kill()
-        shutil.rmtree(server.data_dir)
-        server.start()
-        TAP.ok(count(client) == 0 and client.range(b"uploaded").kvs, "it starts with an empty disk")
-        verify("--object-store=" + store.plain_url)
+        lease = client.lease_grant(3600).ID
+        fill(client, 60_000, 100, lease)
+        revoke(client, lease)
+        TAP.equal(error_of(lambda: client.put(b"next")), None, "a deletion that is not flushed yet does not use up the quota")
 
 
 def format_6():
@@ -150,7 +158,7 @@ def fixture_of_format_7():
 
 
 CASES = {"single": single, "format_6": format_6, "memory": little_memory, "stubborn": stubborn_lease, "disk": little_disk,
-         "value": largest_value, "old": stopped_by_0_6_0, "fixture": fixture_of_format_7}
+         "quota": little_quota, "value": largest_value, "old": stopped_by_0_6_0, "fixture": fixture_of_format_7}
 for case in sys.argv[1:] or CASES:
     CASES[case]()
 TAP.done()

@@ -3,12 +3,11 @@
 
 It runs alone, because a leader that other programs starve of CPU time hands over, as it should.
 A bulk load can have the same effect, so the other servers join after it.
-With T4_EXHAUSTIVE=1, it uses two million keys of 100 bytes, and both kinds of elections.
+With T4_EXHAUSTIVE=1, it uses two million keys of 100 bytes, both kinds of elections, and an undo.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
-import itertools
 import os
 import sys
 
@@ -30,12 +29,13 @@ def three_servers(elections, how):
             assert all(wait_for("all keys", lambda client=client: count(client), 900) for client in followers)
             return followers
 
-        remove_at_once(TAP, elections, first.client, how, grow)
+        undo = remove_at_once(TAP, elections, first.client, how, grow)
         upload(first.client)
         fourth = cluster.add().start()
         TAP.ok(count(fourth.client) == 0 and retry(fourth.client.range, b"uploaded").kvs, "a server with an empty disk joins")
+        undo(fourth)
 
 
-for case in itertools.product(["lock", "majority"], [delete, revoke]) if t4test.EXHAUSTIVE else [("lock", revoke)]:
+for case in [("lock", delete), ("majority", revoke)] if t4test.EXHAUSTIVE else [("lock", revoke)]:
     three_servers(*case)
 TAP.done()

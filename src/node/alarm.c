@@ -128,18 +128,19 @@ alarm_lacks_space(struct evaluation *e, const struct node_request *r)
 }
 
 /*
- * A compaction may have made room that the engine has yet to free. Only the engine thread
- * knows when that is measured. A write waits once, so a stream of compactions cannot hold it.
+ * A compaction may have made room that the engine has yet to free, and until its flush, a large
+ * deletion counts as growth.  Only the engine thread knows when that is measured.  A write waits
+ * once, so a stream of compactions cannot hold it.
  */
 static bool
-awaits_compaction(struct evaluation *e, struct node_request *r)
+awaits_engine(struct evaluation *e, struct node_request *r)
 {
     int64_t compacted = mvcc_compacted(e->core->mvcc);
 
-    if (compacted <= 0 || r->awaited_compaction != 0)
+    if (r->awaited_compaction != 0)
         return false;
     chain_free(&r->response);
-    r->awaited_compaction = compacted;
+    r->awaited_compaction = compacted > 0 ? compacted : -1;
     if (!engine_work_add_write(e->engine_work, r, e->core->options.backlog_bytes))
         apply_answer(e, r, ETCD_BACKLOG_FULL);
     return true;
@@ -150,7 +151,7 @@ alarm_refuse_space(struct evaluation *e, struct node_request *r)
 {
     bool has_alarm = has_space_alarm(e->limits);
 
-    if (!has_alarm && awaits_compaction(e, r))
+    if (!has_alarm && awaits_engine(e, r))
         return;
     if (!has_alarm && !r->dry_run && exceeds_quota(e, r))
         raise_over_quota(e, r);

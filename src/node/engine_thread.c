@@ -44,17 +44,20 @@ answer_compactions(struct engine_thread *t)
 }
 
 /*
- * Resubmits the writes whose compaction is done, or cannot go on: none runs while a
- * checkpoint is loading.  Without the lead, they would wait only to be refused.
+ * Resubmits the writes whose flushes and compaction are done, or cannot go on: none runs while
+ * a checkpoint is loading.  Without the lead, they would wait only to be refused.
  */
 static void
 resume_writes(struct engine_thread *t)
 {
     bool is_stuck = atomic_load(&t->limits->disk_full) ||
                     !mvcc_is_complete(t->core->mvcc) || !atomic_load(&t->core->leading);
-    struct node_request *r = engine_work_take_writes(
-        t->engine_work, is_stuck ? INT64_MAX : mvcc_compacted_physically(t->core->mvcc));
+    struct node_request *r;
 
+    if (!is_stuck && mvcc_frozen_count(t->core->mvcc) > 0)
+        return;
+    r = engine_work_take_writes(
+        t->engine_work, is_stuck ? INT64_MAX : mvcc_compacted_physically(t->core->mvcc));
     for (struct node_request *next; r != NULL; r = next) {
         next = r->next;
         intake_submit(t->intake, r);

@@ -39,8 +39,8 @@ void engine_work_wait_flush(struct engine_work *w);
 /* The request is answered when the engine is compacted up to its revision, or defragmented. */
 void engine_work_add(struct engine_work *w, struct node_request *r);
 /*
- * Keeps a write until r->awaited_compaction is done, and then resubmits it. False: such
- * writes would exceed max_bytes.
+ * Keeps a write until the flushes and r->awaited_compaction (-1: none) are done, and then
+ * resubmits it. False: such writes would exceed max_bytes.
  */
 bool engine_work_add_write(struct engine_work *w, struct node_request *r,
                            uint64_t max_bytes);
