@@ -236,6 +236,27 @@ class WatchStream(Stream):
         return found
 
 
+def follows_unasked(watching, writing, **options):
+    """Whether a watch that has just asked for progress hears of a write to another key, as Kubernetes' cache must.
+
+    The server does that only for a moment, which a busy machine can miss.  So we try again.
+    """
+    stream, deadline = watching.watch_stream(**options), time.monotonic() + CALL_SECONDS
+    watch_id = stream.created(b"quiet", progress_notify=True, watch_id=7).watch_id
+    try:
+        while time.monotonic() < deadline:
+            stream.progress()
+            while stream.next().watch_id != -1:
+                pass
+            revision = writing.put(b"noise").header.revision
+            while (response := stream.next(0.5)) is not None:
+                if response.watch_id == watch_id and response.header.revision >= revision:
+                    return True
+        return False
+    finally:
+        stream.cancel()
+
+
 class KeepAlive(Stream):
     def __init__(self, client):
         super().__init__(client, "Lease/LeaseKeepAlive")

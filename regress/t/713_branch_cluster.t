@@ -22,7 +22,7 @@ import grpc
 
 import t4test
 from clustertest import ALL_VOTE, Cluster, frame, retry, wait_for
-from etcdclient import api
+from etcdclient import api, follows_unasked
 from hostedtest import Hosted, t4
 from storetest import Load
 
@@ -51,6 +51,10 @@ def any_server_answers():
     tap.equal(len(a.client.prefix(b"from/").kvs), 0, "main has none of them")
     tap.equal([branch.on(server).status().header.member_id for server in cluster.servers],
               [server.id() for server in cluster.servers], "a server has one member id in all databases")
+    for watching, writing in ((a, b), (b, c), (c, a)):
+        tap.ok(follows_unasked(watching.client, writing.client) and
+               follows_unasked(branch.on(watching), branch.on(writing), metadata=[branch.header]),
+               "after a progress request, %s announces a write through %s, on main and on the branch" % (watching.name, writing.name))
     value = os.urandom(1000000)
     for server in cluster.servers:
         branch.on(server).put(b"long", value)

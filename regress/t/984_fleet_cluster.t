@@ -13,6 +13,7 @@ import grpc
 
 import t4test
 from clustertest import retry, wait_for
+from etcdclient import follows_unasked
 from fleettest import FleetCluster
 from hostedtest import Hosted
 
@@ -45,6 +46,8 @@ with FleetCluster("--upload-max-age=300ms") as cluster:
            "any server creates a database, and every server answers for it at once")
 
     blue = tenants[0]
+    tap.ok(all(follows_unasked(blue.on(watching), blue.on(writing), metadata=[blue.header]) for watching, writing in ((a, b), (b, c), (c, a))),
+           "after a progress request, each server announces a write through another")
     tap.equal(b.act(blue.name, "sleep").status, 200, "a server puts a database to sleep")
     tap.ok(wait_for("sleep", lambda: all(server.show(blue.name).get("run_state") == "asleep" for server in cluster.servers)), "on all servers")
     blue.get(c, b"k")

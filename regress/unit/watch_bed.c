@@ -607,6 +607,8 @@ on_progress(struct client *c, const Etcdserverpb__WatchResponse *r)
     if (revision > b->published || revision < c->progress_newest)
         wrong(b, "progress %lld behind %lld", (long long)revision,
               (long long)c->progress_newest);
+    if (c->open_fragment != NULL)
+        wrong(b, "progress %lld among fragments", (long long)revision);
     if (!of_one) {
         if (c->n_progress >= c->n_asked ||
             revision < c->progress_asked[c->n_progress % 256])
@@ -618,11 +620,13 @@ on_progress(struct client *c, const Etcdserverpb__WatchResponse *r)
         if (w->state != WATCHED_CREATED || w->cancel_asked ||
             (of_one && w->id != r->watch_id))
             continue;
+        if (w->newest > revision || w->progress > revision)
+            wrong(b,
+                  "watch %lld: progress %lld behind an event of %lld, or progress %lld",
+                  (long long)w->id, (long long)revision, (long long)w->newest,
+                  (long long)w->progress);
         w->notices += of_one;
         w->progress = revision;
-        if (w->newest > revision)
-            wrong(b, "watch %lld: progress %lld behind an event of %lld",
-                  (long long)w->id, (long long)revision, (long long)w->newest);
         if (!has_all(b, w, revision) || w->request.start_revision > revision ||
             (of_one && !w->request.progress_notify))
             wrong(b, "watch %lld: progress %lld, but it waits for %lld", (long long)w->id,

@@ -18,6 +18,7 @@
 #include <cmocka.h>
 
 #include "base/memory.h"
+#include "base/units.h"
 
 #define ID(n) (&(struct watch_create){.watch_id = (n)})
 
@@ -554,6 +555,116 @@ test_progress_notify(void **unused)
     watch_bed_free(b);
 }
 
+static _Atomic uint64_t stopped_ns = SECOND;
+
+static uint64_t
+stopped_clock(void *)
+{
+    return stopped_ns;
+}
+
+struct goal {
+    struct watched *watch;
+    int64_t revision;
+};
+
+static bool
+has_reached(void *arg)
+{
+    struct goal *g = arg;
+
+    return g->watch->progress >= g->revision;
+}
+
+static void
+await_progress(struct watch_bed *b, struct watched *w)
+{
+    bed_wait(b, "a notification", has_reached, &(struct goal){w, b->published});
+}
+
+/* The hub may queue a notification after the first barrier's answer, in the same turn. */
+static void
+drain(struct client *c)
+{
+    client_barrier(c);
+    client_barrier(c);
+}
+
+/* For a moment after a progress request, each new revision is announced. */
+static void
+test_progress_follows_a_request(void **)
+{
+    struct watch_bed *b = watch_bed_new();
+    const struct watch_create notify = {.progress_notify = true};
+    struct env env = *env_posix();
+    struct watched *w, *plain, *other, *future, *late;
+    struct client *c, *silent;
+    uint64_t before;
+
+    env.boot_ns = stopped_clock;
+    b->options.env = &env;
+    b->options.pace_ns = 100000;
+    watch_bed_start(b);
+    c = client_open(b, true);
+    silent = client_open(b, true);
+    w = client_watch(c, "k01", &notify);
+    plain = client_watch(c, "k01", NULL);
+    other = client_watch(silent, "k01", &notify);
+    future = client_watch(
+        c, "k01", &(struct watch_create){.progress_notify = true, .start_revision = 5});
+    drain(c);
+    bed_put(b, 2, 1);
+    drain(c);
+    assert_int_equal(w->notices, 0);
+
+    client_progress(c); /* unanswered, because one watch has not reached its start */
+    await_progress(b, w);
+    bed_put(b, 2, 1);
+    await_progress(b, w);
+    bed_put(b, 1, 1); /* an event needs no notification */
+    drain(c);
+    assert_int_equal(w->notices, 2);
+    assert_int_equal(future->notices, 0);
+    bed_put(b, 2, 1);
+    await_progress(b, future);
+    late = client_watch(
+        c, "k01", &(struct watch_create){.progress_notify = true, .start_revision = 2});
+    await_progress(b, late); /* once it has caught up, without another write */
+
+    /* A burst is thinned out, and a timer sends the last revision. */
+    for (int i = 0; i < 100; i++) {
+        bed_put(b, 2, 1);
+        client_barrier(c);
+    }
+    assert_in_range(w->notices, 4, 20);
+    stopped_ns += 5 * MILLISECOND;
+    await_progress(b, w);
+
+    /* Nothing piles up for a client that does not read. */
+    client_stop_reading(c);
+    before = c->messages;
+    for (int i = 0; i < 40; i++) {
+        stopped_ns += 2 * MILLISECOND;
+        bed_put(b, 2, 1);
+        client_barrier(silent);
+    }
+    client_read(c);
+    await_progress(b, w);
+    drain(c);
+    assert_in_range(c->messages - before, 3, 6);
+
+    before = w->notices;
+    stopped_ns += 100 * MILLISECOND;
+    bed_put(b, 2, 1);
+    drain(c);
+    drain(silent);
+    assert_int_equal(w->notices, before);
+    assert_int_equal(plain->notices + other->notices, 0);
+    client_close(c);
+    client_close(silent);
+    watch_bed_free(b);
+}
+
 /* --- a long history ----------------------------------------------------------------- */
 
 #define CLIENTS 6
@@ -566,6 +677,7 @@ random_watch(struct watch_bed *b, struct client *c, int64_t start, uint64_t *uni
     int lo = (int)chance_below(r, BED_KEYS), hi = (int)chance_below(r, BED_KEYS);
     struct watch_create o = {
         .prev_kv = chance_below(r, 2),
+        .progress_notify = chance_below(r, 2),
         .fragment = chance_below(r, 3) == 0,
         .no_put = chance_below(r, 6) == 0,
         .no_delete = chance_below(r, 6) == 0,
@@ -655,7 +767,7 @@ struct revisions {
     int steps;      /* at least; more until has_covered_enough() */
     int lose_every; /* steps between losses of the log; 0: never */
     /* results */
-    uint64_t events, fragments, compacted, answered;
+    uint64_t events, fragments, compacted, answered, notices;
 };
 
 /* Adds up what the client's watches received. */
@@ -666,6 +778,7 @@ leave(struct revisions *h, struct client *c)
     for (struct watched *w = c->watched; w != NULL; w = w->next) {
         h->events += w->events;
         h->fragments += w->fragments;
+        h->notices += w->notices;
         h->compacted += w->state == WATCHED_COMPACTED;
     }
     h->answered += c->n_progress;
@@ -714,7 +827,7 @@ has_covered_enough(struct watch_bed *b, const struct revisions *h)
     mutex_lock(&b->lock);
     saw_unsynced = b->saw_unsynced;
     mutex_unlock(&b->lock);
-    return saw_unsynced && h->events > 10000 && h->answered > 10;
+    return saw_unsynced && h->events > 10000 && h->answered > 10 && h->notices > 100;
 }
 
 static void
@@ -1007,6 +1120,7 @@ main(void)
         cmocka_unit_test(test_fragments),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_progress_notify),
+        cmocka_unit_test(test_progress_follows_a_request),
         cmocka_unit_test(test_history),
         cmocka_unit_test(test_history_with_a_large_backlog),
         cmocka_unit_test(test_history_with_little_memory),

@@ -111,6 +111,8 @@ follow_place(struct watch_hub *h, struct watcher *w, enum watcher_place place)
     w->place = (uint8_t)place;
     if (place == PLACE_SYNCED) {
         watch_index_add(&h->synced, w);
+        if (w->stream->eager_link != NULL)
+            h->announced = 0;
         return;
     }
     if (place == PLACE_BELOW) { /* first come, first served */

@@ -104,7 +104,10 @@ doze(struct watch_hub *h)
 
     if (h->retry_ns != 0 && h->retry_ns < due)
         due = h->retry_ns;
+    if (!h->pacing && streams_await_announcement(h) && h->announce_ns < due)
+        due = h->announce_ns;
     h->sleeping = true;
+    h->wake_ns = due;
     if (due == NEVER || h->ended) {
         condition_wait(&h->wake, &h->lock);
     } else {
@@ -226,6 +229,8 @@ turn(struct watch_hub *h, struct command *commands, bool stopping)
     carry_out(h, commands);
     if (!h->ended) {
         follow_passes(h);
+        if (streams_await_announcement(h))
+            streams_announce(h);
         tick(h);
         readers_measure(h);
         queues_pump(h);
@@ -268,6 +273,8 @@ borrowed_turn(struct watch_hub *h)
     follow_tail_briefly(h);
     shortage_insist(insisted);
     pace(h, h->n_batches - batches, h->entries - entries);
+    if (streams_await_announcement(h) && h->done_index == h->limit)
+        streams_announce(h);
     queues_pump(h);
     queues_tell(h);
 }
@@ -285,7 +292,8 @@ deliver(struct deferred *d)
         borrowed_turn(h);
         mutex_lock(&h->lock);
         h->borrowed = false;
-        if (!h->sleeping || h->pacing || has_work(h))
+        if (!h->sleeping || h->pacing || has_work(h) ||
+            (streams_await_announcement(h) && h->announce_ns < h->wake_ns))
             condition_signal(&h->wake);
     }
     mutex_unlock(&h->lock);

@@ -18,6 +18,7 @@
  *  (2) once the first fragment of a batch is sent, the rest is sent before anything else,
  *      because clients join fragments without looking at what comes between
  *  (3) backlog = sum of the charges of the batches in queue and pieces
+ *  (4) a watcher has at most one notification in the queue, behind all of its events
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -116,6 +117,28 @@ queue_answer(struct watch_stream *s, enum item_kind kind, int64_t watch_id,
     s->n_progress += kind == ITEM_PROGRESS;
     put(s, i);
     return i;
+}
+
+static void
+drop_notice(struct watcher *w)
+{
+    if (w->notice == NULL)
+        return;
+    take(w->stream, w->notice);
+    mem_free(w->notice);
+    w->notice = NULL;
+}
+
+/* Raising a waiting one in place could put it ahead of an older answer for the stream. */
+void
+queue_notice(struct watcher *w, uint64_t now_ns)
+{
+    ASSERT(w->place == PLACE_SYNCED && w->told <= w->stream->hub->done);
+    drop_notice(w);
+    w->idle_since_ns = now_ns;
+    w->told = w->stream->hub->done;
+    w->notice = queue_answer(w->stream, ITEM_NOTICE, w->id, w->told);
+    w->notice->watcher = w;
 }
 
 /* True if memory is short, and streams whose clients do not read must get less. */
@@ -229,6 +252,8 @@ queue_event(struct watcher *w, int64_t revision, struct block *event)
     if (!queue_has_revision(w, revision)) {
         size_t full = is_tight(s->hub) ? WATCH_STREAM_SHARE : widened(s, BATCH_BYTES);
 
+        drop_notice(w); /* the event says more, and may join a batch ahead of it */
+        w->told = revision;
         if (b == NULL || b->seal != s->seal || b->events.length >= full ||
             b->revisions >= BATCH_REVISIONS)
             b = batch_new(w);
@@ -293,11 +318,7 @@ queue_drop(struct watcher *w)
         batch_free(s, b);
     }
     w->last = NULL;
-    if (w->notice != NULL) {
-        take(s, w->notice);
-        mem_free(w->notice);
-        w->notice = NULL;
-    }
+    drop_notice(w);
     queue_mark_dirty(s); /* there is room again, so stalled watchers may continue */
 }
 

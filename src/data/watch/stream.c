@@ -11,7 +11,8 @@
  * the hub has not reached yet, and answers that the client does not read; beyond them,
  * the stream is ended.
  *
- * Entry points: stream_command(), streams_notify(), streams_end().  Runs in the hub's turn.
+ * Entry points: stream_command(), streams_notify(), streams_announce(), streams_end().  Runs in
+ * the hub's turn.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -21,6 +22,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/watch/watch_int.h"
 #include "format/wire/etcd_error.h"
 
@@ -29,6 +31,11 @@
 #define ANSWERS_SPARE 4096 /* unread answers allowed, plus one for each watcher */
 #define CHARGE_STEP 4096u
 #define PROGRESS_MAX 128 /* unanswered progress requests; further ones are dropped */
+#define EAGER_NS (150 * MILLISECOND) /* Kubernetes asks again after 100 ms */
+/* What an announcement costs, in messages; see streams_announce(). */
+#define ANNOUNCEMENT_MIN 10u
+#define ANNOUNCEMENT_BURST 100u
+#define WATCHERS_PER_MESSAGE 100u
 
 /* --- watchers by id ----------------------------------------------------------------- */
 
@@ -122,6 +129,7 @@ watcher_free(struct watcher *w)
     s->latest_left |= w->start == s->latest_start;
     s->n_watchers--;
     h->n_watchers--;
+    s->n_notified -= w->progress_notify;
     h->n_notified -= w->progress_notify;
     s->watcher_bytes -= bytes_of(w);
     stream_settle(s);
@@ -187,6 +195,7 @@ watcher_new(struct watch_stream *s, const struct watch_create *c, int64_t id)
     id_add(h, w);
     s->n_watchers++;
     h->n_watchers++;
+    s->n_notified += w->progress_notify;
     h->n_notified += w->progress_notify;
     s->watcher_bytes += bytes_of(w);
     stream_settle(s);
@@ -289,6 +298,7 @@ create(struct watch_stream *s, const struct watch_create *c)
     }
     w = watcher_new(s, c, id);
     w->next = w->start > 0 ? w->start : now + 1;
+    w->told = w->next - 1;
     notice_later(h, w->start, now);
     queue_answer(s, ITEM_CREATED, id, now);
     follow_place(h, w, w->next > now ? PLACE_SYNCED : PLACE_WAITING);
@@ -329,6 +339,32 @@ has_future(struct watch_stream *s, int64_t now)
     return s->latest_start > now;
 }
 
+static void
+begin_eager(struct watch_stream *s)
+{
+    struct watch_hub *h = s->hub;
+
+    s->eager_until_ns = env_now_ns(h->options.env) + EAGER_NS;
+    if (s->eager_link != NULL)
+        return;
+    s->eager_next = h->eager;
+    s->eager_link = &h->eager;
+    if (h->eager != NULL)
+        h->eager->eager_link = &s->eager_next;
+    h->eager = s;
+}
+
+static void
+end_eager(struct watch_stream *s)
+{
+    if (s->eager_link == NULL)
+        return;
+    *s->eager_link = s->eager_next;
+    if (s->eager_next != NULL)
+        s->eager_next->eager_link = s->eager_link;
+    s->eager_link = NULL;
+}
+
 /*
  * The message speaks for the current revision.  Events from now on are newer, so they
  * must go into batches after it.
@@ -338,11 +374,63 @@ progress(struct watch_stream *s)
 {
     int64_t now = s->hub->done;
 
+    if (s->n_notified > 0)
+        begin_eager(s);
     if (s->watchers == NULL || s->n_progress >= PROGRESS_MAX || s->n_unsynced > 0 ||
-        has_future(s, now))
+        has_future(s, now)) {
+        s->hub->announced = 0; /* some of its watchers may be told all the same */
         return;
+    }
     queue_answer(s, ITEM_PROGRESS, -1, now);
+    s->answered = now;
     s->seal++;
+}
+
+/* Returns the number of notifications. */
+static uint64_t
+announce(struct watch_stream *s, uint64_t now_ns)
+{
+    int64_t now = s->hub->done;
+    uint64_t n = 0;
+
+    for (struct watcher *w = s->watchers; w != NULL; w = w->stream_next)
+        if (w->progress_notify && is_synced(w, now) && w->told < now) {
+            queue_notice(w, now_ns);
+            n++;
+        }
+    return n;
+}
+
+/*
+ * Kubernetes answers a read once its watch has reached the store's revision, but asks for
+ * progress only every 100 ms.  So until it may ask again, we tell it of each new revision.
+ *
+ * A token bucket thins these announcements out under heavy writes.  The hub's timer sends the
+ * one that was held back.
+ */
+void
+streams_announce(struct watch_hub *h)
+{
+    uint64_t now_ns = env_now_ns(h->options.env), messages = 0, watchers = 0;
+    uint64_t burst_ns = ANNOUNCEMENT_BURST * h->options.pace_ns;
+
+    if (now_ns < h->announce_ns)
+        return;
+    h->announced = h->done;
+    for (struct watch_stream *s = h->eager, *next; s != NULL; s = next) {
+        next = s->eager_next;
+        if (now_ns >= s->eager_until_ns) {
+            end_eager(s);
+        } else if (s->answered < h->done) {
+            messages += announce(s, now_ns);
+            watchers += s->n_watchers;
+        }
+    }
+    if (messages > 0 && messages < ANNOUNCEMENT_MIN)
+        messages = ANNOUNCEMENT_MIN;
+    if (h->announce_ns + burst_ns < now_ns)
+        h->announce_ns = now_ns - burst_ns;
+    h->announce_ns += (messages + watchers / WATCHERS_PER_MESSAGE) * h->options.pace_ns;
 }
 
 uint64_t
@@ -361,9 +449,7 @@ streams_notify(struct watch_hub *h, uint64_t now_ns)
                 oldest_ns = w->idle_since_ns < oldest_ns ? w->idle_since_ns : oldest_ns;
                 continue;
             }
-            w->idle_since_ns = now_ns;
-            w->notice = queue_answer(s, ITEM_NOTICE, w->id, h->done);
-            w->notice->watcher = w;
+            queue_notice(w, now_ns);
         }
     return oldest_ns + interval;
 }
@@ -377,6 +463,7 @@ let_go(struct watch_stream *s)
         queue_drop(s->watchers);
         watcher_free(s->watchers);
     }
+    end_eager(s);
     queue_free(s);
     s->sending = 0;
     stream_settle(s);

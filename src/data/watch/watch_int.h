@@ -77,6 +77,7 @@ struct watcher {
     struct batch *first, *last; /* its batches in the stream's queue */
     struct item *notice;        /* its progress notification in the queue */
     uint64_t idle_since_ns;     /* for progress_notify */
+    int64_t told;               /* revision of its last event or notification */
     /* In the index; for single keys, the next and the previous one in the bucket. */
     struct watcher *left, *right;
     struct t4_slice key, end; /* in `bytes`; end empty: a single key, or `open` */
@@ -174,7 +175,7 @@ struct watch_stream {
     bool dirty; /* in hub.dirty: there may be something to send */
     bool ended; /* end() was called: nothing more is sent */
     struct watcher *watchers, *stalled;
-    uint32_t n_watchers, n_unsynced;
+    uint32_t n_watchers, n_unsynced, n_notified;
     int64_t next_id;
     int64_t latest_start;  /* no watcher starts later than this */
     bool latest_left;      /* the watcher with that start has left */
@@ -184,6 +185,9 @@ struct watch_stream {
     uint32_t n_answers;  /* items other than events */
     uint32_t n_progress; /* how many of them are ITEM_PROGRESS */
     uint64_t seal;       /* changes when waiting batches may not take more revisions */
+    int64_t answered;    /* revision of the last ITEM_PROGRESS */
+    struct watch_stream *eager_next, **eager_link; /* in hub.eager, or NULL */
+    uint64_t eager_until_ns;
     /* The batch that is being sent in fragments; not in the queue. */
     struct batch *pieces;
     uint32_t piece; /* its next event */
@@ -270,9 +274,10 @@ struct watch_hub {
     struct command *head, **tail;              /* [lock] */
     bool sleeping, stopping, stopped, exiting; /* [lock] */
     _Atomic bool pausing;                      /* [written with lock] */
-    bool paused;                               /* [lock] */
-    bool borrowed;                             /* [lock] a publisher has the turn */
-    int stop_error;                            /* [lock] */
+    uint64_t wake_ns;    /* [lock] when the sleeping thread's timer is due */
+    bool paused;         /* [lock] */
+    bool borrowed;       /* [lock] a publisher has the turn */
+    int stop_error;      /* [lock] */
     _Atomic int refusal; /* [written with lock] see watch_hub_refuse() */
     /* leaf; these three must be read together. */
     struct mutex published_lock;
@@ -320,6 +325,9 @@ struct watch_hub {
     uint32_t n_messages; /* for metric_sample() */
     uint64_t n_notified; /* watchers with progress_notify */
     uint64_t next_tick_ns;
+    struct watch_stream *eager; /* those that have just asked for progress */
+    int64_t announced;          /* they have been told of this revision; 0: look again */
+    uint64_t announce_ns;       /* they are told nothing more before this time */
     uint64_t
         retry_ns; /* when streams that got no memory at all try again; 0: none waits */
     struct readers readers;
@@ -366,6 +374,13 @@ void watcher_compacted(struct watcher *w, int64_t compacted);
  * the earliest time at which the next can be due.
  */
 uint64_t streams_notify(struct watch_hub *h, uint64_t now_ns);
+/* Announces hub.done to streams that have just asked for progress, unless it is too soon. */
+void streams_announce(struct watch_hub *h);
+static inline bool
+streams_await_announcement(const struct watch_hub *h)
+{
+    return h->eager != NULL && h->announced != h->done;
+}
 
 /* readers.c: cheap enough for every turn. */
 void readers_measure(struct watch_hub *h);
@@ -376,6 +391,8 @@ void survey_run(struct watch_hub *h, struct watch_survey *survey);
 /* queue.c */
 struct item *queue_answer(struct watch_stream *s, enum item_kind kind, int64_t watch_id,
                           int64_t revision);
+/* Tells a synced watcher that it has everything up to hub.done. */
+void queue_notice(struct watcher *w, uint64_t now_ns);
 /* Returns true if the stream has room for the events of another revision. */
 bool queue_has_room(const struct watch_stream *s);
 /* Returns true if the watcher already has an event of this revision. */
