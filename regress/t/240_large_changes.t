@@ -48,10 +48,10 @@ def single():
 
 
 def little_quota():
-    with t4test.T4(["--quota-backend-bytes=40MiB"]) as server:
+    with t4test.T4(["--quota-backend-bytes=68MiB"]) as server:
         client = Client(server.start().address)
         lease = client.lease_grant(3600).ID
-        fill(client, 60_000, 100, lease)
+        fill(client, 120_000, 100, lease)
         revoke(client, lease)
         TAP.equal(error_of(lambda: client.put(b"next")), None, "a deletion that is not flushed yet does not use up the quota")
 

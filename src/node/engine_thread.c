@@ -44,20 +44,25 @@ answer_compactions(struct engine_thread *t)
 }
 
 /*
- * Resubmits the writes whose flushes and compaction are done, or cannot go on: none runs while
- * a checkpoint is loading.  Without the lead, they would wait only to be refused.
+ * Resubmits the writes whose compaction is done, once the engine's size has settled, or if it
+ * cannot: no compaction runs while a checkpoint is loading.  Without the lead, they would wait
+ * only to be refused.
  */
 static void
 resume_writes(struct engine_thread *t)
 {
-    bool is_stuck = atomic_load(&t->limits->disk_full) ||
-                    !mvcc_is_complete(t->core->mvcc) || !atomic_load(&t->core->leading);
+    struct mvcc *mvcc = t->core->mvcc;
+    int64_t compacted = mvcc_compacted_physically(mvcc);
+    bool is_stuck = atomic_load(&t->limits->disk_full) || !mvcc_is_complete(mvcc) ||
+                    !atomic_load(&t->core->leading);
+    /* The slices after a flush shrink the counts.  A later compaction is not waited for. */
+    bool is_settling = mvcc_frozen_count(mvcc) > 0 ||
+                       (t->status == T4_OK && compacted >= mvcc_compacted(mvcc));
     struct node_request *r;
 
-    if (!is_stuck && mvcc_frozen_count(t->core->mvcc) > 0)
+    if (is_settling && !is_stuck)
         return;
-    r = engine_work_take_writes(
-        t->engine_work, is_stuck ? INT64_MAX : mvcc_compacted_physically(t->core->mvcc));
+    r = engine_work_take_writes(t->engine_work, is_stuck ? INT64_MAX : compacted);
     for (struct node_request *next; r != NULL; r = next) {
         next = r->next;
         intake_submit(t->intake, r);
