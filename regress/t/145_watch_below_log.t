@@ -49,6 +49,10 @@ def write(etcdclient, client, chance):
                     request_delete_range=api.DeleteRangeRequest(key=keys[0]))])
         else:
             client.put(key, value)
+        if i == STEPS // 2:
+            client.put(b"z", b"old")
+            client.txn(success=[api.RequestOp(request_delete_range=api.DeleteRangeRequest(key=b"z", range_end=b"\0")),
+                                api.RequestOp(request_put=api.PutRequest(key=b"z", value=b"new"))])
     return deletions
 
 
@@ -58,6 +62,7 @@ def watches(etcdclient, compacted, newest):
     everything = {"key": b"\0", "range_end": b"\0"}
     return {
         "everything": dict(everything, start_revision=compacted),
+        "a key that is deleted and put at once": {"key": b"z", "start_revision": compacted, "prev_kv": True},
         "everything, with previous values": dict(
             everything, start_revision=compacted, prev_kv=True),
         "everything, later": dict(everything, start_revision=compacted + 200),
@@ -110,6 +115,12 @@ def main():
         client.compact(compacted, physical=True)  # this flushes everything to the engine
         before = collect(etcdclient, client, compacted, newest)
         TAP.equal(storetest.metric(server, "t4_watch_scans_total"), 0, "the log holds the whole history")
+        events = [etcdclient.api.WatchResponse().events.add() for _ in before["a key that is deleted and put at once"]]
+        for event, encoded in zip(events, before["a key that is deleted and put at once"], strict=True):
+            event.ParseFromString(encoded)
+        TAP.equal([(e.type == e.DELETE, e.kv.value, e.prev_kv.value) for e in events],
+                  [(False, b"old", b""), (True, b"", b"old"), (False, b"new", b"")],
+                  "a transaction that deletes a key and puts it again has both events, as in etcd")
         client.close()
         TAP.equal(server.stop(), 0, "clean stop")
         segments = sorted(glob.glob(os.path.join(server.data_dir, "wal", "*.wal")))

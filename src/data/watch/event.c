@@ -228,6 +228,18 @@ give_out(struct event *e, struct watch_index *ix, struct error *error)
         (long long)e->kv.mod_revision, status_text(e->status));
 }
 
+/* Also precedes the put of a key that its revision has deleted first, which stores only the put. */
+static t4_status
+give_deletion(struct watch_hub *h, struct watch_index *ix, struct t4_slice key,
+              int64_t revision, struct error *error)
+{
+    struct event e = {.hub = h,
+                      .type = WIRE_EVENT_DELETE,
+                      .kv = {.key = key, .mod_revision = revision}};
+
+    return give_out(&e, ix, error);
+}
+
 t4_status
 events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice bytes,
                 int64_t *revision, struct error *error)
@@ -242,7 +254,7 @@ events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice byt
     *revision = entry.revision;
     for (uint32_t i = 0; i < entry.mutations; i++) {
         struct event e = {.hub = h, .status = T4_OK};
-        t4_status status;
+        t4_status status = T4_OK;
 
         if (!entry_next(&r, &m))
             return error_set(error, T4_E_CORRUPT,
@@ -257,7 +269,10 @@ events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice byt
                                   .mod_revision = entry.revision,
                                   .version = m.version,
                                   .lease = m.lease};
-        status = give_out(&e, ix, error);
+        if (m.flags & MUTATION_RECREATES)
+            status = give_deletion(h, ix, m.key, entry.revision, error);
+        if (status == T4_OK)
+            status = give_out(&e, ix, error);
         if (status != T4_OK)
             return status;
     }
@@ -292,12 +307,23 @@ t4_status
 events_of_version(struct watch_hub *h, struct watch_index *ix, struct t4_slice key,
                   int64_t revision, bool deleted, struct error *error)
 {
-    struct event e = {.hub = h,
-                      .type = deleted ? WIRE_EVENT_DELETE : WIRE_EVENT_PUT,
-                      .kv = {.key = key, .mod_revision = revision},
-                      .unread = !deleted,
-                      .status = T4_OK};
+    struct event e = {
+        .hub = h, .type = WIRE_EVENT_PUT, .kv = {.key = key, .mod_revision = revision}};
 
+    if (deleted)
+        return give_deletion(h, ix, key, revision, error);
+    e.status = read_value(&e);
+    if (e.status == T4_OK && !may_have_previous(&e)) {
+        bool reads_all = h->reads_all;
+        t4_status status = previous(h, &e.kv, &(struct key_value){});
+
+        if (status == T4_OK && give_deletion(h, ix, key, revision, error) != T4_OK)
+            return error->status;
+        if (status != T4_OK && status != T4_E_NOTFOUND)
+            e.status = status;
+        e.unread =
+            e.status == T4_OK && !reads_all; /* previous() has replaced the reader */
+    }
     return give_out(&e, ix, error);
 }
 
