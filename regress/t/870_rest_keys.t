@@ -82,6 +82,8 @@ def errors():
             (R.put("/keys/a", b"", {"If-Match": "W/1"}), "invalid-request", '"42"'),
             (R.put("/keys/a", b"x" * 1600000), "too-large", "--max-request-bytes"),
             (R.post("/leases", {"ttl": 5}, {"Idempotency-Key": "k"}), "invalid-request", "does not support"),
+            (R.post("/txn", b""), "invalid-request", "the body is empty"),
+            (R.put("/quotas/users/ann", b""), "invalid-request", "the body is empty"),
             (R.post("/txn", b"{"), "invalid-request", "line 1"),
             (R.post("/txn", {"then": [{"put": {"key": 1}}]}), "invalid-request", "then/0/put/key"),
             (R.post("/txn", {"then": [{"delete": {}}]}), "invalid-request", '"prefix"'),

@@ -148,8 +148,11 @@ read_body(struct rest_call *c)
         type != NULL && strncasecmp(type, MEDIA_JSON, strlen(MEDIA_JSON)) == 0;
     bool valid, is_raw = c->route->raw_body != NULL && !says_json;
     struct t4_slice text = c->http->body;
-    json_t *body = is_raw || text.len == 0 ? json_object() : parse_body(c, text);
+    json_t *body;
 
+    if (text.len == 0 && c->route->needs_body)
+        return rest_fail(c, PROBLEM_INVALID, "the body is empty; send a JSON object");
+    body = is_raw || text.len == 0 ? json_object() : parse_body(c, text);
     if (is_raw)
         rest_set_bytes(body, c->route->raw_body, text);
     valid = body != NULL && validate(c, NULL, c->route->body, body);

@@ -224,7 +224,7 @@ const struct rest_route rest_database_routes[] = {
           .doc = "It does not wake the database.", .params = named, .response = result_fields),
     ROUTE(PATCH, "/databases/{name}", set_database, "Change a database's settings", FLEET,
           .doc = "It replaces the settings that the body has, and of `limits` only the given ones.",
-          .params = named,
+          .params = named, .needs_body = true,
           .body = FIELDS(INCLUDE(setting_fields),
                          OPTIONAL("disarm", BOOL, "End its alarms and those of its branches. A quota with room also ends `NOSPACE`."),
                          OPTIONAL("root_password", TEXT, "A new password for its user root.",

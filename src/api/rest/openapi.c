@@ -205,7 +205,7 @@ describe_request(struct side side, json_t *operation, const struct rest_route *r
         return;
     }
     EACH_FIELD (w, r->body)
-        if (w.field->required)
+        if (w.field->required || r->needs_body)
             rest_set_bool(body, "required", true);
 }
 

@@ -63,6 +63,8 @@ struct rest_route {
     const struct rest_field *body;
     /* A body that is not application/json becomes this member of `body`. */
     const char *raw_body;
+    bool
+        needs_body; /* although every member is optional: an empty one is surely a mistake */
     const struct rest_field *response; /* NULL, without `media`: 204 */
     const char *media;                 /* the type that rest_send() sends */
     unsigned status, other_status;     /* of a success; the default is 200 */

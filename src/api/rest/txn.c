@@ -367,7 +367,7 @@ const struct rest_route rest_txn_routes[] = {
     ROUTE(POST, "/txn", run_transaction, "Run a transaction",
           .doc = "All writes get one revision. A failed condition is not an error.",
           .access = REST_RIGHTS, .dry_run = true, .idempotent = true,
-          .body = transaction,
+          .body = transaction, .needs_body = true,
           .response = FIELDS(
               REQUIRED("revision", INT64, "The revision after the request."),
               INCLUDE(outcome),
