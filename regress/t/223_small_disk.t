@@ -8,6 +8,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import http.client
 import os
 import re
 import shutil
@@ -154,6 +155,15 @@ def output_of(server, *words):
     return done.stdout + done.stderr
 
 
+def probes(server):
+    def status(path):
+        with contextlib.closing(http.client.HTTPConnection(server.address, timeout=60)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().status
+
+    return [status(path) for path in ("/health?exclude=NOSPACE", "/healthz/leader", "/health?exclude=NOSPACE&serializable=true", "/readyz")]
+
+
 def starts_on_full_disk():
     with stopped_server() as (server, disk, move):
         with start_without_a_byte(server) as client:
@@ -175,8 +185,10 @@ def starts_on_full_disk():
         server.stop()
         with start_without_a_byte(server) as client:
             TAP.ok(refuses_delete(client), "it also refuses after a stop that could not release the lock", server.log_tail())
+            TAP.equal(probes(server), [503, 503, 200, 200], "it is not healthy, but needs no restart, and gets reads")
             disk.good()
             is_deleted = until(lambda: error_of(lambda: client.delete(b"key")) is None)
+            TAP.ok(until(lambda: probes(server) == [200] * 4), "it is healthy once it accepts writes")
         server.kill()
         done = move()
         TAP.ok(is_deleted and done.returncode == 1 and "not shut down properly" in done.stderr,

@@ -4,7 +4,9 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import hashlib
+import http.client
 import json
 import os
 import sys
@@ -173,6 +175,9 @@ def bad_disk(stops):
             said = failure(client.put, fault.encode())
             TAP.equal(("audit log" in said, client.range(fault.encode()).count), (stops, 1 - stops),
                       "%s: writes %s, and reads continue" % (fault, "stop" if stops else "continue"))
+            with contextlib.closing(http.client.HTTPConnection(server.address, timeout=60)) as probe:
+                probe.request("GET", "/health")
+                TAP.equal(probe.getresponse().status, 503 if stops else 200, fault + ": /health tells whether they do")
             disk.good()
             TAP.ok(until(lambda: metric(server, "t4_audit_log_failing") == 0 and
                          has_key(server.audit, fault)) and failure(client.put, b"k") == "OK",

@@ -39,10 +39,13 @@ static void
 look_at_single_server(struct node *n, struct node_health *h)
 {
     struct leadership_view store = {.state = LEADERSHIP_LEADING};
-    bool leads;
+    bool leads, is_stuck = false;
 
-    if (n->core.leadership != NULL)
+    if (n->core.leadership != NULL) {
         leadership_look(n->core.leadership, &store);
+        is_stuck = leadership_is_stuck(n->core.leadership);
+    }
+    h->refuses_writes = is_stuck || store.refuses_writes;
     leads = atomic_load(&n->core.leading) && store.state == LEADERSHIP_LEADING;
     /* No other server could answer, so an outage of the store must not drive clients away. */
     h->is_ready = leads;
@@ -50,7 +53,7 @@ look_at_single_server(struct node *n, struct node_health *h)
         h->leader = n->core.identity.member_id;
     if (!leads)
         explain(h, store.state == LEADERSHIP_DEPOSED ? "deposed, " : "", store.why);
-    else if (n->core.leadership != NULL && leadership_is_stuck(n->core.leadership))
+    else if (is_stuck)
         explain(h, "the log is damaged, and the object store lacks that part: ",
                 "writes are refused; run t4 snapshot save before you stop this server");
     else if (store.refuses_writes)
@@ -213,6 +216,7 @@ node_health(struct node *n, struct node_health *out)
     if (disk.is_gone) /* the built-in store fails too, but this matters more */
         explain(out, "the log was removed from the data directory: ",
                 "writes are refused; run t4 snapshot save before you stop this server");
+    out->refuses_writes |= disk.is_gone;
     out->leads = out->leader == n->core.identity.member_id;
     if (out->is_ready && atomic_load(&n->restoring.is_stalled)) {
         out->is_ready = false;

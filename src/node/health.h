@@ -15,12 +15,13 @@
 #include "node/node.h"
 
 struct node_health {
-    uint64_t leader;   /* the member that accepts writes, or 0 */
-    bool leads;        /* that is this server */
-    bool is_ready;     /* it can answer or forward every request, or is a standby */
-    bool holds_writes; /* it leads, and `why` keeps it from taking some or all writes */
-    bool blames_clock; /* `why` is about clocks, so any other problem matters more */
-    char why[600];     /* why it is not ready. If it is: what is degraded, or empty */
+    uint64_t leader;     /* the member that accepts writes, or 0 */
+    bool leads;          /* that is this server */
+    bool is_ready;       /* it can answer or forward every request, or is a standby */
+    bool holds_writes;   /* it leads, and `why` keeps it from taking some or all writes */
+    bool refuses_writes; /* all of them, although it may be ready for reads */
+    bool blames_clock;   /* `why` is about clocks, so any other problem matters more */
+    char why[600];       /* why it is not ready. If it is: what is degraded, or empty */
     struct clock_view clock;
 };
 

@@ -47,6 +47,9 @@ service_health(const struct service *s, struct node_health *out)
 {
     node_health(s->node, out);
     service_conceal(s, out->why);
+    out->refuses_writes |= s->options.auth.audit_stops_writes &&
+                           s->options.audit != NULL &&
+                           audit_file_is_failing(s->options.audit);
     if (service_mirror_is_behind(s)) {
         out->is_ready = out->blames_clock = false;
         snprintf(out->why, sizeof out->why,

@@ -98,6 +98,7 @@ view_now(struct http_server *s, struct http_request *r)
     v.nospace = status.nospace;
     v.corrupt = status.corrupt;
     service_health(service, &s->health);
+    v.refuses_writes = s->state == HTTP_READY && s->health.refuses_writes;
     if (s->state == HTTP_READY && (!s->health.is_ready || s->health.why[0] != '\0')) {
         v.state = s->health.is_ready ? HTTP_DEGRADED : HTTP_NOT_LEADING;
         v.reason = reason_for(s, r, s->health.why);
@@ -125,12 +126,14 @@ static unsigned
 page_leader(struct http_server *s, struct http_request *r, struct buffer *out)
 {
     struct probe_view v = view_now(s, r);
+    bool leads = serves(&v) && (service_of(s, r) == NULL || s->health.leads);
 
-    if (serves(&v) && (service_of(s, r) == NULL || s->health.leads)) {
+    if (leads && !v.refuses_writes) {
         buffer_append_text(out, "ok\n");
         return MHD_HTTP_OK;
     }
-    buffer_printf(out, "not leading%s%s\n", v.reason[0] != '\0' ? ": " : "", v.reason);
+    buffer_printf(out, "%s%s%s\n", leads ? "writes are refused" : "not leading",
+                  v.reason[0] != '\0' ? ": " : "", v.reason);
     return MHD_HTTP_SERVICE_UNAVAILABLE;
 }
 

@@ -163,6 +163,10 @@ answer_health(const struct probe_view *v, const struct probe_query *q,
         buffer_append_text(&reason, "ALARM CORRUPT");
     else if (v->state == HTTP_NOT_LEADING && !q->serializable)
         buffer_append_text(&reason, "RAFT NO LEADER");
+    /* A liveness probe asks with `serializable`, and a restart could lose the data. */
+    else if (v->refuses_writes && !q->serializable)
+        buffer_printf(&reason, "writes are refused%s%s", v->reason[0] != '\0' ? ": " : "",
+                      v->reason);
     else
         check_serializable(v, &reason);
     good = reason.len == 0;

@@ -12,7 +12,7 @@
 struct probe_view {
     enum http_state state;
     const char *reason; /* of the state; "" if there is none */
-    bool nospace, corrupt;
+    bool nospace, corrupt, refuses_writes;
 };
 
 /* The request's query parameters. */
