@@ -35,7 +35,7 @@ log_key(const struct keyring *r, int32_t level, const struct key *key, const cha
 }
 
 /* [reloading] Two secrets under one ID would leave objects that no list can open. */
-static void
+static bool
 adopt(struct keyring *r, const struct key_list *fresh)
 {
     bool rotates = strcmp(fresh->key[0].id, r->list.key[0].id) != 0;
@@ -48,7 +48,7 @@ adopt(struct keyring *r, const struct key_list *fresh)
                 r, T4_LOG_ERROR, old,
                 "has a new secret, so the new list is ignored; restore the old secret, "
                 "and give the new one its own ID");
-            return;
+            return false;
         }
     }
     for (const struct key *old = r->list.key; old < r->list.key + r->list.n; old++)
@@ -61,6 +61,7 @@ adopt(struct keyring *r, const struct key_list *fresh)
     r->has_keys = true;
     if (rotates)
         log_key(r, T4_LOG_INFO, &fresh->key[0], "now seals new objects");
+    return true;
 }
 
 /* [reloading] */
@@ -69,8 +70,14 @@ reload(struct keyring *r)
 {
     struct key_list fresh;
 
-    if (r->source != KEYS_IN_VARIABLE && source_read(r, NULL, &fresh) == T4_OK)
-        adopt(r, &fresh);
+    if (r->source == KEYS_IN_VARIABLE)
+        return;
+    if (source_read(r, NULL, &fresh) == T4_OK)
+        r->problem = adopt(r, &fresh) ? NULL : "one of the IDs has another secret now";
+    else if (r->has_keys)
+        r->problem = r->source == KEYS_IN_FILE
+                         ? "the key file is unreadable, empty or malformed"
+                         : "the key command fails, or prints no valid list";
     explicit_bzero(&fresh, sizeof fresh);
 }
 

@@ -13,6 +13,7 @@
 
 #define KEY_OF TEXT("seal/key-of/")
 #define ALL_KEYS TEXT("seal/keys")
+#define PROBLEM TEXT("seal/problem")
 
 /* --- the table ---------------------------------------------------------------------- */
 
@@ -77,6 +78,11 @@ seal_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_t
 
     if (key.len == ALL_KEYS.len && starts_with(key, ALL_KEYS))
         return get_key_ids(s, call, sink, arg, info);
+    if (key.len == PROBLEM.len && starts_with(key, PROBLEM)) {
+        const char *problem = s->keyring->problem;
+
+        return answer(problem != NULL ? problem : "", sink, arg, info);
+    }
     if (starts_with(key, KEY_OF))
         return get_key_id(s, call,
                           (struct t4_slice){key.data + KEY_OF.len, key.len - KEY_OF.len},

@@ -47,6 +47,8 @@ struct keyring {
     pthread_cond_t stop;
     _Atomic bool stopping; /* set under the lock */
     _Atomic bool has_keys, has_tried;
+    const char
+        *_Atomic problem; /* why the last reload left the list as it was; or NULL */
     struct key_list list; /* [lock] */
 };
 

@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import base64
 import hashlib
+import json
 import os
 import random
 import subprocess
@@ -182,6 +183,11 @@ def needed(family, *flags):
     return {row[0]: int(row[3]) for row in rows if row[1] in ("current", "needed")}
 
 
+def lost_keys(server):
+    findings = json.loads(ask(server, "doctor", "--json")[1])["findings"]
+    return "".join(f["reason"] for f in findings if (f["check"], f["severity"]) == ("seal_key_lost", "critical"))
+
+
 def database():
     with Family() as family:
         store = family.store
@@ -194,8 +200,12 @@ def database():
         forked = everything(main.client)
         save_keys(store, "old" + NEW[3:])
         TAP.ok(until(lambda: "has a new secret" in main.log()), "a reused ID is refused")
+        TAP.ok(until(lambda: "another secret" in lost_keys(main)), "t4 doctor reports it as critical")
+        os.unlink(store.environment["T4_OBJECT_STORE_ENCRYPTION_KEY_FILE"])
+        TAP.ok(until(lambda: "unreadable" in lost_keys(main)), "and a key file that is gone")
         save_keys(store, NEW, OLD)
         TAP.ok(until(lambda: "now seals new objects" in main.log()), "the server rotates")
+        TAP.ok(until(lambda: not lost_keys(main)), "the finding ends when the keys are back")
         main.client.put(b"later", SECRET)
         TAP.ok(needed(family)["old"] > 0, "the branch still needs the old key")
         TAP.equal(needed(family, "--reseal").get("old", 0), 0, "resealing covers the branch")

@@ -1,5 +1,5 @@
 /*
- * seal.c - the checks of a sealed site: is its copy sealed too, and who needs an old key?
+ * seal.c - the checks of a sealed site: is its copy sealed too, and which keys does it need?
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -38,7 +38,7 @@ report_key(struct exam *e, json_t *f, const char *subject, bool should_reseal)
 
 /* The IDs of keys are not secret. */
 static void
-examine_rotation(struct exam *e, const struct doctor_options *o)
+examine_keys(struct exam *e, const struct doctor_options *o)
 {
     bool is_standby = node_is_standby(service_node(e->service));
     const char *site = is_standby ? "This standby" : "This site";
@@ -46,6 +46,12 @@ examine_rotation(struct exam *e, const struct doctor_options *o)
     json_t *f;
 
     key_watch_look(o->keys, &v);
+    if (v.problem[0] != '\0')
+        finding_command(
+            finding_add(e, FOUND_SEAL_KEY_LOST, v.problem,
+                        "This server can no longer read its seal keys, so it could not "
+                        "start again."),
+            "t4 snapshot save t4.snapshot");
     if (v.state == ROTATION_NONE)
         return;
     if (v.state == ROTATION_COUNTING)
@@ -85,5 +91,5 @@ examine_seal(struct exam *e, const struct doctor_options *o)
     if (service_limits(e->service)->is_guest)
         return;
     examine_plain_copy(e, o->settings.values);
-    examine_rotation(e, o);
+    examine_keys(e, o);
 }

@@ -36,10 +36,11 @@ struct key_watch {
     bool is_unfinished; /* so a key that has left the list may still be needed */
 
     struct mutex lock;
-    bool is_stopping;            /* [lock] */
-    struct object_store *tenant; /* [lock] the one that is being counted */
-    struct key_watch_view view;  /* [lock] */
-    uint64_t view_ns;            /* [lock] */
+    bool is_stopping;                 /* [lock] */
+    struct object_store *tenant;      /* [lock] the one that is being counted */
+    struct key_watch_view view;       /* [lock] */
+    uint64_t view_ns;                 /* [lock] */
+    char problem[SEAL_PROBLEM_BYTES]; /* [lock] */
 };
 
 struct folder_stamp {
@@ -199,7 +200,12 @@ turn(void *watch)
     const struct node_standby *standby = node_options_of(w->node)->standby;
     bool reseal = standby != NULL && standby->is_copier, has_several;
     uint64_t stamp = 1 + (uint64_t)reseal, now = env_now_ns(node_env(w->node));
+    char problem[SEAL_PROBLEM_BYTES] = "";
 
+    seal_find_problem(w->store, problem);
+    mutex_lock(&w->lock);
+    memcpy(w->problem, problem, sizeof problem);
+    mutex_unlock(&w->lock);
     /* Doctor asks all servers of a primary, but those of a standby do not know each other. */
     if (standby == NULL && !node_leads(w->node)) {
         publish(w, &(struct key_watch_view){0}, now);
@@ -286,6 +292,7 @@ key_watch_look(struct key_watch *w, struct key_watch_view *out)
         return;
     mutex_lock(&w->lock);
     *out = w->view;
+    memcpy(out->problem, w->problem, sizeof out->problem);
     out->age_ms = (env_now_ns(node_env(w->node)) - w->view_ns) / MILLISECOND;
     mutex_unlock(&w->lock);
 }

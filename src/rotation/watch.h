@@ -24,7 +24,8 @@ struct key_watch_view {
     struct name_list keys, users; /* the old keys in use, and who needs the first */
     struct name_list unknown;
     struct error failure;
-    char current[SEAL_ID_BYTES]; /* of the first store that was counted */
+    char current[SEAL_ID_BYTES];      /* of the first store that was counted */
+    char problem[SEAL_PROBLEM_BYTES]; /* of this server's own keys, in any state */
 };
 
 /* NULL if nothing can be sealed.  The arguments must outlive key_watch_stop(). */

@@ -72,3 +72,16 @@ seal_list_keys(struct object_store *s, struct buffer *out, struct error *error)
     return object_get(s, slice_str(ALL_KEYS), 0, T4_TO_THE_END, ALL_KEYS_BYTES, NULL, out,
                       NULL, error);
 }
+
+void
+seal_find_problem(struct object_store *s, char out[SEAL_PROBLEM_BYTES])
+{
+    struct buffer text = {};
+
+    if (seal_covers(object_url(s)))
+        object_get(s, slice_str("seal/problem"), 0, T4_TO_THE_END, SEAL_PROBLEM_BYTES - 1,
+                   NULL, &text, NULL, &(struct error){});
+    buffer_append_u8(&text, 0);
+    memcpy(out, text.data, text.len);
+    buffer_free(&text);
+}

@@ -12,6 +12,7 @@
 
 #define SEAL_NAMES_KEY "seal/names"
 #define SEAL_ID_BYTES 17 /* of a key's ID, with its NUL */
+#define SEAL_PROBLEM_BYTES 128
 
 bool seal_covers(const char *url); /* accepts NULL */
 
@@ -30,5 +31,7 @@ t4_status seal_key_of(struct object_store *s, const char *object, char id[SEAL_I
                       struct error *error);
 /* Appends the IDs of the keys at hand: the current one first, with ", " between them. */
 t4_status seal_list_keys(struct object_store *s, struct buffer *out, struct error *error);
+/* Why the keys at hand can no longer be read from their file or command; "" if they can. */
+void seal_find_problem(struct object_store *s, char out[SEAL_PROBLEM_BYTES]);
 
 #endif
