@@ -103,7 +103,7 @@ function branchView(b, port, reload, signal) {
   async function remove() {
     const plan = await optional(get(`${path}/diff`, { limit: 1, preview: 0 }));
     const unmerged = plan
-      ? `its unmerged changes to ${count(plan.count + plan.skipped, "key")}`
+      ? `its unmerged changes to ${count(plan.count + plan.skipped + plan.conflicts, "key")}`
       : "its unmerged changes";
     ask({
       heading: `Delete the branch ${b.name}?`,

@@ -266,6 +266,8 @@ def series(server, c):
         TAP.equal((len(set(written_at(c, *maps))), len(set(written_at(c, *plain))), "in 70 transactions" in out), (n, 1, n > 1),
                   "t4 %s gives 70 objects %d revisions, and other keys one" % (words[0], n))
         TAP.equal((paste_undo(out)[0], values(c).keys() & (maps | plain)), (0, set()), "the printed command undoes that")
+    TAP.equal(call(c, "Merge", branch="many").count, 72, "after an undo in many transactions, the next merge brings every key again")
+    write(c, dict.fromkeys(maps | plain))
     TAP.equal(call(c, "Merge", branch="many").count, 0, "the merge has moved its base")
 
 

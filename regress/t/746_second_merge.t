@@ -161,6 +161,63 @@ def base_is_gone():
                   "then only a key that both have written is in conflict")
 
 
+def undone():
+    with Branches() as b:
+        main = b.of["main"].client
+
+        def merge_and_undo(*words, as_list=False):
+            b.merge("work", "main", *words)
+            merged = main.status().header.revision
+            call(main, "Undo", **({"revisions": [merged]} if as_list else {"revision": merged}))
+
+        b.set("main", changed="0", deleted="0", both="0")
+        b.fork("work")
+        b.set("main", both="main")
+        b.set("work", changed="1", deleted=None, new="1", both="work")
+        before, work = b.get("main"), b.get("work")
+        merge_and_undo("--strategy=theirs")
+        TAP.equal((b.merge("work", "main"), b.get("main")), (["both"], before), "after an undo, the conflict is back")
+        merge_and_undo("--strategy=theirs", as_list=True)
+        TAP.equal((b.merge("main", "work", "--strategy=ours"), b.get("work")), (["both"], work),
+                  "a merge into the branch does not undo its work")
+        TAP.equal((b.merge("work", "main", "--strategy=ours"), b.get("main")), (["both"], work | {"both": "main"}),
+                  "the next merge brings the keys again")
+        b.set("main", new=None)
+        TAP.equal((b.merge("work", "main"), b.get("main")), ([], {"changed": "1", "both": "main"}), "but only once")
+        b.set("work", late="1")
+        merge_and_undo()
+        b.merge("work", "main", "--prefix=c")
+        b.set("work", later="1")
+        TAP.equal((b.merge("work", "main"), b.get("main")), ([], {"changed": "1", "both": "main", "late": "1", "later": "1"}),
+                  "a merge of other keys does not use up the offer")
+    with Branches(*EAGER) as b:
+        main = b.of["main"].client
+        b.fork("work")
+        b.set("work", new="1")
+        b.merge("work", "main")
+        call(main, "Undo", revision=main.range(b"new").kvs[0].mod_revision)
+        b.forget("main")
+        b.set("work", later="1")
+        TAP.equal((b.merge("work", "main", "--strategy=theirs")[1:], b.get("main")), ([], {"new": "1", "later": "1"}),
+                  "the keys are also offered once the undo's history is gone")
+
+
+def not_uploaded():
+    with Branches() as b:
+        call(b.of["main"].client, "Fork", branch="work")
+        work = b.of["work"] = b.start("work", "--wal-sync-upload=false", "--upload-max-age=1h")
+        revision = b.set("work", k="newest")
+        for words in [], ["--dry-run"]:
+            status, said = b.run("branch", "merge", "work", "--into=main", "--endpoints=" + b.of["main"].address, *words)
+            TAP.ok(status == 1 and "may have newer writes" in said, " ".join(["a merge that could miss writes is refused", *words]), said)
+        call(work.client, "Window")
+        b.merge(f"work@{revision}", "main")
+        b.set("work", last="1")
+        work.stop()
+        b.merge("work", "main")
+        TAP.equal(b.get("main"), {"k": "newest", "last": "1"}, "it works with an uploaded revision, and after a stop")
+
+
 def format_3():
     with Branches(frozen="undone") as b:
         before = b.get("main")
@@ -368,7 +425,7 @@ def walks():
 
 if t4test.subject() is None:
     TAP.skip_all("no t4 in " + t4test.BUILD_DIR)
-for part in (twice, at_once, base_is_gone, format_3, restored_before_fork, leased, through_format_3, walks):
+for part in (twice, at_once, base_is_gone, undone, not_uploaded, format_3, restored_before_fork, leased, through_format_3, walks):
     if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -127,10 +127,15 @@ def choices(family, main):
     r = call(c, "Merge", branch="work", theirs=[b"m/1"])
     TAP.equal((r.revision, r.conflicting, r.unresolved), (0, 2, 1), "one undecided conflict prevents a merge")
     TAP.ok("both sides" in refusal(c, "Merge", branch="work", theirs=keys, ours=keys), "a key has one choice")
-    write(c, {b"m/1": b"unseen"})
+    for flags in (["--ours=/m/1"], ["--ours=/m/1", "--dry-run"], ["--ours=m/1", "--prefix=m/2"]):
+        status, said = ask(main, "branch", "merge", "work", "--into=main", "--strategy=theirs", *flags)
+        TAP.ok(status != 0 and "has no such key" in said and set(values(c, b"m/", b"m0").values()) == {b"main"},
+               "a choice that matches no key is refused: " + " ".join(flags), said)
+    write(c, {b"m/1": b"unseen", b"m/own": b"main"})
     words = ("branch", "merge", "work", "--into=main", "--if-revision=%d" % r.target_revision)
     TAP.equal(ask(main, *words, "--theirs=m/1", "--ours=m/2")[0], 1, "a choice does not replace an unseen value")
-    must(ask(main, *words, "--ours=m/1", "--theirs=m/2"))
+    must(ask(main, *words, "--ours=m/1", "--theirs=m/2", "--ours=m/own"))
+    write(c, {b"m/own": None})
     TAP.equal(values(c, b"m/", b"m0"), {b"m/1": b"unseen", b"m/2": b"work"}, "each key gets its chosen side")
 
 

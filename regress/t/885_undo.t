@@ -222,6 +222,37 @@ def triggers(c, t4):
            t4("t4 restore --undo=%d --only=twin/a" % changed).returncode == 0 and
            under(c, b"twin/") == {b"twin/a": b"1", b"twin/b": b"1+"}, "keys that write each other must be named", done)
     t4("t4 script remove counter")
+    audit_trail(c, t4)
+
+
+AUDIT = """#!t4 lua name=audit
+trigger {name = "record", after = "put", prefix = "config/", call = function(ev)
+  kv.put("audit/" .. kv.REV, ev.new.value)
+end}
+trigger {name = "stamp", before = "put", prefix = "config/stamped", call = function(ev)
+  kv.put(ev.key, "early")
+end}
+"""
+
+
+def audit_trail(c, t4):
+    def state():
+        return list(under(c, b"config/").values()), [value for _, value in sorted(under(c, b"audit/").items(), key=lambda kv: int(kv[0][6:]))]
+
+    with tempfile.NamedTemporaryFile("w", suffix=".lua") as module:
+        print(AUDIT, file=module, flush=True)
+        assert t4("t4 script load " + module.name).returncode == 0
+    call(c, "Undo", revision=write(c, {b"config/stamped": b"new"}))
+    TAP.equal(state(), ([], [b"new"]), "undoing a creation keeps its audit record, although no trigger runs")
+    write(c, {b"config/mode": b"good"})
+    call(c, "Undo", revision=write(c, {b"config/mode": b"bad"}))
+    TAP.equal(state(), ([b"good"], [b"new", b"good", b"bad", b"good"]), "an undo adds to the audit trail")
+    revisions = [write(c, {b"config/mode": value}) for value in (b"1", b"2")]
+    call(c, "Undo", revisions=revisions)
+    TAP.equal(state(), ([b"good"], [b"new", b"good", b"bad", b"good", b"1", b"2", b"good"]), "so does one of several revisions")
+    call(c, "Undo", revision=revisions[0], keys=[key for key, value in under(c, b"audit/").items() if value == b"1"])
+    TAP.ok(b"1" not in state()[1], "a record that is named is deleted")
+    t4("t4 script remove audit")
 
 
 def with_only_help(c, t4):

@@ -111,7 +111,8 @@ entry_next(struct byte_reader *r, struct mutation *m)
         r->bad = true;
     if (m->flags > MUTATION_TOMBSTONE &&
         (m->space != SPACE_KEYS ||
-         (m->flags != MUTATION_CREATES && m->flags != MUTATION_RECREATES)))
+         ((m->flags & ~MUTATION_BY_TRIGGER) != MUTATION_CREATES &&
+          m->flags != MUTATION_RECREATES)))
         r->bad = true;
     if (!(m->flags & MUTATION_TOMBSTONE)) {
         m->value = reader_counted(r);

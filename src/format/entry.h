@@ -37,6 +37,8 @@
  */
 #define MUTATION_CREATES 2u
 #define MUTATION_RECREATES 4u
+/* With CREATES: only triggers wrote the key.  Needs DATA_FORMAT_TRIGGER_MARKS. */
+#define MUTATION_BY_TRIGGER 8u
 
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The
@@ -65,7 +67,7 @@ struct entry {
 
 struct mutation {
     uint8_t space;
-    uint8_t flags; /* at most one of MUTATION_... */
+    uint8_t flags; /* MUTATION_... */
     struct t4_slice key, value;
     /* Zero outside SPACE_KEYS, and in tombstones. */
     int64_t create_revision, version, lease;

@@ -3,7 +3,7 @@
  *
  *   u8 format (1) · varint timeline · varint trimmed · varint forgotten · for each state:
  *   varint parent's id · varint id · varint timeline · varint revision · varint fork ·
- *   u8 how · varint since · varint length, lo · varint length, hi
+ *   u8 how · varint since · [undone: varint undo_began] · varint length, lo · varint length, hi
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -52,7 +52,7 @@ merge_record_add(struct merge_record *r, const struct merged_state *s)
 static size_t
 size_of(const struct merged_state *s)
 {
-    return STATE_BYTES + s->lo.len + s->hi.len;
+    return STATE_BYTES + (s->how == MERGED_UNDONE ? 9 : 0) + s->lo.len + s->hi.len;
 }
 
 /*
@@ -108,6 +108,8 @@ merge_record_encode(struct buffer *out, struct merge_record *r)
         buffer_append_varint(out, s->fork);
         buffer_append_u8(out, (uint8_t)s->how);
         buffer_append_varint(out, (uint64_t)s->since);
+        if (s->how == MERGED_UNDONE)
+            buffer_append_varint(out, (uint64_t)s->undo_began);
         buffer_append_varint(out, s->lo.len);
         buffer_append_slice(out, s->lo);
         buffer_append_varint(out, s->hi.len);
@@ -159,11 +161,12 @@ merge_record_decode(struct t4_slice value, struct merge_record *r)
         how = reader_u8(&in);
         s.how = (enum merged_how)how;
         s.since = read_revision(&in);
+        s.undo_began = how == MERGED_UNDONE ? read_revision(&in) : 0;
         s.lo = reader_bytes(&in, read_number(&in));
         s.hi = reader_bytes(&in, read_number(&in));
         bytes += size_of(&s);
         /* As a moment, revision 0 would mean the present. */
-        in.bad |= how > MERGED_OTHER || s.revision == 0 || r->n == MERGES_STATES_MAX ||
+        in.bad |= how > MERGED_UNDONE || s.revision == 0 || r->n == MERGES_STATES_MAX ||
                   bytes > MERGES_BYTES_MAX;
         merge_record_add(r, &s);
     }

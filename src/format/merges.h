@@ -19,7 +19,8 @@
 enum merged_how {
     MERGED_CONTINUED, /* the database went on from it, by a fork or a restore */
     MERGED_WRITTEN,   /* a merge took it, and all that the merge wrote came from there */
-    MERGED_OTHER      /* any other merge took it, or took a state that contains it */
+    MERGED_OTHER,     /* any other merge took it, or took a state that contains it */
+    MERGED_UNDONE /* it repeats a state whose merge was undone; needs DATA_FORMAT_UNDONE_MERGES */
 };
 
 struct merged_state {
@@ -30,6 +31,8 @@ struct merged_state {
         fork; /* a child of `database` whose first checkpoint holds the state, or 0 */
     enum merged_how how;
     int64_t since; /* the revision from which the record's database contains it */
+    int64_t
+        undo_began; /* MERGED_UNDONE: the undo wrote the revisions after this, up to `since` */
     struct t4_slice lo, hi; /* lo <= key < hi; an empty hi is no bound */
 };
 

@@ -227,8 +227,13 @@ apply_effects(struct evaluation *e, const struct effects *f)
     entry_encode_head(&e->entry, &head);
     if (has_eras)
         add_eras(e, &head);
-    for (size_t i = 0; i < f->n; i++)
-        entry_add(&e->entry, &f->mutation[i]);
+    for (size_t i = 0; i < f->n; i++) {
+        struct mutation m = f->mutation[i];
+
+        if (e->core->identity.format < DATA_FORMAT_TRIGGER_MARKS)
+            m.flags &= (uint8_t)~MUTATION_BY_TRIGGER;
+        entry_add(&e->entry, &m);
+    }
     for (size_t i = 0; i < f->n_extra; i++)
         entry_add(&e->entry, &f->extra[i]);
     for (size_t i = 0; i < n_figures; i++)

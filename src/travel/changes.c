@@ -13,6 +13,8 @@
 #include "travel/routine.h"
 #include "travel/steps.h"
 
+enum { BY_CLIENT = 1, BY_MERGE = 2, BY_TRIGGER = 4 };
+
 struct finder {
     struct past_scan scan;
     struct change_search *search;
@@ -23,7 +25,7 @@ struct finder {
     struct error *error;
     t4_status status; /* of the callbacks */
 
-    /* The writes between two checkpoints, as records.  The value is 1 if a client wrote. */
+    /* The writes between two checkpoints, as records.  The value is a byte of BY_*. */
     struct sort *writes; /* NULL: there are none */
     struct past_span span;
     int64_t oldest, newest; /* revisions */
@@ -67,13 +69,22 @@ changes_selects_entry(const struct travel_request *q, const struct entry *e)
                     compare_with_range) != NULL);
 }
 
+bool
+changes_is_merge(const struct entry *e)
+{
+    return slice_equal(e->origin.name, slice_str(travel_operations[TRAVEL_MERGE].origin));
+}
+
 /* --- the log ------------------------------------------------------------------------ */
 
 static void
-list_write(struct finder *f, const struct entry *e, struct t4_slice key)
+list_write(struct finder *f, const struct entry *e, const struct mutation *m)
 {
-    uint8_t is_by_client =
-        travel_is_by_client(origin_via_name(e->origin.via), e->origin.name);
+    uint8_t by =
+        (travel_is_by_client(origin_via_name(e->origin.via), e->origin.name) ? BY_CLIENT
+                                                                             : 0) |
+        (changes_is_merge(e) ? BY_MERGE : 0) |
+        (m->flags & MUTATION_BY_TRIGGER ? BY_TRIGGER : 0);
 
     if (f->writes == NULL) {
         f->writes = steps_new_sort(f->search->context);
@@ -81,11 +92,10 @@ list_write(struct finder *f, const struct entry *e, struct t4_slice key)
     }
     f->newest = e->revision;
     f->unfound++;
-    past_span_add(&f->span, key);
+    past_span_add(&f->span, m->key);
     buffer_clear(&f->key);
-    record_key_encode(&f->key, key, (uint64_t)e->revision);
-    f->status =
-        sort_add(f->writes, buffer_slice(&f->key), slice_of(&is_by_client, 1), f->error);
+    record_key_encode(&f->key, m->key, (uint64_t)e->revision);
+    f->status = sort_add(f->writes, buffer_slice(&f->key), slice_of(&by, 1), f->error);
     if (f->status == T4_OK)
         f->status = past_hold(&f->past, &f->held, sort_bytes(f->writes), f->error);
 }
@@ -124,7 +134,7 @@ read_selected(struct past_scan *scan, const struct entry *e, struct byte_reader 
             (routine_is_upkeep(e, &m) || is_routine_change(f, &change)))
             s->routine++;
         else
-            list_write(f, e, m.key);
+            list_write(f, e, &m);
     }
     return f->status == T4_OK;
 }
@@ -158,8 +168,10 @@ judge_write(void *arg, const struct past_write *w, const t4_difference *d)
         f->search->routine++;
         return;
     }
-    if (!w->owner)
+    if (!(w->owner & BY_CLIENT))
         change.cause = "server";
+    f->search->is_merged = w->owner & BY_MERGE;
+    f->search->is_trigger_creation = w->owner & BY_TRIGGER;
     if (f->status == T4_OK && travel_filters_changes(f->search->request))
         f->status = formats_match(f->formats, &f->filter, &change, &verdict, f->error);
     if (f->status == T4_OK)

@@ -28,6 +28,10 @@ struct change_search {
     bool
         has_enough; /* take() may set this; the search then ends at the next checkpoint */
 
+    /* About the change that take() is getting. */
+    bool is_merged; /* a merge wrote it */
+    bool is_trigger_creation;
+
     int64_t routine; /* changes that were skipped */
     t4_moment cut;   /* as in struct past_scan */
 };
@@ -36,6 +40,7 @@ t4_status changes_find(struct change_search *s, struct error *error);
 /* These two need only the log. */
 bool changes_selects_key(const struct travel_request *q, const struct mutation *m);
 bool changes_selects_entry(const struct travel_request *q, const struct entry *e);
+bool changes_is_merge(const struct entry *e);
 int changes_compare_revisions(const void *a, const void *b); /* of int64_t */
 
 #endif

@@ -3,11 +3,13 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/memory.h"
 #include "data/branch/outside.h"
 #include "travel/merge_int.h"
+#include "travel/plan_int.h"
 #include "travel/steps.h"
 
 #define MERGE_ATTEMPTS 16u /* each failure means that another merge has succeeded */
@@ -136,6 +138,96 @@ require_whole_log(const struct travel_context *c, const char *name,
                                       : travel_stored_index(c, name, d->store);
 }
 
+/*
+ * A branch is usually removed after its merge, so that must not miss a write.  We can make only
+ * our own nodes upload.  A revision is safe, because reading one that the store lacks fails.
+ */
+static t4_status
+require_uploads(const struct merge *m, struct error *error)
+{
+    const struct travel_context *c = m->context;
+    const struct past_database *d = &m->source.database;
+    const struct lock_object *lock = objectlog_lock(d->log);
+    const t4_moment *at = &m->request->at;
+    bool is_graft = object_is_graft(d->store);
+    struct history_options o = travel_history_options(c, d);
+    struct history_point newest;
+
+    if ((object_folder(d->store).id == 0 && !is_graft) || d->wal != NULL ||
+        d->wal_dir != NULL || (c->host != NULL && lock_is_hosted(lock) && !is_graft) ||
+        lock->released || (lock->rule == RULE_OBJECT && lock->n_members == 0) ||
+        (at->revision | at->checkpoint) != 0)
+        return T4_OK;
+    if (history_find(&o, &(struct history_moment){}, &newest, error) != T4_OK)
+        return error->status;
+    if (at->time_ms != 0 && (uint64_t)at->time_ms < newest.time_ms)
+        return T4_OK;
+    error_set(
+        error, T4_E_PRECONDITION,
+        "the store has the source up to revision %" PRId64
+        ", but the source's server uploads in the background, and may have newer writes",
+        newest.revision);
+    return error_hint(
+        error, "run t4 restore list against that server, which uploads them, and "
+               "merge NAME@REVISION with its newest revision; or stop that server first");
+}
+
+/* Takes the keys that this side has out of a sorted list. */
+static t4_status
+drop_existing(struct merge *m, const struct merge_side *s, struct t4_slice *key,
+              size_t *n, struct error *error)
+{
+    struct past_view *view = NULL;
+    t4_status status = T4_OK;
+    size_t kept = 0;
+
+    for (size_t i = 0; i < *n && status == T4_OK; i++) {
+        t4_kv kv = {};
+
+        if (i + 1 < *n && slice_equal(key[i], key[i + 1]))
+            continue;
+        if (merged_has_key(&(struct merged_state){.lo = m->lo, .hi = m->hi}, key[i]) &&
+            key[i].len > 0)
+            status = merge_read_side(m, s, &view, key[i], &kv, error);
+        if (kv.version == 0)
+            key[kept++] = key[i];
+    }
+    *n = kept;
+    past_close(view);
+    return status;
+}
+
+/*
+ * A mistyped choice would leave its key to the strategy.  One for a key that merely has not changed
+ * is fine, so that a script can always protect the same keys, and repeat a merge.
+ */
+static t4_status
+check_choices(struct merge *m, struct error *error)
+{
+    const struct travel_request *q = m->request;
+    struct t4_slice *key = mem_alloc((q->n_ours + q->n_theirs + 1) * sizeof *key);
+    t4_status status;
+    size_t n = 0;
+
+    for (size_t i = 0; i < q->n_ours + q->n_theirs && m->plan.items.len > 0; i++) {
+        key[n] = i < q->n_ours ? q->ours[i] : q->theirs[i - q->n_ours];
+        n += plan_find(&m->plan, key[n]) == NULL;
+    }
+    qsort(key, n, sizeof *key, slice_order);
+    status = drop_existing(m, &m->target, key, &n, error);
+    if (status == T4_OK)
+        status = drop_existing(m, &m->source, key, &n, error);
+    if (status == T4_OK && n > 0) {
+        error_set(error, T4_E_INVALID,
+                  "a side is chosen for \"%.*s\", but the merge has no such key",
+                  key->len < 200 ? (int)key->len : 200, (const char *)key->data);
+        status =
+            error_hint(error, "nothing was written; correct that key, or leave it out");
+    }
+    mem_free(key);
+    return status;
+}
+
 /* The parent cannot know that the two-step form has started this branch in another store. */
 static void
 warn_if_never_served(const struct merge *m, const char *name)
@@ -183,6 +275,8 @@ merge_once(struct merge *m, struct error *error)
     if (status == T4_OK)
         status = find_fork(c, source->store, target->store, &m->fork_database, &m->fork,
                            error);
+    if (status == T4_OK)
+        status = require_uploads(m, error);
     if (status == T4_OK) {
         require_whole_log(c, q->branch, source);
         require_whole_log(c, q->other, target);
@@ -198,6 +292,8 @@ merge_once(struct merge *m, struct error *error)
         status = merge_plan(m, error);
     if (status == T4_OK && c->outside != NULL)
         status = travel_check_outside_plan(&m->plan, error);
+    if (status == T4_OK)
+        status = check_choices(m, error);
     if (status == T4_OK)
         status = find_expiries(m, error);
     if (status == T4_OK)
@@ -232,6 +328,7 @@ travel_merge(const struct travel_context *c, const struct travel_request *q,
         if (is_outdated) /* the next attempt has its own */
             report->n_warnings = (size_t)(report->warned = 0);
         past_close(m.fork_view);
+        past_close(m.undone_fork_view);
         travel_close(&m.fork_database);
         merge_side_close(&m.source);
         merge_side_close(&m.target);
@@ -306,6 +403,24 @@ restore_keys(const struct travel_context *c, const struct travel_request *q,
     return status;
 }
 
+/* A diff also reads revisions from before the kept log, but a restore of everything cannot. */
+static t4_status
+check_in_log(const struct travel_context *c, const struct travel_request *q,
+             struct error *error)
+{
+    struct history_moment moment = travel_moment(q->at);
+    struct past_database d;
+    t4_status status = travel_open(c, q->branch, &d, error);
+
+    if (status == T4_OK) {
+        struct history_options o = travel_history_options(c, &d);
+
+        status = history_find(&o, &moment, &(struct history_point){}, error);
+    }
+    travel_close(&d);
+    return status;
+}
+
 t4_status
 travel_restore(const struct travel_context *c, const struct travel_request *q,
                t4_report *report, struct error *error)
@@ -329,6 +444,8 @@ travel_restore(const struct travel_context *c, const struct travel_request *q,
         diff.other = q->branch;
         diff.before = (t4_moment){0};
         status = travel_diff(c, &diff, report, error);
+        if (status == T4_OK)
+            status = check_in_log(c, q, error);
         return status == T4_OK && !q->keep_scripts
                    ? travel_preview_scripts(c, q, report, error)
                    : status;

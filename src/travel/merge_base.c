@@ -41,6 +41,7 @@ struct bases {
     uint64_t round, key;     /* count the choices of a base, and the keys */
     bool has_history;        /* the logs were searched for unrecorded merges */
     bool was_never_merged;
+    bool has_undo; /* one side has undone a merge of the other */
     t4_status status;
     struct error *error;
 };
@@ -170,19 +171,6 @@ read_base(struct bases *b, const struct base *base, struct t4_slice key)
 
 /* --- choosing the base -------------------------------------------------------------- */
 
-static bool
-continues(const struct merge_side *side, const struct merged_state *state)
-{
-    for (size_t i = 0; i < side->record.n; i++) {
-        const struct merged_state *own = &side->record.state[i];
-
-        if (own->how == MERGED_CONTINUED && merged_same_timeline(own, state) &&
-            own->revision >= state->revision)
-            return true;
-    }
-    return false;
-}
-
 /* Adds a state and all that it contains.  Only a database that went on from it knows that. */
 static void
 add_contents(const struct bases *b, const struct merged_state *state,
@@ -191,7 +179,7 @@ add_contents(const struct bases *b, const struct merged_state *state,
     merge_record_add(out, state);
     for (size_t k = 0; k < b->n_sides; k++) {
         const struct merge_record *r = &b->side[k]->record;
-        size_t n = continues(b->side[k], state) ? r->n : 0;
+        size_t n = merge_continues(b->side[k], state) ? r->n : 0;
 
         for (size_t i = 0; i < n && r->state[i].since <= state->revision; i++)
             merge_record_add(out, &r->state[i]);
@@ -207,7 +195,7 @@ read_third(struct bases *b, const struct merged_state *state)
     t4_status status;
 
     for (size_t k = 0; k < b->n_sides; k++)
-        if (continues(b->side[k], state))
+        if (merge_continues(b->side[k], state))
             return;
     if (b->status != T4_OK || b->n_sides == 2 + THIRDS_MAX)
         return;
@@ -263,7 +251,7 @@ find_newest_common(struct bases *b, const struct merge_record *x,
             const struct merged_state *s = &common.state[i];
 
             if (s->revision == 0 ||
-                own != (continues(b->side[0], s) || continues(b->side[1], s)))
+                own != (merge_continues(b->side[0], s) || merge_continues(b->side[1], s)))
                 continue;
             if (!own)
                 read_third(b, s);
@@ -431,7 +419,7 @@ plan_change(void *bases, const t4_difference *d)
 
     /* A merge skips a key whose lease is missing, so the source may never have had it. */
     if (base == NULL || base->lease == 0 || base->mod_revision <= m->fork.revision ||
-        (r != NULL && continues(&m->source, &r->state)) ||
+        (r != NULL && merge_continues(&m->source, &r->state)) ||
         (theirs != NULL && theirs->lease == base->lease))
         plan_add(&m->plan, d);
     else if (theirs != NULL)
@@ -450,7 +438,12 @@ plan_difference(void *bases, const t4_difference *d)
     struct bases *b = bases;
     t4_difference change = {.key = d->key, .after = d->after};
     const t4_kv *base;
+    bool was_undone = false;
 
+    if (b->has_undo)
+        b->status = merge_plan_undone(b->merge, d, &was_undone, b->error);
+    if (b->status != T4_OK || was_undone)
+        return b->status == T4_OK;
     if (b->until.len > 0 && slice_compare(d->key, b->until) >= 0)
         choose_base(b, d->key);
     if (b->status == T4_OK && b->base == NULL)
@@ -489,6 +482,7 @@ merge_plan(struct merge *m, struct error *error)
 
     *b = (struct bases){
         .merge = m, .side = {&m->source, &m->target}, .n_sides = 2, .error = error};
+    b->has_undo = merge_has_undo(m);
     choose_base(b, m->lo);
     only = b->base != NULL ? b->base->reader : NULL;
     m->plan.report->before =
@@ -496,7 +490,7 @@ merge_plan(struct merge *m, struct error *error)
                      : (t4_moment){m->fork.revision, (int64_t)m->fork.time_ms, 0};
     status = b->status == T4_OK ? open_side(m, &m->source, &source, error) : b->status;
     /* With one base for all keys, we need not read what the target has changed. */
-    if (status == T4_OK && only != NULL && slice_equal(b->until, m->hi))
+    if (status == T4_OK && only != NULL && slice_equal(b->until, m->hi) && !b->has_undo)
         status = past_diff(only->view, source, plan_change, b, error);
     else if (status == T4_OK &&
              (status = open_side(m, &m->target, &target, error)) == T4_OK)

@@ -9,12 +9,6 @@
 #include "data/script/record.h"
 #include "travel/merge_int.h"
 
-/*
- * A gap stands for a source whose own merges are unknown.  Its timeline is this plus its
- * revision, so that no other state covers it, and later merges pass it on.
- */
-#define GAP_TIMELINE (INT64_C(1) << 62)
-
 /* Limits of an outside branch.  Each restore takes a place in the target's record. */
 #define OUTSIDE_RESTORES_MAX 16u
 #define OUTSIDE_LEASES_MAX (4u << 20)
@@ -240,6 +234,7 @@ void
 merge_side_close(struct merge_side *s)
 {
     past_close(s->deletions);
+    past_close(s->undone_deletions);
     merge_record_free(&s->record);
     buffer_free(&s->stored);
     buffer_free(&s->leases);
@@ -262,6 +257,19 @@ merge_newest(const struct merge_record *r, const struct merged_state *timeline,
             newest = s;
     }
     return newest;
+}
+
+bool
+merge_continues(const struct merge_side *side, const struct merged_state *state)
+{
+    for (size_t i = 0; i < side->record.n; i++) {
+        const struct merged_state *own = &side->record.state[i];
+
+        if (own->how == MERGED_CONTINUED && merged_same_timeline(own, state) &&
+            own->revision >= state->revision)
+            return true;
+    }
+    return false;
 }
 
 /* Revisions rise through forks and restores, so the last shared state has the highest. */
@@ -340,6 +348,18 @@ narrow(const struct merge *m, struct merged_state *s)
     return s->hi.len == 0 || slice_compare(s->lo, s->hi) < 0;
 }
 
+/* A state whose merge was undone is recorded again, which tells that its keys were offered. */
+static size_t
+after_undo(const struct merge_record *r, const struct merged_state *s)
+{
+    size_t n = r->n;
+
+    while (n > 0 && !(r->state[n - 1].how == MERGED_UNDONE &&
+                      merged_same_timeline(&r->state[n - 1], s)))
+        n--;
+    return n;
+}
+
 bool
 merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
                    struct buffer *out)
@@ -367,7 +387,7 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
     /* A record of only one direction would hide the merges in the other. */
     for (size_t i = 0; m->source.can_record && i < source->n; i++) {
         struct merged_state s = source->state[i];
-        bool is_source = i + 1 == source->n;
+        bool is_source = i + 1 == source->n, is_own = s.how == MERGED_CONTINUED;
 
         /* A trigger may write anything in the merge's revision. */
         s.how =
@@ -375,10 +395,10 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
         s.since = revision + writes;
         if (narrow(m, &s) && !merged_same_timeline(&s, own) &&
             (is_source || !merge_record_covers(source, i + 1, &s)) &&
-            !merge_record_covers(&next, 0, &s))
+            !merge_record_covers(&next, is_own ? after_undo(&next, &s) : 0, &s))
             merge_record_add(&next, &s);
     }
-    if (next.n > had)
+    if (next.n > had && p->report->unresolved == 0)
         merge_record_encode(out, &next);
     merge_record_free(&next);
     return true;

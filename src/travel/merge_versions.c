@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "travel/changes.h"
 #include "travel/merge_int.h"
 
 /* --- were there earlier merges? ----------------------------------------------------- */
@@ -24,9 +25,7 @@ look_for_merge(struct past_scan *scan, const struct entry *e,
     struct search *s = container_of(scan, struct search, scan);
 
     (void)mutations;
-    s->found =
-        e->origin.via == VIA_NONE ||
-        slice_equal(e->origin.name, slice_str(travel_operations[TRAVEL_MERGE].origin));
+    s->found = e->origin.via == VIA_NONE || changes_is_merge(e);
     return !s->found;
 }
 
@@ -132,6 +131,20 @@ open_for_lookups(struct merge *m, struct past_view_options o, struct past_view *
     return *view != NULL ? T4_OK : past_open(&m->past, &o, view, error);
 }
 
+t4_status
+merge_read_side(struct merge *m, const struct merge_side *s, struct past_view **view,
+                struct t4_slice key, t4_kv *out, struct error *error)
+{
+    struct past_view_options o = {
+        .database = s->database, .moment = s->moment, .since = m->fork.revision};
+    t4_status status = open_for_lookups(m, o, view, error);
+
+    o.since = 0;
+    if (status == T4_E_COMPACTED)
+        status = open_for_lookups(m, o, view, error);
+    return status == T4_OK ? past_get(*view, key, out, error) : status;
+}
+
 enum deletion { DELETED, NOT_DELETED, FORGOTTEN };
 
 /* Did a side that lacks the key delete it after the fork? */
@@ -139,16 +152,9 @@ static t4_status
 find_deletion(struct merge *m, struct merge_side *s, struct t4_slice key,
               enum deletion *out, struct error *error)
 {
-    struct past_view_options o = {
-        .database = s->database, .moment = s->moment, .since = m->fork.revision};
-    t4_status status = open_for_lookups(m, o, &s->deletions, error);
     t4_kv kv;
+    t4_status status = merge_read_side(m, s, &s->deletions, key, &kv, error);
 
-    o.since = 0;
-    if (status == T4_E_COMPACTED)
-        status = open_for_lookups(m, o, &s->deletions, error);
-    if (status == T4_OK)
-        status = past_get(s->deletions, key, &kv, error);
     if (status == T4_OK)
         *out = kv.mod_revision > m->fork.revision                      ? DELETED
                : past_forgotten_below(s->deletions) > m->fork.revision ? FORGOTTEN
@@ -179,20 +185,21 @@ merge_may_have_deleted(struct merge *m, const t4_kv *leased, bool *may,
     return status;
 }
 
-static t4_status
-read_fork(struct merge *m, struct t4_slice key, t4_kv *out, struct error *error)
+t4_status
+merge_read_fork(struct merge *m, struct past_view **view, struct t4_slice key, t4_kv *out,
+                struct error *error)
 {
     struct past_view_options o = {.database = m->fork_database, .moment.kept = &m->fork};
-    t4_status status = open_for_lookups(m, o, &m->fork_view, error);
+    t4_status status = open_for_lookups(m, o, view, error);
 
-    return status == T4_OK ? past_get(m->fork_view, key, out, error) : status;
+    return status == T4_OK ? past_get(*view, key, out, error) : status;
 }
 
 static t4_status
 add_conflict(struct merge *m, const t4_difference *d, struct error *error)
 {
     t4_kv then;
-    t4_status status = read_fork(m, d->key, &then, error);
+    t4_status status = merge_read_fork(m, &m->fork_view, d->key, &then, error);
 
     if (status == T4_OK)
         plan_add_conflict(&m->plan, &(t4_difference){.key = d->key,
@@ -210,7 +217,7 @@ add_change(struct merge *m, const t4_difference *d, struct error *error)
     t4_kv then = ours != NULL ? *ours : none;
 
     if ((ours != NULL ? ours->mod_revision : theirs->create_revision) <= m->fork.revision)
-        status = read_fork(m, d->key, &then, error);
+        status = merge_read_fork(m, &m->fork_view, d->key, &then, error);
     if (status != T4_OK)
         return status;
     if (past_same(&then, ours != NULL ? ours : &none))

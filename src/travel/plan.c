@@ -704,8 +704,7 @@ move_base(struct plan *p, struct target *t, int64_t revision, struct error *erro
     p->record_change = (struct mutation){.space = SPACE_SYSTEM,
                                          .key = slice_str(MERGES_KEY),
                                          .value = buffer_slice(&p->record)};
-    r->record =
-        p->record.len > 0 && p->report->unresolved == 0 ? &p->record_change : NULL;
+    r->record = p->record.len > 0 ? &p->record_change : NULL;
     return T4_OK;
 }
 

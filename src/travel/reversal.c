@@ -17,6 +17,7 @@ struct reversed {
     t4_kv without;    /* the same without the changes, where that overwrites nothing */
     t4_kv forced;     /* if is_disputed: the same, but it overwrites */
     bool is_disputed; /* a write between two of the changes is in conflict */
+    bool stays;       /* its only change may stay */
 };
 
 /* What all merges of one undo share. */
@@ -87,7 +88,7 @@ take_out(const struct merging *r, const t4_kv *before, const t4_kv *after, uint3
 
 t4_status
 reversal_add(struct reversal *r, const t4_difference *change, int64_t revision,
-             struct error *error)
+             bool may_stay, struct error *error)
 {
     const struct travel_context *c = r->steps->context;
     const t4_kv missing = {0};
@@ -103,6 +104,7 @@ reversal_add(struct reversal *r, const t4_difference *change, int64_t revision,
     n = b->len;
     steps_encode_kv(b, change->before != NULL ? change->before : &missing, missing.value);
     steps_encode_kv(b, change->after != NULL ? change->after : &missing, missing.value);
+    buffer_append_u8(b, may_stay);
     return sort_add(r->changes, slice_of(b->data, n), slice_of(b->data + n, b->len - n),
                     error);
 }
@@ -155,6 +157,7 @@ add_up(struct reversal *r, const struct merging *m, struct cursor *at, struct re
         t4_kv before = steps_decode_kv(&in, k->key, slice_of("", 0));
         t4_kv after = steps_decode_kv(&in, k->key, slice_of("", 0));
 
+        k->stays = is_newest && reader_u8(&in);
         if (is_newest) {
             assign(&k->last, k->key, &after);
             assign(&k->without, k->key, &before);
@@ -315,7 +318,8 @@ plan_next(struct reversal *r, const struct merging *m, struct cursor *at,
     buffer_append_slice(&key, at->key);
     CHECK(record_key_decode(buffer_slice(&key), &scratch, &k->key, &(uint64_t){0}));
     status = add_up(r, m, at, k, error);
-    if (status == T4_OK && (!m->request->deleted_only || k->last.version == 0))
+    if (status == T4_OK && !k->stays &&
+        (!m->request->deleted_only || k->last.version == 0))
         status = plan_key(r, m, &n, view, error);
     release_value(&k->last);
     release_value(&k->deleted);

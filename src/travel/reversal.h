@@ -21,9 +21,9 @@ struct reversal {
     struct usage_holding held;
 };
 
-/* The changes may come in any order. */
+/* The changes may come in any order.  One that `may_stay` is reversed only with others of its key. */
 t4_status reversal_add(struct reversal *r, const t4_difference *change, int64_t revision,
-                       struct error *error);
+                       bool may_stay, struct error *error);
 /* Adds the keys to the steps, which then keep up with writes until they are applied. */
 t4_status reversal_plan(struct reversal *r, struct error *error);
 void reversal_free(struct reversal *r);

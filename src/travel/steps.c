@@ -435,6 +435,9 @@ begin_plan(const struct steps *s, struct plan *p, const struct travel_request *q
     plan_init(p, s->context, q, report);
     p->revise = s->revise;
     p->revival = s->revival;
+    p->undone_merges = s->undone_merges;
+    if (s->undone_merges.first > 0)
+        p->write_record = merge_record_undo;
 }
 
 /* Returns NULL if the plan does not keep it. */

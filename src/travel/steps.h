@@ -22,6 +22,7 @@ struct steps {
     bool admits_keys;        /* the request names none, so its permission is still open */
     plan_revise_fn *revise;  /* may be NULL */
     struct revival *revival; /* may be NULL */
+    struct undone_merges undone_merges;
 
     struct error failure; /* of steps_add() */
     uint64_t keys, objects;

@@ -358,6 +358,13 @@ typedef t4_status plan_revise_fn(struct plan *p, struct t4_slice note, const t4_
                                  t4_kv *wanted, const t4_kv **conflict,
                                  struct error *error);
 
+/* The oldest and the newest revision that an undo reverses, and that a merge wrote.  0: none. */
+struct undone_merges {
+    int64_t first, last;
+};
+/* merge_undone.c: the record that follows an undo of the plan's undone_merges. */
+plan_record_fn merge_record_undo;
+
 struct plan {
     const struct travel_context *context;
     const struct travel_request *request;
@@ -405,6 +412,7 @@ struct plan {
     } expiry;
     plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */
+    struct undone_merges undone_merges;
     struct buffer record;
     struct mutation record_change;
     bool is_outdated; /* it failed only because of another merge, or a restore */

@@ -7,6 +7,9 @@
  * A restore of the whole database may be too large for either, and also replaces leases and
  * modules.  So as long as nothing has changed after it, another such restore reverses it.
  *
+ * A key that only triggers wrote, and that did not exist before, is not deleted: it may be the audit
+ * record of the change.  The triggers remove an index's entry by themselves.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
@@ -39,6 +42,10 @@ struct undo {
     struct change_search search;
     int64_t n_unknown; /* changes that the filter cannot judge */
     t4_warning unknown[UNKNOWN_LISTED];
+    struct undone_merges undone_merges;
+    struct buffer
+        triggered; /* of one revision: the keys that triggers created, as sorted slices */
+    struct region triggered_bytes;
 
     struct revival revival;
     struct buffer leased; /* the revisions that changed a key with a lease, as int64_t */
@@ -128,10 +135,23 @@ is_named(const struct undo *u, struct t4_slice key)
            bsearch(&key, u->only, u->request.n_keys, sizeof key, slice_order) != NULL;
 }
 
+static void
+note_merge(struct undo *u, int64_t revision)
+{
+    struct undone_merges *m = &u->undone_merges;
+
+    if (m->first == 0 || revision < m->first)
+        m->first = revision;
+    if (revision > m->last)
+        m->last = revision;
+}
+
 static t4_status
-add_change(struct undo *u, const t4_difference *d, int64_t revision)
+add_change(struct undo *u, const t4_difference *d, int64_t revision,
+           bool is_trigger_creation)
 {
     const struct buffer *leased = &u->leased;
+    bool may_stay = is_trigger_creation && u->only == NULL;
 
     u->has_changes = true;
     if (d->before != NULL && d->before->lease != 0 &&
@@ -139,8 +159,9 @@ add_change(struct undo *u, const t4_difference *d, int64_t revision)
                                     &revision, sizeof revision) != 0))
         buffer_append(&u->leased, &revision, sizeof revision);
     if (u->merges)
-        return reversal_add(&u->reversal, d, revision, u->error);
-    if (steps_add_with(
+        return reversal_add(&u->reversal, d, revision, may_stay, u->error);
+    if (may_stay ||
+        steps_add_with(
             &u->steps,
             &(t4_difference){.key = d->key, .before = d->after, .after = d->before},
             d->after != NULL ? d->after->mod_revision : 0, slice_of("", 0)))
@@ -198,7 +219,9 @@ take_selected(struct change_search *s, const t4_difference *d, uint32_t verdict,
         u->revision = d->revision;
     if (!u->has_changes || d->revision <= u->previous)
         u->previous = d->revision - 1;
-    return add_change(u, d, d->revision);
+    if (s->is_merged)
+        note_merge(u, d->revision);
+    return add_change(u, d, d->revision, s->is_trigger_creation);
 }
 
 /* Whoever names revisions wants all of their changes, even routine ones. */
@@ -233,6 +256,49 @@ find_many(struct undo *u, struct error *error)
             : "t4 log lists the changes and their revisions");
 }
 
+/* Only the first entry with a revision has changed keys. */
+static bool
+note_writers(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
+{
+    struct undo *u = container_of(scan, struct undo, scan);
+    struct mutation m;
+
+    if (changes_is_merge(e))
+        note_merge(u, e->revision);
+    for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++)
+        if (m.flags & MUTATION_BY_TRIGGER) {
+            m.key.data = memcpy(region_alloc(&u->triggered_bytes, m.key.len), m.key.data,
+                                m.key.len);
+            buffer_append(&u->triggered, &m.key, sizeof m.key);
+        }
+    return false;
+}
+
+/* Only the log knows who wrote the keys of the revision. */
+static t4_status
+find_writers(struct undo *u, struct error *error)
+{
+    struct past past = travel_past(u->context);
+    t4_status status;
+
+    u->scan = (struct past_scan){
+        .revisions = &u->revision, .n_revisions = 1, .entry = note_writers};
+    status = past_scan(&past, &u->database, &u->scan, error);
+    if (u->triggered.len > 0)
+        qsort(u->triggered.data, u->triggered.len / sizeof(struct t4_slice),
+              sizeof(struct t4_slice), slice_order);
+    u->report->bytes_read += (int64_t)past.bytes_read;
+    return status;
+}
+
+static bool
+is_trigger_creation(const struct undo *u, struct t4_slice key)
+{
+    return u->triggered.len > 0 &&
+           bsearch(&key, u->triggered.data, u->triggered.len / sizeof key, sizeof key,
+                   slice_order) != NULL;
+}
+
 static bool
 take_difference(void *arg, const t4_difference *d)
 {
@@ -246,7 +312,7 @@ take_difference(void *arg, const t4_difference *d)
                                    slice_of("", 0), &(struct t4_name){0}) != NULL)
         u->status = T4_DONE;
     else
-        u->status = add_change(u, d, u->revision);
+        u->status = add_change(u, d, u->revision, is_trigger_creation(u, d->key));
     return u->status == T4_OK;
 }
 
@@ -365,6 +431,20 @@ find_ended_leases(struct undo *u, struct error *error)
 
 /* --- writing ------------------------------------------------------------------------ */
 
+/* Lets the plans note the undone merges in the record, if its format allows that. */
+static t4_status
+record_merges(struct undo *u, struct error *error)
+{
+    uint32_t format = object_folder(u->database.store).id == 0
+                          ? travel_directory_format(u->context)
+                          : 0;
+    t4_status status = objectlog_data_format(u->database.log, &format, error);
+
+    if (format >= DATA_FORMAT_UNDONE_MERGES)
+        u->steps.undone_merges = u->undone_merges;
+    return status;
+}
+
 static t4_status
 undo_keys(struct undo *u, struct error *error)
 {
@@ -373,7 +453,9 @@ undo_keys(struct undo *u, struct error *error)
     *error = (struct error){0};
     u->merges = u->request.strategy != T4_MERGE_FAIL;
     u->only = u->request.n_keys > 0 ? travel_named_keys(&u->request) : NULL;
-    status = find_changes(u, error);
+    status = travel_undoes_many(&u->request) ? T4_OK : find_writers(u, error);
+    if (status == T4_OK)
+        status = find_changes(u, error);
     if (status == T4_DONE) {
         steps_free(&u->steps);
         u->merges = true;
@@ -387,12 +469,16 @@ undo_keys(struct undo *u, struct error *error)
     reversal_free(&u->reversal);
     if (status == T4_OK && u->leased.len > 0)
         status = find_ended_leases(u, error);
+    if (status == T4_OK && u->undone_merges.first > 0)
+        status = record_merges(u, error);
     if (status == T4_OK)
         status = steps_apply(&u->steps, error);
     warn_of_unknown(u);
     steps_free(&u->steps);
     buffer_free(&u->revival.leases);
     buffer_free(&u->leased);
+    buffer_free(&u->triggered);
+    region_free(&u->triggered_bytes);
     mem_free(u->only);
     return status;
 }

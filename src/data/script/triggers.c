@@ -198,8 +198,10 @@ fire(struct firing *f, const struct script_item *trigger, struct t4_change *chan
         if (s.changed)
             changes->value = s.value;
         error = redo_writes(f, writes, trigger, depth + 1);
-        if (error == ETCD_OK)
+        if (error == ETCD_OK) {
+            txn_credit_triggers(w->txn, writes);
             return error;
+        }
     }
     txn_roll_back(w->txn, writes);
     w->lease_changes.len = leases;

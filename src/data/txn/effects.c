@@ -238,10 +238,11 @@ txn_add_write(struct txn *t, const struct mutation *m, const struct version *old
 
     CHECK(!t->finished); /* mutations[] are an answer already */
     t->mutations[i] = *m;
-    t->previous[i] = (struct previous){live ? old->lease : 0, live, false, 0};
+    t->previous[i] = (struct previous){.lease = live ? old->lease : 0, .existed = live};
     if (write >= 0) {
         t->previous[i] = t->previous[write];
         t->previous[i].replaces = (uint32_t)write + 1;
+        t->previous[i].is_by_trigger = false;
         t->previous[write].superseded = true;
     }
     t->wrote = true;
@@ -362,6 +363,8 @@ finish(struct txn *t)
         if (t->mutations[i].version == 1)
             t->mutations[i].flags =
                 t->previous[i].existed ? MUTATION_RECREATES : MUTATION_CREATES;
+        if (!t->previous[i].existed && t->previous[i].is_by_trigger)
+            t->mutations[i].flags |= MUTATION_BY_TRIGGER;
         t->mutations[keys] = t->mutations[i];
         t->previous[keys++] = t->previous[i];
     }

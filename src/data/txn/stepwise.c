@@ -149,6 +149,13 @@ txn_write_at(const struct txn *t, size_t i)
     return t->previous[i].superseded ? NULL : &t->mutations[i];
 }
 
+void
+txn_credit_triggers(struct txn *t, size_t n)
+{
+    for (struct previous *p = t->previous + n; n < t->n; n++, p++)
+        p->is_by_trigger = p->replaces == 0 || t->previous[p->replaces - 1].is_by_trigger;
+}
+
 /* --- conflicts ---------------------------------------------------------------------- */
 
 /* OK if the range has a version above `revision`; NOTFOUND if it has none. */

@@ -35,6 +35,8 @@ struct t4_slice txn_keep(struct txn *t, struct t4_slice bytes);
 size_t txn_count_writes(const struct txn *t);
 /* Write number i, or NULL if a later one replaced it.  Valid until the next write. */
 const struct mutation *txn_write_at(const struct txn *t, size_t i);
+/* Notes that triggers have made all but the first n writes. */
+void txn_credit_triggers(struct txn *t, size_t n);
 /* Undoes all but the first n writes. */
 void txn_roll_back(struct txn *t, size_t n);
 

@@ -160,8 +160,9 @@ void range_encode_single(const struct range_request *r, const struct key_value *
 struct previous {
     int64_t lease;
     bool existed;
-    bool superseded;   /* a later write of the request changes the same key */
-    uint32_t replaces; /* the number of the write that this one supersedes, plus 1 */
+    bool is_by_trigger; /* and so are the writes that it supersedes */
+    bool superseded;    /* a later write of the request changes the same key */
+    uint32_t replaces;  /* the number of the write that this one supersedes, plus 1 */
 };
 
 /*

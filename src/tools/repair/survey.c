@@ -174,9 +174,11 @@ note_entries(struct reading *g, const struct segment *o)
         if (entry_needs_large_segment(bytes) &&
             s->data_format < DATA_FORMAT_LARGE_ENTRIES)
             s->data_format = DATA_FORMAT_LARGE_ENTRIES;
-        while (s->data_format < DATA_FORMAT_COUNTS && e.mutations-- > 0 &&
+        while (s->data_format < DATA_FORMAT_TRIGGER_MARKS && e.mutations-- > 0 &&
                entry_next(&reader, &m))
-            if ((m.flags & (MUTATION_CREATES | MUTATION_RECREATES)) != 0)
+            if (m.flags & MUTATION_BY_TRIGGER)
+                s->data_format = DATA_FORMAT_TRIGGER_MARKS;
+            else if (m.flags > MUTATION_TOMBSTONE && s->data_format < DATA_FORMAT_COUNTS)
                 s->data_format = DATA_FORMAT_COUNTS;
     }
 }
