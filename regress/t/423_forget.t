@@ -240,6 +240,23 @@ def early_time():
             refuses(restored.start(), "a restore into a new store")
 
 
+def marks():
+    with DirStore() as store, server(store) as one:
+        client = Client(one.start().address)
+        for label in "before", "after":
+            client.put(b"k", label.encode())
+            assert t4(one, "mark", label).returncode == 0
+            rotated = client.put(b"k", b"later").header.revision
+        moment = f"--before={rotated - 2}"
+        preview = t4(one, "forget", moment).stdout
+        lost = forget(one, moment, "--yes")["lost_marks"]
+        refused = [label for label in ("before", "after") if t4(one, "branch", "fork", label, "--at=" + label).returncode != 0]
+        TAP.ok(lost == refused == re.findall(r"^    (\w+) \(revision", preview, re.M) == ["before", "after"] and "restored: 2." in preview,
+               "the preview names every mark that is lost, also after the moment", preview, lost, refused)
+        dry, real = (t4(one, "restore", "--in-place", f"--to={rotated - 1}", *flags) for flags in (["--dry-run"], []))
+        TAP.ok((dry.returncode, dry.stdout) == (1, real.stdout), "a dry run refuses a moment that the restore refuses", dry, real)
+
+
 def tenant():
     with FleetSite() as east, FleetSite("--standby-interval=100ms") as west:
         east.launch(1)
@@ -257,7 +274,7 @@ def tenant():
         TAP.ok(OTHER in t4(primary, "get", "a", f"--at={had}", "--database=green").stdout, "its neighbour keeps its history")
 
 
-for part in (built_in, interrupted, incomplete, early_time, tenant, two_sites):
+for part in (built_in, interrupted, incomplete, early_time, marks, tenant, two_sites):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

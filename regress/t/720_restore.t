@@ -91,10 +91,12 @@ def copies(db, good, before):
     with DirStore() as store, server(store) as copy:
         words = ["--from", db.data_dir, "--into", store.plain_url, "--to-revision=%d" % good]
         restore(*words, "--dry-run")
+        TAP.equal([name for _, _, names in os.walk(store.path) for name in names], [], "a dry run writes nothing to the target")
         restore(*words, "--keep-revisions")
         TAP.equal((state(copy.start()), put(copy, b"x"), damage(store.plain_url)),
                   (before, good + 1, ""), "--into with --keep-revisions continues at the moment")
         refused("is not empty", *words)
+        refused("is not empty", *words, "--dry-run")
 
 
 def idle(db, before):

@@ -28,11 +28,14 @@ struct forget_flags {
 
 /* --- output ------------------------------------------------------------------------- */
 
+/* A restore or a fork needs the log, which may begin well after the moment. */
 static bool
 loses_mark(const t4_report *r, const t4_period *p)
 {
-    return p->kind == T4_PERIOD_MARK && p->first.revision < r->at.revision &&
-           p->first.revision >= r->before.revision;
+    int64_t revision = p->first.revision;
+
+    return p->kind == T4_PERIOD_MARK && revision >= r->before.revision &&
+           (revision < r->at.revision || revision < r->periods[0]->first.revision);
 }
 
 static void
@@ -58,6 +61,10 @@ print_cost(const t4_report *r, bool is_done)
     printf("  Checkpoints to delete: %" PRId64
            ". Marks that can no longer be restored: %zu.\n",
            r->objects, marks);
+    for (size_t i = 0; i < r->n_periods; i++)
+        if (loses_mark(r, r->periods[i]))
+            printf("    %s (revision %" PRId64 ")\n", r->periods[i]->text,
+                   r->periods[i]->first.revision);
     printf("  The leader rewrites up to %s in the store, and each server rewrites its "
            "database file.\n",
            size_text((uint64_t)r->bytes).text);
@@ -121,6 +128,11 @@ print_as_json(const t4_report *cost, const t4_report *r)
         jw_number(&out, "log_begins", cost->periods[0]->first.revision);
         jw_number(&out, "checkpoints", cost->objects);
         jw_number(&out, "rewritten_bytes", cost->bytes);
+        jw_array(&out, "lost_marks");
+        for (size_t i = 0; i < cost->n_periods; i++)
+            if (loses_mark(cost, cost->periods[i]))
+                jw_text(&out, NULL, cost->periods[i]->text);
+        jw_array_end(&out);
     }
     jw_bool(&out, "gone", r != cost && r->at.revision > 0 && r->n_warnings == 0);
     jw_array(&out, "still_in");

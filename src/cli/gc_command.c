@@ -16,6 +16,7 @@
 #include "base/env/env.h"
 #include "base/env/when.h"
 #include "base/hints.h"
+#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
@@ -58,6 +59,17 @@ print_checkpoint(void *arg, const struct checkpoint_name *c)
     if (!for_people())
         printf(", unix ms %" PRIu64, c->time_ms);
     printf(" (%s)\n", when_format(c->time_ms, time));
+}
+
+/* Whether it is still needed shows only in the attempt, so this may name too many. */
+static void
+print_if_expired(void *now_ms, const struct branch_info *b)
+{
+    if (b->expires_ms != 0 && b->expires_ms <= *(const uint64_t *)now_ms &&
+        !PRINT_FACTS(TEXT_FACT("expired_branch", b->name)))
+        printf("would remove the expired branch %s with its data, unless it is still in "
+               "use\n",
+               b->name);
 }
 
 static void
@@ -121,6 +133,10 @@ collect(const struct invocation *v, const struct run_options *o,
     progress_end();
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
+    if (dry_run && (result.paused == GC_RUNS || result.paused == GC_HELD))
+        expired = branch_list(&branches, print_if_expired,
+                              &(uint64_t){gc.env->wall_ns(gc.env->state) / MILLISECOND},
+                              &expiry_error);
     print_result(&result, dry_run);
     if (!dry_run && result.objects > 0) {
         struct target t = target_of_store(v, store, NULL);

@@ -546,6 +546,15 @@ in_place(struct invocation *v, struct travel_request *q)
     return status;
 }
 
+/* Opening such a store would create it. */
+static bool
+is_missing_directory(const char *url)
+{
+    const char *path = strstr(url, "file://");
+
+    return path != NULL && stat(path + strlen("file://"), &(struct stat){}) != 0;
+}
+
 static t4_status
 copy_to_url(struct travel_link *l, const struct travel_request *q, const char *url,
             t4_report *r, struct error *error)
@@ -553,7 +562,9 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
     const struct restore_flags *f = l->v->flags;
     struct object_options options = backends_object_options(&l->options.backends);
     struct object_store *target = NULL;
-    t4_status status = q->dry_run ? T4_OK : object_open(url, &options, &target, error);
+    t4_status status = q->dry_run && is_missing_directory(url)
+                           ? T4_OK
+                           : object_open(url, &options, &target, error);
 
     l->context.needs_no_lock = true;
     if (status == T4_OK)

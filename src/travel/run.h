@@ -95,8 +95,8 @@ t4_status travel_run(const struct travel_context *c, const struct travel_request
 void travel_finish(const struct travel_context *c);
 
 /*
- * Restores the moment of a RESTORE request into an empty store.  A NULL target is a dry
- * run.  Only the command offers this: a client must not choose where a server writes.
+ * Restores the moment of a RESTORE request into an empty store.  A dry run may have no
+ * target.  Only the command offers this: a client must not choose where a server writes.
  */
 t4_status travel_copy(const struct travel_context *c, const struct travel_request *q,
                       struct object_store *target, bool keep_revisions,

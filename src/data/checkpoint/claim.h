@@ -20,6 +20,7 @@ struct store_claim {
     struct restoring_object mark;
     uint64_t now_ms;       /* 0: read the clocks */
     bool may_be_complete;  /* accept a complete store that has no mark any more */
+    bool only_looks;       /* fail as a claim would, but write nothing */
     struct objectlog *log; /* the caller closes it, even after a failure */
     enum objectlog_found found;
 };

@@ -124,6 +124,7 @@ claim_target(struct copy *c, struct error *error)
     if (q->mark != NULL)
         *mark = *q->mark;
     c->claim.now_ms = q->now_ms;
+    c->claim.only_looks = q->dry_run;
     status = store_claim(&c->claim, error);
     if (status == T4_E_EXISTS) {
         error_set(error, status, "the target %s is not empty", object_url(q->target));
@@ -197,12 +198,13 @@ checkpoint_copy(const struct copy_request *q, struct copy_result *out,
     struct copy c = {.q = q};
     t4_status status = plan(&c, error);
 
-    if (status == T4_OK && q->target == NULL)
+    if (status == T4_OK && q->target != NULL)
+        status = claim_target(&c, error);
+    if (status == T4_OK && q->dry_run)
         choose_revision(&c, q->source.env->wall_ns(q->source.env->state) / MILLISECOND);
     *out = (struct copy_result){c.past.point, c.seed.revision};
-    if (status == T4_OK && q->target != NULL) {
-        status = claim_target(&c, error);
-        if (status == T4_OK && c.claim.found != OBJECTLOG_COMPLETE)
+    if (status == T4_OK && !q->dry_run) {
+        if (c.claim.found != OBJECTLOG_COMPLETE)
             status = write_target(&c, error);
         if (status == T4_OK)
             out->revision = objectlog_manifest(c.claim.log)->newest.revision;

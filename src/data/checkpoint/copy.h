@@ -14,7 +14,8 @@ struct copy_request {
     struct history_options source;
     const char *source_name; /* for messages */
     struct history_moment moment;
-    struct object_store *target; /* NULL: only describe the result */
+    struct object_store *target; /* may be NULL in a dry run */
+    bool dry_run;                /* only check the target, and describe the result */
     /* Optional.  The caller has put this mark into the target, and removes it later. */
     const struct restoring_object *mark;
     uint32_t data_format; /* the copy gets the source's, and at least this one */
