@@ -143,7 +143,7 @@ readinessProbe:
   timeoutSeconds: 2
   failureThreshold: 3
 
-# The server sizes its buffers by the memory limit.
+# The server sizes its buffers by the memory limit, so it restarts if you resize its memory in place.
 resources:
   requests: {cpu: 100m, memory: 256Mi}
   limits: {memory: 1Gi}
@@ -171,6 +171,6 @@ podLabels: {}
 fullnameOverride: "" # default: RELEASE-t4, or RELEASE if that contains "t4"
 
 extraArgs: []
-extraEnv: []
+extraEnv: [] # replaces the chart's variables of the same names
 extraVolumes: []
 extraVolumeMounts: []

@@ -134,6 +134,8 @@ spec:
             requests:
               cpu: 100m
               memory: 256Mi
+          # The server reads its memory limit only when it starts.
+          resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]
           args:
             - run
             - --name=$(POD_NAME)

@@ -58,6 +58,16 @@ def refusals():
            "three servers can elect by majority")
 
 
+def container():
+    def of(values):
+        return render({"s3": {"bucket": "b", "existingSecret": "keys"}} | values)["StatefulSet/t4"]["spec"]["template"]["spec"]["containers"][0]
+
+    own, extra = of({}), [{"name": "AWS_EC2_METADATA_DISABLED", "value": "false"}]
+    others = [each for each in own["env"] if each["name"] != extra[0]["name"]]
+    TAP.ok(others != own["env"] and of({"extraEnv": extra})["env"] == others + extra, "extraEnv replaces a variable of the chart")
+    TAP.equal(own["resizePolicy"], [{"resourceName": "memory", "restartPolicy": "RestartContainer"}], "a new memory limit restarts the server")
+
+
 def one_server(what, objects, evidence, **platform):
     with Release(objects, **platform) as release:
         pod, = release.pods
@@ -242,6 +252,7 @@ def cluster(release):
 
 manifests()
 refusals()
+container()
 stores()
 azure()
 with object_servers.Amazon() as amazon:

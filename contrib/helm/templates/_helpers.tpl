@@ -86,3 +86,56 @@ so they need mode 0440 (288). A mount with subPath would never see a renewed cer
             - {name: {{ $name }}, mountPath: /etc/t4/{{ $name }}, readOnly: true}
 {{- end }}
 {{- end }}
+
+{{/* The server's variables, without extraEnv. */}}
+{{- define "t4.env" -}}
+{{- $azure := .Values.azure | default dict }}
+{{- with .Values }}
+- name: POD_NAME
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+- name: POD_NAMESPACE
+  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+# Commands under kubectl exec find the server and the bucket through these.
+- {name: T4_ENDPOINTS, value: "unix:/run/t4/t4.sock"}
+{{- if .settings }}
+- {name: T4_CONFIG, value: /etc/t4/settings/t4.yaml}
+{{- end }}
+{{- range $store := list "s3" "gcs" }}
+{{- range $key, $value := pick (get $.Values $store) "bucket" "prefix" "region" "endpoint" }}
+{{- if $value }}
+- {name: T4_{{ upper $store }}_{{ upper $key }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with .objectStoreSecret }}
+# Without this key the pod must not start: it would keep its data only on the volume.
+- name: T4_OBJECT_STORE
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: T4_OBJECT_STORE}}
+{{- end }}
+{{- if or .s3.useIRSA .s3.usePodIdentity .s3.credentials.accessKeyId .s3.existingSecret }}
+# Never fall back to the node's role.
+- {name: AWS_EC2_METADATA_DISABLED, value: "true"}
+{{- end }}
+{{- with .gcs.existingSecret }}
+- {name: T4_GCS_CREDENTIALS_FILE, value: /etc/t4/gcs/key.json}
+{{- end }}
+{{- if .auth.enabled }}
+# Turns authentication on before the server listens. As a flag, it would stop an older image.
+- {name: T4_INITIAL_USERS, value: /etc/t4/auth/users/users.json}
+{{- end }}
+{{- if $azure.container }}
+- name: T4_OBJECT_STORE
+  value: {{ list "az:/" $azure.account $azure.container (trimAll "/" ($azure.prefix | default "")) | compact | join "/" | quote }}
+{{- end }}
+{{- with $azure.endpoint }}
+- {name: AZURE_STORAGE_SERVICE_ENDPOINT, value: {{ quote . }}}
+{{- end }}
+{{- if or $azure.clientId $azure.existingSecret }}
+# Never fall back to the node's identity.
+- {name: AZURE_TOKEN_CREDENTIALS, value: {{ empty $azure.clientId | ternary "EnvironmentCredential" "WorkloadIdentityCredential" }}}
+{{- end }}
+{{- with (.standby).of }}
+- {name: T4_STANDBY_OF, value: {{ quote . }}}
+{{- end }}
+{{- end }}
+{{- end }}

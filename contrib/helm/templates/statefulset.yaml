@@ -62,6 +62,8 @@ spec:
       containers:
         - name: t4
           {{- include "t4.container" $ | nindent 10 }}
+          # The server reads its memory limit only when it starts.
+          resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]
           args:
             - run
             - --name=$(POD_NAME)
@@ -130,56 +132,25 @@ spec:
             - {{ quote . }}
             {{- end }}
           env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # Commands under kubectl exec find the server and the bucket through these.
-            - {name: T4_ENDPOINTS, value: "unix:/run/t4/t4.sock"}
-            {{- if .settings }}
-            - {name: T4_CONFIG, value: /etc/t4/settings/t4.yaml}
-            {{- end }}
-            {{- range $store := list "s3" "gcs" }}
-            {{- range $key, $value := pick (get $.Values $store) "bucket" "prefix" "region" "endpoint" }}
-            {{- if $value }}
-            - {name: T4_{{ upper $store }}_{{ upper $key }}, value: {{ quote $value }}}
-            {{- end }}
-            {{- end }}
-            {{- end }}
-            {{- with .objectStoreSecret }}
-            # Without this key the pod must not start: it would keep its data only on the volume.
-            - name: T4_OBJECT_STORE
-              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: T4_OBJECT_STORE}}
-            {{- end }}
             {{- $keys := empty .s3.credentials.accessKeyId | ternary .s3.existingSecret (print $name "-s3") }}
-            {{- if or .s3.useIRSA .s3.usePodIdentity $keys }}
-            # Never fall back to the node's role.
-            - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
-            {{- end }}
             {{- with .gcs.existingSecret }}
             {{- $_ := set $secrets "gcs" . }}
-            - {name: T4_GCS_CREDENTIALS_FILE, value: /etc/t4/gcs/key.json}
             {{- end }}
-            {{- if .auth.enabled }}
-            # Turns authentication on before the server listens. As a flag, it would stop an older image.
-            - {name: T4_INITIAL_USERS, value: /etc/t4/auth/users/users.json}
-            {{- end }}
-            {{- if $azure.container }}
-            - name: T4_OBJECT_STORE
-              value: {{ list "az:/" $azure.account $azure.container (trimAll "/" ($azure.prefix | default "")) | compact | join "/" | quote }}
-            {{- end }}
-            {{- with $azure.endpoint }}
-            - {name: AZURE_STORAGE_SERVICE_ENDPOINT, value: {{ quote . }}}
-            {{- end }}
-            {{- if or $azure.clientId $azure.existingSecret }}
-            # Never fall back to the node's identity.
-            - {name: AZURE_TOKEN_CREDENTIALS, value: {{ empty $azure.clientId | ternary "EnvironmentCredential" "WorkloadIdentityCredential" }}}
-            {{- end }}
-            {{- with (.standby).of }}
-            - {name: T4_STANDBY_OF, value: {{ quote . }}}
-            {{- end }}
+            {{- $env := include "t4.env" $ }}
             {{- with .extraEnv }}
+            {{- /* Helm 4 applies on the server, which refuses two variables of one name. */}}
+            {{- $given := dict }}
+            {{- range . }}
+            {{- $_ := set $given .name true }}
+            {{- end }}
+            {{- range fromYamlArray $env }}
+            {{- if not (hasKey $given .name) }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- end }}
             {{- toYaml . | nindent 12 }}
+            {{- else }}
+            {{- trim $env | nindent 12 }}
             {{- end }}
           {{- with list (.nextStore).existingSecret (.standby).existingSecret .objectStoreSecret $keys $azure.existingSecret | compact }}
           envFrom:
