@@ -135,6 +135,14 @@ find_item(const json_t *list, const char *name, const char *text)
 }
 
 static bool
+has_condition(const json_t *status, const char *type)
+{
+    const json_t *found = find_item(json_object_get(status, "conditions"), "type", type);
+
+    return has_text(json_object_get(found, "status"), "True");
+}
+
+static bool
 holds(const struct update *u, enum condition condition)
 {
     const json_t *spec = json_object_get(u->now, "spec");
@@ -144,12 +152,12 @@ holds(const struct update *u, enum condition condition)
     case IF_TERMINATING:
         return kube_is_terminating(u->now) && kube_is_terminating(u->wanted);
     case IF_IMMUTABLE: return json_is_true(json_object_get(u->now, "immutable"));
-    case IF_ESTABLISHED:
-        return has_text(json_object_get(find_item(json_object_get(status, "conditions"),
-                                                  "type", "Established"),
-                                        "status"),
-                        "True");
-    case IF_SUSPENDED: return json_is_true(json_object_get(spec, "suspend"));
+    case IF_ESTABLISHED: return has_condition(status, "Established");
+    case IF_SUSPENDED: /* if the Job has run, its controller must have stopped it */
+        return json_is_true(json_object_get(spec, "suspend")) &&
+               json_integer_value(json_object_get(status, "active")) == 0 &&
+               (is_empty(json_object_get(status, "startTime")) ||
+                has_condition(status, "Suspended"));
     case IF_NOT_INDEXED:
         return !has_text(json_object_get(spec, "completionMode"), "Indexed");
     case IF_GATED: return !is_empty(json_object_get(spec, "schedulingGates"));

@@ -26,11 +26,15 @@ OPTIONS = ["--runtime-config=api/all=true", "--feature-gates=ClusterTrustBundle=
            "--disable-admission-plugins=ServiceAccount,Priority,PersistentVolumeClaimResize,RuntimeClass"]
 
 
-def path_of(kube, value):
-    root = "/api/v1" if value["apiVersion"] == "v1" else "/apis/" + value["apiVersion"]
-    plural = next(each["name"] for each in kube.call("GET", root)["resources"] if each["kind"] == value["kind"] and "/" not in each["name"])
-    space = value["metadata"].get("namespace")
-    return "%s/%s/%s" % (root + "/namespaces/" + space if space else root, plural, value["metadata"]["name"])
+def place_of(kube, value):
+    """The object's path and API version. The recorded version may no longer be served."""
+    group, space = value["apiVersion"].rpartition("/")[0], value["metadata"].get("namespace")
+    for version in [each["groupVersion"] for each in kube.call("GET", "/apis/" + group)["versions"]] if group else ["v1"]:
+        root = ("/apis/" if group else "/api/") + version
+        for each in kube.call("GET", root)["resources"]:
+            if each["kind"] == value["kind"] and "/" not in each["name"]:
+                return "%s/%s/%s" % (root + "/namespaces/" + space if space else root, each["name"], value["metadata"]["name"]), version
+    raise LookupError(value["kind"] + " is not served")
 
 
 def complaint(kube, c, update, path, now, wanted):
@@ -60,12 +64,14 @@ def is_served(kube):
 
 def rules(kube, c):
     key, definition = kubeupdates.definition()
-    updates = kubeupdates.updates()
+    minor = int(kube.call("GET", "/version")["minor"].rstrip("+"))
+    updates = [each for each in kubeupdates.updates() if each.since <= minor]
     kube.call("POST", "/api/v1/namespaces", {"metadata": {"name": "sample"}})
     c.put(key, json.dumps(definition).encode())
     assert until(lambda: is_served(kube))
     for update in sorted(updates, key=lambda each: each.kind != "Gadget"):  # before other updates replace their definition
-        path, old, new = path_of(kube, update.old), update.old, update.new
+        path, version = place_of(kube, update.old)
+        old, new = (side | {"apiVersion": version} for side in (update.old, update.new))
         found = [complaint(kube, c, update, path, *pair) for pair in ((old, new), (new, old), (old, old))]
         TAP.ok([text and text[:3] for text in found] == ["422" if refused else None for refused in (*update.refused, False)],
                update.name, *map(str, found))

@@ -48,10 +48,13 @@ def sample(kind):
 
 
 class Update:
-    """Sets a field of the sample of a kind. `given` is set on both sides, `also` on the new one. `via` is a subresource."""
+    """Sets a field of the sample of a kind. `given` is set on both sides, `also` on the new one. `via` is a subresource.
 
-    def __init__(self, kind, field, new, refused=BOTH, given=None, also=None, via=""):
-        self.kind, self.field, self.refused, self.via = kind, field, refused, via
+    `since` is the first minor version of Kubernetes that behaves this way.
+    """
+
+    def __init__(self, kind, field, new, refused=BOTH, given=None, also=None, via="", since=0):
+        self.kind, self.field, self.refused, self.via, self.since = kind, field, refused, via, since
         self.key, _, served = sample(kind)
         self.old = edited(served, {"metadata.managedFields": None} | (given or {}))
         self.new = edited(self.old, {field: new} | (also or {}))
@@ -83,6 +86,12 @@ def workloads():
                        ("spec.tolerations", [TOLERATION]), ("spec.schedulingGates", GATES)):
         yield Update("Job", "spec.template." + field, new, NEVER)
         yield Update("Job", "spec.template." + field, new, BOTH, running)
+    first = {"spec.template.spec.initContainers": [{"name": "first", "image": "a"}]}
+    stopped = {"startTime": EARLIER, "conditions": [{"type": "Suspended", "status": "True"}]}
+    for containers in ("containers", "initContainers"):
+        for given, refused in (({}, NEVER), (running, BOTH), ({"status": stopped}, NEVER), ({"status": stopped | {"active": 1}}, BOTH),
+                               ({"status": {"startTime": EARLIER}}, BOTH)):
+            yield Update("Job", "spec.template.spec.%s[].resources" % containers, {"limits": {"cpu": "2"}}, refused, first | given, since=36)
     done = [{"type": name, "status": "True"} for name in ("SuccessCriteriaMet", "Complete")]
     yield Update("Job", "status.completionTime", LATER, via="status",
                  given=running | {"status": {"startTime": EARLIER, "completionTime": EARLIER, "conditions": done}})
@@ -105,6 +114,10 @@ def pods():
         yield Update("Pod", containers + "image", "other", NEVER, first)
         yield Update("Pod", containers + "resources.limits.cpu", "2", NEVER, first, via="resize")
         yield Update("Pod", containers + "resizePolicy", [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}], BOTH, first, via="resize")
+    whole = {"requests": {"cpu": "8", "memory": "8Gi"}, "limits": {"cpu": "9", "memory": "9Gi"}}
+    yield Update("Pod", "spec.resources.limits.cpu", "10", NEVER, {"spec.resources": whole}, via="resize", since=36)
+    in_memory = [*sample("Pod").served["spec"].get("volumes", []), {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}]
+    yield Update("Pod", "spec.volumes[].emptyDir.sizeLimit", "2Mi", NEVER, {"spec.volumes": in_memory}, via="resize", since=38)
     preferred = "spec.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution"
     for given, refused in (({}, BOTH), ({"spec.schedulingGates": GATES}, NEVER)):
         yield Update("Pod", preferred, [{"weight": 1, "preference": TERM}], refused, given)
@@ -193,6 +206,8 @@ def others():
     yield Update("CertificateSigningRequest", "status.certificate", base64.b64encode(certificate.encode()).decode(), BACK,
                  {"status.conditions": [{"type": "Approved", "status": "True", "lastUpdateTime": EARLIER, "lastTransitionTime": EARLIER}]}, via="status")
     yield Update("ClusterTrustBundle", "spec.signerName", "example.com/a")
+    yield Update("PodCertificateRequest", "spec.podName", "other", since=38)
+    yield Update("StorageVersionMigration", "spec.resource.resource", "secrets", since=38)
     yield Update("ClusterRoleBinding", "roleRef.name", "other")
     yield Update("RoleBinding", "roleRef.name", "other")
     yield Update("LeaseCandidate", "spec.leaseName", "third")
