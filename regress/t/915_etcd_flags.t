@@ -169,6 +169,12 @@ def numbers_out_of_range():
     tap.ok(done.stdout.startswith("SUCCESS"), "a server with such limits takes 3 MB in 1,000 puts", done.stderr)
 
 
+def kubernetes_tests():
+    done = dry_run(*"""--data-dir suite --listen-client-urls unix://suite.sock --advertise-client-urls http://127.0.0.111:0
+                       --listen-peer-urls http://127.0.0.1:0 -log-level warn --quota-backend-bytes 8589934592""".split())
+    tap.ok(done.returncode == 0, "the command of Kubernetes' integration tests is accepted", done.stdout)
+
+
 def names_in_messages():
     busy = "http://127.0.0.1:%d" % t4test.free_port()
     start = ["--data-dir=names", "--listen-client-urls=unix://names.sock"]
@@ -270,6 +276,7 @@ def config_file():
 each_flag()
 rules()
 numbers_out_of_range()
+kubernetes_tests()
 names_in_messages()
 auto_tls()
 config_file()

@@ -538,6 +538,18 @@ settle_auto_tls(struct translation *t)
     add_setting(t->out, "client-tls-key", kept_text(t, "%s/" AUTO_TLS_NAME ".key", dir));
 }
 
+/* Kubernetes' integration tests advertise port 0, because etcd wants some URL. */
+static void
+settle_advertised_urls(struct translation *t)
+{
+    const char *urls = setting_text(t, "advertise-client-urls");
+
+    if (urls == NULL || !name_matches("http*://*:0", urls) || strchr(urls, ',') != NULL)
+        return;
+    drop_settings(t->out, "advertise-client-urls");
+    ignore_flag(t->out, "advertise-client-urls", "no client can connect to port 0");
+}
+
 static void
 add_defaults(struct translation *t)
 {
@@ -551,6 +563,7 @@ add_defaults(struct translation *t)
     }
     setting_or_default(t, "data-dir", kept_text(t, "%s.etcd", name));
     setting_or_default(t, "metrics-addr", "off");
+    settle_advertised_urls(t);
     settle_peers(t);
     settle_mirror(t);
     settle_auto_tls(t);
