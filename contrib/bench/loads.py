@@ -210,12 +210,8 @@ class Run:
                 client.round()
 
     def start_api_server(self) -> None:
-        names = {"cacert": "etcd_cafile", "cert": "etcd_certfile", "key": "etcd_keyfile"}
         # The load compacts, so that each round has one compaction. No controller makes service accounts.
-        options = dict(etcd_compaction_interval=0, disable_admission_plugins="ServiceAccount",
-                       **{names[name]: path for name, path in self.database.access.items()})
-        self.api_server = self.database.enter_context(
-            kubetest.ApiServer(",".join(self.database.endpoints), options=bench.flags(options)))
+        self.api_server = self.database.start_api_server(etcd_compaction_interval=0, disable_admission_plugins="ServiceAccount")
         self.options.update(api_server=self.api_server.url, api_cacert=self.api_server.certificate)
 
     def counters(self) -> Figures:

@@ -22,6 +22,7 @@ import bench
 import authtest
 import clustertest
 import gcs_servers
+import kubetest
 import object_servers
 import storetest
 import t4test
@@ -190,6 +191,11 @@ class Database(contextlib.ExitStack):
         elif self.setup == "users":
             server.options += [authtest.FAST, "--auth-token-ttl=86400"]
         return [server.start()]
+
+    def start_api_server(self, **options: object) -> kubetest.ApiServer:
+        names = {"cacert": "etcd_cafile", "cert": "etcd_certfile", "key": "etcd_keyfile"}
+        options |= {names[name]: path for name, path in self.access.items()}
+        return self.enter_context(kubetest.ApiServer(",".join(self.endpoints), options=bench.flags(options)))
 
     def enable_users(self) -> Client:
         """The load runs as an ordinary user, because root skips the permission checks."""

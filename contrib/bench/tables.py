@@ -43,6 +43,10 @@ def api(figure: str, unit: float = 1) -> Cell:
     return Cell("api", "API server (three-tls)", figure, unit)
 
 
+def reads(read: str) -> list[Cell]:
+    return [Cell("reads", setup, f"{read}_{rank}_us", 1000) for setup in ("plain", "three-tls") for rank in ("p50", "p99")]
+
+
 def giant(figure: str, per_server: bool = False) -> list[Cell]:
     return [Cell(nodes, "giant", figure, servers if per_server else 1, has_etcd=nodes != "20000")
             for nodes, servers in (("100000", 1), ("50000", 3), ("20000", 3))]
@@ -78,6 +82,12 @@ TABLES: dict[str, list[list[str | Cell]]] = {
         ["p99 to a watcher, ms", api("watch_p99_us", 1000), *giant("watch_p99_ms")],
         ["storage latency, ms", api("storage_mean_us", 1000), "", "", ""],
         ["memory of a server, MiB", api("server_rss_anon_mib"), *giant("anon_mib", per_server=True)]],
+    "reads": [
+        ["read", "one server: p50, ms", "p99", "three with TLS: p50, ms", "p99"],
+        ["get", *reads("get")],
+        ["get with `resourceVersion=0`", *reads("stale_get")],
+        ["list", *reads("list")],
+        ["list with `resourceVersion=0`", *reads("stale_list")]],
     "failover": [
         ["the leader", "default: median, ms", "longest", "majority: median, ms", "longest"],
         ["crashes (kill -9)", *pause("kill -9")],
@@ -133,5 +143,11 @@ def texts(results: Results, about: dict[str, str]) -> dict[str, str]:
             "summary": SUMMARY.format(*(value for cell in QUOTED for value in cell.values(results)))}
 
 
+def some_texts(results: Results, about: dict[str, str]) -> dict[str, str]:
+    """Only the tables that these parts can fill. The page's top describes another run, so each names its own."""
+    return {name: table(rows, results) + "\n\n" + RUN.format(**about) for name, rows in TABLES.items()
+            if all(isinstance(cell, str) or cell.part in results for row in rows for cell in row)}
+
+
 def fill(page: str, by_place: dict[str, str]) -> str:
-    return PLACE.sub(lambda place: "%s\n%s\n\n%s" % (place[1], by_place[place[2]], place[3]), page)
+    return PLACE.sub(lambda place: "%s\n%s\n\n%s" % (place[1], by_place[place[2]], place[3]) if place[2] in by_place else place[0], page)

@@ -96,7 +96,7 @@ class ApiServer:
 
 
 @contextlib.contextmanager
-def controllers(kube):
+def controllers(kube, publishes_ca=False):
     """Runs a controller manager, and gives a function that runs kubectl in the namespace shop."""
     config, programs = os.path.join(kube.directory, "kubeconfig"), os.path.dirname(kube.binary)
     with open(config, "w") as out:
@@ -112,7 +112,8 @@ def controllers(kube):
     kubectl.environment = {"PATH": programs + os.pathsep + os.environ["PATH"], "KUBECONFIG": config, "KUBECACHEDIR": kube.directory}
     process = subprocess.Popen(
         [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
-         "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller,-root-ca-certificate-publisher-controller",
+         "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller"
+         + ("" if publishes_ca else ",-root-ca-certificate-publisher-controller"),
          "--flex-volume-plugin-dir", kube.directory + "/flex"], stderr=subprocess.DEVNULL)
     try:
         yield kubectl

@@ -116,12 +116,16 @@ def written_page():
             rounds = results.setdefault(cell.part, {}).setdefault(server, {}).setdefault(cell.load, [{}, {}, {}])
             for figures, value in zip(rounds, values):
                 figures[cell.figure] = value
-    texts = tables.texts(results, dict.fromkeys(["date", "t4", "etcd", "kubernetes", "machine", "stolen"], ""))
+    about = dict.fromkeys(["date", "t4", "etcd", "kubernetes", "machine", "stolen"], "")
+    texts = tables.texts(results, about)
     place = "<!-- make figures: %s -->\nstale\n<!-- end of figures -->\n"
     page = tables.fill('![CPU](cpu.svg "CPU, µs")\n\n' + place % "three servers" + "prose\n" + place % "failover", texts)
     TAP.ok("| get | 2,000 / 6,000 | 2.00 / 6.00 |" in page and "| freezes | 2,000 / 6,000 | 9,000 / 6,000 |" in page,
            "a written page has medians and maxima in their units, with t4's first", page)
     TAP.ok("prose" in page and "stale" not in page and tables.fill(page, texts) == page, "only its marked places change", page)
+    some = tables.fill(place % "reads" + place % "failover", tables.some_texts({"reads": results["reads"]}, about))
+    TAP.ok("| list | 2.00 / 6.00 |" in some and some.count("stale") == some.count("Measured on") == 1,
+           "one part fills only its own table, and dates it", some)
     TAP.ok(all(cell in cells for cell in tables.QUOTED), "the summary quotes only the tables")
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "page.md").write_text(page, "utf-8")

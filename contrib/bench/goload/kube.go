@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	apiServer = flag.String("api-server", "", "plane: URL of an API server on ENDPOINT; KUBE_TOKEN has its token")
-	apiCacert = flag.String("api-cacert", "", "plane: that server's certificate")
+	apiServer = flag.String("api-server", "", "plane, reads: URL of an API server on ENDPOINT; KUBE_TOKEN has its token")
+	apiCacert = flag.String("api-cacert", "", "plane, reads: that server's certificate")
 )
 
 type kube struct{ http.Client }
@@ -142,4 +142,42 @@ func (k *kube) watch(r *resource) []*watcher {
 		}
 	}()
 	return []*watcher{w}
+}
+
+// readInARow measures reads of one kind while another is written.  A stale read does not wait for the API server's cache.
+func (k *kube) readInARow() figures {
+	const turns, pause = 4, 15 * time.Millisecond
+	const maps, leases = "/api/v1/namespaces/default/configmaps", "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+	reads := []struct {
+		name, path string
+		times      latencies
+	}{
+		{name: "get", path: maps + "/a"},
+		{name: "stale_get", path: maps + "/a?resourceVersion=0"},
+		{name: "list", path: maps + "?limit=500"},
+		{name: "stale_list", path: maps + "?limit=500&resourceVersion=0"},
+	}
+	k.call("POST", maps, []byte(`{"metadata":{"name":"a"}}`))
+	go func() {
+		for range time.Tick(time.Duration(float64(time.Second) / *rate)) {
+			k.call("POST", leases, []byte(`{"metadata":{"generateName":"node-"}}`))
+		}
+	}()
+	time.Sleep(time.Second) // the API server is still busy with its start
+	// The kinds of reads take turns, so that a slow moment of the machine affects them alike.
+	slice := time.Duration(*seconds * float64(time.Second) / float64(turns*len(reads)))
+	for i := range turns * len(reads) {
+		read := &reads[i%len(reads)]
+		for start := time.Now(); time.Since(start) < slice; time.Sleep(pause) {
+			began := time.Now()
+			k.call("GET", read.path, nil)
+			read.times.add(time.Since(began))
+		}
+	}
+	out := figures{}
+	for i := range reads {
+		reads[i].times.report(reads[i].name+"_", out)
+		out["operations"] += float64(len(reads[i].times.all))
+	}
+	return out
 }

@@ -46,6 +46,7 @@ Modes:
   probe     --rate puts a second that do not wait for each other, until the input ends;
             prints the time of each acknowledgement
   plane     a control plane; needs an empty database, and uses all endpoints
+  reads     gets and lists in a row through --api-server for --seconds, beside --rate writes a second
   idle      control planes without nodes, one for each of --hosts; the same, and needs TLS
   giant     a cluster of --nodes with at least --keys, for --seconds; always stepwise
 
@@ -202,6 +203,8 @@ func main() {
 	case mode == "probe":
 		sendProbes()
 		return
+	case mode == "reads":
+		round = newKube().readInARow
 	case mode == "update":
 		round = prepareUpdates()
 	case mode == "fill":

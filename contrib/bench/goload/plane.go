@@ -18,7 +18,7 @@ import (
 const pageSize = 500
 
 var (
-	rate      = flag.Float64("rate", 200, "plane: operations per second")
+	rate      = flag.Float64("rate", 200, "plane, reads: operations per second")
 	nodeCount = flag.Int("nodes", 500, "plane: nodes; there are as many leases, config maps and events")
 	podCount  = flag.Int("pods", 5000, "plane: pods")
 )
