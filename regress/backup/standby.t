@@ -73,8 +73,7 @@ with FleetSite(*OPTIONS) as EAST, FleetSite(*OPTIONS) as WEST, concurrent.future
         TAP.ok(max(REVISIONS) < 2**36 and all(writer.result() <= {item["key"] for item in NEW.servers[2].rest(name).items("/keys")}
                                               for name, writer in zip(BUSY, WRITERS, strict=True)), "no write is lost, and no revision jumps")
     await_copy(WEST)
-    for SERVER in EAST.servers:
-        SERVER.kill()
+    t4test.kill_together(EAST.servers)
     TAP.ok(min(take_over(WEST, "promote", "--force", "--no-fence")) > 2**44, "a promotion jumps")
     TAP.ok(all(POOL.map(lambda name: await_value(WEST.servers[0], name, name), FILLED)), "the sleepers have their data")
 TAP.done()

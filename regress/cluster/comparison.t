@@ -66,8 +66,8 @@ def all_disks():
         leader = cluster.start(3)[0]
         revision = put(leader, b"old")
         wait_for("the upload", lambda: metric(leader, "t4_store_revision") >= revision, seconds=12)
+        t4test.kill_together(cluster.servers)
         for server in cluster.servers:
-            server.kill()
             shutil.rmtree(server.data_dir)
         t4("recover", "--object-store=" + cluster.store.plain_url, "--accept-loss", "--take-over-now")
         leader.start()

@@ -74,8 +74,7 @@ def many():
         for database in databases:
             database.settle()
             database.on(b).put(b"k", b"2")
-        for server in cluster.servers:
-            server.kill()
+        t4test.kill_together(cluster.servers)
         for server in cluster.servers:
             server.start(wait=False)
         tap.ok(all(each(lambda database: database.get(c, b"k") == [b"2"], databases)), "all three die, and nothing is lost")

@@ -157,8 +157,7 @@ def five():
             retry(tenant.on(servers[4]).put, b"last", b"acknowledged")
         dead = list(dict.fromkeys([servers[0], *leaders, servers[1]]))[:2]
         alive = [server for server in servers if server not in dead]
-        for server in dead:
-            server.kill()
+        t4test.kill_together(dead)
         TAP.ok(all(retry(tenant.on(alive[0]).put, b"k", b"1") and tenant.get(alive[1], b"last") == [b"acknowledged"] for tenant in tenants),
                "two of five die; all write again, and nothing is lost")
         wait_for("a creation", lambda: alive[2].admin.post("/databases", {"name": "late", "no_auth": True}).status < 300)

@@ -189,8 +189,8 @@ def holder_is_gone():
         blue.on(leader).put(b"a", b"not uploaded")
         for server in servers:
             server.pause()
+        t4test.kill_together(servers)
         for server in servers:
-            server.kill()
             directory = pathlib.Path(server.data_dir, "db", name)
             if server is leader:
                 shutil.rmtree(directory)

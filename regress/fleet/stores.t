@@ -147,8 +147,8 @@ def all_disks_lost():
         wait_for("blue on all servers", lambda: all(value(server, "blue") == "blue" for server in servers), 60)
         for server in servers:
             server.pause()
+        t4test.kill_together(servers)
         for server in servers:
-            server.kill()
             shutil.rmtree(server.data_dir)
         recover = ["recover", "--accept-loss", "--take-over-now"]
         t4(*recover, "--object-store=%s/catalog" % cluster.store.plain_url)

@@ -33,8 +33,8 @@ def listed(url, number, *flags):
 
 def destroy(*servers):
     """Kills a fleet, and deletes its disks and its directory store."""
+    t4test.kill_together(servers)
     for server in servers:
-        server.kill()
         shutil.rmtree(server.data_dir)
     shutil.rmtree(servers[0].store.plain_url.removeprefix("file://"))
 

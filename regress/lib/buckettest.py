@@ -151,10 +151,7 @@ class Site:
             server.stop(120)
 
     def kill(self) -> None:
-        for server in self.servers:
-            server.process.kill()
-        for server in self.servers:
-            server.kill()
+        t4test.kill_together(self.servers)
 
     def lose_disks(self) -> None:
         for server in self.servers:

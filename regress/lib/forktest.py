@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 from clustertest import retry, wait_for
 from reseedtest import directories, t4
 from sitetest import pair
+from t4test import kill_together
 
 MANIFEST = "manifest+/latest"
 OLD_FORMAT = "--data-format=test-5"  # as t4 0.5.0 wrote it
@@ -64,8 +65,7 @@ def fork_sites(east, west, with_checkpoint, go_on=take_over):
     pair(east, west, is_named=False)
     if east.first.peer:
         east.settle()
-    for server in east.servers:
-        server.kill()
+    kill_together(east.servers)
     away = east.path.rename(east.path.parent / "away")
     west.first.options += ["--checkpoint-interval=100ms"] if with_checkpoint else []
     assert west.command("promote", "--force").returncode == 0

@@ -467,6 +467,15 @@ class Server:
         self.close()
 
 
+def kill_together(servers):
+    """Crashes them at one moment. Killed in turn, the last ones would have time to elect a leader or drop a member."""
+    for server in servers:
+        if server.process is not None:
+            server.process.send_signal(signal.SIGSTOP)
+    for server in servers:
+        server.kill()
+
+
 def transport():
     """The gRPC transport of the servers under test: "core" or "own"."""
     return os.environ.get("T4_TRANSPORT", "own")

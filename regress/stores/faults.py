@@ -130,8 +130,7 @@ class Site(Cluster):
 
     def lose_disks(self) -> None:
         """Only the bucket is left, which has promised every write up to the last one that waited for it."""
-        for server in self.servers:
-            server.kill()
+        t4test.kill_together(self.servers)
         for load in self.loads:
             load.finish()
         for disk in self.disks.values():
@@ -229,8 +228,7 @@ def outcome_of_start(site: Site) -> str:
 
 def follow_recover(site: Site) -> None:
     """A repair may leave problems. Then the next plan must go further."""
-    for server in site.servers:
-        server.kill()
+    t4test.kill_together(site.servers)
     copies = [server.data_dir for server in site.servers]
     for _ in range(5):
         plan = json.loads(site.t4("recover", "--json", *copies).stdout)

@@ -18,7 +18,7 @@ from clustertest import retry, wait_for
 from etcdclient import api
 from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
 from storetest import Store, metric
-from t4test import T4
+from t4test import T4, kill_together
 
 LOCK, MANIFEST = "leader-lock", "manifest/latest"
 SHORT_LEASE = "--leadership-lease=2s"
@@ -225,8 +225,7 @@ def restored_prefix(cluster, state):
     new, snapshot = single(cluster), os.path.join(old[0].directory, "snapshot.db")
     t4("snapshot", "save", snapshot, "--endpoints=" + old[0].address)
     with cluster.store_outage(old):
-        for server in old if state == "stopped" else ():
-            server.kill()
+        kill_together(old if state == "stopped" else ())
         empty(cluster)
         t4("snapshot", "restore", snapshot, "--data-dir=" + new.data_dir, "--object-store=" + cluster.store.plain_url)
     if state == "stopped":

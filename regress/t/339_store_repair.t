@@ -231,8 +231,7 @@ def lost_last_segment(cluster):
     leaver.stop()
     cluster.settle()
     expected = contents(leader)
-    follower.kill()
-    leader.kill()
+    t4test.kill_together([follower, leader])
     objects(cluster, "wal")[-1].unlink()
     leader.store.control("hold put wal/")
     for _ in range(2):

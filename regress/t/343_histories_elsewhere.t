@@ -40,11 +40,6 @@ def saved_writes(server):
                    [t4("wal", "export", "--data-dir=%s" % path) for path in files(server, "damaged-*")])
 
 
-def kill(*servers):
-    for server in servers:
-        server.kill()
-
-
 def reseed_from(site, *servers):
     wipe(site.path)
     return reseed(*directories(servers), "--to=" + site.url)
@@ -60,7 +55,7 @@ def forked_voter():
             put(b, b"paid")
             agree(a, b)
             last = retry(a.client.status).raftIndex
-            kill(a, b)
+            t4test.kill_together([a, b])
             reseed_from(site, c)
             empty_disk(a)
             for server in c, a:
@@ -79,13 +74,13 @@ def voter_of_other_reseed():
     with Site(3, *MAJORITY, "--member-wait=1s") as site:
         a, b, c = voters(site)
         agree(a, b, c)
-        kill(a, b, c)
+        t4test.kill_together([a, b, c])
         reseed_from(site, a)
         for server in a, b:
             server.start()
         put(a, b"first")
         agree(a, b)
-        kill(a, b)
+        t4test.kill_together([a, b])
         reseed_from(site, c)
         empty_disk(a)
         for server in c, a:
@@ -266,7 +261,7 @@ def empty_log():
         return member
 
     def keys_after_reseed(site, *disks):
-        kill(*site.servers)
+        t4test.kill_together(site.servers)
         reseed_from(site, *disks)
         return session(single(site))
 

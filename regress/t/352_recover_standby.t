@@ -1036,8 +1036,7 @@ def old_list_after_repair(d):
     d.retire_disk(replaced := east.machines[-1])
     old, = d.world.shelf
     stop_copying(d)
-    for machine in east.machines[:-1]:
-        machine.kill()
+    t4test.kill_together(east.machines[:-1])
     repair_from_standby(d)
     d.ledger.excuse("the loss of the only disk that has it")
     replaced.swap_disk(old)

@@ -204,8 +204,7 @@ def damaged_engine(cluster, size):
     wait_for("the flush", lambda: b"precious" in engine.read_bytes())
     durable_put(servers[0], b"other")
     before = state(servers[0])
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
     engine.write_bytes(engine.read_bytes().replace(b"precious", b"prectous"))
     wipe(cluster.store.path)
     said = reseed(*directories(servers), target(cluster, "same"))
@@ -289,8 +288,7 @@ def damaged_twin(cluster, damage):
 def empty_log(cluster, log):
     """a log that begins after a checkpoint is told from one that has turned into zeros"""
     servers = join_after_checkpoint(cluster)
-    for server in reversed(servers):
-        server.kill()
+    t4test.kill_together(servers)
     wipe(cluster.store.path)
     if log != "intact":
         zero_log(servers[1])
@@ -302,8 +300,7 @@ def hidden_jump(cluster):
     """revisions jump above an earlier jump that was lost with its log"""
     stale, newest = servers = cluster.start(2)
     durable_put(stale, b"early")
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
     wipe(cluster.store.path)
     reseed(*directories([newest]), target(cluster, "same"))
     revision = durable_put(newest.start(), b"late")
@@ -457,8 +454,7 @@ def join_and_kill_all(cluster):
     """Returns the new member, whose log is empty."""
     fresh = cluster.add().start()
     await_loading(cluster.settle())
-    for server in reversed(cluster.running()):
-        server.kill()
+    t4test.kill_together(cluster.running())
     return fresh
 
 
@@ -563,8 +559,7 @@ def voted_leader(cluster, followers):
         server.start(wait=False)
     revision = retry(others[0].client.put, b"precious").header.revision
     before = state(others[0])
-    for server in others:
-        server.kill()
+    t4test.kill_together(others)
     for named in (old, others[0]), (others[0], old), servers:
         wipe(cluster.store.path)
         said = reseed(*directories(named), target(cluster, "same"))
@@ -979,8 +974,7 @@ def fleet(cluster, how, where, size):
             shutil.rmtree(note.with_suffix(""))
     wipe(cluster.store.path)
     words = [target(cluster, where), *([at[0]] if how == "running" else [*directories(servers), key, keys])]
-    for server in servers if how == "stopped" else ():
-        server.kill()
+    t4test.kill_together(servers if how == "stopped" else ())
     assert reseed(*words, status=1).count("cannot save") == 1
     assert "cannot save unused" in reseed(*words, "--accept-loss")
     for server in servers if how == "stopped" else ():

@@ -177,8 +177,7 @@ def interrupted(cluster, new):
     with moving(a, new):
         wait_for("the decision", lambda: b"\nphase 3\n" in Path(cluster.store.path, "probe+/transit").read_bytes())
         retry(b.client.put, b"k/on the disks")
-        for server in a, b, c:
-            server.kill()
+        t4test.kill_together([a, b, c])
     new.control()
     for server in a, b, c:
         server.start(wait=False)

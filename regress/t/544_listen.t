@@ -339,8 +339,7 @@ def first_of_three():
     with Cluster("--elections=majority") as cluster:
         first, second, _ = cluster.start(3)
         wait_for("the voters", lambda: all("voters elects" in server.log() for server in cluster.servers))
-        for server in cluster.servers:
-            server.kill()
+        t4test.kill_together(cluster.servers)
         pathlib.Path(first.log_path).write_text("")
         manager = Manager(os.path.join(first.directory, "notify"))
         first.environment = {"NOTIFY_SOCKET": os.path.join(first.directory, "notify")}

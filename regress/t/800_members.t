@@ -116,8 +116,7 @@ def lose_all(cluster, a, b, c):
     kept = keys(a)
     revision = c.client.put(b"lost").header.revision
     c.client.call("Maintenance/Defragment", api.DefragmentRequest())  # now its engine has the write
-    for server in cluster.servers:
-        server.kill()
+    t4test.kill_together(cluster.servers)
     shutil.rmtree(a.data_dir)
     shutil.rmtree(b.data_dir)
 

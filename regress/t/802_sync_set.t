@@ -40,8 +40,7 @@ def five_servers(cluster):
     cluster.settle(5)
     with replica.frozen(), cluster.store_outage():
         spare.client.put(b"all")
-        for server in cluster.servers:
-            server.kill()
+        t4test.kill_together(cluster.servers)
     replica.options.append("--take-over-now")
     replica.start(wait=False)
     last.options += ["--take-over-now", "--election-timeout=1000", "--member-wait=1s"]

@@ -90,8 +90,7 @@ def never_counted(cluster):
     retry(follower.client.put, b"k")
     tap.equal(listed(follower), expected, "a new leader writes, and has the list")
     leader.start(wait=False)
-    for server in cluster.settle():
-        server.kill()
+    t4test.kill_together(cluster.settle())
     for server in (leader, follower):
         server.start(wait=False)
     cluster.settle()

@@ -71,8 +71,7 @@ def crash(*servers):
     """No server outlives another, so none uploads its log."""
     for server in servers:
         server.pause()
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
 
 
 def write_past_snapshot(cluster, value, *disks):

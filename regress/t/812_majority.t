@@ -108,8 +108,7 @@ def without_store(cluster):
         tap.ok(wait_for("a warning", lambda: "object store" in cluster.settle()[0].page("/readyz")[1]),
                "a leader that has never reached the store says so")
         tap.ok(wait_for("a refusal", lambda: "needs the object store" in remove(b, 1)), "so does a change of members")
-        for server in cluster.servers:
-            server.kill()
+        t4test.kill_together(cluster.servers)
         for server in cluster.servers:
             server.start(wait=False)
         tap.ok(write(b) < JUMP and all(map(has_all, cluster.settle())), "all three start again, and lose nothing")
@@ -119,8 +118,7 @@ def silent_voter(cluster):
     a, b, c = settle(cluster)
     with cluster.store_outage():
         before = write(a)
-        for server in (a, b, c):
-            server.kill()
+        t4test.kill_together([a, b, c])
         for server in (b, c):
             server.options[server.options.index("--member-wait=forever")] = "--member-wait=1s"
             server.start(wait=False)
@@ -138,13 +136,11 @@ def no_lone_survivor(cluster):
 
 
 def all_set_back(cluster):
-    for server in settle(cluster):
-        server.kill()
+    t4test.kill_together(settle(cluster))
     for server in cluster.servers:
         shutil.copytree(server.data_dir, server.data_dir + ".old")
         server.start(wait=False)
-    for server in settle(cluster):
-        server.kill()
+    t4test.kill_together(settle(cluster))
     for server in cluster.servers:
         shutil.rmtree(server.data_dir)
         os.rename(server.data_dir + ".old", server.data_dir)
@@ -153,8 +149,7 @@ def all_set_back(cluster):
         server.start(wait=False)
     tap.ok(wait_for("the alarm", lambda: any("DIVERGED" in server.page("/readyz")[1] for server in cluster.servers)),
            "voters that lack a part of the store's log raise an alarm")
-    for server in cluster.servers:
-        server.kill()
+    t4test.kill_together(cluster.servers)
     for server in cluster.servers:
         server.options.append("--discard-divergent-tail")
         server.start(wait=False)

@@ -58,11 +58,6 @@ def start(cluster):
     return settle(cluster)
 
 
-def kill(servers):
-    for server in servers:
-        server.kill()
-
-
 def restart(servers, *options):
     for server in servers:
         server.options = [word for word in server.options if word.split("=")[0] not in {o.split("=")[0] for o in options}]
@@ -81,7 +76,7 @@ def lone_survivor(cluster):
         server.store.control("outage")
     put(c, b"survivor's")
     keys(c)
-    kill([a, b, c])
+    t4test.kill_together([a, b, c])
     disks = [Disk(a), Disk(b)]
     for disk in disks:
         disk.says("copy")  # so that they keep their own history
@@ -101,7 +96,7 @@ def lone_survivor(cluster):
         t4(*save)
     wait_for("the new term", lambda: all(os.path.exists(disk.path + ".hung") for disk in disks))
     with c.frozen():  # a restart makes them forget it, and they elect each other in a still higher term
-        kill([a, b])
+        t4test.kill_together([a, b])
         restart([a, b])
         put(a, b"lost")
     wait_for("the old voters", lambda: not a.leads() and not b.leads())
@@ -117,7 +112,7 @@ def lone_survivor(cluster):
 
 def no_survivor(cluster):
     """without any disk, t4 recover --accept-loss continues from the store, and no repair brings the voters back"""
-    kill(start(cluster))
+    t4test.kill_together(start(cluster))
     single = cluster.add("--take-over-now")
     single.peer = None
     single.start(wait=False)
@@ -141,7 +136,7 @@ def shows_voters(cluster, follower):
 
 def run_across_stop(cluster, *words):
     """Does what the command says. Running servers would need a minute to notice it."""
-    kill(cluster.servers)
+    t4test.kill_together(cluster.servers)
     with subprocess.Popen([t4test.T4.binary, *words, "--object-store=" + cluster.store.plain_url], text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as command:
         try:
@@ -200,7 +195,7 @@ def lost_objects(cluster):
     settle(cluster)
     wait_for("the alarm to end", lambda: not b.status().get("store_lost"))
 
-    kill([a, b, c])
+    t4test.kill_together([a, b, c])
     wipe(cluster.store.path)
     assert "with all its writes" in reseed(*directories([a, b, c]), "--to=" + cluster.store.plain_url)
     assert "--accept-loss" in on_store(cluster, "recover")  # the lock still has its members
@@ -236,7 +231,7 @@ def fleet(cluster):
     a, b, c = sorted(servers, key=lambda server: server.name not in name)
     a.kill()
     write(b, "failover")
-    kill([b, c])
+    t4test.kill_together([b, c])
     restart(servers)
     write(a, "start")
     for server in servers:

@@ -66,8 +66,7 @@ def plugin(variables, url, endpoint):
             cluster.add().environment = IDENTITIES | variables(endpoint)
         a, b, c = servers = voters(cluster)
         agree(*servers)
-        for server in servers:
-            server.kill()
+        t4test.kill_together(servers)
         Path(b.directory, "store.test").symlink_to("silent")
         a.environment = IDENTITIES | variables("http://" + SILENT)
         b.environment = IDENTITIES | variables("https://store.test") | {"HOSTS_DIR": b.directory}
@@ -84,8 +83,7 @@ def seal():
         cluster.options += ("--object-store-encryption-key-command=until cat %s; do sleep 0.3; done" % keys,)
         servers = voters(cluster)
         agree(*servers)
-        for server in servers:
-            server.kill()
+        t4test.kill_together(servers)
         hidden = keys.rename(keys.with_name("hidden"))
         yield from serve_degraded("a key command that hangs", servers)
         hidden.rename(keys)

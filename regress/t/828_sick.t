@@ -108,8 +108,7 @@ def endless_opening(elections):
         wait_for("three members", lambda: put(a, "blue") and put(c, "blue") and joined in a.log() + b.log() + c.log())
         for server in (a, b, c):
             server.pause()
-        for server in (a, b, c):
-            server.kill()
+        t4test.kill_together([a, b, c])
         identity, = glob.glob(c.data_dir + "/db/*/identity")
         os.unlink(identity)
         os.mkfifo(identity)  # opening it hangs

@@ -80,8 +80,7 @@ def retention():
             return not holders(*(server.data_dir + "/wal" for server in servers))
 
         yield until(is_gone), "the retention removes a value from the current segment of leader and follower"
-        for server in servers:
-            server.kill()
+        t4test.kill_together(servers)
         for server in servers:
             server.start(wait=False)
         cluster.settle()

@@ -95,8 +95,8 @@ def join(cluster, a, b, c):
 
 
 def cold_start(cluster):
+    t4test.kill_together(cluster.servers)
     for server in cluster.servers:
-        server.kill()
         server.joins, server.others = False, []
     with cluster.store_outage():
         for server in cluster.servers:
@@ -150,8 +150,7 @@ def lose_all(cluster, a, b, c):
     client(a, "put", "/on-branch", "1", "--branch=awake")
     with cluster.store_outage():
         last = retry(a.client.put, b"/lost").header.revision
-        for server in cluster.servers:
-            server.kill()
+        t4test.kill_together(cluster.servers)
     c.reset().joins = True
     tap.ok(c.start(wait=False).waits_for("another member"), "a listed joiner that has lost its disk does not continue alone")
     with cluster.store_outage([c]):

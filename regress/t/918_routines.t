@@ -171,8 +171,7 @@ def replace(cluster, a, c, flags):
 def restore_on_three(cluster, servers):
     a, b, c = servers
     last = upload(a, b"/later")
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
     before = objects(a.store.plain_url)
     says([restore(server) for server in servers][0], "etcdutl snapshot restore says what the members need", "new, empty prefix")
     says(a.refusal(), "with the old store, one message has all steps", "another database", "on each", "new, empty prefix", "kubeadm-config")
@@ -189,8 +188,7 @@ def restore_on_three(cluster, servers):
 
 def force_new_cluster(cluster, servers):
     a, b, c = servers
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
     a.options += ["--force-new-cluster", "--member-wait=1s"]
     a.start(wait=False)
     command = wait_for("the advice", lambda: re.search(r'WARN --force-new-cluster.*"t4 (recover .*?)\\"', a.log()))[1]
@@ -217,8 +215,7 @@ def usual_day(cluster):
     settle(cluster)
     replace(cluster, a, c, "--learner")
     restore_on_three(cluster, servers)
-    for server in servers:
-        server.kill()
+    t4test.kill_together(servers)
     restore(a)
     says(a.refusal(), "a second restore does not just rejoin the first one's database", "an earlier restore", "new, empty prefix")
     restore(a, "--object-store=" + a.store.plain_url + "-3")

@@ -236,10 +236,8 @@ def restored_catalog(cluster):
     catalog, blue, later = (Hosted(cluster, name, "t4-database") for name in ("catalog", "blue", "later"))
     for database in (blue, later):
         retry(database.on(database.settle()).put, b"k", b"not uploaded")
+    t4test.kill_together(cluster.servers)
     for server in cluster.servers:
-        server.process.kill()
-    for server in cluster.servers:
-        server.kill()
         shutil.rmtree(server.data_dir + "/catalog")
     shutil.rmtree(cluster.store.path + "/catalog")
     t4("snapshot", "restore", snapshot, "--data-dir=%s/catalog" % first.data_dir, "--object-store=%s/catalog" % cluster.store.plain_url)
