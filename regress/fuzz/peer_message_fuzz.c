@@ -46,7 +46,7 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
 
     chance_state = seed;
     for (unsigned long i = 0; i < rounds; i++) {
-        struct cluster_msg msg = {.kind = (enum cluster_msg_kind)chance(MSG_VOTE + 1),
+        struct cluster_msg msg = {.kind = (enum cluster_msg_kind)chance(MSG_PING),
                                   .inc = 1,
                                   .term = 9,
                                   .prev = chance(1000),

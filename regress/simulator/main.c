@@ -91,6 +91,20 @@ reconfigure(int i)
     sim_run(random_below(400 * MS));
 }
 
+/* Some servers get false evidence that this one has died, and it may get the same about them. */
+static void
+feign_death(int i)
+{
+    if (S.trace)
+        printf("%9.3f server %d seems dead\n", S.now / 1e6, i);
+    for (int k = 0; k < S.nodes; k++) {
+        if (chance(800))
+            node_suspect(k, i);
+        if (chance(300))
+            node_suspect(i, k);
+    }
+}
+
 /* Starts a fault, or ends some. */
 static void
 inject_fault(void)
@@ -109,7 +123,7 @@ inject_fault(void)
     if (S.trace)
         printf("%9.3f fault %lu, server %d\n", S.now / 1e6, what, i);
     switch (what) {
-    case 0: node_kill(i); break;
+    case 0: node_crash(i); break;
     case 1: node_power_cut(i); break;
     case 2: cut_power_of_some(); break;
     case 3:
@@ -127,7 +141,7 @@ inject_fault(void)
     case 10: S.n[i].sync_cost = chance(500) ? 3 * SEC : 300 * MS; break;
     case 11: node_leave(i); break;
     case 12:
-        node_kill(i);
+        node_crash(i);
         node_start(i);
         break;
     case 13:
@@ -168,6 +182,8 @@ inject_fault(void)
         break;
     default: node_start(i);
     }
+    if (chance(what == 3 || what == 4 || what == 5 ? 500 : 100))
+        feign_death(i);
 }
 
 static void

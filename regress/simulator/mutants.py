@@ -46,6 +46,8 @@ MUTANTS = {
     "resume-the-old-term": ("lock.c", "if (c->invited == l->term)",
                             "if (own) leader_won(c); else if (c->invited == l->term)"),
     "ignore-a-claim": ("lock.c", "c->lock.claimed || c->o.wants_swap", "c->o.wants_swap"),
+    "elect-without-a-witness": ("death.c", "c->death.phase = DEATH_SUSPECTED;", "c->death.phase = DEATH_WITNESSED;"),
+    "ignore-a-death": ("lock.c", "|| c->death.phase == DEATH_OUR_TURN", ""),
     "no-fence": ("store.c", "S.fence > s->term", "false"),
     "trust-the-invitation": ("leader.c", "!m->yields || m->end != c->log.last ||", ""),
     "ignore-the-chain": ("follower.c", "c->log = *ev->log;", ""),

@@ -100,6 +100,61 @@ member_dies(uint64_t seed)
     finish();
 }
 
+/* Three or five servers, which elect by majority or through the lock. */
+static void
+cluster_of_any_kind(uint64_t seed)
+{
+    S.mode = CLUSTER_WAIT_ALL;
+    (seed % 4 < 2 ? voters_of : cluster_of)(seed, seed % 2 ? 3 : 5);
+    sim_run(2 * SEC);
+}
+
+/* Its followers never time out, so only the evidence can cause an election. */
+static void
+leader_crashes(uint64_t seed)
+{
+    uint64_t term;
+    int l;
+
+    cluster_of_any_kind(seed);
+    l = leader();
+    term = S.n[l].c.term;
+    for (int i = 0; i < S.nodes; i++)
+        S.n[i].c.o.wait = 60 * SEC;
+    sim_run(200 * MS);
+    node_crash(l);
+    expect_write_within(3 * SEC);
+    if (S.n[leader()].c.term != term + 1)
+        sim_fail("the election takes %lu terms", S.n[leader()].c.term - term);
+    finish();
+}
+
+/* One link after the other is rejected at both ends, for less or more than a timeout. */
+static void
+one_link_is_refused(uint64_t seed)
+{
+    uint64_t term;
+    int l;
+
+    cluster_of_any_kind(seed);
+    l = leader();
+    term = S.n[l].c.term;
+    S.spikes = 0;
+    for (int round = 0; round < 4; round++) {
+        int i = other(l);
+
+        S.cut[l][i] = S.cut[i][l] = true;
+        node_suspect(i, l);
+        node_suspect(l, i);
+        sim_run(10 * MS + random_below(2 * SEC));
+        S.cut[l][i] = S.cut[i][l] = false;
+        sim_run(3 * SEC);
+    }
+    if (S.spikes == 0 && (leader() != l || S.n[l].c.term != term))
+        sim_fail("one refused link has caused an election");
+    finish();
+}
+
 static void
 handover(uint64_t seed)
 {
@@ -1101,6 +1156,8 @@ static const struct scenario SCENARIOS[] = {
     {"idle", idle},
     {"failover-of-two", failover_of_two},
     {"member-dies", member_dies},
+    {"leader-crashes", leader_crashes},
+    {"one-link-is-refused", one_link_is_refused},
     {"handover", handover},
     {"handover-needs-no-fence", handover_needs_no_fence},
     {"handover-comes-late", handover_comes_late},

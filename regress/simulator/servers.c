@@ -289,6 +289,26 @@ node_kill(int i)
 }
 
 void
+node_suspect(int i, int peer)
+{
+    if (i != peer && S.n[i].number != peer)
+        event_add((struct event){.at = S.now + MS + random_below(5 * MS),
+                                 .kind = E_GONE,
+                                 .node = i,
+                                 .life = S.n[i].life,
+                                 .id = (uint64_t)peer});
+}
+
+void
+node_crash(int i)
+{
+    node_kill(i);
+    for (int k = 0; k < S.nodes; k++)
+        if (!S.cut[i][k] && !S.cut[k][i])
+            node_suspect(k, i);
+}
+
+void
 node_power_cut(int i)
 {
     node_stop(i, (uint32_t)random_below(S.n[i].writes + 1));
@@ -552,6 +572,10 @@ at_server(struct event *e)
         node_step(i, (struct cluster_event){.kind = EV_MESSAGE, .msg = &p->m}, p);
         break;
     }
+    case E_GONE:
+        node_step(i, (struct cluster_event){.kind = EV_GONE, .peer = (uint32_t)e->id},
+                  NULL);
+        break;
     case E_SYNCED: {
         if (!n->syncing)
             break;

@@ -167,12 +167,15 @@ bool chance(uint32_t thousandths);
 
 void node_start(int i);
 void node_kill(int i);      /* unsynced writes survive */
+void node_crash(int i);     /* the same, and its machine tells the peers */
 void node_power_cut(int i); /* what was not synced is lost, or torn */
 void node_lose_disk(int i); /* restarts empty, as a new incarnation */
 void node_pause(int i, uint64_t time);
 void node_leave(int i);
 void node_move_leader(int from, int to);
 void node_announce_long_write(int i, uint64_t allowance);
+/* Gives server `i` evidence that `peer` has died, whether that is true or not. */
+void node_suspect(int i, int peer);
 void node_isolate(int i, bool on); /* from its peers */
 void heal(void);
 void node_snapshot(int i);

@@ -13,6 +13,7 @@
 enum kind {
     E_TICK,
     E_MESSAGE,
+    E_GONE, /* id: the server that seems to have died */
     E_SYNCED,
     E_INSTALL,
     E_READ_LOCK, /* at the store */

@@ -131,8 +131,9 @@ def cluster_hangs():
 
         cluster.settle()
         _, stuck = put_until_hung(disks[follower], leader.client, "the restarted follower's reading thread")
-        disks[follower].says("eio")
-        TAP.equal((follower.wait(), stuck.done()), (1, False), "if that sync fails, it exits and acknowledges nothing")
+        with cluster.store_outage():  # or the leader would drop it, and commit through the store
+            disks[follower].says("eio")
+            TAP.equal((follower.wait(), stuck.done()), (1, False), "if that sync fails, it exits and acknowledges nothing")
 
 
 others_are_served()

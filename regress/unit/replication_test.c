@@ -69,10 +69,10 @@ static const struct field {
 
 /* These three are in the order of their enums. */
 static const char *const messages[] = {
-    "append", "ack", "ask", "read_ok", "pull", "entries", "campaign", "vote"};
+    "append", "ack", "ask", "read_ok", "pull", "entries", "campaign", "vote", "witness"};
 static const char *const events[] = {
     "tick", "", "synced", "installed", "trimmed", "got", "swapped", "fenced", "begun", "stored",
-    "propose", "read", "leave", "resign", "move", "drained"};
+    "propose", "read", "leave", "resign", "move", "drained", "long_write", "gone"};
 static const char *const actions[] = {
     "promise", "cut", "keep", "write", "install", "get", "swap", "fence", "begin", "begin_unfenced",
     "voters", "", "commit", "leads", "answer", "reset", "conflict", "left", "follows"};

@@ -119,7 +119,7 @@ peer_message(void)
     struct forgetting *request = &news->given_up.request;
     bool has_eras;
 
-    msg->kind = ANY_OF(MSG_APPEND, MSG_VOTE);
+    msg->kind = ANY_OF(MSG_APPEND, MSG_LEADER_GONE);
     FLAGS(&msg->abstains, &msg->install, &msg->take_over, &msg->prepare, &msg->able,
           &msg->member, &msg->by_votes, &msg->is_notice, &msg->matched, &msg->is_fetching,
           &msg->lost_entries, &msg->wants_votes, &msg->needs_lock, &msg->is_preparing,

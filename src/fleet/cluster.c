@@ -503,6 +503,18 @@ fleet_peer_down(struct fleet *f, uint64_t peer, enum fleet_channel channel)
         holds_end(c, peer);
 }
 
+static void
+report_gone(struct fleet_link *l, void *peer)
+{
+    node_peer_gone(l->instance->node, *(const uint64_t *)peer);
+}
+
+void
+fleet_peer_gone(struct fleet *f, uint64_t peer)
+{
+    each_link(f->cluster, report_gone, &peer);
+}
+
 /* [lock] Tells the peer all that it may have missed. */
 static void
 on_hello(struct fleet_cluster *c, struct fleet_peer *p, enum fleet_channel channel)

@@ -46,6 +46,8 @@ void fleet_join(struct fleet *f, const struct fleet_network *network);
 /* For one peer and channel, the calls must not overlap. */
 void fleet_peer_up(struct fleet *f, uint64_t peer, enum fleet_channel channel);
 void fleet_peer_down(struct fleet *f, uint64_t peer, enum fleet_channel channel);
+/* As node_peer_gone(), for every open database.  It may overlap the other calls. */
+void fleet_peer_gone(struct fleet *f, uint64_t peer);
 /* False: it is the hello of a release before 0.6.0. */
 bool fleet_peer_message(struct fleet *f, struct fleet_address from,
                         struct t4_slice bytes);

@@ -67,6 +67,8 @@ void node_cluster_start(struct node *n, const struct node_cluster_options *o);
 bool node_peer_up(struct node *n, uint64_t peer);
 void node_peer_down(struct node *n, uint64_t peer);
 bool node_peer_message(struct node *n, uint64_t peer, struct t4_slice message);
+/* After node_peer_down(): a new connection was refused, so its process has probably ended. */
+void node_peer_gone(struct node *n, uint64_t peer);
 
 /* After this byte, a ping has 1 if it is an answer, a u64 id and padding. */
 #define NODE_PING 5u

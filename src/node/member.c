@@ -596,6 +596,21 @@ node_peer_down(struct node *n, uint64_t peer)
 }
 
 void
+node_peer_gone(struct node *n, uint64_t peer)
+{
+    struct member *m = n->core.member;
+    uint32_t i;
+
+    mutex_lock(&m->lock);
+    i = member_find(m, peer);
+    if (i != SELF && i < CLUSTER_MAX && !m->peer[i].is_up) {
+        member_step(m, (struct cluster_event){.kind = EV_GONE, .peer = i}, NULL);
+        member_log_drops(m);
+    }
+    mutex_unlock(&m->lock);
+}
+
+void
 node_peer_refused(struct node *n)
 {
     struct member *m = n->core.member;

@@ -177,7 +177,7 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         return T4_E_UNSUPPORTED;
     out->news.data_format = DATA_FORMAT_MEMBERS + (uint32_t)(kind / KINDS_PER_FORMAT);
     kind %= KINDS_PER_FORMAT;
-    if (kind > MSG_VOTE)
+    if (kind > MSG_LEADER_GONE)
         return T4_E_UNSUPPORTED;
     out->msg.kind = (enum cluster_msg_kind)kind;
     bits = reader_varint(&r);

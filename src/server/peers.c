@@ -102,6 +102,15 @@ on_down(void *arg, uint64_t peer, enum channel channel)
     fleet_peer_down(p->parts.fleet, peer, (enum fleet_channel)channel);
 }
 
+static void
+on_gone(void *arg, uint64_t peer)
+{
+    struct peers *p = arg;
+
+    node_peer_gone(p->node, peer);
+    fleet_peer_gone(p->parts.fleet, peer);
+}
+
 static bool
 on_stream_message(void *arg, uint64_t peer, enum channel channel, uint64_t stream,
                   struct t4_slice bytes)
@@ -474,6 +483,7 @@ new_network(struct peers *p)
         .up = on_up,
         .message = on_message,
         .down = on_down,
+        .gone = on_gone,
         .receiving = on_receiving,
         .stream_message = on_stream_message,
         .stream_receiving = on_stream_receiving,

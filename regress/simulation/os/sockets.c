@@ -163,7 +163,7 @@ establish(struct socket *s)
 {
     struct socket *listener = find_listener(s->peer_machine, s->peer_port), *last;
 
-    if (listener == NULL) {
+    if (listener == NULL || link_between(s->machine, s->peer_machine)->rejects > 0) {
         finish(s, ECONNREFUSED);
         return;
     }

@@ -11,6 +11,7 @@
 /* One direction between two machines.  Faults change it at any time. */
 struct link {
     unsigned cuts;         /* nothing passes while it is above 0 */
+    unsigned rejects;      /* new connections are refused while it is above 0 */
     unsigned loss_percent; /* a lost packet is sent again, later each time */
     size_t packet_bytes;   /* one packet at a time is on its way; 0: of any size */
     size_t mtu_bytes;      /* a socket with more to send gets nothing through; 0: none */

@@ -122,6 +122,46 @@ reset(void)
     return true;
 }
 
+static void
+reject_links(const struct server *s, unsigned others, int change)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        const struct machine *other = world.servers[i]->machine;
+
+        if (other == s->machine || !(others >> i & 1))
+            continue;
+        link_between(other, s->machine)->rejects += (unsigned)change;
+        link_between(s->machine, other)->rejects += (unsigned)change;
+        if (change > 0)
+            sockets_reset(s->machine, other);
+    }
+}
+
+/* A firewall makes a server look dead to its peers, while it goes on serving its clients. */
+static bool
+feign_death(void)
+{
+    const struct server *s = server_victim();
+    unsigned others =
+        sim_percent(60) ? ALL_SERVERS : (unsigned)sim_below(1u << SERVERS_MOST);
+
+    if (!world.is_cluster)
+        return false;
+    sim_note("a firewall resets and refuses the connections of %s with servers 0x%x",
+             s->name, others & 0x1f);
+    reject_links(s, others, 1);
+    if (sim_percent(70)) {
+        let_it_last();
+    } else {
+        trouble_begin(TROUBLE_SILENCE);
+        nap(5, 200);
+        trouble_end(TROUBLE_SILENCE);
+    }
+    sim_note("the firewall lets %s through again", s->name);
+    reject_links(s, others, -1);
+    return true;
+}
+
 static struct waiters switching;
 
 void
@@ -175,10 +215,8 @@ tear_switch(void)
     return true;
 }
 
-const struct action network_faults[] = {{"torn-switch", 4, tear_switch},
-                                        {"lagging-switch", 2, switch_with_newcomers},
-                                        {"partition", 6, partition},
-                                        {"split", 2, split},
-                                        {"bad-link", 2, degrade},
-                                        {"reset", 2, reset},
-                                        {NULL, 0, NULL}};
+const struct action network_faults[] = {
+    {"torn-switch", 4, tear_switch}, {"lagging-switch", 2, switch_with_newcomers},
+    {"partition", 6, partition},     {"split", 2, split},
+    {"bad-link", 2, degrade},        {"reset", 2, reset},
+    {"false-death", 3, feign_death}, {NULL, 0, NULL}};

@@ -349,8 +349,10 @@ peer_connection_dial(struct peer_connection *c, struct error *error)
     if (reason != 0)
         return error_set(error, T4_E_UNAVAILABLE, "%s", gai_strerror(reason));
     reason = EADDRNOTAVAIL;
-    for (const struct addrinfo *a = list; a != NULL && reason != 0; a = a->ai_next)
+    for (const struct addrinfo *a = list; a != NULL && reason != 0; a = a->ai_next) {
         reason = connect_to(c, a);
+        c->was_refused = reason == ECONNREFUSED || (c->was_refused && reason != 0);
+    }
     freeaddrinfo(list);
     c->was_accepted = reason == 0;
     return reason == 0 ? T4_OK

@@ -16,7 +16,8 @@
 #include "base/shortage.h"
 #include "base/units.h"
 
-#define TESTS_MAX 6u /* of new connections that may fail in a row */
+#define TESTS_MAX 6u           /* of new connections that may fail in a row */
+#define DIAL_PAUSE_FIRST_MS 2u /* see note_closed() */
 #define DIAL_PAUSE_MIN_MS 50u
 #define DIAL_PAUSE_MAX_MS 1000u
 #define NUMERIC_AFTER_MS 250u  /* without a connection, also dial the numeric address */
@@ -37,12 +38,16 @@ count(struct network *n, uint64_t peer, enum peer_count which)
         p->count[which]++;
 }
 
-/* [lock] */
+/* [lock] The pauses double from this one on. */
 static void
-dial_soon(struct network *n)
+dial_after(struct network *n, uint64_t pause_ms)
 {
-    n->dial_pause_ms = DIAL_PAUSE_MIN_MS;
-    n->dial_at_ms = network_now_ms() + DIAL_PAUSE_MIN_MS;
+    uint64_t at = network_now_ms() + pause_ms;
+
+    if (pause_ms < n->dial_pause_ms)
+        n->dial_pause_ms = pause_ms;
+    if (at < n->dial_at_ms)
+        n->dial_at_ms = at;
     condition_broadcast(&n->changed);
 }
 
@@ -157,7 +162,7 @@ become_open(struct peer_connection *c)
     }
     if (open) {
         c->state = CONNECTION_OPEN;
-        c->listed_ms = network_now_ms();
+        c->opened_ms = c->listed_ms = network_now_ms();
         if (decides)
             peer_connection_send(c, FRAME_CONFIRM, slice_str(""));
         condition_broadcast(&n->changed);
@@ -265,6 +270,21 @@ deliver_frame(struct peer_connection *c, const struct frame *f)
     return true;
 }
 
+/*
+ * [lock] An election may wait for the next dial's outcome.  A dying process can close its listener
+ * last, so more dials follow closely.  A connection that fails at once must not cause a busy loop.
+ */
+static void
+note_closed(struct peer_connection *c)
+{
+    struct known_peer *p = known_peer_find(c->network, c->peer);
+
+    if (p != NULL)
+        p->has_closed = true;
+    if (network_now_ms() - c->opened_ms >= DIAL_PAUSE_MIN_MS)
+        dial_after(c->network, DIAL_PAUSE_FIRST_MS);
+}
+
 static void
 set_state(struct peer_connection *c, enum connection_state state)
 {
@@ -276,8 +296,10 @@ set_state(struct peer_connection *c, enum connection_state state)
         counts_collect(c);
         if (c->channel == CHANNEL_REPLICATION)
             count(n, c->peer, COUNT_DISCONNECTS);
-        dial_soon(n);
+        dial_after(n, DIAL_PAUSE_MIN_MS);
     }
+    if (state == CONNECTION_DOWN && c->channel == CHANNEL_REPLICATION)
+        note_closed(c);
     condition_broadcast(&n->changed);
     mutex_unlock(&n->lock);
 }
@@ -366,6 +388,25 @@ note_handshake(struct peer_connection *c)
     mutex_unlock(&n->lock);
 }
 
+/* The numeric address is only a guess, so its refusal says nothing about the peer. */
+static void
+note_refusal(struct peer_connection *c)
+{
+    struct network *n = c->network;
+    struct known_peer *p;
+    bool is_gone;
+
+    mutex_lock(&n->lock);
+    p = known_peer_find(n, c->peer);
+    is_gone = p != NULL && p->has_closed && c->route == ROUTE_ADVERTISED &&
+              network_find(n, c->peer, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL;
+    if (is_gone)
+        p->has_closed = false;
+    mutex_unlock(&n->lock);
+    if (is_gone)
+        n->options.gone(n->options.arg, c->peer);
+}
+
 static void *
 connection_main(void *arg)
 {
@@ -375,6 +416,8 @@ connection_main(void *arg)
 
     if (is_authentic)
         note_handshake(c);
+    else if (c->was_refused)
+        note_refusal(c);
     if (is_authentic && (c->is_probe || c->peer == o->self.id)) {
         twin_talk(c);
     } else if (is_authentic && twin_admit(c) && become_open(c) &&
@@ -786,7 +829,7 @@ network_roster_changed(struct network *n)
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
         if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REQUESTS)
             send_roster(c, true);
-    dial_soon(n);
+    dial_after(n, DIAL_PAUSE_MIN_MS);
     mutex_unlock(&n->lock);
 }
 

@@ -40,6 +40,11 @@ struct network_options {
     bool (*message)(void *arg, uint64_t peer, enum channel channel,
                     struct t4_slice bytes);
     void (*down)(void *arg, uint64_t peer, enum channel channel);
+    /*
+     * After down() for replication, the peer's address has refused a connection.  It may overlap
+     * the next up().
+     */
+    void (*gone)(void *arg, uint64_t peer);
     /* Part of a replication message has arrived. */
     void (*receiving)(void *arg, uint64_t peer);
     /* These two are for the other streams.  False: the peer's release is too old. */

@@ -50,6 +50,7 @@ struct known_peer {
     uint64_t test_ms;     /* when to try a new connection beside the open ones, or 0 */
     unsigned n_tests;     /* since the last handshake, in either direction */
     uint64_t old_process; /* the last one that has turned out to be too old, or 0 */
+    bool has_closed; /* its connection for replication has, and no dial was refused yet */
     uint64_t count[PEER_COUNTS];
     struct histogram round_trip;
 };
@@ -73,6 +74,7 @@ struct peer_connection {
     bool is_test;  /* of the way to a peer that is connected */
     uint32_t handshake_ms;     /* the time limit for TLS and the hello */
     _Atomic bool was_accepted; /* something listens at the dialed address */
+    bool was_refused;          /* nothing does */
     int fd, wake;              /* a socket and an eventfd */
     _Atomic bool cancelled;
     _Atomic bool is_shared; /* the peer has sent a message of another database */
@@ -83,6 +85,7 @@ struct peer_connection {
     enum connection_state state;  /* [network.lock] */
     bool is_due;                  /* [network.lock] network.flush must flush it */
     struct buffer notice;         /* [network.lock] waits for the end of a batch */
+    uint64_t opened_ms;           /* [network.lock] */
     uint64_t listed_ms;           /* [network.lock] when the roster last had the peer */
     uint8_t report[NETWORK_REPORT_MAX]; /* [network.lock] the peer's last one */
     size_t report_len;                  /* [network.lock] */

@@ -174,6 +174,7 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
     if (m->seq > c->seq)
         c->allowed_until = c->now + lower(m->allowance, ALLOWANCE_MAX_US);
     c->seq = higher(c->seq, m->seq);
+    c->leader_counts_us = m->member;
     fitness_on_append(c, m);
     /* A candidate stays, because it must release the lock if it wins. */
     if (c->leaving && !m->member && !awaits_removal(c, m) &&
@@ -209,6 +210,9 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
                 0); /* seq 0: this confirms nothing in the term that it names */
         return;
     }
+    /* A notice has another connection, so it can arrive after the evidence of a death. */
+    if (m->is_notice && c->death.phase != DEATH_NONE)
+        return;
     if (m->reset == c->inc) {
         step_action(c, ACT_RESET);
         return;

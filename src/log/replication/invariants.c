@@ -56,6 +56,7 @@ check_winner(const struct cluster *c)
 {
     ASSERT(c->leader == c->o.node && c->term != 0 && !c->o.is_halted);
     ASSERT(c->trial.id == 0 && c->ballot.id == 0 && c->owed.id == 0);
+    ASSERT(c->death.phase == DEATH_NONE);
     ASSERT(c->by_votes ? cluster_set_equal(&c->set, &c->electors.set)
                        : c->lock.term == c->term); /* (1) */
     ASSERT(c->chain_match <= c->synced);           /* (4) */

@@ -186,14 +186,19 @@ is_member(const struct cluster *c)
     return c->lock.set.inc[c->o.node] == c->inc;
 }
 
-/* A server that would rather not lead, or would have to compare logs, lets others go first. */
+bool
+lock_holds_back(const struct cluster *c)
+{
+    return c->leaving || c->full || cluster_is_slow(c, c->o.node);
+}
+
+/* A server that would have to compare logs lets others go first too. */
 static bool
 has_timed_out(const struct cluster *c, bool must_compare)
 {
-    bool holds_back =
-        c->leaving || c->full || cluster_is_slow(c, c->o.node) || must_compare;
-
-    return c->now - c->heard >= c->patience * (holds_back ? 2 : 1);
+    if (lock_holds_back(c) || must_compare)
+        return c->now - c->heard >= 2 * c->patience;
+    return c->now - c->heard >= c->patience || c->death.phase == DEATH_OUR_TURN;
 }
 
 bool

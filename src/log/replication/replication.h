@@ -19,8 +19,8 @@
  *  (5) Only a member vouches for its log. Any other winner of a lock with members first
  *      compares logs, and adopts the best. If members stay silent, it jumps its revisions, but
  *      not while its own log has lost entries and no member has shown an intact one.
- *  (6) Clocks affect only how long things take, never what is committed or read. The one
- *      exception is the end of that wait.
+ *  (6) Clocks and evidence of a death affect only how long things take, never what is
+ *      committed or read. The one exception is the end of that wait.
  *
  * Under the rule `votes`, these replace (2), (4) and (5):
  *  (7) Every committed entry is on a majority of the voters. A quorum is a majority of the
@@ -146,6 +146,7 @@ enum cluster_msg_kind {
     MSG_ENTRIES, /* term, prev, last: the caller adds as many as it can, all of one term */
     MSG_CAMPAIGN, /* id, term (0: a trial); end, prev_term: the candidate's last entry */
     MSG_VOTE, /* id, term, lost_entries; matched: granted; able: it has a better log */
+    MSG_LEADER_GONE, /* term, end, abstains: the sender has had EV_GONE for that leader */
     /* These have only an id.  The caller sends them the way of forwarded requests. */
     MSG_PING,
     MSG_PONG
@@ -229,7 +230,8 @@ enum cluster_event_kind {
     EV_RESIGN,       /* end the term, and campaign for the next */
     EV_MOVE,         /* peer: hand the lead to it */
     EV_DRAINED,      /* id: yield_at; no more proposals will come */
-    EV_LONG_WRITE    /* count: so many entries come next; id: they may take this long */
+    EV_LONG_WRITE,   /* count: so many entries come next; id: they may take this long */
+    EV_GONE          /* peer: its connection has closed, and a new one was refused */
 };
 
 /* Outcome of a request to the store. */
@@ -385,6 +387,20 @@ enum cluster_switch {
     SWITCH_DECIDED    /* it answers nothing until it knows the lock's rule */
 };
 
+/* How far a follower is with a leader whose process seems to be gone. */
+enum cluster_death {
+    DEATH_NONE,
+    DEATH_SUSPECTED,
+    DEATH_WITNESSED, /* another server has lost it in the same way */
+    DEATH_OUR_TURN   /* the election timeout counts as over */
+};
+
+/* A server that has lost the leader, as it described itself.  inc 0: it has not. */
+struct cluster_witness {
+    uint64_t inc, last;
+    bool abstains;
+};
+
 struct cluster {
     struct cluster_options o;
     uint64_t inc, random;
@@ -426,6 +442,12 @@ struct cluster {
     uint64_t suspect; /* the directory of the leader that we presume gone */
     bool
         asks_first; /* it lost a term while comparing, so it claims before it campaigns */
+    bool leader_counts_us; /* `member` in its last append */
+    struct {
+        enum cluster_death phase; /* a restart of the election timer ends it */
+        uint64_t witnessed_at;
+        struct cluster_witness witness[CLUSTER_MAX];
+    } death;
 
     /* The lock as last seen, and the requests in flight. */
     struct cluster_lock lock;

@@ -73,7 +73,14 @@ void follower_acknowledge(struct cluster *c);
 void follower_commit(struct cluster *c, uint64_t index);
 void follower_fetched(struct cluster *c, const struct cluster_event *ev);
 
+/* death.c */
+void death_on_evidence(struct cluster *c, uint32_t peer);
+void death_on_report(struct cluster *c, const struct cluster_msg *m);
+void death_tick(struct cluster *c);
+
 /* lock.c */
+/* Whether this server would rather not lead, and so lets others go first. */
+bool lock_holds_back(const struct cluster *c);
 void lock_read(struct cluster *c);
 void lock_swap(struct cluster *c, const struct cluster_lock *want);
 /* The known lock, with this server as its holder. */

@@ -155,6 +155,7 @@ void
 step_restart_timer(struct cluster *c)
 {
     c->heard = c->now;
+    c->death.phase = DEATH_NONE;
     c->patience = c->o.wait + step_random_below(c, c->o.jitter);
 }
 
@@ -260,6 +261,7 @@ on_message(struct cluster *c, const struct cluster_msg *m)
     case MSG_ENTRIES: compare_on_entries(c, m); break;
     case MSG_CAMPAIGN: votes_on_request(c, m); break;
     case MSG_VOTE: votes_on_vote(c, m); break;
+    case MSG_LEADER_GONE: death_on_report(c, m); break;
     case MSG_PING: step_send(c, MSG_PONG, m->from)->id = m->id; break;
     case MSG_PONG: fitness_on_pong(c, m); break;
     }
@@ -290,6 +292,9 @@ on_synced(struct cluster *c, const struct cluster_event *ev)
     else
         leader_progress(c);
     votes_on_synced(c);
+    if (c->death.phase ==
+        DEATH_OUR_TURN) /* a trial waits for the leader's last entries */
+        votes_tick(c);
 }
 
 static void
@@ -352,6 +357,7 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
         c->trouble = ev->trouble;
         c->doubts = ev->doubts;
         discount_pause(c);
+        death_tick(c);
         lock_tick(c);
         votes_tick(c);
         leader_tick(c, ev->busy);
@@ -377,6 +383,7 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
         if (c->role == CLUSTER_LEADER)
             leader_announce(c, ev->count, ev->id);
         break;
+    case EV_GONE: death_on_evidence(c, ev->peer); break;
     case EV_READ: on_read(c, ev->id); break;
     case EV_LEAVE:
         c->leaving = true;

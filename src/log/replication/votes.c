@@ -157,8 +157,9 @@ send_vote(struct cluster *c, uint32_t to, uint64_t id, bool grants)
 static bool
 has_leader(const struct cluster *c)
 {
-    return c->role != CLUSTER_FOLLOWER ? cluster_is_able(c)
-                                       : c->now - c->heard < c->o.drop;
+    if (c->role != CLUSTER_FOLLOWER)
+        return cluster_is_able(c);
+    return c->now - c->heard < c->o.drop && c->death.phase == DEATH_NONE;
 }
 
 void
@@ -234,6 +235,7 @@ campaign(struct cluster *c, bool trusts_disks)
 {
     uint64_t term = higher(higher(c->promise, c->outbid), c->lock.term) + 1;
     uint64_t heard = c->heard;
+    enum cluster_death death = c->death.phase;
 
     /* Its trials still wake a server that has the entry, but is outside its own list. */
     if (breaks_pledge(c, last_term(c), c->log.last))
@@ -243,6 +245,7 @@ campaign(struct cluster *c, bool trusts_disks)
     step_follow(c, 0, CLUSTER_MAX);
     step_promise(c, term);
     c->heard = heard; /* a split vote must not cost another whole timeout */
+    c->death.phase = death == DEATH_OUR_TURN ? death : DEATH_NONE;
     c->trial_at = c->now + c->o.heartbeat + step_random_below(c, c->o.jitter);
     c->trusts_disks = trusts_disks;
     for (uint32_t i = 0; i < c->o.nodes; i++)
