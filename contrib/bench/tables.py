@@ -56,6 +56,10 @@ def pause(cause: str) -> list[Cell]:
     return [Cell(part, cause, "ms", summary=summary) for part in ("lock", "majority") for summary in (statistics.median, max)]
 
 
+def crashes(figure: str, summary: Callable[[list[float]], float]) -> list[Cell]:
+    return [Cell("crashes", elections, figure, summary=summary) for elections in ("lock", "majority")]
+
+
 def large(figure: str, has_etcd: bool = True) -> Cell:
     return Cell("large", "pods", figure, has_etcd=has_etcd)
 
@@ -90,10 +94,15 @@ TABLES: dict[str, list[list[str | Cell]]] = {
         ["list with `resourceVersion=0`", *reads("stale_list")]],
     "failover": [
         ["the leader", "default: median, ms", "longest", "majority: median, ms", "longest"],
-        ["crashes (kill -9)", *pause("kill -9")],
         ["freezes", *pause("freeze")],
         ["stops (SIGTERM)", *pause("SIGTERM")],
         ["hands over (move-leader)", *pause("move-leader")]],
+    "crashes": [
+        ["after kill -9 of the leader", "default", "majority"],
+        ["pause: median, ms", *crashes("pause_ms", statistics.median)],
+        ["pause: longest, ms", *crashes("pause_ms", max)],
+        ["failed writes per crash", *crashes("failed", statistics.mean)],
+        ["miscounted writes per crash", *crashes("miscounted", statistics.mean)]],
     "large databases": [
         ["", "at 10 GB"],
         ["first 500 keys of the list and its count, ms", large("first page, ms")],

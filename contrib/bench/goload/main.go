@@ -9,6 +9,7 @@
 //	kube.go      sends it through a real API server
 //	idle.go      the load of control planes without nodes
 //	giant.go     the load of a very large cluster
+//	survive.go   writes during the failure of another server
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -43,6 +44,8 @@ Modes:
   range     --range-keys keys with their values
   page      the first --range-keys keys of a list that runs to the last key
   list      the first --range-keys keys of all --namespaces, with their count
+  survive   --rate puts a second and a counter's transactions at each endpoint, from "ready" until
+            the input ends; reports the longest pause, and counts errors instead of exiting
   probe     --rate puts a second that do not wait for each other, until the input ends;
             prints the time of each acknowledgement
   plane     a control plane; needs an empty database, and uses all endpoints
@@ -207,6 +210,8 @@ func main() {
 		round = newKube().readInARow
 	case mode == "update":
 		round = prepareUpdates()
+	case mode == "survive":
+		round = survive
 	case mode == "fill":
 		round = fill
 	case requests[mode] != nil:
