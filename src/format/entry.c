@@ -7,7 +7,7 @@
  *   varint compact_revision (kinds 2 and 3) · kind 3: varint generation · varint base_index ·
  *   varint base_revision · format 2: origin (origin.c) ·
  *   varint number of mutations, then for each:
- *     u8 space ('k', 's', 'l') · u8 flags (1 tombstone, 2 creates, 4 recreates) ·
+ *     u8 space ('k', 's', 'l') · u8 flags (MUTATION_... of entry.h) ·
  *     varint key length · key
  *     without the tombstone flag: varint value length · value
  *     and in space 'k': varint create_revision · varint version · varint lease (as uint64)
