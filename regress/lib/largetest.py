@@ -112,6 +112,6 @@ def remove_at_once(tap, name, client, how, grow=None):
     def undo(server):
         if before[0]:
             result = subprocess.run([T4.binary, "undo", str(revision), "--endpoints=" + server.address], capture_output=True, check=False)
-            tap.equal((result.returncode, digest(client)), (0, before[0]), "t4 undo brings every key back")
+            tap.ok(result.returncode == 0 and digest(client) == before[0], "t4 undo brings every key back", result.stderr)
 
     return undo

@@ -81,9 +81,10 @@ static bool
 exceeds_quota(struct evaluation *e, const struct node_request *r)
 {
     int64_t quota = e->core->options.database.quota_bytes;
+    /* While a checkpoint is loading, what the log has deleted since may count twice. */
+    uint64_t used = limits_used(e->limits) / (e->limits->is_estimate ? 2 : 1);
 
-    return quota >= 0 &&
-           limits_used(e->limits) + r->bytes + WRITE_OVERHEAD >= (uint64_t)quota;
+    return quota >= 0 && used + r->bytes + WRITE_OVERHEAD >= (uint64_t)quota;
 }
 
 static void

@@ -191,6 +191,10 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
         refusal = ETCD_LOG_IS_GONE;
     if (mirror_is_active(e->mirror.phase) && mirroring_refuses(r))
         refusal = ETCD_IS_MIRROR;
+    if (refusal == ETCD_NO_SPACE) {
+        alarm_refuse_space(e, r);
+        return;
+    }
     if (refusal != ETCD_OK) {
         apply_answer(e, r, refusal);
         return;
