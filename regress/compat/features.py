@@ -162,7 +162,7 @@ def check(tap, folder):
             os.rename(place / "directory", server.data_dir)
             same(tap, server, content(server.start()) + past(server), then + read_lines(place / "past.txt"),
                  release + ": the directory")
-        with serve("--from-snapshot=%s/snapshot.db" % place) as server:
+        with serve("--from-snapshot=%s/snapshot.db" % place, "--keep-revisions") as server:
             same(tap, server, content(server.start()), then, release + ": the snapshot")
         with serve() as server:
             status, _, error = t4("import", "--data-dir=" + server.data_dir, "export.ndjson", cwd=place)

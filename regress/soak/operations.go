@@ -144,7 +144,7 @@ var opList = []action{
 		file := fmt.Sprintf("snap%d.db", r.uniq.Add(1))
 		_, err := r.t4("cli", r.any(g), "snapshot", "save", file)
 		if err == nil {
-			r.keep(copyOf{file, 0, []string{"--from-snapshot=" + file}})
+			r.keep(copyOf{file, 0, []string{"--from-snapshot=" + file, "--keep-revisions"}})
 		}
 		return err == nil
 	}},

@@ -347,7 +347,7 @@ QUIET = {
 }
 # What a page's own commands ask for, and the page explains.
 ANNOUNCED = {"fleet.md": quiettest.OPEN_FLEET,
-             "move-from-etcd.md": ("clients that have seen revisions after the snapshot's", "promoted: this server has taken over")}
+             "move-from-etcd.md": ("promoted: this server has taken over",)}
 
 
 def expect_quiet(name, shell, folder, sites=("",), announced=()):

@@ -138,7 +138,7 @@ def from_etcd(directory):
         path = os.path.join(directory, "etcd-" + name.replace(" ", "-"))
         save(etcd, path)
         same_status(path, name)
-        flags = ["--from-snapshot", path]
+        flags = ["--from-snapshot", path, "--keep-revisions"]
         if store:
             flags += ["--object-store", "file://" + os.path.join(directory, "store-" + name[:4])]
         server = t4test.T4(options=flags).start()
@@ -162,7 +162,7 @@ def from_etcd(directory):
             TAP.ok(not left and revoked.header.revision == answer.header.revision +
                    bool(keys), name + ": a lease takes its keys with it", left)
         server.stop()
-        good, text = verify(server, *(flags[2:] if store else []))
+        good, text = verify(server, *(flags[3:] if store else []))
         TAP.ok(good, name + ": t4 verify --deep", text)
         server.close()
     etcd.close()
@@ -184,7 +184,7 @@ def bumped(directory):
         path = os.path.join(directory, "bumped-%s" % compact)
         save(etcd, path)
         same_status(path, "bumped")
-        with t4test.T4(["--from-snapshot", path]) as server:
+        with t4test.T4(["--from-snapshot", path, "--keep-revisions"]) as server:
             answer = etcdclient.Client(server.start().address).range(b"\0", b"\0")
             TAP.ok(answer.header.revision == revision > 1000000000 and
                    [kv.value for kv in answer.kvs] == [b"2"],

@@ -5,7 +5,7 @@ It must refuse these with a remedy, leaving nothing behind: a non-empty director
 foreign, truncated or damaged files, and a second restore. We kill a restore
 after each object. A start without the flag must then be refused with the reason, and the same
 command must finish the job. --skip-hash-check accepts a member's database file, and snapshots of
-etcd 3.4 work. With --bump-revision, clients that are ahead of the snapshot miss no new change.
+etcd 3.4 work. Clients that are ahead of the snapshot miss no new change, unless --keep-revisions is given.
 `t4 snapshot status` must agree with t4 run on each file.
 
 SPDX-License-Identifier: Apache-2.0
@@ -13,7 +13,6 @@ SPDX-License-Identifier: Apache-2.0
 
 import gzip
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -165,7 +164,7 @@ def etcd_34(directory):
     history.compact(history.revision - 20)
     path = os.path.join(directory, "etcd34")
     save(etcd.address, path)
-    instance = t4test.T4(options=["--from-snapshot", path]).start()
+    instance = t4test.T4(options=["--from-snapshot", path, "--keep-revisions"]).start()
     ours, theirs = state(instance, history), state(etcd, history)
     ours.pop("hash")
     theirs.pop("hash")  # 3.4 has no field for the hashed revision
@@ -185,20 +184,38 @@ def older(directory):
             seen = client.put(b"pod/2", b"%d" % number).header.revision
     for flags, wanted in ((["--bump-revision=5"], "needs --mark-compacted"),
                           (["--mark-compacted"], "needs --bump-revision"),
-                          (["--above-revision=5", "--bump-revision=5"], "excludes --bump-revision")):
+                          (["--above-revision=5", "--bump-revision=5"], "excludes --bump-revision"),
+                          (["--keep-revisions", "--above-revision=5"], "excludes --bump-revision and")):
         refused("refused: " + flags[0], wanted, "--from-snapshot", path, *flags)
     refused("refused: a bump without a snapshot", "needs --from-snapshot", "--bump-revision=5",
             "--mark-compacted")
-    with t4test.T4(["--from-snapshot", path]) as copy:
-        copy.start()
-        TAP.ok("would miss new changes" in copy.log() and "--bump-revision=" in copy.log(),
-               "without a bump the log warns which clients are affected", copy.log_tail())
+    latest = seen
+    for attempt in ("a restore", "a second restore of that file"):
+        with t4test.T4(["--from-snapshot", path]) as copy:
+            client = etcdclient.Client(copy.start().address)
+            watch = client.watch_stream()
+            watch.created(b"pod/", b"pod0", start_revision=latest + 1)
+            TAP.ok(watch.next().compact_revision > latest, attempt + " cancels the watch of a client that was ahead")
+            latest = client.put(b"pod/2", b"new").header.revision
+            TAP.equal(etcdclient.Client(copy.restart().address).range(b"pod/2").header.revision, latest, "and jumps only once")
+    with DirStore() as store, server(store, "--from-snapshot", path) as instance:
+        store.control("hold-answer put manifest/")
+        instance.start(wait=False)
+        until(lambda: has_effect(store, "manifest"))
+        instance.kill()
+        store.control()
+        TAP.ok(etcdclient.Client(instance.start().address).range(b"pod/1").header.revision > 2**45,
+               "an interrupted restore finishes the same jump")
+    with t4test.T4() as copy:
+        subprocess.run([copy.binary, "snapshot", "restore", path, "--keep-revisions", "--data-dir=" + copy.data_dir],
+                       capture_output=True, check=True)
+        TAP.equal(etcdclient.Client(copy.start().address).range(b"pod/1").header.revision, 2, "--keep-revisions does")
         watch = etcdclient.Client(copy.address).watch_stream()
         watch.created(b"leader", start_revision=2**63 - 3)
         watch.created(b"pod/", b"pod0", start_revision=seen + 1)
         TAP.ok(until(lambda: "a watch starts above the newest revision" in copy.log()) and
                "start_revision=%d " % (seen + 1) in copy.log(),
-               "and again when such a client comes, but not for etcd's gRPC proxy", copy.log_tail())
+               "the log then warns of a client that is ahead, but not of etcd's gRPC proxy", copy.log_tail())
         watch.cancel()
     with DirStore() as store:
         instance = server(store, "--from-snapshot", path, "--bump-revision=1000", "--mark-compacted")
@@ -212,8 +229,8 @@ def older(directory):
                     hint="the same --bump-revision", instance=stranger)
         client = etcdclient.Client(instance.start().address)
         now = client.range(b"pod/1")
-        TAP.ok(now.header.revision > seen and now.kvs[0].value == b"old",
-               "revisions go on above what clients have seen", now)
+        TAP.ok(now.header.revision == 1002 and now.kvs[0].value == b"old",
+               "--bump-revision is exact", now)
         watch = client.watch_stream()
         watch.created(b"pod/", b"pod0", start_revision=seen + 1)
         TAP.equal(watch.next().compact_revision, now.header.revision,
@@ -222,8 +239,7 @@ def older(directory):
         client.put(b"pod/1", b"new")
         TAP.equal([event.kv.value for _, event in watch.events(1)], [b"new"],
                   "and then hears of new writes")
-        advice = re.search(r"too small.*--above-revision=(\d+)", instance.log())
-        TAP.ok(advice and int(advice[1]) > seen + 2**45, "a bump that a jump would outrun gets a warning", instance.log_tail())
+        TAP.ok("too small" in instance.log(), "a bump that a jump would outrun gets a warning", instance.log_tail())
         instance.stop()
         TAP.equal(instance.start().stop(), 0, "and the flags may stay")
         instance.close()
@@ -253,7 +269,7 @@ def killed(snapshot, other, wanted, history):
     for request, effect in POINTS:
         name = "killed after " + request
         with DirStore() as store:
-            instance = server(store, "--from-snapshot", snapshot)
+            instance = server(store, "--from-snapshot", snapshot, "--keep-revisions")
             store.control("hold-answer " + request)
             instance.start(wait=False)
             TAP.ok(until(lambda: has_effect(store, effect)), name)
@@ -282,7 +298,7 @@ def killed(snapshot, other, wanted, history):
 def cut_built_in(snapshot, wanted, history):
     """Kills a restore into the built-in store at various points."""
     for number in range(6):
-        instance = t4test.T4(options=["--from-snapshot", snapshot])
+        instance = t4test.T4(options=["--from-snapshot", snapshot, "--keep-revisions"])
         instance.start(wait=False)
         store = os.path.join(instance.data_dir, "store")
         names = ["restoring", "sst+", "run+", "checkpoint+", "leader-lock", "cluster"]

@@ -66,7 +66,7 @@ def save(server):
 
 
 def restore(path):
-    return t4test.T4([FAST, "--from-snapshot", path]).start()
+    return t4test.T4([FAST, "--from-snapshot", path, "--keep-revisions"]).start()
 
 
 def token_key(server):

@@ -82,7 +82,7 @@ def under_load(directory):
         TAP.ok(writer.wrong is None, "writers and compactions go on", writer.wrong)
         client.close()
     for path in paths:
-        with t4test.T4(options=["--from-snapshot", path]) as copy:
+        with t4test.T4(options=["--from-snapshot", path, "--keep-revisions"]) as copy:
             copy.start()
             client = etcdclient.Client(copy.address)
             a, b = client.range(b"a"), client.range(b"b")

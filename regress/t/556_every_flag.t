@@ -112,6 +112,7 @@ ELSEWHERE = {
     "recover --to": "348_recover.t",
     "recover --database-key-dir": "351_recover_hosted.t", "store reseed --above-revision": "348_recover.t",
     "snapshot restore --skip-hash-check": "557_slips.t", "snapshot status --skip-hash-check": "557_slips.t",
+    "snapshot restore --keep-revisions": "436_from_snapshot.t", "snapshot restore --above-revision": "436_from_snapshot.t",
     "snapshot status --tmp": None,  # only for records above 32 MiB
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},
     "store repair --from-copy": "417_standby.t", "store repair --standby-plugin-option": "417_standby.t",
@@ -180,7 +181,7 @@ class Trial:
         with tempfile.TemporaryDirectory() as folder:
             done = t4(*words, cwd=folder, env=dict(CLEAN, T4_ENDPOINTS=self.relay.address))
             files = {path.name: path.is_file() and path.read_bytes()[:8] for path in pathlib.Path(folder).iterdir()}
-        out, err = (re.sub(r"[\d.]+ ?[mµn]?s\b|\S+Z(?= WARN)|(?<=--above-revision=)\d{15}", "TIME", text.replace(folder, ""))
+        out, err = (re.sub(r"[\d.]+ ?[mµn]?s\b|\S+Z(?= WARN)", "TIME", text.replace(folder, ""))
                     for text in (done.stdout, done.stderr))
         return done.returncode, out, err, self.relay.requests, files
 

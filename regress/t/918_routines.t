@@ -103,7 +103,7 @@ def start_three(cluster, *options):
     return servers
 
 
-def restore(server, *more, program=ETCDUTL):
+def restore(server, *more, program=ETCDUTL, bump=("--bump-revision", str(BUMP), "--mark-compacted")):
     """As in etcd's manual."""
     cluster = ",".join(m.name + "=" + m.peer_url for m in sorted([server, *server.others], key=lambda m: m.name))
     server.kill()
@@ -111,7 +111,7 @@ def restore(server, *more, program=ETCDUTL):
     pathlib.Path(server.log_path).write_text("")
     return pki.must(pki.run(program, "snapshot", "restore", SNAPSHOT, "--name", server.name, "--data-dir", server.data_dir,
                             "--initial-cluster", cluster, "--initial-cluster-token", "etcd-cluster-1",
-                            "--initial-advertise-peer-urls", server.peer_url, "--bump-revision", str(BUMP), "--mark-compacted", *more))
+                            "--initial-advertise-peer-urls", server.peer_url, *bump, *more))
 
 
 def change_prefix(servers, suffix):
@@ -173,7 +173,7 @@ def restore_on_three(cluster, servers):
     last = upload(a, b"/later")
     t4test.kill_together(servers)
     before = objects(a.store.plain_url)
-    says([restore(server) for server in servers][0], "etcdutl snapshot restore says what the members need", "new, empty prefix")
+    says([restore(server, bump=()) for server in servers][0], "etcdutl snapshot restore says what the members need", "new, empty prefix")
     says(a.refusal(), "with the old store, one message has all steps", "another database", "on each", "new, empty prefix", "kubeadm-config")
     tap.ok(objects(a.store.plain_url) == before, "and that store is unchanged")
     change_prefix(servers, "-2")
@@ -216,7 +216,7 @@ def usual_day(cluster):
     replace(cluster, a, c, "--learner")
     restore_on_three(cluster, servers)
     t4test.kill_together(servers)
-    restore(a)
+    restore(a, bump=())
     says(a.refusal(), "a second restore does not just rejoin the first one's database", "an earlier restore", "new, empty prefix")
     restore(a, "--object-store=" + a.store.plain_url + "-3")
     says(a.refusal(), "nor does a restore into another store", "was restored into", "-3")
@@ -314,7 +314,7 @@ def restores_that_go_wrong(cluster):
     a.start()
     upload(b, b"/b")
     restore(c, "--bump-revision=7")
-    says(c.refusal(), "a member with another bump is refused", "another database", "the same --bump-revision")
+    says(c.refusal(), "a member with another bump is refused", "another database", "the same flags")
     restore(c)
     with a.frozen(), b.frozen():
         c.start(wait=False)

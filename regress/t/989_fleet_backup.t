@@ -401,8 +401,8 @@ def two_urls():
         def write():
             return int(fleet.rest("red").put("/keys/a", b"")["revision"])
 
-        TAP.ok("--replace" in fleet.t4("database", "create", "red", "--no-auth", snapshot)[1] and write() == 3,
-               "under a new name, a snapshot keeps its revisions, with a warning")
+        fleet.t4("database", "create", "red", "--no-auth", snapshot)
+        TAP.ok(write() > 2**36, "a snapshot jumps under a new name too")
         fleet.t4("database", "create", "red", snapshot, "--replace")
         urls = ["file://%s/%s" % (HOME, name) for name in ("east", "west")]
         for url in urls:

@@ -328,6 +328,7 @@ static const struct {
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */
     {"above-revision", NULL, {"-1", "x"}},
+    {"keep-revisions", NULL, {"maybe"}},
     {"mark-compacted", NULL, {"maybe"}},
     {"next-object-store", NULL, {"", "bucket", "s3://without/own-store"}},
     {"next-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},

@@ -263,20 +263,13 @@ note_nothing(void *arg, struct error *error)
     return T4_OK;
 }
 
-/* Clients of this name may have seen later revisions (I10). */
+/* Clients of this name, or of the snapshot's source, may have seen later revisions (I10). */
 static t4_status
 raise_revisions(struct seeding *s, struct snapshot_file *snapshot)
 {
     int64_t least = 0;
     t4_status status = revisions_find_last(s->work, s->record->name, &least);
 
-    if (status == T4_OK && least == 0) {
-        member_set_text(
-            s->work->out, "warning",
-            "it continues at the snapshot's revision; if clients have seen later ones, "
-            "load the snapshot again with --replace");
-        return T4_OK;
-    }
     if (status == T4_OK)
         status = stored_reserve_revision(
             (struct jump){JUMP_REUSED_NAME, .above = least,

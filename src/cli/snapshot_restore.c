@@ -119,9 +119,12 @@ static const struct flag restore_flags[] = {
     SHOWN_SETTING(
         "skip-hash-check", NULL,
         "accept a missing or wrong hash, as in the database file of an etcd member"),
+    SHOWN_SETTING("keep-revisions", NULL,
+                  "keep the snapshot's revision and history; only for the last snapshot "
+                  "of a stopped source"),
     SHOWN_SETTING(
         "bump-revision", "N",
-        "continue N revisions above the snapshot, if clients have seen later ones"),
+        "continue exactly N revisions above the snapshot, instead of far above it"),
     SHOWN_SETTING("mark-compacted", NULL,
                   "required with --bump-revision: makes watchers read the keys again"),
     SHOWN_SETTING("above-revision", "REVISION",

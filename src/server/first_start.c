@@ -428,7 +428,7 @@ join_restored(const struct first_start *f, struct error *error)
         return error_hint(
             error,
             "to serve the snapshot, stop all members, restore it on each with the same "
-            "--bump-revision, and give all the same new, empty prefix in --object-store "
+            "flags, and give all the same new, empty prefix in --object-store "
             "(with kubeadm, in the manifests and in the ConfigMap kubeadm-config). The "
             "store was not changed; to go on with its database instead, " RECOVER_HINT);
     }

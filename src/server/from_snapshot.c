@@ -19,7 +19,6 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/units.h"
 #include "data/snapshot/restore.h"
 #include "data/sort/sort.h"
 #include "format/jump.h"
@@ -27,7 +26,6 @@
 #include "node/node.h"
 #include "server/auto_tls.h"
 
-#define BUMP "--bump-revision=1000000000 --mark-compacted"
 #define NOTE "restored"
 #define NOTE_MAX 4096
 #define NOTE_FORMAT 1
@@ -170,8 +168,7 @@ not_empty(const struct beginning *b, struct error *error)
               "empty one",
               b->options->set.place.data_dir, b->other_name);
     return error_hint(error, "to keep its data, leave out --from-snapshot; to restore "
-                             "the snapshot, give another --data-dir, and " BUMP
-                             " if existing clients will reconnect");
+                             "the snapshot, give another --data-dir");
 }
 
 static t4_status
@@ -179,7 +176,7 @@ begun_from_another(const struct beginning *b, struct error *error)
 {
     error_set(error, T4_E_INVALID,
               "the data directory %s was restored from another snapshot, not %s, or with "
-              "another --bump-revision or --above-revision",
+              "another --bump-revision, --above-revision or --keep-revisions",
               b->options->set.place.data_dir, b->options->set.begin.from_snapshot);
     return error_hint(error, "to keep its data, leave out --from-snapshot; to restore "
                              "this snapshot, give another --data-dir");
@@ -187,37 +184,11 @@ begun_from_another(const struct beginning *b, struct error *error)
 
 /* --- the restore --------------------------------------------------------------------------- */
 
-/* etcd's usual bump covers the writes since the snapshot, but none of t4's jumps (I10). */
-static void
-warn_of_reuse(int64_t bump, int64_t revision, const char *shown)
-{
-    struct env *env = env_posix();
-    struct jump safe = {JUMP_COPY, .known = revision,
-                        .now_ms = env->wall_ns(env->state) / MILLISECOND};
-    char hint[256];
-
-    snprintf(
-        hint, sizeof hint, "%s --above-revision=%" PRId64,
-        bump == 0
-            ? "this is fine if the old database took no writes after the snapshot; "
-              "otherwise restore again with " BUMP ", or if it was a t4 database, with"
-            : "this is fine if it was etcd, or if no client has seen a higher revision; "
-              "otherwise restore again with only",
-        jump_revision(safe));
-    if (bump == 0 && revision > 1)
-        LOG_WARN("clients that have seen revisions after the snapshot's would miss new "
-                 "changes",
-                 "revision", shown, "hint", hint, NULL);
-    else if (bump > 0 && !jump_lies_between(0, bump))
-        LOG_WARN("--bump-revision is too small if the old database's revisions have "
-                 "jumped since the snapshot",
-                 "revision", shown, "hint", hint, NULL);
-}
-
 static void
 say_restored(const struct run_options *o, const struct snapshot_restored *r)
 {
     char revision[24], compacted[24], records[24], leases[24], users[24], roles[24];
+    int64_t bump = o->set.begin.bump_revision;
 
     snprintf(revision, sizeof revision, "%" PRId64, r->revision);
     snprintf(compacted, sizeof compacted, "%" PRId64, r->compacted);
@@ -232,8 +203,15 @@ say_restored(const struct run_options *o, const struct snapshot_restored *r)
         LOG_INFO("restored the snapshot", "snapshot", o->set.begin.from_snapshot,
                  "revision", revision, "compacted_revision", compacted, "records",
                  records, "leases", leases, NULL);
-    if (!r->was_stored && o->set.begin.above_revision == 0)
-        warn_of_reuse(o->set.begin.bump_revision, r->revision, revision);
+    /* etcd's usual bump covers the writes since the snapshot, but none of t4's jumps (I10). */
+    if (!r->was_stored && bump > 0 && !jump_lies_between(0, bump))
+        LOG_WARN("--bump-revision is too small if the old database's revisions have "
+                 "jumped since the snapshot",
+                 "revision", revision, "hint",
+                 "this is fine if it was etcd, or if no client has seen a higher "
+                 "revision; otherwise restore again without --bump-revision and "
+                 "--mark-compacted",
+                 NULL);
     if (r->users + r->roles > 0)
         LOG_INFO("restored users and roles", "users", users, "roles", roles,
                  "authentication", r->auth_enabled ? "enabled" : "disabled", NULL);
@@ -316,14 +294,12 @@ from_snapshot(const struct run_options *o, struct object_store *store,
     t4_status status =
         node_directory_hold(b.env, o->set.place.data_dir, &directory, error);
 
-    if (opened == T4_OK && o->set.begin.bump_revision > 0)
+    if (opened == T4_OK &&
+        (o->set.begin.bump_revision > 0 || o->set.begin.keep_revisions))
         snapshot_bump(f, o->set.begin.bump_revision);
-    /* No clock counts here, because a repetition must arrive at the same revision. */
-    if (opened == T4_OK && o->set.begin.above_revision > 0)
-        snapshot_continue_above(
-            f, jump_revision((struct jump){JUMP_REUSED_NAME,
-                                           .above = o->set.begin.above_revision}));
-    if (opened != T4_OK)
+    else if (opened == T4_OK)
+        snapshot_jump(f, o->set.begin.above_revision);
+    else
         error_wrap(&why, "the snapshot %s", o->set.begin.from_snapshot);
     if (status == T4_OK) {
         status = begin(&b, f, store, error);

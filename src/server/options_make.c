@@ -649,6 +649,11 @@ make_bump(struct options_reader *r)
     if (s->above_revision > 0 && (s->from_snapshot == NULL || s->bump_revision > 0))
         return options_refuse(r, "above-revision",
                               "needs --from-snapshot, and excludes --bump-revision");
+    if (s->keep_revisions &&
+        (s->from_snapshot == NULL || s->bump_revision > 0 || s->above_revision > 0))
+        return options_refuse(
+            r, "keep-revisions",
+            "needs --from-snapshot, and excludes --bump-revision and --above-revision");
     if (s->bump_revision > 0 && !s->mark_compacted)
         return options_refuse(r, "bump-revision", "needs --mark-compacted, too");
     if (s->mark_compacted && s->bump_revision == 0 && s->above_revision == 0)

@@ -221,7 +221,8 @@ replace_catalog(void)
     disk_put_file(m->disk, CATALOG_FILE, saved.data, saved.len, 0600);
     p = command_run_on(m, COMMAND_NS,
                        WORDS("snapshot", "restore", CATALOG_FILE, "--data-dir=" DATA_DIR,
-                             world.store_flag, settings_format_flag()));
+                             "--keep-revisions", world.store_flag,
+                             settings_format_flag()));
     if (p->exit_status != 0)
         sim_fail("bad-restore", "t4 snapshot restore: %s", last_output(p));
 }

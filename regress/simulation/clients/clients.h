@@ -254,8 +254,8 @@ struct spare {
     char token[TOKEN_BYTES];
     bool is_for_guest; /* whose clients log in themselves */
     bool may_be_refused;
-    char flags[3][96];
-    const char *words[4];
+    char flags[4][96];
+    const char *words[5];
 };
 
 /* Makes the spare's machine if it has none yet. */

@@ -47,7 +47,10 @@ spare_start(struct spare *s, const char *dir, const char *store, const char *fla
         snprintf(s->flags[n++], sizeof s->flags[0], "--object-store=%s", store);
     if (flag != NULL)
         snprintf(s->flags[n++], sizeof s->flags[0], "%s", flag);
-    for (size_t i = 0; i < 4; i++)
+    /* The model compares a snapshot at its own revision. */
+    if (flag != NULL && strstr(flag, "--from-snapshot=") == flag)
+        snprintf(s->flags[n++], sizeof s->flags[0], "--keep-revisions");
+    for (size_t i = 0; i < 5; i++)
         s->words[i] = i < n ? s->flags[i] : NULL;
     s->server->own_flags = s->words;
     server_start(s->server);

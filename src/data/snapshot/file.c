@@ -144,6 +144,15 @@ snapshot_continue_above(struct snapshot_file *f, int64_t reserved)
     f->jump = (struct jump){JUMP_LOST_TAIL, .above = reserved};
 }
 
+/* The hashes are those of older releases, whose directories may still start with these flags. */
+void
+snapshot_jump(struct snapshot_file *f, int64_t seen)
+{
+    if (seen > 0)
+        snapshot_bump(f, jump_revision((struct jump){JUMP_REUSED_NAME, .above = seen}));
+    f->jump = (struct jump){JUMP_COPY, .above = seen};
+}
+
 const uint8_t *
 snapshot_sha256(const struct snapshot_file *f)
 {

@@ -34,6 +34,7 @@ struct load {
     struct lease_record *lease;      /* sorted by id as an unsigned number */
     size_t n_leases, lease_capacity;
     int64_t revision, compacted;
+    int64_t saved_revision; /* before any jump */
     uint64_t n_records;
     struct loaded_accounts accounts;
     struct accounts *decoded_accounts; /* only for snapshot_read() */
@@ -305,25 +306,27 @@ read_keys(struct load *l, struct error *error)
         l->revision = l->compacted;
     if (l->revision < 1)
         l->revision = 1; /* nothing was ever written to this database */
+    l->saved_revision = l->revision;
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 /* Goes above everything that clients may have seen, and marks the past as compacted. */
-static t4_status
-bump(struct load *l, struct error *error)
+t4_status
+load_jump(struct load *l, uint64_t now_ms, struct error *error)
 {
     struct jump j = l->f->jump;
     int64_t next;
 
-    if (j.size == 0 && j.above == 0)
+    if (j.cause != JUMP_COPY && j.size == 0 && j.above == 0)
         return T4_OK;
-    j.known = l->revision;
+    j.known = l->saved_revision;
+    j.now_ms = now_ms;
     next = jump_revision(j);
     if (next > REVISION_HIGHEST)
         return error_set(error, T4_E_INVALID,
                          "its revision %" PRId64 " cannot be bumped by %" PRId64
                          ": revisions end at %" PRId64,
-                         l->revision, next - l->revision, REVISION_HIGHEST);
+                         j.known, next - j.known, REVISION_HIGHEST);
     l->revision = l->compacted = next;
     return T4_OK;
 }
@@ -359,7 +362,7 @@ read_all(struct load *l, struct error *error)
         status = read_leases(l, error);
     if (status == T4_OK)
         status = read_keys(l, error);
-    return status == T4_OK ? bump(l, error) : status;
+    return status == T4_OK ? load_jump(l, 0, error) : status;
 }
 
 t4_status

@@ -60,8 +60,8 @@ another(const struct restore *r, struct error *error)
               "finished",
               r->claim.mark.source, url_of(r));
     return error_hint(error,
-                      "repeat it with that file and the same --bump-revision or "
-                      "--above-revision; or delete all "
+                      "repeat it with that file and the same --bump-revision, "
+                      "--above-revision or --keep-revisions; or delete all "
                       "objects of the prefix, because nothing was served from there yet");
 }
 
@@ -135,6 +135,8 @@ write_state(struct restore *r, struct load *l, struct snapshot_restored *out,
                                    .rule = r->options->rule};
     t4_status status = set_token_key(r, error);
 
+    if (status == T4_OK)
+        status = load_jump(l, r->claim.mark.time_ms, error);
     if (status != T4_OK)
         return status;
     load_describe(l, out);

@@ -35,6 +35,11 @@ void snapshot_bump(struct snapshot_file *f, int64_t by);
 /* The same by a jump above both the snapshot's revision and this one. */
 void snapshot_continue_above(struct snapshot_file *f, int64_t reserved);
 /*
+ * The same as far as a copy of a store jumps, and above `seen` unless that is 0.  Only for
+ * snapshot_restore(), which takes the clock from its mark, so a repetition jumps alike.
+ */
+void snapshot_jump(struct snapshot_file *f, int64_t seen);
+/*
  * SHA-256 of the database without its hash.  With a bump it covers both, so it names
  * another state.
  */

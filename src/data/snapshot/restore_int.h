@@ -19,7 +19,7 @@ struct snapshot_file {
     bool has_hash;
     uint64_t bytes; /* of the database */
     uint8_t sha256[SHA256_BYTES];
-    struct jump jump; /* without a size and a bound: none */
+    struct jump jump; /* zeros: none */
     struct bolt_reader *reader;
     struct load *content; /* from snapshot_read(); or NULL */
 };
@@ -87,6 +87,8 @@ bool load_decode_key_value(struct t4_slice message, struct key_value *kv);
 t4_status load_new(struct snapshot_file *f, const char *dir, struct load **out,
                    struct error *error);
 void load_free(struct load *l); /* NULL is allowed */
+/* Repeats the file's jump, with this clock. */
+t4_status load_jump(struct load *l, uint64_t now_ms, struct error *error);
 void load_describe(const struct load *l, struct snapshot_restored *out);
 struct loaded_accounts *load_accounts(struct load *l);
 /* Returns the records of a checkpoint in order, before any reduction. */

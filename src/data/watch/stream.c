@@ -275,7 +275,7 @@ notice_later(struct watch_hub *h, int64_t start, int64_t now)
     LOG_WARN("a watch starts above the newest revision, and gets no events until then",
              "start_revision", first, "revision", newest, "hint",
              "if its client has seen a later state than the snapshot that this database "
-             "was restored from, restore again with --bump-revision and --mark-compacted",
+             "was restored from, restore again with --above-revision",
              NULL);
 }
 
