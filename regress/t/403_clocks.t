@@ -131,6 +131,12 @@ def receipts():
         server.start()
         call("b")
         TAP.ok("1" in call("a"), "a start with a fast clock expires no idempotency key")
+        server.restart()
+        call("c")
+        TAP.ok("1" in call("a"), "nor does the next leader, which has not seen the jump")
+        clock.advance(700)
+        call("d")
+        TAP.ok("5" in call("a"), "it expires once the retention has really passed")
 
 
 def dropped():

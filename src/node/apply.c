@@ -25,7 +25,7 @@ apply_follow_time(struct evaluation *e)
 {
     struct clock_view view;
 
-    e->time_boot_ns = core_now(e->core);
+    e->took_over_ns = e->time_boot_ns = core_now(e->core);
     e->core->newest_ms = e->time_ms;
     core_look_at_clock(e->core, &view); /* the store may have told its time by now */
 }
@@ -47,12 +47,6 @@ apply_next_time_ms(struct evaluation *e)
         next = e->time_ms + passed / 2;
     if (next == e->time_ms)
         return next;
-    if (now - e->leap_boot_ns > o->script.receipt_ns)
-        e->leap_ms = 0;
-    if (next > e->time_ms + passed + CLOCK_TOLERANCE_MS) {
-        e->leap_ms += next - e->time_ms - passed;
-        e->leap_boot_ns = now;
-    }
     e->time_ms = next;
     e->time_boot_ns = now;
     atomic_store_explicit(&e->core->newest_ms, next, memory_order_relaxed);

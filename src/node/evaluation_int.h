@@ -70,8 +70,8 @@ struct evaluation {
 
     /* Entry timestamps (apply.c). */
     uint64_t time_ms, time_boot_ns; /* the newest, and when it was set */
-    /* How far they have lately outrun the boot clock, and when they last did. */
-    uint64_t leap_ms, leap_boot_ns;
+    uint64_t took_over_ns;          /* when it last continued from replayed entries */
+    uint64_t boot_id;               /* 0: no receipt has needed it yet */
 
     struct lease_table *leases;
     uint64_t leases_index; /* the published index at the last lease request */

@@ -9,6 +9,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/boot.h"
+#include "base/units.h"
 #include "data/script/receipt.h"
 #include "format/unfinished.h"
 #include "format/wire/fields.h"
@@ -55,11 +57,16 @@ static enum etcd_error
 store_receipt(struct evaluation *e, struct node_work *n, struct receipt *receipt,
               struct buffer *records)
 {
-    uint64_t time_ms = apply_next_time_ms(e);
+    uint64_t time_ms = apply_next_time_ms(e), now = core_now(e->core);
     enum etcd_error error;
 
+    if (e->boot_id == 0)
+        e->boot_id = env_boot_id(e->core->options.env);
     receipt->account = n->request->account;
-    error = receipt_store(&n->work, &e->reader, receipt, time_ms, e->leap_ms, records);
+    error = receipt_store(&n->work, &e->reader, receipt,
+                          &(struct receipt_clock){time_ms, e->boot_id, now / MILLISECOND,
+                                                  (now - e->took_over_ns) / MILLISECOND},
+                          records);
     n->request->refusal = receipt->refusal;
     return error;
 }

@@ -5,6 +5,7 @@
  */
 #include "data/script/receipt.h"
 
+#include "base/units.h"
 #include "data/script/script_int.h"
 
 /* Internal keys, which start with the space. */
@@ -19,7 +20,8 @@
 #define TIME_KEY_BYTES (sizeof TIME_PREFIX - 1 + 8 + SHA256_BYTES)
 
 #define RECORD_FORMAT 1
-#define SWEEP_AT_ONCE 4u /* more than one, so that a backlog shrinks */
+#define SWEEP_AT_ONCE 4u    /* more than one, so that a backlog shrinks */
+#define LEAP_LEAST_MS 1000u /* less is the jitter between two clocks */
 
 static const uint8_t no_request[SHA256_BYTES]; /* marks a blank */
 
@@ -27,6 +29,13 @@ static const uint8_t no_request[SHA256_BYTES]; /* marks a blank */
 struct share {
     uint8_t key[sizeof OWNER_PREFIX - 1 + OWNER_BYTES];
     uint64_t bytes;
+};
+
+/* The end of the total's record.  0.6.0 ignores it, and leaves it out when it writes. */
+struct ages {
+    uint64_t time_ms, boot_id, boot_ms; /* the clocks at the newest receipt */
+    uint64_t leap_ms; /* how far the entries' time has lately outrun the boot clocks */
+    uint64_t calm_ms; /* measured since it last did */
 };
 
 struct ledger {
@@ -186,10 +195,38 @@ subtract(struct ledger *l, struct mvcc_reader *reader, struct t4_slice value)
     return error;
 }
 
+/* Continues the stored ages.  Without them, all of the entries' time counts as a leap. */
+static struct ages
+measure(struct byte_reader *total, const struct receipt_clock *now, uint64_t retention_ms)
+{
+    struct ages a = {};
+    uint64_t measured;
+
+    if (reader_left(total) > 0) {
+        a.time_ms = reader_varint(total);
+        a.boot_id = reader_varint(total);
+        a.boot_ms = reader_varint(total);
+        a.leap_ms = reader_varint(total);
+        a.calm_ms = reader_varint(total);
+    }
+    measured = a.boot_id == now->boot_id && a.boot_ms <= now->boot_ms
+                   ? now->boot_ms - a.boot_ms
+                   : now->led_ms;
+    a.calm_ms += measured;
+    if (a.calm_ms >
+        retention_ms) /* all receipts from before the last leap are old enough */
+        a.leap_ms = a.calm_ms = 0;
+    if (measured <= retention_ms && now->time_ms > a.time_ms + measured + LEAP_LEAST_MS) {
+        a.leap_ms += now->time_ms - a.time_ms - measured;
+        a.calm_ms = 0;
+    }
+    return (struct ages){now->time_ms, now->boot_id, now->boot_ms, a.leap_ms, a.calm_ms};
+}
+
 /* Deletes expired receipts: a few, or as many as it takes to get below the limit. */
 static enum etcd_error
 sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set,
-      uint64_t now_ms, uint64_t leap_ms)
+      const struct ages *ages)
 {
     static const uint8_t lowest[SHA256_BYTES];
     uint8_t from[TIME_KEY_BYTES], key[ID_KEY_BYTES];
@@ -209,9 +246,7 @@ sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings
         if (status != T4_OK || ikey.len != TIME_KEY_BYTES)
             break;
         time_ms = get_u64be(ikey.data + sizeof TIME_PREFIX - 1);
-        if (time_ms + set->receipt_ns / 1000000 +
-                (l->bytes > set->receipt_bytes / 2 ? 0 : leap_ms) >=
-            now_ms)
+        if (time_ms + set->receipt_ns / MILLISECOND + ages->leap_ms >= ages->time_ms)
             break;
         l->swept_ms = time_ms;
         add(l, ikey, NULL);
@@ -257,20 +292,24 @@ make_room(struct script_work *w, struct ledger *l, struct mvcc_reader *reader,
 
 enum etcd_error
 receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt *r,
-              uint64_t time_ms, uint64_t leap_ms, struct buffer *mutations)
+              const struct receipt_clock *now, struct buffer *mutations)
 {
+    const struct script_settings *set = &w->runtime->options.set;
     uint64_t size = ID_KEY_BYTES + TIME_KEY_BYTES + SHA256_BYTES + r->result.len;
     struct ledger l = {.txn = w->txn, .mutations = mutations};
     uint8_t key[TIME_KEY_BYTES], owner[SHA256_BYTES];
     struct buffer value = {0};
     struct byte_reader total;
+    struct ages ages = {now->time_ms, now->boot_id, now->boot_ms, 0, 0};
     enum etcd_error error = read_record(reader, slice_str(TOTAL_KEY), &total);
 
     name_owner(r->account, owner);
     l.bytes = reader_varint(&total) + size;
     l.swept_ms = reader_varint(&total);
+    if (l.bytes > size)
+        ages = measure(&total, now, set->receipt_ns / MILLISECOND);
     if (error == ETCD_OK)
-        error = sweep(&l, reader, &w->runtime->options.set, time_ms, leap_ms);
+        error = sweep(&l, reader, set, &ages);
     if (error == ETCD_OK)
         error = make_room(w, &l, reader, r, owner, size);
     if (error != ETCD_OK) {
@@ -286,9 +325,14 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     add(&l, id_key(key, r->id), &value);
     buffer_append_varint(&value, size);
     buffer_append(&value, owner, OWNER_BYTES);
-    add(&l, time_key(key, time_ms, r->id), &value);
+    add(&l, time_key(key, now->time_ms, r->id), &value);
     buffer_append_varint(&value, l.bytes);
     buffer_append_varint(&value, l.swept_ms);
+    buffer_append_varint(&value, ages.time_ms);
+    buffer_append_varint(&value, ages.boot_id);
+    buffer_append_varint(&value, ages.boot_ms);
+    buffer_append_varint(&value, ages.leap_ms);
+    buffer_append_varint(&value, ages.calm_ms);
     add(&l, slice_str(TOTAL_KEY), &value);
     add_shares(&l, &value);
     buffer_free(&value);

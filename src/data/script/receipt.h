@@ -6,7 +6,8 @@
  *   "call/time/" u64 time_ms (big endian), id      varint bytes that the pair counts for,
  *                                                  [16 bytes owner]
  *   "call/owner/" owner      varint bytes of that owner's pairs
- *   "call/total"             varint bytes of all pairs, varint time_ms of the last deleted
+ *   "call/total"             varint bytes of all pairs, varint time_ms of the last deleted,
+ *                            [struct ages in receipt.c, as varints]
  *
  * t4 forget leaves a *blank*: its SHA-256 is zeros, and its version and result are empty.
  *
@@ -37,6 +38,13 @@ struct receipt {
     const struct usage_refusal *refusal;
 };
 
+/* Receipts expire only when both the entries' time and a boot clock say so (I8). */
+struct receipt_clock {
+    uint64_t time_ms;          /* of this entry */
+    uint64_t boot_id, boot_ms; /* of this machine */
+    uint64_t led_ms;           /* since another server can last have stored a receipt */
+};
+
 static inline bool
 receipt_is_key(struct t4_slice key)
 {
@@ -46,13 +54,9 @@ receipt_is_key(struct t4_slice key)
 /* Looks for the receipt of a call.  Fails if its key was used for a different call. */
 enum etcd_error receipt_find(struct script_work *w, struct mvcc_reader *reader,
                              const struct script_request *r, struct receipt *out);
-/*
- * Appends the struct mutations that store a receipt.  Their bytes live in w->txn.
- * leap_ms: the part of time_ms that only the wall clock has counted.  It expires other
- * receipts only if they take more than half of their room.
- */
+/* Appends the struct mutations that store a receipt.  Their bytes live in w->txn. */
 enum etcd_error receipt_store(struct script_work *w, struct mvcc_reader *reader,
-                              struct receipt *r, uint64_t time_ms, uint64_t leap_ms,
+                              struct receipt *r, const struct receipt_clock *now,
                               struct buffer *mutations);
 
 #define RECEIPT_BLANKS_MAX 256u
