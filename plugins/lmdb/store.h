@@ -136,15 +136,16 @@ struct environment {
     uint32_t free_list_hash;          /* [writer] as the last commit left it */
     _Atomic bool is_damaged;          /* a commit may have copied a damaged page */
     struct sums_chunk *_Atomic *sums; /* [const] sums_file.c */
-    pthread_mutex_t free_lock;        /* a leaf */
-    uint8_t *free_pages;              /* [free_lock] a bit for each page, or NULL */
-    size_t free_txn;                  /* [free_lock] of the view that they belong to */
-    bool cannot_lock;                 /* [writer] the system has refused */
-    _Atomic size_t locked_bytes;      /* in memory, from the start of the map */
-    size_t mapped_steps;              /* [writer] that paging.c has gone through */
-    void *witness[WITNESSES];         /* [writer] pages that it has mapped, or NULL */
-    unsigned losses;                  /* [writer] how often a witness has left memory */
-    _Atomic bool is_scattered;        /* a page fault reads only its own page */
+    _Atomic size_t summed_txn;   /* the last commit whose new pages have their sums */
+    pthread_mutex_t free_lock;   /* a leaf */
+    uint8_t *free_pages;         /* [free_lock] a bit for each page, or NULL */
+    size_t free_txn;             /* [free_lock] of the view that they belong to */
+    bool cannot_lock;            /* [writer] the system has refused */
+    _Atomic size_t locked_bytes; /* in memory, from the start of the map */
+    size_t mapped_steps;         /* [writer] that paging.c has gone through */
+    void *witness[WITNESSES];    /* [writer] pages that it has mapped, or NULL */
+    unsigned losses;             /* [writer] how often a witness has left memory */
+    _Atomic bool is_scattered;   /* a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
      * commits, snapshots that already see it take the other one.

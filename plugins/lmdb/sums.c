@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
 #include <stdlib.h>
 
 #include "page.h"
@@ -36,7 +37,7 @@ hash_bytes(uint64_t seed, const void *data, size_t n)
 
 /*
  * Fletcher's checksum in eight lanes of 64 bits, without the page's gap.  A get verifies up to
- * eight pages, and this keeps up with the processor's caches.  It is never 0.
+ * eight pages, and this keeps up with the processor's caches.  It is odd.
  */
 static uint32_t
 checksum(const struct page *p, size_t page_bytes, enum table table, unsigned height)
@@ -90,6 +91,19 @@ prefetch_page(const struct view *v, size_t number)
         __builtin_prefetch(v->environment->map + number * bytes + at);
 }
 
+/* LMDB's own tables get no checksums at a commit, and a view may be ahead of sums_follow(). */
+static bool
+contradicts(const struct cursor *c, size_t number, uint32_t sum)
+{
+    const struct environment *environment = c->view->environment;
+    uint32_t known;
+
+    if (c->table < TABLE_KEYS || c->view->txn > environment->summed_txn)
+        return false;
+    known = sums_get(environment, number);
+    return known % 2 == 1 && known != sum;
+}
+
 int
 page_verify(const struct cursor *c, size_t number, unsigned height,
             const struct page **out)
@@ -109,6 +123,12 @@ page_verify(const struct cursor *c, size_t number, unsigned height,
     sum = checksum(*out, environment->page_bytes, c->table, height);
     if (sum == known)
         return 0;
+    if (contradicts(c, number, sum))
+        return MDB_CORRUPTED;
+    if (known != 0 && sum == (known | 1)) {
+        sums_set(environment, number, sum);
+        return 0;
+    }
     /* An examination reads the page's values, which may lie anywhere. */
     if (c->view->period != 0 &&
         (c->view->pages > lmdb_small_file_bytes / environment->page_bytes ||
@@ -200,14 +220,20 @@ sums_follow(const struct view *before, const struct view *after, const uint8_t *
 {
     size_t bytes = howmany(MAX(before->pages, after->pages), 8);
     struct difference d = {after, verified, calloc(2, bytes), NULL};
-    int rc;
+    struct environment *environment = after->environment;
+    int rc = ENOMEM;
 
-    if (d.freed == NULL) /* (2) */
-        return 0;
-    d.shared = d.freed + bytes;
-    rc = view_mark_freed(after, d.freed);
+    if (d.freed != NULL) {
+        d.shared = d.freed + bytes;
+        rc = view_mark_freed(after, d.freed);
+    }
+    if (before->txn != environment->summed_txn) /* a failed commit has taken effect */
+        sums_doubt(environment);
     for (enum table table = TABLE_KEYS; rc == 0 && table < TABLES; table++)
         rc = follow_table(&d, before, table);
+    if (rc != 0)
+        sums_doubt(environment);
+    environment->summed_txn = after->txn;
     free(d.freed);
     return store_serious(rc);
 }

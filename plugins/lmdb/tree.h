@@ -4,7 +4,9 @@
  * Invariants:
  *  (1) a page's checksum is recorded only after it was examined (examine.c), or after a commit
  *      made it from verified pages (sums.c)
- *  (2) so a missing or different checksum only costs an examination, and is not damage itself
+ *  (2) an odd checksum is binding: no commit up to `summed_txn` has replaced that page without
+ *      recording a new one.  So another page there is damage, even if it is a valid old one.  An
+ *      even checksum may be out of date, so a difference only costs an examination
  *  (3) a read transaction of LMDB, or being the writer, keeps a view's pages from being reused
  *
  * Functions return 0, MDB_NOTFOUND, MDB_CORRUPTED or an errno.
@@ -134,6 +136,8 @@ void sums_close(struct environment *environment);
 /* 0: unknown. */
 uint32_t sums_get(const struct environment *environment, size_t page);
 void sums_set(struct environment *environment, size_t page, uint32_t sum);
+/* Makes all checksums even.  [writer] */
+void sums_doubt(struct environment *environment);
 /* Writes the current file's new checksums.  A failure costs only time later.  [writer] */
 void sums_save(struct t4_engine *e);
 void sums_save_if_due(struct t4_engine *e);

@@ -89,6 +89,30 @@ def swept(instance, times=1):
     return instance
 
 
+def is_rebuilt(one, name, reason):
+    TAP.ok(one.wait() == 1 and reason in one.log() and has_data(Client(one.start().address)) and await_deletion(one),
+           "an idle single server finds %s, and rebuilds its engine" % name, one.log_tail())
+
+
+def lost_write():
+    with t4test.T4([NEVER]).start() as one:
+        for i in range(3):
+            Client(one.address).put(b"large/%d" % i, bytes(1000000))
+        fill(Client(one.address))
+        for when in ("while the server runs", "before a start"):
+            flush(Client(one.address))
+            if when == "before a start":
+                one.stop()
+            lose_write(one.data_dir)
+            if when == "before a start":
+                os.truncate(one.log_path, 0)
+                one.start(wait=False)
+                wait_for("the start", lambda: not one.running() or " ready " in one.log())
+            failure = error_of(lambda: Client(one.address).range(b"/k/", b"/k0"))
+            TAP.ok(failure and one.wait() == 1 and has_data(Client(one.start().address)) and await_deletion(one),
+                   "a read fails on a page whose write was lost " + when, one.log_tail())
+
+
 def single_server():
     with t4test.T4([*OFTEN, "--bcrypt-cost=4"]).start() as one:
         fill(Client(one.address))
@@ -99,14 +123,15 @@ def single_server():
         Path(one.data_dir, "engine-damaged").touch()
         TAP.ok(has_data(Client(one.start().address)) and "keeping the old storage engine" in one.log() and await_deletion(one),
                "an operator can ask for a rebuild")
-        for name, damage, reason in [("a flip in a value", damage_value, "a sweep has found damage"),
-                                     ("a write that the disk lost", lose_write, "it has lost records")]:
-            flush(Client(one.address))
-            # Work that follows a rebuild also reads records, and must not find the damage first.
-            swept(one, metric(one, "t4_engine_sweeps_total") + 2)
-            damage(one.data_dir)
-            TAP.ok(one.wait() == 1 and reason in one.log() and has_data(Client(one.start().address)) and await_deletion(one),
-                   "an idle single server finds %s, and rebuilds its engine" % name, one.log_tail())
+        flush(Client(one.address))
+        # Work that follows a rebuild also reads records, and must not find the damage first.
+        swept(one, metric(one, "t4_engine_sweeps_total") + 2)
+        damage_value(one.data_dir)
+        is_rebuilt(one, "a flip in a value", "a sweep has found damage")
+        flush(Client(one.address))
+        swept(one, metric(one, "t4_engine_sweeps_total") + 2).stop()
+        lose_write(one.data_dir)  # a small engine keeps no checksums of its pages
+        is_rebuilt(one.start(wait=False), "a write that the disk lost", "it has lost records")
         system_records(one)
 
 
@@ -245,6 +270,7 @@ def no_room_for_two():
                "without room for two engines, the old one goes once the bucket has shown the whole checkpoint", one.log_tail())
 
 
-for part in (single_server, follower, tenant, reader_finds_it, branch, library, incomplete_bucket, no_room_for_two):
-    part()
+for part in (lost_write, single_server, follower, tenant, reader_finds_it, branch, library, incomplete_bucket, no_room_for_two):
+    if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
+        part()
 TAP.done()
