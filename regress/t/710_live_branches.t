@@ -473,12 +473,16 @@ def store_set_back():
             answer = Rest(main, database=name).get("/keys/k")
             TAP.ok(answer.status == 503 and directory(main, branch).exists(),
                    f"a store that went back to before the fork of {name} does not remove it", answer)
+        refused(main, "branch fork more", "has gone back", "and the server refuses forks, which would hide that")
         main.stop()
         replace_branches(new)
         done = subprocess.run([t4test.T4.binary, "branch", "unfork", "late/child", main.store], capture_output=True, env=CLEAN)
         assert done.returncode == 0, done
         main.start()
         TAP.ok(eventually(lambda: not directory(main, late["late/child"]).exists()), "a removal behind the server's back still does")
+        must(main, "branch unfork early/child")
+        TAP.ok(eventually(lambda: not directory(main, late["early/child"]).exists()) and
+               not list(pathlib.Path(main.data_dir).glob("db/*.unlisted")), "and no removal leaves a directory aside")
 
         main.stop()
         replace_branches(old)
@@ -489,6 +493,24 @@ def store_set_back():
         aside = directory(main, late["late"]).with_suffix(".unlisted")
         TAP.ok(eventually(aside.exists) and b"precious" in b"".join(path.read_bytes() for path in aside.glob("wal/*.wal")),
                "but the only copy is set aside")
+
+
+def forks_hide_rollback():
+    with with_store().start() as main:
+        branches = pathlib.Path(main.directory, "bucket", "branches+")
+        fork(main, "early")
+        old = shutil.copytree(branches, pathlib.Path(main.directory, "old"))
+        late = fork(main, "late")
+        must(main, "put k precious --branch=late")
+        main.stop()
+        shutil.rmtree(branches)
+        shutil.copytree(old, branches)
+        for words in ("fork a", "fork b", "unfork a"):
+            subprocess.run([t4test.T4.binary, "branch", *words.split(), main.store], capture_output=True, env=CLEAN, check=True)
+        Rest(main.start(), database="late").get("/keys/k")
+        assert eventually(lambda: not directory(main, late).exists())
+        TAP.ok(any(b"precious" in path.read_bytes() for path in directory(main, late).with_suffix(".unlisted").glob("wal/*.wal")),
+               "if later forks hide the rollback, the only copy is set aside", main.log_tail())
 
 
 def store_set_back_into_fork():
@@ -554,7 +576,7 @@ def other_servers():
 
 for part in (built_in_store, restarts, yields, missed_object, aborted_promotion, killed_promotion, killed_leader,
              asynchronous, in_a_cluster, in_a_fleet, leases, previews, emptied_store, store_set_back,
-             store_set_back_into_fork, unknown_names, created_during_lookup, other_servers):
+             forks_hide_rollback, store_set_back_into_fork, unknown_names, created_during_lookup, other_servers):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -267,6 +267,8 @@ check_fork(void *arg, const char *branch, const struct travel_request *q,
                   "a fleet's database can have at most %u branches", TENANT_BRANCHES_MAX);
         return error_hint(error, "remove one with t4 branch unfork");
     }
+    if (branches_check_none_lost(h->fleet, h->database, error) != T4_OK)
+        return error->status;
     if (is_over_quota(arg)) {
         error_set(error, T4_E_NOSPACE,
                   "the database and its branches have used up their quota");

@@ -4,7 +4,7 @@
  * The registries say which branches exist.  The object `endpoints` of the server's own
  * database lists those that it serves, so that a start needs only one request, and
  * DATA/endpoints is a copy for outages.  Either may be out of date.  So we forget a branch,
- * and delete its directory, only when its own lock says that it is gone.
+ * and delete its directory, only when its own lock or its parent's store says that it is gone.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -41,6 +41,7 @@ struct known {
     struct hosted_branch branch;
     bool is_new; /* the store's list should get it */
     bool is_doubted;
+    bool is_lost;              /* the store has gone back to before its fork */
     bool has_new_expiry;       /* the store's list should get that */
     bool was_removed;          /* a standby has kept it, so it has no chosen endpoints */
     uint64_t due_ms, pause_ms; /* of the next attempt to let it expire */
@@ -504,9 +505,29 @@ delete_directory(struct fleet *f, const struct hosted_branch *branch, uint64_t f
     return T4_OK;
 }
 
+/* A standby's store gets no record of a removal, and its directories are not the only copy. */
+bool
+branches_is_proven(const struct fleet *f, enum trail_verdict verdict)
+{
+    return verdict == TRAIL_REMOVED ||
+           (verdict == TRAIL_UNPROVEN && f->options.node.standby != NULL);
+}
+
+static void
+note_loss(struct branches *b, uint64_t id, bool is_lost)
+{
+    struct known *k;
+
+    mutex_lock(&b->lock);
+    if ((k = find_id(b, id)) != NULL)
+        k->is_lost = is_lost;
+    mutex_unlock(&b->lock);
+}
+
 /*
  * A branch without objects counts as removed only if the rest of the store agrees.  A store
  * that went back to before the fork agrees too, and then our directory is the only copy (I16).
+ * So without a proof of the removal, we set it aside.
  */
 static t4_status
 read_mark(struct fleet *f, const struct branch_options *o, const char *name,
@@ -514,23 +535,55 @@ read_mark(struct fleet *f, const struct branch_options *o, const char *name,
           struct error *error)
 {
     t4_status status = branch_read_mark(o, folder, mark, error);
+    enum trail_verdict verdict = TRAIL_REMOVED;
     struct buffer trail = {0};
     struct error why = {0};
-    bool is_rewritten = false;
 
+    if (status == T4_OK)
+        note_loss(f->branches, folder.id, false);
     if (status != T4_E_NOTFOUND)
         return status;
     *mark = MOVE_REMOVED;
     status = branch_confirm_removal(o, name, folder.id, error);
     if ((status == T4_OK || status == T4_E_NOTFOUND) &&
         (cache_read_trail(f, family_id ^ folder.id, &trail, &why) != T4_OK ||
-         branch_check_trail(o, name, &trail, &is_rewritten, &why) != T4_OK ||
-         (is_rewritten && cache_spare(f, family_id ^ folder.id, &why) != T4_OK))) {
+         branch_check_trail(o, name, &trail, &verdict, &why) != T4_OK ||
+         (!branches_is_proven(f, trail.len > 0 ? verdict : TRAIL_UNPROVEN) &&
+          cache_spare(f, family_id ^ folder.id, &why) != T4_OK))) {
         *error = why;
         status = why.status;
     }
+    if (verdict == TRAIL_GONE_BACK)
+        note_loss(f->branches, folder.id, true);
     buffer_free(&trail);
     return status;
+}
+
+static bool
+find_lost(struct branches *b, const char *database, char name[FLEET_NAME_BYTES])
+{
+    name[0] = '\0';
+    mutex_lock(&b->lock);
+    for (size_t i = 0; i < b->n; i++)
+        if (b->known[i].is_lost && is_within(b->known[i].branch.name, database))
+            snprintf(name, FLEET_NAME_BYTES, "%s", b->known[i].branch.name);
+    mutex_unlock(&b->lock);
+    return name[0] != '\0';
+}
+
+t4_status
+branches_check_none_lost(struct fleet *f, const char *database, struct error *error)
+{
+    char name[FLEET_NAME_BYTES];
+
+    if (find_lost(f->branches, database, name)) /* the store may have been put right */
+        branches_sync(f, &(struct error){0});
+    if (!find_lost(f->branches, database, name))
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION,
+              "cannot fork, because the store has gone back to before the fork of %s",
+              name_branch(f, name));
+    return error_hint(error, RECOVER_HINT);
 }
 
 /* A standby's registry marks, renames or drops a removed branch, and leaves its lock alone. */

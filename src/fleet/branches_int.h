@@ -6,6 +6,7 @@
 #ifndef FLEET_BRANCHES_INT_H
 #define FLEET_BRANCHES_INT_H
 
+#include "data/branch/branch.h"
 #include "fleet/fleet.h"
 #include "travel/host.h"
 
@@ -31,6 +32,11 @@ char *branches_certificate_names(struct fleet *f, uint64_t id);
 bool branches_has(struct fleet *f, const char *name);
 /* How many branches of a fleet's database this server knows. */
 size_t branches_count(struct fleet *f, const char *database);
+/* Refuses a fork that would hide a rollback of the database's store (I16). */
+t4_status branches_check_none_lost(struct fleet *f, const char *database,
+                                   struct error *error);
+/* True if the directory of a branch that the store lacks may be deleted. */
+bool branches_is_proven(const struct fleet *f, enum trail_verdict verdict);
 /* Looks soon whether the branches with this name, or below it, still exist. */
 void branches_doubt(struct fleet *f, const char *name);
 /* The same for those below `name` whose ids are not in the report.  "": all names. */

@@ -439,7 +439,7 @@ cache_spare(struct fleet *f, uint64_t id, struct error *error)
     if (status == T4_OK)
         f->env->close(f->env->state, file);
     mem_free(path);
-    return status;
+    return status == T4_E_NOTFOUND ? T4_OK : status; /* it has never woken here */
 }
 
 /* Returns false if the directory may be deleted. */
@@ -454,7 +454,7 @@ set_aside_if_spared(struct fleet *f, uint64_t id)
     mem_free(path);
     if (is_spared && f->env->rename(f->env->state, directory,
                                     path_of(f, id, UNLISTED, aside), NULL) == T4_OK)
-        LOG_WARN("the store has lacked a branch since a repair or a re-seed; keeping "
+        LOG_WARN("the store lacks a branch, and has no record of its removal; keeping "
                  "its directory",
                  "saved", aside, "hint",
                  "delete it if you have removed that branch; t4 wal export can read it",

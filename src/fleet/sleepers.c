@@ -368,11 +368,11 @@ check_trail(struct sleepers *s, const struct visit *v, uint64_t id)
         .env = s->fleet->env, .store = v->store, .timeout_ns = BRIEF_TIMEOUT_NS};
     struct buffer trail = {0};
     struct error error = {0};
-    bool is_rewritten = false;
+    enum trail_verdict verdict;
     bool is_removed =
         cache_read_trail(s->fleet, id, &trail, &error) == T4_OK &&
-        branch_check_trail(&o, v->name, &trail, &is_rewritten, &error) == T4_OK &&
-        !is_rewritten;
+        branch_check_trail(&o, v->name, &trail, &verdict, &error) == T4_OK &&
+        branches_is_proven(s->fleet, verdict);
 
     buffer_free(&trail);
     return is_removed ? T4_OK : T4_E_CORRUPT;

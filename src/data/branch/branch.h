@@ -62,12 +62,15 @@ t4_status branch_predates_limits(const struct branch_options *o,
 /* Returns OK if the branch is unregistered (I8), NOTFOUND if the registry is missing. */
 t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
                                  uint64_t id, struct error *error);
-/*
- * UNAVAILABLE: a registry lacks a step of this earlier trail, and is older than it was then.
- * *is_rewritten: it lacks one, but a repair or a re-seed has hidden whether it was ever older.
- */
+/* Why a registry lacks a step of an earlier trail. */
+enum trail_verdict {
+    TRAIL_REMOVED,   /* the store records that removal, or lacks no step */
+    TRAIL_UNPROVEN,  /* it may have gone back, and have got further forks since */
+    TRAIL_REWRITTEN, /* the same, and a repair or a re-seed has raised its counter */
+    TRAIL_GONE_BACK  /* it is older than it was then; the status is UNAVAILABLE */
+};
 t4_status branch_check_trail(const struct branch_options *o, const char *name,
-                             const struct buffer *trail, bool *is_rewritten,
+                             const struct buffer *trail, enum trail_verdict *verdict,
                              struct error *error);
 /* Reads from the store whether o->store has authentication on. */
 t4_status branch_has_auth(const struct branch_options *o, bool *has_auth,

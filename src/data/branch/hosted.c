@@ -11,8 +11,14 @@
 #include "base/hints.h"
 #include "data/branch/branch_int.h"
 #include "format/servers.h"
+#include "format/text.h"
 
 #define REWRITE_STEPS 1000000u
+#define REMOVED_KEY PROBE_PREFIX "removed"
+#define REMOVED_KIND "t4-removed"
+#define REMOVED_FORMAT 1
+#define REMOVED_MAX 1024u
+#define REMOVED_SWAPS_MAX 20u
 
 t4_status
 database_hold(struct database *d, struct error *error)
@@ -83,6 +89,73 @@ database_unlist(struct database *d)
     }
 }
 
+/* The children that were removed last, oldest first. */
+struct removals {
+    uint64_t id[REMOVED_MAX];
+    size_t n;
+    bool exists;
+    struct t4_object_info version;
+};
+
+/* A missing or damaged object proves nothing, so it counts as empty. */
+static t4_status
+read_removals(struct database *parent, struct removals *r, struct error *error)
+{
+    struct buffer text = {};
+    struct text_reader in;
+    unsigned format;
+    t4_status status = objectlog_fetch_version(parent->log, REMOVED_KEY, OBJECT_TEXT_MAX,
+                                               &text, &r->version, error);
+
+    r->n = 0;
+    r->exists = status != T4_E_NOTFOUND;
+    if (status == T4_OK && text_open(&in, buffer_slice(&text), REMOVED_KIND, &format)) {
+        for (uint64_t n = text_read_u64(&in, "lines"); r->n < n && r->n < REMOVED_MAX;)
+            r->id[r->n++] = text_read_hex(&in, "id");
+        if (text_verdict(&in, format, REMOVED_FORMAT) != T4_OK)
+            r->n = 0;
+    }
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+static bool
+has_removal(const struct removals *r, uint64_t id)
+{
+    for (size_t i = 0; i < r->n; i++)
+        if (r->id[i] == id)
+            return true;
+    return false;
+}
+
+void
+database_note_removal(struct database *parent, uint64_t id)
+{
+    t4_status status = T4_E_PRECONDITION;
+    struct buffer text = {};
+    struct error ignored = {};
+    struct removals r;
+
+    for (unsigned tries = 0;
+         status == T4_E_PRECONDITION && tries < REMOVED_SWAPS_MAX &&
+         read_removals(parent, &r, &ignored) == T4_OK && !has_removal(&r, id);
+         tries++) {
+        size_t first = r.n == REMOVED_MAX;
+
+        buffer_clear(&text);
+        text_begin(&text, REMOVED_KIND, REMOVED_FORMAT);
+        text_u64(&text, "lines", r.n - first + 1);
+        for (size_t i = first; i < r.n; i++)
+            text_hex(&text, "id", r.id[i]);
+        text_hex(&text, "id", id);
+        text_end(&text);
+        status = objectlog_replace_version(parent->log, REMOVED_KEY,
+                                           r.exists ? &r.version : nullptr,
+                                           buffer_slice(&text), &ignored);
+    }
+    buffer_free(&text);
+}
+
 t4_status
 branch_edit_hosted(const struct branch_options *o, hosted_edit_fn *edit, void *arg,
                    struct hosted_list *l, struct error *error)
@@ -136,16 +209,43 @@ branch_confirm_removal(const struct branch_options *o, const char *name, uint64_
     return status;
 }
 
-/* A removal raises the counter by a few steps.  A repair or a re-seed raises it by millions. */
+/*
+ * The counter alone proves no removal, because forks raise it too.  A repair or a re-seed raises
+ * it by millions.
+ */
+static t4_status
+judge_absence(struct database *owner, const char *name, const struct trail_step *step,
+              uint64_t counter, enum trail_verdict *verdict, struct error *error)
+{
+    struct removals removals;
+
+    if (counter <= step->counter) {
+        *verdict = TRAIL_GONE_BACK;
+        error_set(error, T4_E_UNAVAILABLE,
+                  "the store %s has gone back to before the fork of %s: the counter "
+                  "of " REGISTRY_KEY " is %" PRIu64 ", but was %" PRIu64,
+                  object_url(owner->store), name, counter, step->counter);
+        return error_hint(error, RECOVER_HINT);
+    }
+    if (read_removals(owner, &removals, error) != T4_OK)
+        return error->status;
+    *verdict = has_removal(&removals, step->child)       ? TRAIL_REMOVED
+               : counter > step->counter + REWRITE_STEPS ? TRAIL_REWRITTEN
+                                                         : TRAIL_UNPROVEN;
+    return T4_OK;
+}
+
 t4_status
 branch_check_trail(const struct branch_options *o, const char *name,
-                   const struct buffer *trail, bool *is_rewritten, struct error *error)
+                   const struct buffer *trail, enum trail_verdict *verdict,
+                   struct error *error)
 {
     const struct trail_step *step = (const void *)trail->data;
     t4_status status = T4_OK;
     bool is_listed = true;
 
     ASSERT(trail->len % sizeof *step == 0);
+    *verdict = TRAIL_REMOVED;
     for (size_t i = 0; is_listed && i < trail->len / sizeof *step; i++) {
         const struct branch_line *line;
         const struct registry *r;
@@ -155,15 +255,8 @@ branch_check_trail(const struct branch_options *o, const char *name,
         status = objectlog_read_registry(owner.log, &r, error);
         line = status == T4_OK ? registry_find(r, step[i].child) : NULL;
         is_listed = line != NULL && line->state != BRANCH_MAKING;
-        *is_rewritten =
-            status == T4_OK && !is_listed && r->counter > step[i].counter + REWRITE_STEPS;
-        if (status == T4_OK && !is_listed && r->counter <= step[i].counter) {
-            error_set(error, T4_E_UNAVAILABLE,
-                      "the store %s has gone back to before the fork of %s: the counter "
-                      "of " REGISTRY_KEY " is %" PRIu64 ", but was %" PRIu64,
-                      object_url(owner.store), name, r->counter, step[i].counter);
-            status = error_hint(error, RECOVER_HINT);
-        }
+        if (status == T4_OK && !is_listed)
+            status = judge_absence(&owner, name, &step[i], r->counter, verdict, error);
         database_close(&owner);
     }
     return status;

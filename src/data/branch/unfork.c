@@ -188,6 +188,8 @@ finish(struct database *parent, struct database *d, struct error *error)
         status = objectlog_edit_registry(parent->log, set_removing, &id, error);
     if (status != T4_OK)
         return status;
+    if (parent != NULL)
+        database_note_removal(parent, id);
     database_unlist(d);
     status = shrink(d, error); /* also deletes the leftovers of its own children */
     if (parent == NULL || registry_names(r, names, sizeof names) > 0)
@@ -364,8 +366,10 @@ remove_damaged(struct database *parent, struct database *d, struct error *error)
     }
     if (status == T4_OK && r->counter == 0)
         status = database_check_no_folders(d, error);
-    if (status == T4_OK)
-        status = checkpoint_erase(&gc, error);
+    if (status != T4_OK)
+        return status;
+    database_note_removal(parent, id);
+    status = checkpoint_erase(&gc, error);
     return status == T4_OK ? objectlog_edit_registry(parent->log, drop_line, &id, error)
                            : status;
 }
