@@ -718,8 +718,10 @@ checkpointer_make_room(const struct checkpointer_options *options, struct error 
 }
 
 t4_status
-checkpointer_repair(const struct checkpointer_options *options, struct error *error)
+checkpointer_repair(const struct checkpointer_options *options, bool accepts_loss,
+                    struct error *error)
 {
+    enum repair_mode mode = accepts_loss ? REPAIR_ACCEPTING_LOSS : REPAIR_BY_HAND;
     struct checkpointer *c = checkpointer_new(options);
     t4_status status = open_log(c, error);
 
@@ -727,10 +729,10 @@ checkpointer_repair(const struct checkpointer_options *options, struct error *er
         const struct manifest_object *m = objectlog_manifest(c->log);
 
         c->mark.place = m->newest.place;
-        status = repair_step(c, true, error);
+        status = repair_step(c, mode, error);
         if (status == T4_E_CORRUPT && c->repair.gap.next_slot == 0 &&
             publish_without_damaged(c, error) == T4_OK)
-            status = repair_step(c, true, error);
+            status = repair_step(c, mode, error);
     }
     checkpointer_free(c);
     return status;
@@ -742,7 +744,7 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
     if (work & WORK_OPEN)
         return open_log(c, error);
     if (work & WORK_REPAIR)
-        return repair_step(c, false, error);
+        return repair_step(c, REPAIR_BY_LEADER, error);
     if (work & WORK_ARCHIVE)
         return archive_step(c, error);
     if (work & WORK_CHECKPOINT)
