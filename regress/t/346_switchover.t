@@ -93,6 +93,7 @@ def over_rest():
 
     with Site(1) as a, Site(1, "--audit-log=audit.log", "--audit-reads=false") as b, concurrent.futures.ThreadPoolExecutor() as pool:
         pair(a, b)
+        a.has(b"first")  # it has just restarted
         TAP.equal([post(a, "switchover").problem, post(b, "abort")], ["conflict", {"changed": False}],
                   "over REST, a primary refuses a switchover, and an idle standby has nothing to abort")
         b.link.control("fail put site 1000 denied")
