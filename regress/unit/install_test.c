@@ -207,7 +207,9 @@ run(const char *engine, bool durable)
         expect(&w, "ka", 100, NULL); /* compacted */
         expect(&w, "kb", 100, "only");
         expect(&w, "kz", 100, "z");
-        expect(&w, "la", STAMP_NEWEST, "");
+        /* These would count against the quota for ever. */
+        expect(&w, "la", STAMP_NEWEST, NULL);
+        expect(&w, "lb", 60, NULL);
         expect(&w, "lb", STAMP_NEWEST, "new");
         expect(&w, "lc", STAMP_NEWEST, "only");
         expect(&w, "sa", STAMP_NEWEST, NULL);

@@ -7,7 +7,7 @@
  * written unchanged: they are versions of the log at or below the checkpoint, and writing
  * one twice does no harm.  In 's' and 'l', where only the newest version of a key counts,
  * a newer version in the engine hides them.  For that reason, a flush leaves tombstones
- * there.
+ * there.  Nothing else would remove them and what they hide, so a last pass does.
  *
  * Only the last slice of a piece is synced.  If a crash loses earlier slices, there is no
  * mark for them either, because engines keep writes in order (t4_plugin.h).  While
@@ -36,6 +36,7 @@ void
 install_free(struct mvcc *m)
 {
     mutex_destroy(&m->pieces_lock);
+    buffer_free(&m->job.tidy_from);
 }
 
 /* --- pieces ------------------------------------------------------------------------- */
@@ -146,6 +147,8 @@ mvcc_hydrated(struct mvcc *m)
 {
     atomic_store(&m->incomplete, false);
     counts_restart(&m->counts);
+    buffer_clear(&m->job.tidy_from);
+    buffer_append_u8(&m->job.tidy_from, SPACE_ATTACHMENTS);
 }
 
 bool
@@ -273,4 +276,69 @@ install_slice(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     if (last)
         piece_done(m, p);
     return T4_OK;
+}
+
+/* --- the last pass ------------------------------------------------------------------ */
+
+static bool
+is_same_key(struct t4_slice a, struct t4_slice b)
+{
+    return a.len == b.len && a.len > 8 && memcmp(a.data, b.data, a.len - 8) == 0;
+}
+
+/* Collects the deletes, up to the key that it leaves in *next.  NOTFOUND: there is none. */
+static t4_status
+collect_hidden(struct mvcc *m, struct t4_iter *it, struct buffer *next)
+{
+    struct t4_slice key, value;
+    t4_status status =
+        engine_seek(m->options.engine, it, buffer_slice(&m->job.tidy_from), &key, &value);
+
+    for (size_t seen = 0; status == T4_OK; seen++) {
+        uint64_t digest = digest_record(key, value);
+        struct version newest;
+
+        buffer_clear(next);
+        buffer_append_slice(next, key);
+        if (seen == m->options.flush_slice || mvcc_slice_full(m))
+            break;
+        if ((status = mvcc_record_decode(m, key, value, &newest)) != T4_OK)
+            break;
+        while ((status = engine_next(m->options.engine, it, &key, &value)) == T4_OK &&
+               is_same_key(key, buffer_slice(next)))
+            mvcc_slice_delete_known(&m->job, key, digest_record(key, value));
+        /* It goes last, so that a crash cannot uncover the others. */
+        if (newest.flags & VERSION_TOMBSTONE)
+            mvcc_slice_delete_known(&m->job, buffer_slice(next), digest);
+    }
+    return status;
+}
+
+t4_status
+install_tidy(struct mvcc *m, struct error *error)
+{
+    struct buffer next = {};
+    struct t4_snap *snap = nullptr;
+    struct t4_iter *it;
+    t4_status found = engine_snap(m->options.engine, &snap), status = T4_OK;
+
+    mvcc_slice_clear(&m->job);
+    if (found == T4_OK && (found = engine_iter(m->options.engine, snap, &it)) == T4_OK) {
+        found = collect_hidden(m, it, &next);
+        engine_iter_end(m->options.engine, it);
+    }
+    if (snap != nullptr)
+        engine_snap_end(m->options.engine, snap);
+    /* Only space is at stake, so the pass simply ends where it cannot read. */
+    if (found != T4_OK && found != T4_E_NOTFOUND)
+        mvcc_note_damage(m, found);
+    else if (m->job.n_ops > 0)
+        status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
+    if (status == T4_OK) {
+        buffer_clear(&m->job.tidy_from);
+        if (found == T4_OK)
+            buffer_append_slice(&m->job.tidy_from, buffer_slice(&next));
+    }
+    buffer_free(&next);
+    return status;
 }

@@ -56,6 +56,7 @@ struct mvcc_job {
     size_t deletes_max;         /* per write; 0: a whole slice */
     int64_t compact_to;         /* revision of the running compaction */
     struct buffer position;     /* the encoded key at which compaction continues */
+    struct buffer tidy_from;    /* the same for install_tidy(); empty: it is not due */
     struct buffer keys, values; /* bytes of the slice's operations */
     struct t4_op *op;
     uint64_t *replaces; /* for each of them; see engine_hash.h */
@@ -164,6 +165,8 @@ void install_free(struct mvcc *m);
 bool install_is_due(struct mvcc *m);
 /* Writes one slice of a piece.  *pause_ns holds a flush's pause, and may be shortened. */
 t4_status install_slice(struct mvcc *m, uint64_t *pause_ns, struct error *error);
+/* Deletes a slice of the tombstones in 'l' and 's', and of what newer versions hide there. */
+t4_status install_tidy(struct mvcc *m, struct error *error);
 /* True if the engine holds everything that is older than this key's newest version. */
 static inline bool
 engine_holds(struct mvcc *m, struct t4_slice ikey)

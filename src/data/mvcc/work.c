@@ -367,7 +367,7 @@ mvcc_has_work(struct mvcc *m)
     int64_t wanted;
 
     return flush_is_due(m) || m->job.compacting || install_is_due(m) ||
-           compaction_is_due(m, &wanted) || counts_are_due(m);
+           compaction_is_due(m, &wanted) || counts_are_due(m) || m->job.tidy_from.len > 0;
 }
 
 /*
@@ -445,6 +445,8 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     if (install_is_due(m))
         return install_slice(m, pause_ns, error);
     job->compaction_next = false;
+    if (!compact && job->tidy_from.len > 0)
+        return install_tidy(m, error);
     if (!compact) { /* an idle database should not keep a slice's megabyte */
         buffer_free(&job->keys);
         buffer_free(&job->values);
