@@ -17,6 +17,7 @@
 #include "data/checkpoint/expiry.h"
 #include "data/copier/image.h"
 #include "data/lease/lease.h"
+#include "data/script/receipt.h"
 #include "data/script/record.h"
 #include "data/scrub/overdue.h"
 #include "fleet/cluster_message_int.h"
@@ -28,6 +29,8 @@
 #include "format/mark.h"
 #include "format/merges.h"
 #include "format/mirror_record.h"
+#include "format/removals.h"
+#include "format/restored.h"
 #include "format/scrub_record.h"
 #include "format/servers.h"
 #include "format/site.h"
@@ -627,6 +630,23 @@ voters(void)
 }
 
 static void
+receipt(void)
+{
+    struct receipt *r = SOME(struct receipt);
+    struct receipt_total *t = SOME(struct receipt_total), total;
+    struct byte_reader in;
+
+    UNSENT(r->id), UNSENT(r->account), UNSENT(r->refusal); /* the id is the key */
+    r->result = bytes_if(OPTION());
+    THERE_AND_BACK(receipt, r, true);
+    buffer_clear(&wire);
+    receipt_total_encode(&wire, t);
+    in = reader_of(WIRE);
+    receipt_total_decode(&in, &total);
+    SAME(t, &total);
+}
+
+static void
 mark(void)
 {
     struct mark *m = SOME(struct mark);
@@ -1125,6 +1145,16 @@ trail_and_sizes(void)
 }
 
 static void
+removed(void)
+{
+    struct removed_ids *r = SOME(struct removed_ids);
+
+    r->n = NONE_FEW_OR(REMOVED_MAX);
+    USED(r->id, r->n);
+    THERE_AND_BACK(removed_ids, r, true);
+}
+
+static void
 bound_names(void)
 {
     struct text_set *s = SOME(struct text_set);
@@ -1361,6 +1391,15 @@ forgotten(void)
     AS_TEXT(erasure_text, r);
 }
 
+static void
+restored(void)
+{
+    struct restored_note *n = SOME(struct restored_note);
+
+    SENTENCE(n->source);
+    AS_TEXT(restored_text, n);
+}
+
 /* --- backups ------------------------------------------------------------------------ */
 
 static void
@@ -1419,11 +1458,11 @@ main(void)
         CASE(addresses), CASE(site), CASE(transit), CASE(standby_report),
         CASE(forgotten_report), CASE(scrub_records), CASE(ages),
         CASE(registry), CASE(hosted_branches), CASE(ancestry), CASE(trail_and_sizes),
-        CASE(bound_names), CASE(backup_index), CASE(backup_image),
+        CASE(removed), CASE(bound_names), CASE(backup_index), CASE(backup_image),
         CASE(unfinished), CASE(log_header), CASE(log_frame),
         CASE(eras_as_text), CASE(scrub_duty), CASE(expiry_plan), CASE(catalog_record),
         CASE(identity_and_place), CASE(store_memory), CASE(store_slots), CASE(store_moved),
-        CASE(kept_lock), CASE(diverged), CASE(forgotten),
+        CASE(kept_lock), CASE(diverged), CASE(forgotten), CASE(restored), CASE(receipt),
     };
     /* clang-format on */
 

@@ -22,13 +22,11 @@
 #include "data/snapshot/restore.h"
 #include "data/sort/sort.h"
 #include "format/jump.h"
-#include "format/text.h"
+#include "format/restored.h"
 #include "node/node.h"
 #include "server/auto_tls.h"
 
 #define NOTE "restored"
-#define NOTE_MAX 4096
-#define NOTE_FORMAT 1
 #define ETCD_FOLDER "member"
 
 struct beginning {
@@ -47,12 +45,12 @@ static void
 note_text(void *arg, const struct env_stat *st, struct buffer *text)
 {
     const struct beginning *b = arg;
+    struct restored_note note;
 
     (void)st;
-    text_begin(text, "t4-restored", NOTE_FORMAT);
-    text_bytes(text, "snapshot", b->sha256, SHA256_BYTES);
-    text_string(text, "source", b->options->set.begin.from_snapshot);
-    text_end(text);
+    memcpy(note.sha256, b->sha256, SHA256_BYTES);
+    snprintf(note.source, sizeof note.source, "%s", b->options->set.begin.from_snapshot);
+    text_encode(text, &restored_text, &note);
 }
 
 static t4_status
@@ -67,23 +65,15 @@ write_note(void *arg, struct error *error)
 static t4_status
 read_note(struct beginning *b, struct error *error)
 {
-    char *path = env_path(b->options->set.place.data_dir, NOTE);
-    char text[NOTE_MAX], source[NOTE_MAX];
-    struct env_file *file;
-    struct text_reader r;
-    unsigned format;
-    size_t got = 0;
-    t4_status status = b->env->open(b->env->state, path, ENV_READONLY, &file, error);
+    struct restored_note note = {};
+    struct buffer text = {};
+    t4_status status = env_read_file(b->env, b->options->set.place.data_dir, NOTE,
+                                     2 * sizeof note, &text, error);
 
-    if (status == T4_OK) {
-        status = b->env->pread(b->env->state, file, text, sizeof text, 0, &got, error);
-        b->env->close(b->env->state, file);
-        text_open(&r, slice_of(text, got), "t4-restored", &format);
-        text_read_bytes(&r, "snapshot", b->noted, SHA256_BYTES);
-        text_read_string(&r, "source", source, sizeof source);
-        b->has_note = text_close(&r);
-    }
-    mem_free(path);
+    b->has_note = status == T4_OK &&
+                  text_decode(buffer_slice(&text), &restored_text, &note) == T4_OK;
+    memcpy(b->noted, note.sha256, SHA256_BYTES);
+    buffer_free(&text);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 

@@ -10,14 +10,11 @@
 #include "base/assert.h"
 #include "base/hints.h"
 #include "data/branch/branch_int.h"
+#include "format/removals.h"
 #include "format/servers.h"
-#include "format/text.h"
 
 #define REWRITE_STEPS 1000000u
 #define REMOVED_KEY PROBE_PREFIX "removed"
-#define REMOVED_KIND "t4-removed"
-#define REMOVED_FORMAT 1
-#define REMOVED_MAX 1024u
 #define REMOVED_SWAPS_MAX 20u
 
 t4_status
@@ -89,10 +86,8 @@ database_unlist(struct database *d)
     }
 }
 
-/* The children that were removed last, oldest first. */
 struct removals {
-    uint64_t id[REMOVED_MAX];
-    size_t n;
+    struct removed_ids ids;
     bool exists;
     struct t4_object_info version;
 };
@@ -102,19 +97,13 @@ static t4_status
 read_removals(struct database *parent, struct removals *r, struct error *error)
 {
     struct buffer text = {};
-    struct text_reader in;
-    unsigned format;
     t4_status status = objectlog_fetch_version(parent->log, REMOVED_KEY, OBJECT_TEXT_MAX,
                                                &text, &r->version, error);
 
-    r->n = 0;
+    r->ids.n = 0;
     r->exists = status != T4_E_NOTFOUND;
-    if (status == T4_OK && text_open(&in, buffer_slice(&text), REMOVED_KIND, &format)) {
-        for (uint64_t n = text_read_u64(&in, "lines"); r->n < n && r->n < REMOVED_MAX;)
-            r->id[r->n++] = text_read_hex(&in, "id");
-        if (text_verdict(&in, format, REMOVED_FORMAT) != T4_OK)
-            r->n = 0;
-    }
+    if (status == T4_OK)
+        removed_ids_decode(buffer_slice(&text), &r->ids);
     buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
@@ -122,8 +111,8 @@ read_removals(struct database *parent, struct removals *r, struct error *error)
 static bool
 has_removal(const struct removals *r, uint64_t id)
 {
-    for (size_t i = 0; i < r->n; i++)
-        if (r->id[i] == id)
+    for (size_t i = 0; i < r->ids.n; i++)
+        if (r->ids.id[i] == id)
             return true;
     return false;
 }
@@ -140,15 +129,10 @@ database_note_removal(struct database *parent, uint64_t id)
          status == T4_E_PRECONDITION && tries < REMOVED_SWAPS_MAX &&
          read_removals(parent, &r, &ignored) == T4_OK && !has_removal(&r, id);
          tries++) {
-        size_t first = r.n == REMOVED_MAX;
-
-        buffer_clear(&text);
-        text_begin(&text, REMOVED_KIND, REMOVED_FORMAT);
-        text_u64(&text, "lines", r.n - first + 1);
-        for (size_t i = first; i < r.n; i++)
-            text_hex(&text, "id", r.id[i]);
-        text_hex(&text, "id", id);
-        text_end(&text);
+        if (r.ids.n == REMOVED_MAX)
+            memmove(r.ids.id, r.ids.id + 1, --r.ids.n * sizeof id);
+        r.ids.id[r.ids.n++] = id;
+        removed_ids_encode(&text, &r.ids);
         status = objectlog_replace_version(parent->log, REMOVED_KEY,
                                            r.exists ? &r.version : nullptr,
                                            buffer_slice(&text), &ignored);

@@ -31,19 +31,67 @@ struct share {
     uint64_t bytes;
 };
 
-/* The end of the total's record.  0.6.0 ignores it, and leaves it out when it writes. */
-struct ages {
-    uint64_t time_ms, boot_id, boot_ms; /* the clocks at the newest receipt */
-    uint64_t leap_ms; /* how far the entries' time has lately outrun the boot clocks */
-    uint64_t calm_ms; /* measured since it last did */
-};
-
 struct ledger {
     struct buffer shares; /* of struct share: those that change */
     struct txn *txn;
     struct buffer *mutations;
-    uint64_t bytes, swept_ms; /* as in the record of the total */
+    struct receipt_total total;
 };
+
+void
+receipt_encode(struct buffer *out, const struct receipt *r)
+{
+    buffer_append_u8(out, RECORD_FORMAT);
+    buffer_append(out, r->request, SHA256_BYTES);
+    buffer_append_varint(out, (uint64_t)r->revision);
+    buffer_append_varint(out, r->version);
+    buffer_append_counted(out, r->result);
+}
+
+bool
+receipt_decode(struct t4_slice value, struct receipt *out)
+{
+    struct byte_reader in = reader_of(value);
+    bool is_known = reader_u8(&in) == RECORD_FORMAT;
+    struct t4_slice request = reader_bytes(&in, SHA256_BYTES);
+
+    out->revision = (int64_t)reader_varint(&in);
+    out->version = reader_varint(&in);
+    out->result = reader_counted(&in);
+    if (!in.bad)
+        memcpy(out->request, request.data, SHA256_BYTES);
+    return is_known && !in.bad;
+}
+
+#define TOTAL_MEMBERS(t)                                                                 \
+    {                                                                                    \
+        &(t)->bytes, &(t)->swept_ms, &(t)->ages.time_ms, &(t)->ages.boot_id,             \
+            &(t)->ages.boot_ms, &(t)->ages.leap_ms, &(t)->ages.calm_ms                   \
+    }
+
+void
+receipt_total_encode(struct buffer *out, const struct receipt_total *t)
+{
+    const uint64_t *member[] = TOTAL_MEMBERS(t);
+
+    for (size_t i = 0; i < sizeof member / sizeof *member; i++)
+        buffer_append_varint(out, *member[i]);
+}
+
+void
+receipt_total_decode(struct byte_reader *in, struct receipt_total *out)
+{
+    uint64_t *member[] = TOTAL_MEMBERS(out);
+
+    for (size_t i = 0; i < sizeof member / sizeof *member; i++)
+        *member[i] = reader_left(in) > 0 ? reader_varint(in) : 0;
+}
+
+static bool
+is_blank(const struct receipt *r)
+{
+    return memcmp(r->request, no_request, SHA256_BYTES) == 0;
+}
 
 static struct t4_slice
 id_key(uint8_t key[ID_KEY_BYTES], const uint8_t id[SHA256_BYTES])
@@ -96,7 +144,7 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
 {
     uint8_t key[ID_KEY_BYTES];
     struct byte_reader stored;
-    struct t4_slice request;
+    struct receipt found;
     enum etcd_error error;
 
     *out = (struct receipt){0};
@@ -104,10 +152,9 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
     error = read_record(reader, id_key(key, out->id), &stored);
     if (error != ETCD_OK || reader_left(&stored) == 0)
         return error;
-    if (reader_u8(&stored) != RECORD_FORMAT)
+    if (!receipt_decode(reader_bytes(&stored, reader_left(&stored)), &found))
         return ETCD_READ_FAILED;
-    request = reader_bytes(&stored, SHA256_BYTES);
-    if (slice_equal(request, slice_of(no_request, SHA256_BYTES))) {
+    if (is_blank(&found)) {
         buffer_clear(&w->details);
         WORK_FAIL(
             w, CODE_INVALID_ARGUMENT,
@@ -116,7 +163,7 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
         w->failure->cause = CAUSE_KEY_REUSED;
         return ETCD_FAILURE;
     }
-    if (!slice_equal(request, slice_of(out->request, SHA256_BYTES))) {
+    if (memcmp(found.request, out->request, SHA256_BYTES) != 0) {
         buffer_clear(&w->details);
         WORK_FAIL(w, CODE_INVALID_ARGUMENT,
                   "this idempotency key was used for a different %s; use a new key",
@@ -124,10 +171,10 @@ receipt_find(struct script_work *w, struct mvcc_reader *reader,
         w->failure->cause = CAUSE_KEY_REUSED;
         return ETCD_FAILURE;
     }
-    out->revision = (int64_t)reader_varint(&stored);
-    out->version = reader_varint(&stored);
-    out->result = reader_counted(&stored);
-    return stored.bad ? ETCD_READ_FAILED : ETCD_OK;
+    out->revision = found.revision;
+    out->version = found.version;
+    out->result = found.result;
+    return ETCD_OK;
 }
 
 /* Adds a record and empties `value`.  NULL deletes the record. */
@@ -187,7 +234,7 @@ subtract(struct ledger *l, struct mvcc_reader *reader, struct t4_slice value)
     enum etcd_error error;
     struct share *share;
 
-    l->bytes -= size;
+    l->total.bytes -= size;
     if (reader_left(&in) != OWNER_BYTES)
         return ETCD_OK;
     error = find_share(l, reader, in.next, &share);
@@ -196,22 +243,13 @@ subtract(struct ledger *l, struct mvcc_reader *reader, struct t4_slice value)
 }
 
 /* Continues the stored ages.  Without them, all of the entries' time counts as a leap. */
-static struct ages
-measure(struct byte_reader *total, const struct receipt_clock *now, uint64_t retention_ms)
+static struct receipt_ages
+measure(struct receipt_ages a, const struct receipt_clock *now, uint64_t retention_ms)
 {
-    struct ages a = {};
-    uint64_t measured;
+    uint64_t measured = a.boot_id == now->boot_id && a.boot_ms <= now->boot_ms
+                            ? now->boot_ms - a.boot_ms
+                            : now->led_ms;
 
-    if (reader_left(total) > 0) {
-        a.time_ms = reader_varint(total);
-        a.boot_id = reader_varint(total);
-        a.boot_ms = reader_varint(total);
-        a.leap_ms = reader_varint(total);
-        a.calm_ms = reader_varint(total);
-    }
-    measured = a.boot_id == now->boot_id && a.boot_ms <= now->boot_ms
-                   ? now->boot_ms - a.boot_ms
-                   : now->led_ms;
     a.calm_ms += measured;
     if (a.calm_ms >
         retention_ms) /* all receipts from before the last leap are old enough */
@@ -220,14 +258,15 @@ measure(struct byte_reader *total, const struct receipt_clock *now, uint64_t ret
         a.leap_ms += now->time_ms - a.time_ms - measured;
         a.calm_ms = 0;
     }
-    return (struct ages){now->time_ms, now->boot_id, now->boot_ms, a.leap_ms, a.calm_ms};
+    return (struct receipt_ages){now->time_ms, now->boot_id, now->boot_ms, a.leap_ms,
+                                 a.calm_ms};
 }
 
 /* Deletes expired receipts: a few, or as many as it takes to get below the limit. */
 static enum etcd_error
-sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set,
-      const struct ages *ages)
+sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set)
 {
+    const struct receipt_ages *ages = &l->total.ages;
     static const uint8_t lowest[SHA256_BYTES];
     uint8_t from[TIME_KEY_BYTES], key[ID_KEY_BYTES];
     enum etcd_error error = ETCD_OK;
@@ -237,9 +276,9 @@ sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings
     struct version v;
 
     /* Start behind the tombstones of earlier sweeps. */
-    mvcc_walk_begin(&walk, reader, time_key(from, l->swept_ms, lowest),
+    mvcc_walk_begin(&walk, reader, time_key(from, l->total.swept_ms, lowest),
                     slice_str(TIME_END), STAMP_NEWEST);
-    for (uint32_t n = 0; n < SWEEP_AT_ONCE || l->bytes > set->receipt_bytes; n++) {
+    for (uint32_t n = 0; n < SWEEP_AT_ONCE || l->total.bytes > set->receipt_bytes; n++) {
         uint64_t time_ms;
 
         status = mvcc_walk_next(&walk, &ikey, &v);
@@ -248,7 +287,7 @@ sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings
         time_ms = get_u64be(ikey.data + sizeof TIME_PREFIX - 1);
         if (time_ms + set->receipt_ns / MILLISECOND + ages->leap_ms >= ages->time_ms)
             break;
-        l->swept_ms = time_ms;
+        l->total.swept_ms = time_ms;
         add(l, ikey, NULL);
         add(l, id_key(key, ikey.data + ikey.len - SHA256_BYTES), NULL);
         error = subtract(l, reader, v.value);
@@ -281,7 +320,7 @@ make_room(struct script_work *w, struct ledger *l, struct mvcc_reader *reader,
     if (error != ETCD_OK)
         return error;
     share->bytes += size;
-    if (usage_is_within_share(w->runtime->options.set.receipt_bytes, l->bytes,
+    if (usage_is_within_share(w->runtime->options.set.receipt_bytes, l->total.bytes,
                               share->bytes, usage_is_root(r->account)))
         return ETCD_OK;
     r->refusal = usage_refuse(r->account, USAGE_RECEIPTS, false);
@@ -300,16 +339,17 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     uint8_t key[TIME_KEY_BYTES], owner[SHA256_BYTES];
     struct buffer value = {0};
     struct byte_reader total;
-    struct ages ages = {now->time_ms, now->boot_id, now->boot_ms, 0, 0};
     enum etcd_error error = read_record(reader, slice_str(TOTAL_KEY), &total);
 
     name_owner(r->account, owner);
-    l.bytes = reader_varint(&total) + size;
-    l.swept_ms = reader_varint(&total);
-    if (l.bytes > size)
-        ages = measure(&total, now, set->receipt_ns / MILLISECOND);
+    receipt_total_decode(&total, &l.total);
+    l.total.ages =
+        l.total.bytes > 0
+            ? measure(l.total.ages, now, set->receipt_ns / MILLISECOND)
+            : (struct receipt_ages){now->time_ms, now->boot_id, now->boot_ms, 0, 0};
+    l.total.bytes += size;
     if (error == ETCD_OK)
-        error = sweep(&l, reader, set, &ages);
+        error = sweep(&l, reader, set);
     if (error == ETCD_OK)
         error = make_room(w, &l, reader, r, owner, size);
     if (error != ETCD_OK) {
@@ -317,22 +357,12 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
         return error;
     }
     usage_spend(r->account, USAGE_RECEIPTS, size);
-    buffer_append_u8(&value, RECORD_FORMAT);
-    buffer_append(&value, r->request, SHA256_BYTES);
-    buffer_append_varint(&value, (uint64_t)r->revision);
-    buffer_append_varint(&value, r->version);
-    buffer_append_counted(&value, r->result);
+    receipt_encode(&value, r);
     add(&l, id_key(key, r->id), &value);
     buffer_append_varint(&value, size);
     buffer_append(&value, owner, OWNER_BYTES);
     add(&l, time_key(key, now->time_ms, r->id), &value);
-    buffer_append_varint(&value, l.bytes);
-    buffer_append_varint(&value, l.swept_ms);
-    buffer_append_varint(&value, ages.time_ms);
-    buffer_append_varint(&value, ages.boot_id);
-    buffer_append_varint(&value, ages.boot_ms);
-    buffer_append_varint(&value, ages.leap_ms);
-    buffer_append_varint(&value, ages.calm_ms);
+    receipt_total_encode(&value, &l.total);
     add(&l, slice_str(TOTAL_KEY), &value);
     add_shares(&l, &value);
     buffer_free(&value);
@@ -341,18 +371,14 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
 }
 
 static void
-add_blank(struct receipt_blanks *b, struct t4_slice ikey, uint64_t revision)
+add_blank(struct receipt_blanks *b, struct t4_slice ikey, int64_t revision)
 {
     uint8_t *bytes = b->bytes[b->n];
     struct buffer record = {0};
     size_t key_bytes = ikey.len - 1;
 
     buffer_append(&record, ikey.data + 1, key_bytes);
-    buffer_append_u8(&record, RECORD_FORMAT);
-    buffer_append(&record, no_request, SHA256_BYTES);
-    buffer_append_varint(&record, revision);
-    buffer_append_varint(&record, 0);
-    buffer_append_counted(&record, slice_str(""));
+    receipt_encode(&record, &(struct receipt){.revision = revision});
     CHECK(b->n < RECEIPT_BLANKS_MAX && record.len <= sizeof b->bytes[0]);
     memcpy(bytes, record.data, record.len);
     b->record[b->n++] =
@@ -379,18 +405,15 @@ receipt_blank(struct mvcc_reader *reader, int64_t revision, struct buffer *after
     for (uint32_t seen = 0; seen < RECEIPT_BLANKS_MAX &&
                             (status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK;
          seen++) {
-        struct byte_reader stored = reader_of(v.value);
-        bool is_known = reader_u8(&stored) == RECORD_FORMAT && ikey.len == ID_KEY_BYTES;
-        bool is_blank = slice_equal(reader_bytes(&stored, SHA256_BYTES),
-                                    slice_of(no_request, SHA256_BYTES));
-        uint64_t written = reader_varint(&stored);
+        struct receipt r;
+        bool is_known = receipt_decode(v.value, &r) && ikey.len == ID_KEY_BYTES;
 
         buffer_clear(after);
         buffer_append_slice(after, ikey);
-        if (is_blank && v.stamp > out->newest_blank)
+        if (is_known && is_blank(&r) && v.stamp > out->newest_blank)
             out->newest_blank = v.stamp;
-        if (is_known && !is_blank && written <= (uint64_t)revision)
-            add_blank(out, ikey, written);
+        if (is_known && !is_blank(&r) && r.revision <= revision)
+            add_blank(out, ikey, r.revision);
     }
     out->has_more = status == T4_OK;
     mvcc_walk_end(&walk);

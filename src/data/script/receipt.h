@@ -7,7 +7,7 @@
  *                                                  [16 bytes owner]
  *   "call/owner/" owner      varint bytes of that owner's pairs
  *   "call/total"             varint bytes of all pairs, varint time_ms of the last deleted,
- *                            [struct ages in receipt.c, as varints]
+ *                            [struct receipt_ages, as varints]
  *
  * t4 forget leaves a *blank*: its SHA-256 is zeros, and its version and result are empty.
  *
@@ -37,6 +37,24 @@ struct receipt {
     struct usage_account *account;
     const struct usage_refusal *refusal;
 };
+
+/* The part that "call/id/" stores.  The result points into `value`. */
+void receipt_encode(struct buffer *out, const struct receipt *r);
+bool receipt_decode(struct t4_slice value, struct receipt *out);
+
+struct receipt_total {
+    uint64_t bytes, swept_ms;
+    /* 0.6.0 ignores these, and leaves them out when it writes. */
+    struct receipt_ages {
+        uint64_t time_ms, boot_id, boot_ms; /* the clocks at the newest receipt */
+        uint64_t
+            leap_ms; /* how far the entries' time has lately outrun the boot clocks */
+        uint64_t calm_ms; /* measured since it last did */
+    } ages;
+};
+void receipt_total_encode(struct buffer *out, const struct receipt_total *t);
+/* What the record leaves out is zero. */
+void receipt_total_decode(struct byte_reader *in, struct receipt_total *out);
 
 /* Receipts expire only when both the entries' time and a boot clock say so (I8). */
 struct receipt_clock {
