@@ -197,6 +197,9 @@ good_log(struct buffer *out, uint64_t *state)
         e.origin = (struct origin){.via = (uint8_t)(chance(state) % 3),
                                    .user = slice_of("user", chance(state) % 5),
                                    .request_id = slice_of("id", chance(state) % 3)};
+        e.origin.id = (struct write_id){chance(state) % 2, chance(state),
+                                        .is_cutoff = chance(state) % 4 == 0};
+        e.result = slice_of("result", chance(state) % 7);
         e.index = ++index;
         e.revision = (int64_t)index;
         m.value = slice_of("................................................",

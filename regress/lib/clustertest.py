@@ -8,8 +8,10 @@ import fcntl
 import functools
 import json
 import os
+import socket
 import struct
 import subprocess
+import threading
 import urllib.error
 import urllib.request
 
@@ -126,6 +128,53 @@ class Member(t4test.T4):
             self.client.close()
         super().close()
         self.store.close()
+
+
+class Relayed(Member):
+    """Its peers reach it through a relay, which can refuse them, go silent or break."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.is_reachable = True  # for new connections
+        self.sockets, self.silenced = [], set()
+        self.relay = socket.create_server(("127.0.0.1", t4test.free_port()))
+        self.advertised = "%s:%d" % self.relay.getsockname()
+        self.options.append("--advertise-peer=" + self.advertised)
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            outer = self.relay.accept()[0]
+            try:
+                if not self.is_reachable:
+                    raise ConnectionRefusedError
+                inner = socket.create_connection(tuple(self.peer.split(":")))
+            except OSError:
+                outer.close()
+                continue
+            self.sockets += [outer, inner]
+            for ends in (outer, inner), (inner, outer):
+                threading.Thread(target=self.pump, args=ends, daemon=True).start()
+
+    def pump(self, source, sink):
+        with contextlib.suppress(OSError):
+            while (data := source.recv(65536)) and source not in self.silenced:
+                sink.sendall(data)
+        if source not in self.silenced:
+            with contextlib.suppress(OSError):
+                sink.shutdown(socket.SHUT_WR)
+
+    def silence(self):
+        """The present connections stay open, but carry nothing more."""
+        self.silenced.update(self.sockets)
+
+    def cut(self):
+        """Breaks the present connections, and loses what is on its way."""
+        sockets, self.sockets = self.sockets, []
+        self.silenced.update(sockets)
+        for end in sockets:
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
 
 
 class Cluster:

@@ -175,6 +175,8 @@ SERVER_MUTANTS = {
         (LEADER, VOUCHES, "|| names_us(c, &c->set) || c->o.lost_entries)"),
         ("src/log/replication/follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0")],
     "old-disk-leads": [(LEADER, VOUCHES, "|| names_us(c, &c->set) || !c->o.lost_entries)")],
+    "write-after-its-cutoff": [("src/node/outcomes.c", "id->serial <= cutoff->serial", "false")],
+    "doubt-is-not-settled": [("src/service/doubt.c", "state == OUTCOME_HIDDEN || is_late", "true")],
     "cloned-leader": [("src/api/peer/twin.c", "!n->yields && must_yield(n, &own, twin)", "false")],
     "second-merge": [
         ("src/travel/merge_base.c", "merge_is_recorded(m, key) ?", "false ?"),

@@ -241,6 +241,16 @@ def announced_member():
                       [(expected["id"], expected["url"], True)], "members4: the announced learner is listed")
 
 
+def forwarded_writes():
+    with t4test.T4() as server:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "forwarded7.tar.xz"), server)
+        server.options.append("--object-store=file://%s/store" % server.directory)
+        verified = command("verify", "--deep", server.options[-1])
+        with connect(server.start()) as client:
+            TAP.equal((verified.returncode, client.range(b"n").kvs[0].value.decode()), (0, expected["n"]),
+                      "forwarded7: entries with ids and results are read")
+
+
 def revoked_before():
     with t4test.T4([JWT]) as server:
         at = unpack(os.path.join(HERE, "..", "upgrade", "revoked4.tar.xz"), server)["revoked_at"]
@@ -538,6 +548,7 @@ def main():
     deployed_before()
     receipts()
     announced_member()
+    forwarded_writes()
     quotas()
     promoted_mirror()
     crashed_fleet()

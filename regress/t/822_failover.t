@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import storetest
 import t4test
-from clustertest import LEADER_LOST, NO_LEADER, Cluster, retry, wait_for
+from clustertest import NO_LEADER, Cluster, retry, wait_for
 from etcdclient import Closed, api
 
 tap = t4test.Tap()
@@ -48,28 +48,12 @@ def frozen_leader(cluster):
     write(leader)
     tap.ok(has_all(leader), "it serves again, and only one server claims to lead")
     versions = [kv.version for kv in retry(c.client.range, b"once").kvs]
-    allowed = {None: [[1]], NO_LEADER: [[]]}.get(error and error.details(), [[], [1]])
-    tap.ok(versions in allowed, "a write in flight is applied at most once, and as reported", error)
+    tap.equal((error and error.details(), versions), (None, [1]) if versions else (NO_LEADER, []),
+              "a write in flight is applied at most once, and gets its true answer")
     seen = set()
     tap.ok(wait_for("the events", lambda: seen.update(e.kv.key for _, e in watch.events(1)) or
                     seen == set(acknowledged)), "a follower's watch continues across the election")
     watch.cancel()
-
-
-def lost_response(cluster):
-    """The put commits, but waits for the store. Returns False if an election interfered."""
-    leader, b, _ = cluster.settle()
-    key = b"lost/%d" % next(serial)
-    leader.store.control("hold put wal/")
-    put = b.client.begin("KV/Put", api.PutRequest(key=key), metadata=[("t4-durability", "object")])
-    wait_for("the put", lambda: put.done() or b.client.range(key, serializable=True).count)
-    leader.kill()
-    leader.store.control()
-    write(b)
-    versions = [kv.version for kv in retry(b.client.range, key).kvs]
-    assert versions in ([], [1]), "the put was applied twice"
-    leader.start(wait=False)
-    return versions == [1] and put.exception() and put.exception().details() == LEADER_LOST
 
 
 def kill_followers(cluster):
@@ -167,8 +151,6 @@ def no_leader(cluster):
 with Cluster() as three:
     three.start(3)
     frozen_leader(three)
-    tap.ok(any(lost_response(three) for _ in range(10)),
-           "if the leader dies after a commit, the outcome is reported as unknown")
     successor_without_store(three)
     leader_without_store(three)
     store_outage(three)

@@ -12,52 +12,14 @@ import shutil
 import socket
 import ssl
 import sys
-import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
-from clustertest import Cluster, Member, retry, wait_for
+from clustertest import Cluster, Member, Relayed, retry, wait_for
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
-
-
-class Relayed(Member):
-    def __init__(self, *arguments):
-        super().__init__(*arguments)
-        self.is_reachable = True  # for new connections
-        self.sockets, self.silenced = [], set()
-        self.relay = socket.create_server(("127.0.0.1", t4test.free_port()))
-        self.advertised = "%s:%d" % self.relay.getsockname()
-        self.options.append("--advertise-peer=" + self.advertised)
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            outer = self.relay.accept()[0]
-            try:
-                if not self.is_reachable:
-                    raise ConnectionRefusedError
-                inner = socket.create_connection(tuple(self.peer.split(":")))
-            except OSError:
-                outer.close()
-                continue
-            self.sockets += [outer, inner]
-            for ends in (outer, inner), (inner, outer):
-                threading.Thread(target=self.pump, args=ends, daemon=True).start()
-
-    def pump(self, source, sink):
-        with contextlib.suppress(OSError):
-            while (data := source.recv(65536)) and source not in self.silenced:
-                sink.sendall(data)
-        if source not in self.silenced:
-            with contextlib.suppress(OSError):
-                sink.shutdown(socket.SHUT_WR)
-
-    def silence(self):
-        """The present connections stay open, but carry nothing more."""
-        self.silenced.update(self.sockets)
 
 
 def start(cluster, n):

@@ -79,6 +79,11 @@ origins(void **state)
     (void)state;
     origin_encode(&bytes, &o);
     formats_same(&bytes, "origin");
+    entry_encode_head(
+        &bytes, &(struct entry){4, 2, 2, .kind = ENTRY_NORMAL,
+                                .origin = {VIA_SERVER, .id = {0x0877665544332211, 42,
+                                                              .is_cutoff = true}}});
+    formats_same(&bytes, "cutoff");
     for (size_t n = 0; n <= sizeof long_id; n++) {
         struct entry e = {.kind = ENTRY_NORMAL, .origin = o};
         struct byte_reader r;

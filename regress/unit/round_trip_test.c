@@ -362,6 +362,12 @@ forwarded_request(void)
         ABSENT(origin->certified); /* the leader finds them out itself */
     origin->request_id = bytes_if(OPTION());
     origin->name = bytes_if(r.caller == NULL && OPTION());
+    r.route.has_id = OPTION();
+    ABSENT(origin->id.is_cutoff); /* that is a ping */
+    ONLY_IF(r.route.has_id, origin->id.sender);
+    ONLY_IF(r.route.has_id, origin->id.serial);
+    ONLY_IF(r.route.has_id, origin->id.term);
+    r.route.outcome.id = origin->id;
     r.node.origin = *origin;
     idempotency->key = BYTES();
     idempotency->digest = BYTES();
@@ -533,7 +539,7 @@ log_entry(void)
 {
     struct entry *e = SOME(struct entry), got;
     struct mutation *m = SOME(struct mutation), got_mutation;
-    bool is_user, has_value, has_origin = OPTION();
+    bool is_user, has_value, has_origin = OPTION(), has_id = has_origin && OPTION();
     struct byte_reader r;
 
     e->kind = EACH_OF(ENTRY_NORMAL, ENTRY_RESET);
@@ -544,6 +550,12 @@ log_entry(void)
     e->origin.request_id = bytes_if(has_origin && OPTION());
     e->origin.name = bytes_if(has_origin && OPTION());
     ABSENT(e->origin.certified); /* it would come back as the user */
+    e->origin.id.is_cutoff = has_id && OPTION();
+    e->origin.id.term = e->term;
+    ONLY_IF(has_id, e->origin.id.sender);
+    ONLY_IF(has_id, e->origin.id.serial);
+    ONLY_IF(has_id, e->origin.id.term);
+    e->result = bytes_if(has_id && OPTION());
     e->mutations = 2;
 
     m->space = ONE_OF(SPACE_KEYS, SPACE_SYSTEM, SPACE_ATTACHMENTS);

@@ -22,6 +22,7 @@
   make.py T4 stopped    makes stopped6.tar.xz: a data directory whose last entry was too large for t4 0.6.0, without its engine
   make.py T4 halted     makes halted6.tar.xz: the same for three members
   make.py T4 large      makes large7.tar.xz: a store with a segment of format 2
+  make.py T4 forwarded  makes forwarded7.tar.xz: the store of a stopped cluster, with entries of format 3
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -301,6 +302,18 @@ def make_members(name):
         pack(name, {"store": cluster.store.path}, {"id": added.ID, "url": added.peerURLs[0]})
 
 
+def make_forwarded(name):
+    with Cluster(*PATIENT) as cluster:
+        leader, follower = cluster.start(2)
+        scripts = Scripts(follower.address)
+        scripts.put(b"n", b"1")
+        scripts.load("m", "function incr() return kv.incr('n') end")
+        scripts.run("m.incr")
+        follower.stop()
+        leader.stop()
+        pack(name, {"store": cluster.store.path}, {"n": "2"})
+
+
 def make_revoked(name):
     with DirStore() as store, t4test.T4([authtest.FAST, "--object-store=" + store.plain_url, JWT]) as server:
         write_jwt_key(server)
@@ -433,6 +446,7 @@ def main():
               "counts4": lambda name: make(name, fill=write_counted),
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
+              "forwarded7": make_forwarded,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():

@@ -5,7 +5,9 @@
  *
  *   u8 format · u8 kind · varint index · varint term · varint revision · varint time_ms
  *   varint compact_revision (kinds 2 and 3) · kind 3: varint generation · varint base_index ·
- *   varint base_revision · format 2: origin (origin.c) ·
+ *   varint base_revision · formats 2 and 3: origin (origin.c) ·
+ *   format 3: u64 sender (not 0) · varint serial · u8 1 for a cutoff, else 0 ·
+ *   varint result length · result ·
  *   varint number of mutations, then for each:
  *     u8 space ('k', 's', 'l') · u8 flags (MUTATION_... of entry.h) ·
  *     varint key length · key
@@ -21,13 +23,17 @@
 
 #define FORMAT_PLAIN 1
 #define FORMAT_WITH_ORIGIN 2
+#define FORMAT_WITH_ID 3
 
 void
 entry_encode_head(struct buffer *out, const struct entry *e)
 {
-    bool has_origin = e->origin.via != VIA_NONE;
+    const struct write_id *id = &e->origin.id;
+    uint8_t format = e->origin.via == VIA_NONE ? FORMAT_PLAIN
+                     : id->sender == 0         ? FORMAT_WITH_ORIGIN
+                                               : FORMAT_WITH_ID;
 
-    buffer_append_u8(out, has_origin ? FORMAT_WITH_ORIGIN : FORMAT_PLAIN);
+    buffer_append_u8(out, format);
     buffer_append_u8(out, (uint8_t)e->kind);
     buffer_append_varint(out, e->index);
     buffer_append_varint(out, e->term);
@@ -40,8 +46,14 @@ entry_encode_head(struct buffer *out, const struct entry *e)
         buffer_append_varint(out, e->reset.base_index);
         buffer_append_varint(out, (uint64_t)e->reset.base_revision);
     }
-    if (has_origin)
+    if (format >= FORMAT_WITH_ORIGIN)
         origin_encode(out, &e->origin);
+    if (format == FORMAT_WITH_ID) {
+        buffer_append_u64(out, id->sender);
+        buffer_append_varint(out, id->serial);
+        buffer_append_u8(out, id->is_cutoff);
+        buffer_append_counted(out, e->result);
+    }
     buffer_append_varint(out, e->mutations);
 }
 
@@ -63,6 +75,22 @@ entry_add(struct buffer *out, const struct mutation *m)
     }
 }
 
+static void
+decode_id(struct byte_reader *r, struct entry *e)
+{
+    struct write_id *id = &e->origin.id;
+    uint8_t kind;
+
+    id->sender = reader_u64(r);
+    id->serial = reader_varint(r);
+    id->term = e->term;
+    kind = reader_u8(r);
+    id->is_cutoff = kind == 1;
+    e->result = reader_counted(r);
+    if (id->sender == 0 || kind > 1)
+        r->bad = true;
+}
+
 bool
 entry_decode_head(struct byte_reader *r, struct entry *e)
 {
@@ -73,7 +101,7 @@ entry_decode_head(struct byte_reader *r, struct entry *e)
     /*
      * A bad format makes the reader return zeros, so the code can read on and check once.
      */
-    if (format != FORMAT_PLAIN && format != FORMAT_WITH_ORIGIN)
+    if (format < FORMAT_PLAIN || format > FORMAT_WITH_ID)
         r->bad = true;
     e->kind = (enum entry_kind)reader_u8(r);
     if (e->kind < ENTRY_NORMAL || e->kind > ENTRY_RESET)
@@ -89,8 +117,10 @@ entry_decode_head(struct byte_reader *r, struct entry *e)
         e->reset.base_index = reader_varint(r);
         e->reset.base_revision = (int64_t)reader_varint(r);
     }
-    if (format == FORMAT_WITH_ORIGIN)
+    if (format >= FORMAT_WITH_ORIGIN)
         origin_decode(r, &e->origin);
+    if (format == FORMAT_WITH_ID)
+        decode_id(r, e);
     mutations = reader_varint(r);
     /* A mutation takes at least one byte, so a larger count cannot be true. */
     if (e->revision < 0 || e->compact_revision < 0 || mutations > reader_left(r))

@@ -63,6 +63,8 @@ struct entry {
     struct entry_reset reset; /* ENTRY_RESET */
     uint32_t mutations;       /* how many follow */
     struct origin origin;     /* via VIA_NONE: the entry has none */
+    /* With origin.id: a script's response, which cannot be rebuilt from the effects. */
+    struct t4_slice result;
 };
 
 struct mutation {
@@ -77,6 +79,8 @@ struct mutation {
 static inline uint32_t
 entry_data_format(const struct entry *e)
 {
+    if (e->origin.id.sender != 0)
+        return DATA_FORMAT_WRITE_IDS;
     return e->origin.via != VIA_NONE ? DATA_FORMAT_ORIGINS : DATA_FORMAT_OLDEST;
 }
 

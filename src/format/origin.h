@@ -26,6 +26,15 @@ enum origin_via {
     VIA_TRIGGER = 7
 };
 
+/* Lets a follower find the write that it has forwarded in the log (node/outcome.h). */
+struct write_id {
+    uint64_t
+        sender; /* drawn each time a follower opens the database; 0: there is no id */
+    uint64_t serial;
+    uint64_t term;  /* the only one in which it may be logged */
+    bool is_cutoff; /* not a write: none up to this serial may be logged after it */
+};
+
 /* The slices are borrowed, may be empty, and may hold any bytes. */
 struct origin {
     uint8_t via;                /* enum origin_via */
@@ -34,6 +43,7 @@ struct origin {
     struct t4_slice name;       /* of the server's task, the script or the trigger */
     /* The name in the client's certificate.  It is stored as the user if there is none. */
     struct t4_slice certified;
+    struct write_id id; /* entry.c encodes it, because a reader must not skip it */
 };
 
 /* The origin of an entry that the server writes on its own. */

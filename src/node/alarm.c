@@ -179,17 +179,6 @@ alarm_refuses(struct evaluation *e, struct node_request *r)
 /* --- the request ---------------------------------------------------------------------------- */
 
 static void
-list_alarm(struct chain *out, uint64_t member, int32_t kind)
-{
-    struct chain one;
-
-    chain_init(&one);
-    wire_varint_field(&one, PB_ALARM_MEMBER_MEMBER_ID, member);
-    wire_varint_field(&one, PB_ALARM_MEMBER_ALARM, (uint64_t)(int64_t)kind);
-    wire_message_field(out, PB_ALARM_RESPONSE_ALARMS, &one);
-}
-
-static void
 log_request(uint64_t member, int32_t kind, bool up)
 {
     char id[24], text[16];
@@ -212,7 +201,7 @@ alarm_get(struct evaluation *e, struct node_request *r)
 
     for (uint32_t i = 0; i < count; i++) /* of all members, as in etcd */
         if (r->alarm.kind == ALARM_NONE || up[i].kind == r->alarm.kind)
-            list_alarm(&r->response, up[i].member_id, up[i].kind);
+            request_list_alarm(r, up[i].member_id, up[i].kind);
     /* As for leases, this read is valid only if this server still leads afterwards. */
     return core_is_proven(e->core) ? ETCD_OK : ETCD_NO_LEADER;
 }
@@ -234,7 +223,7 @@ alarm_change(struct evaluation *e, struct node_request *r, bool up)
         log_request(member, kind, up);
     /* A full disk's alarm is not listed here: only free space clears it. */
     if (up || there)
-        list_alarm(&r->response, member, kind);
+        request_list_alarm(r, member, kind);
     return error;
 }
 

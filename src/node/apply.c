@@ -218,6 +218,7 @@ apply_effects(struct evaluation *e, const struct effects *f)
     has_eras = core_eras_are_due(e->core, &head);
     head.mutations += (uint32_t)n_figures + has_eras;
     head.origin = e->origin;
+    head.result = e->result;
     entry_encode_head(&e->entry, &head);
     if (has_eras)
         add_eras(e, &head);
@@ -238,6 +239,8 @@ apply_effects(struct evaluation *e, const struct effects *f)
         return error;
     }
     /* Nothing below can fail, so it is now safe to change the state. */
+    if (outcomes_depend_on(&e->outcomes, &head))
+        outcomes_note(e, &head, reader_of(slice_str("")));
     e->now.index = head.index;
     e->now.revision = head.revision;
     if (f->compact_to > 0)

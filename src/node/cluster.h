@@ -150,6 +150,8 @@ bool node_when_applied(struct node *n, int64_t revision, struct leadership_wait 
 
 /* The view's `leader`, without a lock. */
 uint64_t node_cluster_leader(const struct node *n);
+/* The term of the last leader that it has returned, or a later one. */
+uint64_t node_cluster_leader_term(const struct node *n);
 
 /*
  * Starts to hand the lead to a peer; changed() reports the result. If the peer does not

@@ -19,6 +19,7 @@ evaluation_init(struct evaluation *e)
     e->leases = lease_table_new(seed);
     e->txn = txn_new(seed);
     rehearsals_init(&e->rehearsals, seed);
+    outcomes_init(&e->outcomes, env, seed);
     e->accounts = accounts_new();
     e->catalog = catalog_new();
 }
@@ -31,6 +32,7 @@ evaluation_free(struct evaluation *e)
     catalog_unref(e->catalog);
     txn_delete(e->txn);
     lease_table_free(e->leases);
+    outcomes_free(&e->outcomes);
     buffer_free(&e->entry);
 }
 
@@ -128,6 +130,18 @@ evaluate_freeze(struct evaluation *e, struct node_request *r)
     apply_answer(e, r, ETCD_OK);
 }
 
+/* A cutoff needs an entry, because the follower may not get our response. */
+static void
+evaluate_barrier(struct evaluation *e, struct node_request *r)
+{
+    enum etcd_error error = ETCD_OK;
+
+    if (r->origin.id.is_cutoff &&
+        (error = apply_effects(e, &(struct effects){.urgent = true})) == ETCD_OK)
+        outcomes_add_cutoff(&e->outcomes, &r->origin.id);
+    apply_answer(e, r, error);
+}
+
 /* --- dispatch ------------------------------------------------------------------------------- */
 
 bool
@@ -183,6 +197,8 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
         apply_answer(e, r, ETCD_NO_LEADER);
         return;
     }
+    if (refusal == ETCD_OK && r->origin.id.sender != 0)
+        refusal = outcomes_admit(e, &r->origin.id);
     if (request_needs_revision(r) && evaluate_store_is_behind(e))
         refusal = ETCD_BACKLOG_FULL;
     /* A removed log is why uploads are stuck, and a defragmentation would end the process. */
@@ -208,7 +224,7 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
     case NODE_COMPACT: evaluate_compact(e, r); break;
     case NODE_DEFRAGMENT: /* the engine thread takes over after the commit */
     case NODE_INTERNAL_FREEZE: evaluate_freeze(e, r); break;
-    case NODE_BARRIER: apply_answer(e, r, ETCD_OK); break;
+    case NODE_BARRIER: evaluate_barrier(e, r); break;
     case NODE_ALARM: alarm_evaluate(e, r); break;
     case NODE_ACCOUNTS: users_evaluate(e, r); break;
     case NODE_INTERNAL_COUNT: quotas_settle(e, r); break;

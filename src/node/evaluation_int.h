@@ -30,6 +30,7 @@
 #include "node/limits_int.h"
 #include "node/log_buffer_int.h"
 #include "node/mirror.h"
+#include "node/outcomes_int.h"
 #include "node/prefix_use_int.h"
 #include "node/rehearsal_int.h"
 #include "node/request_int.h"
@@ -47,6 +48,7 @@ struct evaluation {
     struct log_buffer *log_buffer;
     struct scripting *scripting;
     struct rehearsals rehearsals;
+    struct outcomes outcomes;
 
     struct published now;  /* the state after the newest entry */
     struct buffer entry;   /* the entry being built */
@@ -65,6 +67,7 @@ struct evaluation {
     struct mirror_record mirror;
     struct voters_record voters; /* index 0: none */
     struct origin origin;        /* of the request being evaluated */
+    struct t4_slice result;      /* for its entry: see struct entry */
     node_observer_fn *observer;  /* of that request, or NULL */
     void *observer_arg;
 

@@ -287,6 +287,12 @@ node_cluster_leader(const struct node *n)
     return atomic_load(&n->core.member->leader);
 }
 
+uint64_t
+node_cluster_leader_term(const struct node *n)
+{
+    return atomic_load(&n->core.member->counted_term);
+}
+
 bool
 member_may_lack_writes(struct member *m, bool is_behind)
 {

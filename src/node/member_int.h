@@ -150,7 +150,8 @@ struct member {
     struct peer_news own, heard; /* ours; the leader's */
     uint64_t leader_covered;     /* the newest `covered`, even if `heard` is older */
     uint64_t last_leader;
-    uint64_t counted_term;         /* the last one in METRIC_LEADER_CHANGES */
+    _Atomic uint64_t
+        counted_term; /* the last one with a leader; also read without the lock */
     uint64_t heard_term, heard_at; /* of its last message */
     struct log_task *tasks, *last_task;
     struct member_fitness fitness;

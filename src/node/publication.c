@@ -165,6 +165,27 @@ publication_now(struct publication *p)
     return now;
 }
 
+/* [lock] */
+static void
+fire_if_due(struct publication *p)
+{
+    if (p->timer == NULL || p->timer_index > p->now.index)
+        return;
+    timer_set(p->timer, 0);
+    p->timer = NULL;
+}
+
+void
+publication_wake_at(struct publication *p, uint64_t index, struct timer *timer)
+{
+    mutex_lock(&p->lock);
+    if (p->timer == NULL || index < p->timer_index)
+        p->timer_index = index;
+    p->timer = timer;
+    fire_if_due(p);
+    mutex_unlock(&p->lock);
+}
+
 /* --- traces ------------------------------------------------------------------------- */
 
 /* [lock] Records what a traced request still needs to be committed. */
@@ -477,6 +498,7 @@ publication_advance(struct publication *p, struct published to)
     p->now = to;
     replaced = publish_accounts(p, to.index);
     mvcc_publish(p->core->mvcc, to.index, to.compacted);
+    fire_if_due(p);
     released = take_released(&p->head, &p->tail, to.index);
     for (struct node_request *r = released; r != NULL; r = r->next)
         note_lease(p, r, now_ns);

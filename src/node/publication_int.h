@@ -19,6 +19,7 @@
 #ifndef NODE_PUBLICATION_INT_H
 #define NODE_PUBLICATION_INT_H
 
+#include "base/env/timer.h"
 #include "node/core_int.h"
 #include "node/engine_work_int.h"
 
@@ -55,6 +56,8 @@ struct publication {
     struct late_lease *late;                /* [lock] */
     size_t n_late, late_capacity;           /* [lock] */
     struct buffer awaited;                  /* [lock] see publication_await_lease() */
+    struct timer *timer;                    /* [lock] see publication_wake_at() */
+    uint64_t timer_index;                   /* [lock] */
     _Atomic uint64_t stored_index;          /* the store holds the log up to here */
     _Atomic int64_t stored_revision;
     _Atomic uint64_t covered; /* a checkpoint holds everything up to this index */
@@ -75,6 +78,8 @@ void publication_begin(struct publication *p, struct published at);
 /* Publishes a checkpoint that has replaced the whole state, even if deposed. [role] */
 void publication_replace(struct publication *p, struct published at, struct accounts *a);
 struct published publication_now(struct publication *p);
+/* Fires the timer once, when this entry is published at the latest.  There is only one timer. */
+void publication_wake_at(struct publication *p, uint64_t index, struct timer *timer);
 
 /* Publishes these accounts together with entry `index`, or now if that is done. [role] */
 void publication_stage(struct publication *p, uint64_t index, struct accounts *a);

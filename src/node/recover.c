@@ -217,7 +217,11 @@ replay_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *err
     struct entry head;
 
     if (!entry_decode_head(&r, &head) || head.index != index ||
-        head.revision < e->now.revision || !replay_mutations(e, &head, &r))
+        head.revision < e->now.revision)
+        return damaged(index, error);
+    if (outcomes_depend_on(&e->outcomes, &head))
+        outcomes_note(e, &head, r);
+    if (!replay_mutations(e, &head, &r))
         return damaged(index, error);
     if (index > replay->commit && accounts_serial(e->accounts) != accounts_before)
         publication_stage(e->publication, index, e->accounts);
@@ -372,6 +376,7 @@ recover_roll_back(struct evaluation *e, struct error *error)
     publication_roll_back(e->publication);
     if (at.index == e->now.index)
         return T4_OK;
+    outcomes_roll_back(e, at.index);
     mvcc_roll_back(e->core->mvcc, at.index, at.revision);
     forget_system_records(e);
     status = begin_at(e, at.index, at.revision, e->time_ms, error);

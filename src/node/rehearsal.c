@@ -43,22 +43,14 @@ struct rehearsal {
     bool must_respond; /* set before that */
 };
 
-static bool
-any_lease(void *arg, int64_t id)
-{
-    (void)arg;
-    (void)id;
-    return true; /* the role checks that */
-}
-
 static struct txn *
 begin_on_snapshot(struct rehearsal *h, struct budget *budget)
 {
-    static const struct txn_leases leases = {any_lease, NULL};
     struct txn *t = txn_new(h->all->hash_seed);
 
     h->reader.is_provisional = true;
-    txn_begin(t, &h->reader, &leases, h->header.revision, h->compacted, &h->header);
+    txn_begin(t, &h->reader, &request_any_lease, h->header.revision, h->compacted,
+              &h->header);
     txn_use_budget(t, budget);
     return t;
 }
@@ -83,16 +75,6 @@ take_snapshot(struct rehearsal *h, struct published at)
         return true;
     mvcc_read_end(&h->reader);
     return false;
-}
-
-static enum etcd_error
-evaluate_in(struct txn *t, struct node_request *r)
-{
-    switch (r->op) {
-    case NODE_PUT: return txn_put(t, &r->put, &r->response);
-    case NODE_DELETE_RANGE: return txn_delete_range(t, &r->delete_range, &r->response);
-    default: return txn_txn(t, &r->txn, &r->response);
-    }
 }
 
 static uint64_t
@@ -130,7 +112,7 @@ load_keys(struct job *job)
         if (h->lease != 0)
             txn_expire(t, h->lease, &(bool){false});
         else
-            evaluate_in(t, r);
+            request_evaluate_keys(r, t);
         end_on_snapshot(h, t);
     }
     mem_free(h);
@@ -337,7 +319,7 @@ rehearsal_evaluate(struct evaluation *e, struct node_request *r, bool may_omit_r
         txn_use_notes(e->txn, &h->notes, may_omit_reads);
     }
     mvcc_avoid_disk(&e->reader, rehearsal_avoids_disk(r));
-    error = evaluate_in(e->txn, r);
+    error = request_evaluate_keys(r, e->txn);
     mvcc_avoid_disk(&e->reader, false);
     return error;
 }

@@ -94,6 +94,7 @@ replace(struct replacement *r, struct evaluation *e, struct hydration *next,
     struct core *c = e->core;
     t4_status status;
 
+    outcomes_skip(e);
     stop_threads(r, e);
     mvcc_exclude_readers(c->mvcc);
     status = replace_files(e, next, error);

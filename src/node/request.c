@@ -5,6 +5,7 @@
  */
 #include "node/request_int.h"
 
+#include "format/wire/fields.h"
 #include "node/scripting_int.h"
 
 bool
@@ -78,6 +79,35 @@ request_first_key(const struct node_request *r)
     if (r->op == NODE_TXN && r->txn.n_compare > 0)
         return r->txn.compare[0].key;
     return slice_of("", 0);
+}
+
+static bool
+is_any_lease(void *, int64_t)
+{
+    return true;
+}
+
+const struct txn_leases request_any_lease = {is_any_lease, NULL};
+
+enum etcd_error
+request_evaluate_keys(struct node_request *r, struct txn *t)
+{
+    switch (r->op) {
+    case NODE_PUT: return txn_put(t, &r->put, &r->response);
+    case NODE_DELETE_RANGE: return txn_delete_range(t, &r->delete_range, &r->response);
+    default: return txn_txn(t, &r->txn, &r->response);
+    }
+}
+
+void
+request_list_alarm(struct node_request *r, uint64_t member, int32_t kind)
+{
+    struct chain one;
+
+    chain_init(&one);
+    wire_varint_field(&one, PB_ALARM_MEMBER_MEMBER_ID, member);
+    wire_varint_field(&one, PB_ALARM_MEMBER_ALARM, (uint64_t)(int64_t)kind);
+    wire_message_field(&r->response, PB_ALARM_RESPONSE_ALARMS, &one);
 }
 
 void

@@ -42,6 +42,13 @@ bool request_local_is_taken(const struct core *c);
 /* Returns the key that its evaluation reads first, or an empty one. */
 struct t4_slice request_first_key(const struct node_request *r);
 
+/* For an evaluation outside the commit role, which is the one that checks leases. */
+extern const struct txn_leases request_any_lease;
+/* Evaluates a put, a delete or a transaction into its response. */
+enum etcd_error request_evaluate_keys(struct node_request *r, struct txn *t);
+/* Adds an alarm to the response. */
+void request_list_alarm(struct node_request *r, uint64_t member, int32_t kind);
+
 /* Answers a list of requests. An error discards their prepared responses. */
 void request_answer_all(struct node_request *r, enum etcd_error error);
 

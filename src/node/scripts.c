@@ -259,6 +259,30 @@ run_exclusively(struct evaluation *e, struct script_task *t)
     return true;
 }
 
+/* Sets e->result for a follower's request.  It lasts as long as `room`. */
+static void
+log_result(struct evaluation *e, int64_t revision, const struct chain *body,
+           struct buffer *room)
+{
+    buffer_append_varint(room, (uint64_t)revision);
+    chain_copy(body, buffer_reserve(room, body->length));
+    room->len += body->length;
+    e->result = buffer_slice(room);
+}
+
+static void
+log_call_result(struct evaluation *e, struct script_task *t, int64_t revision,
+                struct buffer *room)
+{
+    struct chain body;
+
+    chain_init(&body);
+    wire_varint_field(&body, PB_CALL_RESPONSE_ATTEMPTS, t->attempts);
+    script_respond(&t->attempt.work, ETCD_OK, &body);
+    log_result(e, revision, &body, room);
+    chain_free(&body);
+}
+
 /* Logs the call's writes, those of its triggers, and its receipt, which may be NULL. */
 static enum etcd_error
 commit_call(struct evaluation *e, struct script_task *t, struct receipt *receipt)
@@ -266,7 +290,7 @@ commit_call(struct evaluation *e, struct script_task *t, struct receipt *receipt
     struct script_work *w = &t->attempt.work;
     uint64_t version = w->function->module->version.number;
     bool writes = txn_count_writes(e->txn) > 0, adds = adds_data(w);
-    struct buffer records = {0};
+    struct buffer records = {0}, result = {0};
     enum etcd_error error;
 
     e->origin.via = VIA_SCRIPT;
@@ -284,9 +308,13 @@ commit_call(struct evaluation *e, struct script_task *t, struct receipt *receipt
         receipt->result = buffer_slice(&w->result);
         error = store_receipt(e, &t->attempt, receipt, &records);
     }
+    if (error == ETCD_OK && e->origin.id.sender != 0)
+        log_call_result(e, t, w->revision + writes, &result);
     if (error == ETCD_OK)
         error = leases_apply_work(e, w, &records, !t->needs_space);
     w->revision += error == ETCD_OK && writes;
+    e->result = (struct t4_slice){};
+    buffer_free(&result);
     buffer_free(&records);
     return error;
 }
@@ -394,6 +422,7 @@ evaluate_modules(struct evaluation *e, struct node_request *r)
     struct script_task *t = r->task;
     bool changes = t->error == ETCD_OK && t->next != t->catalog && !r->dry_run;
     enum etcd_error error = t->error;
+    struct buffer result = {0};
 
     /*
      * The caller has other rights now, another change came first, or an election rolled
@@ -404,10 +433,14 @@ evaluate_modules(struct evaluation *e, struct node_request *r)
         retry(e, r);
         return;
     }
+    if (changes && e->origin.id.sender != 0)
+        log_result(e, header.revision, &t->modules, &result);
     if (changes)
         error = log_catalog(e, t->next);
     else if (error == ETCD_FAILURE)
         script_report(&t->attempt.work, r->failure);
+    e->result = (struct t4_slice){};
+    buffer_free(&result);
     if (!e->has_entry && !core_is_proven(e->core))
         error = ETCD_NO_LEADER;
     wire_header_field(&r->response, PB_HEADER, &header);

@@ -3,7 +3,8 @@
  *
  *   request    1, id, timeout, flags, via, request id, origin name, token, client host,
  *              client port, common name, gRPC method, message,
- *              [idempotency key, digest], [traceparent], [uid of a unix socket]
+ *              [idempotency key, digest], [traceparent], [uid of a unix socket],
+ *              [sender, serial and term of a write's id]
  *   response   2, id, error (its row in etcd_errors.tbl), gRPC code, message or error text,
  *              [name of the limit behind the error, 0 (a share), 1 (a quota) or 2 (too large)],
  *              [enum failure_cause; without a limit, it follows an empty name and a 0]
@@ -11,7 +12,8 @@
  *   cancel     4, id
  *   node       5, and a ping that times this connection: see node_peer_ping()
  *
- * A request without a method is a ping.
+ * A request without a method is a ping, or with an id a cutoff.  A request with an id has the
+ * kind 6, so that a version which would not log the id cannot run it.
  *
  * Numbers are varints, and strings have a varint length. Readers ignore further bytes and
  * unknown kinds, so a later version may add both.
@@ -39,6 +41,7 @@ enum {
     HAS_UID = 1 << 10,
     FOR_GATEWAY = 1 << 11,
     FOR_REST = 1 << 12,
+    HAS_ID = 1 << 13,
 };
 
 static void
@@ -157,7 +160,7 @@ flags_of(const struct service_request *r)
     const struct caller *c = r->caller;
     uint64_t flags = (r->object_durable ? OBJECT_DURABLE : 0) |
                      (r->node.no_triggers ? NO_TRIGGERS : 0) |
-                     (r->node.dry_run ? DRY_RUN : 0) |
+                     (r->node.dry_run ? DRY_RUN : 0) | (r->route.has_id ? HAS_ID : 0) |
                      (r->node.trace != NULL ? IS_TRACED : 0) |
                      (r->node.idempotency != NULL ? IS_IDEMPOTENT : 0);
 
@@ -168,6 +171,14 @@ flags_of(const struct service_request *r)
            (c->form == FORM_GATEWAY ? FOR_GATEWAY : 0) |
            (c->form == FORM_REST ? FOR_REST : 0) | (c->peer->tls ? USES_TLS : 0) |
            (c->peer->names_user ? NAMES_USER : 0) | (c->peer->has_uid ? HAS_UID : 0);
+}
+
+static void
+write_id(struct buffer *out, const struct write_id *id)
+{
+    buffer_append_varint(out, id->sender);
+    buffer_append_varint(out, id->serial);
+    buffer_append_varint(out, id->term);
 }
 
 void
@@ -182,7 +193,7 @@ envelope_write_request(struct buffer *out, struct service_request *r, uint64_t t
     chain_init(&message);
     method = envelope_message(r, &message);
     buffer_reserve(out, 256 + caller->token.len + message.length);
-    buffer_append_u8(out, ENVELOPE_REQUEST);
+    buffer_append_u8(out, r->route.has_id ? ENVELOPE_REQUEST_WITH_ID : ENVELOPE_REQUEST);
     buffer_append_varint(out, r->route.id);
     buffer_append_varint(out, timeout_ns);
     buffer_append_varint(out, flags_of(r));
@@ -207,17 +218,23 @@ envelope_write_request(struct buffer *out, struct service_request *r, uint64_t t
     }
     if (caller->peer->has_uid)
         buffer_append_varint(out, caller->peer->uid);
+    if (r->route.has_id)
+        write_id(out, &r->route.outcome.id);
     chain_free(&message);
 }
 
 void
-envelope_write_ping(struct buffer *out, uint64_t id)
+envelope_write_ping(struct buffer *out, uint64_t id, const struct write_id *cutoff)
 {
-    static const uint8_t empty_fields[11]; /* from the timeout to the message */
+    static const uint8_t empty_fields[9]; /* from `via` to the message */
 
-    buffer_append_u8(out, ENVELOPE_REQUEST);
+    buffer_append_u8(out, cutoff != NULL ? ENVELOPE_REQUEST_WITH_ID : ENVELOPE_REQUEST);
     buffer_append_varint(out, id);
+    buffer_append_varint(out, 0);
+    buffer_append_varint(out, cutoff != NULL ? HAS_ID : 0);
     buffer_append(out, empty_fields, sizeof empty_fields);
+    if (cutoff != NULL)
+        write_id(out, cutoff);
 }
 
 static struct peer *
@@ -272,6 +289,13 @@ envelope_read_request(struct t4_slice bytes)
     f->peer->has_uid = (f->flags & HAS_UID) != 0;
     if (f->peer->has_uid)
         f->peer->uid = (uint32_t)reader_varint(&in);
+    if ((f->flags & HAS_ID) != 0) {
+        f->origin.id.sender = reader_varint(&in);
+        f->origin.id.serial = reader_varint(&in);
+        f->origin.id.term = reader_varint(&in);
+        f->origin.id.is_cutoff = f->method.len == 0;
+        in.bad |= f->origin.id.sender == 0;
+    }
     if (!in.bad)
         return f;
     peer_unref(f->peer);

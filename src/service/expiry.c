@@ -21,7 +21,7 @@ ping_followers(struct router *t, const struct server_list *list, uint64_t now)
     t->ping.id = t->next_id++ * SENT_LISTS;
     t->ping.sent = now;
     t->ping.until_ns = router_now(t) + t->peers.election_ns;
-    envelope_write_ping(&message, t->ping.id);
+    envelope_write_ping(&message, t->ping.id, NULL);
     for (uint32_t i = 0; i < list->n; i++) {
         uint64_t id = list->server[i].id;
 

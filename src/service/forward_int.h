@@ -1,5 +1,5 @@
 /*
- * forward_int.h - what route.c, forwarded.c and envelope.c share.
+ * forward_int.h - what route.c, doubt.c, forwarded.c and envelope.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -15,6 +15,7 @@
 
 /* How long a request waits for a leader, as in etcd. */
 #define HOLD_NS(t) (5000 * MILLISECOND + 2 * (t)->peers.election_ns)
+#define RETRY_NS (10 * MILLISECOND)
 /*
  * A larger response is dropped if there is no room for it. The request has taken effect by
  * then, so its client gets a timeout, which stands for an unknown outcome.
@@ -31,15 +32,32 @@ struct request_list {
     struct service_request *first, **last;
 };
 
+static inline void
+list_init(struct request_list *list)
+{
+    list->first = NULL;
+    list->last = &list->first;
+}
+
+static inline void
+list_append(struct request_list *list, struct service_request *r)
+{
+    r->route.next = NULL;
+    *list->last = r;
+    list->last = &r->route.next;
+}
+
 struct router {
     struct service *service;    /* [const] */
     struct service_peers peers; /* [const] */
     uint64_t self;              /* [const] */
     struct timer timer;
-    uint64_t led_ns;      /* [timer] when there last was a leader */
-    uint64_t leader;      /* [timer] at the last tick, or 0 */
-    uint64_t changed_ns;  /* [timer] when that last changed */
-    uint64_t reported_ns; /* [timer] when we last broadcast our health */
+    uint64_t led_ns;        /* [timer] when there last was a leader */
+    uint64_t leader;        /* [timer] at the last tick, or 0 */
+    uint64_t changed_ns;    /* [timer] when that last changed */
+    uint64_t reported_ns;   /* [timer] when we last broadcast our health */
+    struct write_id cutoff; /* [timer] the last one that we asked for */
+    uint64_t cutoff_ns;     /* [timer] and when */
     _Atomic bool leaderless;
     _Atomic bool is_stalled;    /* node_is_stalled() at the last tick */
     _Atomic bool leader_stalls; /* by two reports, it cannot take all writes */
@@ -50,6 +68,7 @@ struct router {
     struct condition changed; /* the counts of requests from followers */
     struct request_list held; /* not running anywhere */
     struct request_list sent[SENT_LISTS]; /* waiting for the leader's response */
+    struct request_list doubted;          /* that is lost; waiting for our log */
     uint64_t departed[SERVERS_MAX];       /* connected peers that said goodbye, or 0 */
     uint32_t n_serving, n_submitting;     /* requests from followers */
     struct forwarded *watched;            /* those among them that need their caller */
@@ -74,6 +93,18 @@ router_now(const struct router *t)
 /* route.c.  Sends a request to this server, whether it leads or not, and never repeats it. */
 void route_to_server(struct router *t, struct service_request *r, uint64_t server);
 
+/* Answers a write that this server has applied. */
+void route_finish_applied(struct service_request *r);
+/* Answers a forwarded request with an unknown outcome. */
+void route_lose(struct router *t, struct service_request *r);
+/* Dispatches a write again that has had no effect. */
+void route_repeat(struct router *t, struct service_request *r);
+
+/* doubt.c.  Takes over a write with an id whose response is lost. */
+void doubt_begin(struct router *t, struct service_request *r);
+/* Settles those whose outcome the log shows by now. */
+void doubt_tick(struct router *t, uint64_t now);
+
 /* member_health.c.  Broadcasts this server's health when that is due. */
 void member_health_tick(struct router *t, uint64_t now, bool leader_changed);
 
@@ -84,7 +115,8 @@ enum envelope_kind {
     ENVELOPE_RESPONSE,
     ENVELOPE_GOODBYE,
     ENVELOPE_CANCEL,
-    ENVELOPE_NODE = NODE_PING
+    ENVELOPE_NODE = NODE_PING,
+    ENVELOPE_REQUEST_WITH_ID
 };
 
 struct envelope_response {
@@ -100,7 +132,8 @@ const char *envelope_message(struct service_request *r, struct chain *out);
 /* A timeout of 0 means none. */
 void envelope_write_request(struct buffer *out, struct service_request *r,
                             uint64_t timeout_ns);
-void envelope_write_ping(struct buffer *out, uint64_t id);
+/* `cutoff` may be NULL. */
+void envelope_write_ping(struct buffer *out, uint64_t id, const struct write_id *cutoff);
 void envelope_write_response(struct buffer *out, uint64_t id,
                              const struct node_request *result);
 /* These take the bytes after the kind. NULL or false: they are malformed. */

@@ -128,6 +128,31 @@ answer_ping(struct forwarded *f)
     service_forwarded_done(f, &result);
 }
 
+struct cutoff {
+    struct node_request request;
+    struct forwarded *forwarded;
+};
+
+static void
+cutoff_done(struct node_request *r)
+{
+    struct cutoff *c = container_of(r, struct cutoff, request);
+
+    service_forwarded_done(c->forwarded, r);
+    mem_free(c);
+}
+
+static void
+log_cutoff(struct forwarded *f)
+{
+    struct cutoff *c = mem_alloc(sizeof *c);
+
+    *c = (struct cutoff){
+        {.op = NODE_BARRIER, .origin = origin_of_task("cutoff"), .done = cutoff_done}, f};
+    c->request.origin.id = f->origin.id;
+    node_submit(f->service->node, &c->request);
+}
+
 bool
 forwarded_serve(struct router *t, uint64_t from, struct t4_slice bytes)
 {
@@ -150,6 +175,8 @@ forwarded_serve(struct router *t, uint64_t from, struct t4_slice bytes)
     }
     if (f->method.len > 0)
         t->peers.serve(t->peers.arg, f);
+    else if (f->origin.id.is_cutoff)
+        log_cutoff(f);
     else
         answer_ping(f);
     count_down(t, &t->n_submitting);

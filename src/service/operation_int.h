@@ -18,16 +18,19 @@ enum operation_flag {
     OP_LOCAL = 1 << 3,      /* a follower runs it itself */
     OP_THEN_LEADER =
         1 << 4, /* and then the leader, which has the calls that we forwarded */
-    OP_EACH_SERVER = 1 << 5,  /* and then every other server, for itself */
-    OP_REPEATABLE = 1 << 6,   /* it may be sent again if the response is lost */
-    OP_KEYS_ONLY = 1 << 7,    /* a follower that has its revision has all its effects */
-    OP_IF_DIVERGED = 1 << 8,  /* a server with wrong data still answers it */
-    OP_SIZE_LIMIT = 1 << 9,   /* etcd's limit on the size of log entries applies */
-    OP_NEEDS_CALLER = 1 << 10 /* see service_needs_caller() */
+    OP_EACH_SERVER = 1 << 5,   /* and then every other server, for itself */
+    OP_NO_CATCH_UP = 1 << 6,   /* a follower need not catch up before it answers */
+    OP_KEYS_ONLY = 1 << 7,     /* a follower that has its revision has all its effects */
+    OP_IF_DIVERGED = 1 << 8,   /* a server with wrong data still answers it */
+    OP_SIZE_LIMIT = 1 << 9,    /* etcd's limit on the size of log entries applies */
+    OP_NEEDS_CALLER = 1 << 10, /* see service_needs_caller() */
+    OP_IN_LOG = 1 << 11        /* whatever it changes is in its log entry */
 };
 
 /* OP_LOCAL needs r->service. */
 bool operation_is(const struct service_request *r, enum operation_flag flag);
+/* If it is OP_IN_LOG. */
+enum node_op operation_in_node(enum service_op op);
 /* Unless it is OP_READS_KEYS. */
 enum mirror_way operation_on_mirror(enum service_op op);
 

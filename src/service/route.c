@@ -4,8 +4,8 @@
  * A request runs here, is sent to the leader, or is held until there is one.
  *
  * Invariant: a write runs again only if it certainly had no effect. That is after
- * ETCD_NO_LEADER, or after a goodbye without a response. A write whose response is lost
- * fails with ETCD_LEADER_LOST.
+ * ETCD_NO_LEADER, after a goodbye without a response, or once the log shows it (doubt.c).
+ * A write without an id whose response is lost fails with ETCD_LEADER_LOST.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -22,23 +22,7 @@
 
 #define TICK_NS (100 * MILLISECOND)
 #define CALM_TICK_NS (500 * MILLISECOND) /* of a hosted database that has a leader */
-#define RETRY_NS (10 * MILLISECOND)
 #define LEADERLESS_NS(t) (3 * (t)->peers.election_ns) /* as in etcd */
-
-static void
-list_init(struct request_list *list)
-{
-    list->first = NULL;
-    list->last = &list->first;
-}
-
-static void
-list_append(struct request_list *list, struct service_request *r)
-{
-    r->route.next = NULL;
-    *list->last = r;
-    list->last = &r->route.next;
-}
 
 /* Returns NULL at the end of the list. */
 static struct service_request *
@@ -107,15 +91,49 @@ retry_later(struct router *t, struct service_request *r)
         give_up(r, ETCD_STOPPED);
 }
 
+/* These have already run here, so they must not be dispatched again. */
+static bool
+starts_here(const struct service_request *r)
+{
+    return operation_is(r, OP_THEN_LEADER) || operation_is(r, OP_EACH_SERVER);
+}
+
 static void
 hold(struct router *t, struct service_request *r)
 {
-    if (operation_is(r, OP_THEN_LEADER) || operation_is(r, OP_EACH_SERVER)) {
-        give_up(r, ETCD_NO_LEADER); /* it has already run here */
+    if (starts_here(r)) {
+        give_up(r, ETCD_NO_LEADER);
         return;
     }
     trace_step(r->node.trace, TRACE_FIND_LEADER);
     retry_later(t, r);
+}
+
+static bool
+is_repeatable(const struct service_request *r)
+{
+    return operation_is(r, OP_READ_ONLY) && !starts_here(r);
+}
+
+static void
+give_id(struct router *t, struct service_request *r)
+{
+    struct node *n = t->service->node;
+
+    if (!operation_is(r, OP_IN_LOG) || operation_is(r, OP_READ_ONLY) || starts_here(r) ||
+        r->route.avoids_id)
+        return;
+    r->node.op = operation_in_node(r->op);
+    r->route.has_id =
+        node_outcome_begin(n, &r->route.outcome, &r->node, node_cluster_leader_term(n));
+}
+
+static void
+drop_id(struct service_request *r)
+{
+    if (r->route.has_id)
+        node_outcome_end(r->service->node, &r->route.outcome, false);
+    r->route.has_id = false;
 }
 
 static bool
@@ -133,6 +151,7 @@ forward(struct router *t, struct service_request *r, uint64_t leader)
     r->route.target = leader;
     r->route.sent_ns = now;
     trace_step(r->node.trace, TRACE_FORWARD);
+    give_id(t, r);
     envelope_write_request(&message, r, r->deadline_ns != 0 ? r->deadline_ns - now : 0);
     mutex_lock(&t->lock);
     sent = !t->stopping && t->peers.send(t->peers.arg, leader, buffer_slice(&message));
@@ -144,6 +163,8 @@ forward(struct router *t, struct service_request *r, uint64_t leader)
     }
     mutex_unlock(&t->lock);
     buffer_free(&message);
+    if (!sent)
+        drop_id(r);
     metric_add(t->service->metrics, METRIC_FORWARDED, sent);
     return sent;
 }
@@ -194,6 +215,17 @@ dispatch(struct router *t, struct service_request *r)
     } else if (leader == 0 || !forward(t, r, leader)) {
         hold(t, r);
     }
+}
+
+void
+route_repeat(struct router *t, struct service_request *r)
+{
+    drop_id(r);
+    r->route.hold_until_ns = hold_until(t, r);
+    if (service_check_caller(r) != ETCD_OK)
+        give_up(r, ETCD_TIMEOUT);
+    else
+        dispatch(t, r);
 }
 
 /*
@@ -320,6 +352,12 @@ applied_here(struct leadership_wait *w, bool applied)
     }
 }
 
+void
+route_finish_applied(struct service_request *r)
+{
+    applied_here(&r->proof, true);
+}
+
 /* As in etcd, a serializable read on this server sees the client's own write. */
 static void
 finish_when_applied(struct service_request *r, int64_t revision)
@@ -329,8 +367,7 @@ finish_when_applied(struct service_request *r, int64_t revision)
     trace_step(r->node.trace, TRACE_CATCH_UP);
     r->proof.done = applied_here;
     r->proof.is_brief = true;
-    if (operation_is(r, OP_REPEATABLE) || operation_is(r, OP_THEN_LEADER) ||
-        operation_is(r, OP_EACH_SERVER) ||
+    if (operation_is(r, OP_NO_CATCH_UP) || starts_here(r) ||
         !(operation_is(r, OP_KEYS_ONLY) ? node_when_applied(n, revision, &r->proof)
                                         : node_when_proven(n, &r->proof)))
         applied_here(&r->proof, false);
@@ -344,6 +381,14 @@ finish_with_failure(struct service_request *r, const struct envelope_response *r
     if (r->node.failure != NULL)
         r->node.failure->cause = response->cause;
     finish(r, ETCD_FAILURE);
+}
+
+/* A revocation that has deleted some keys reports any failure as a timeout. */
+static bool
+leaves_doubt(const struct service_request *r, uint64_t error)
+{
+    return error == ETCD_UNKNOWN_OUTCOME ||
+           (error == ETCD_TIMEOUT && r->op == SERVICE_LEASE_REVOKE);
 }
 
 static bool
@@ -364,6 +409,16 @@ on_response(struct router *t, uint64_t peer, struct t4_slice bytes)
     mutex_unlock(&t->lock);
     if (r == NULL) /* a ping, or we gave up on it */
         return true;
+    if (r->route.has_id && leaves_doubt(r, response.error)) {
+        doubt_begin(t, r);
+        return true;
+    }
+    if (r->route.has_id && response.error == ETCD_FORMAT_TOO_OLD) {
+        r->route.avoids_id = true;
+        route_repeat(t, r);
+        return true;
+    }
+    drop_id(r);
     r->node.refusal = response.refusal;
     if (response.body.len > RELAYED_BYTES_ASSURED &&
         !usage_has_room(r->node.account, USAGE_RESPONSE_MEMORY, 1)) {
@@ -373,7 +428,8 @@ on_response(struct router *t, uint64_t peer, struct t4_slice bytes)
         finish_when_applied(
             r, envelope_take_body(&r->node.response, response.body, peer, t->self));
     else if (response.error == ETCD_NO_LEADER ||
-             (response.error == ETCD_UNKNOWN_OUTCOME && operation_is(r, OP_REPEATABLE)))
+             (response.error == ETCD_STOPPED && operation_is(r, OP_IN_LOG)) ||
+             (response.error == ETCD_UNKNOWN_OUTCOME && is_repeatable(r)))
         hold(t, r);
     else if (response.error == ETCD_FAILURE || response.error >= ETCD_ERROR_COUNT)
         finish_with_failure(r, &response);
@@ -404,7 +460,7 @@ service_peer_message(struct service *s, uint64_t peer, struct t4_slice message)
     uint8_t kind = reader_u8(&in);
     struct t4_slice rest = slice_of(in.next, reader_left(&in));
 
-    if (kind == ENVELOPE_REQUEST)
+    if (kind == ENVELOPE_REQUEST || kind == ENVELOPE_REQUEST_WITH_ID)
         return forwarded_serve(s->router, peer, rest);
     if (kind == ENVELOPE_RESPONSE)
         return on_response(s->router, peer, rest);
@@ -454,6 +510,8 @@ is_overdue(const struct router *t, const struct service_request *r, uint64_t now
 
     return t->stopping || (r->deadline_ns != 0 && now >= r->deadline_ns) ||
            service_is_abandoned(r) ||
+           (r->route.has_id &&
+            r->route.outcome.id.term < node_cluster_leader_term(t->service->node)) ||
            (r->route.target != leader && !operation_is(r, OP_EACH_SERVER) &&
             (t->peers.silence_ms(t->peers.arg, r->route.target) >=
                  patience / MILLISECOND ||
@@ -469,6 +527,16 @@ cancel(struct router *t, const struct service_request *r)
     buffer_append_varint(&message, r->route.id);
     t->peers.send(t->peers.arg, r->route.target, buffer_slice(&message));
     buffer_free(&message);
+}
+
+void
+route_lose(struct router *t, struct service_request *r)
+{
+    drop_id(r);
+    if (service_needs_caller(r))
+        cancel(t, r);
+    metric_add(t->service->metrics, METRIC_FORWARDED_UNKNOWN, 1);
+    give_up(r, ETCD_LEADER_LOST);
 }
 
 /* Stops waiting for the selected requests. */
@@ -493,13 +561,13 @@ abandon(struct router *t,
         }
     mutex_unlock(&t->lock);
     while ((r = list_remove(&lost, &lost.first)) != NULL) {
-        if (never_ran || operation_is(r, OP_REPEATABLE)) {
+        if (never_ran || is_repeatable(r)) {
+            drop_id(r);
             hold(t, r);
+        } else if (r->route.has_id) {
+            doubt_begin(t, r);
         } else {
-            if (service_needs_caller(r))
-                cancel(t, r);
-            metric_add(t->service->metrics, METRIC_FORWARDED_UNKNOWN, 1);
-            give_up(r, ETCD_LEADER_LOST);
+            route_lose(t, r);
         }
     }
 }
@@ -577,6 +645,7 @@ tick(struct timer *timer)
     mutex_unlock(&t->lock);
     watch_leader(t, now);
     abandon(t, is_overdue, now, false);
+    doubt_tick(t, now);
     retry_held(t, now);
     member_health_tick(t, now, leader_changed);
     mutex_lock(&t->lock);
@@ -629,6 +698,7 @@ service_join(struct service *s, const struct service_peers *peers)
     condition_init(&t->changed);
     timer_init(&t->timer, tick);
     list_init(&t->held);
+    list_init(&t->doubted);
     for (uint32_t i = 0; i < SENT_LISTS; i++)
         list_init(&t->sent[i]);
     s->router = t;
@@ -648,7 +718,7 @@ route_stop(struct router *t)
         condition_wait(&t->changed, &t->lock);
     mutex_unlock(&t->lock);
     timer_stop(&t->timer);
-    tick(&t->timer); /* fails what is held or sent */
+    tick(&t->timer); /* fails what is held, sent or in doubt */
 }
 
 void

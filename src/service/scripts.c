@@ -76,9 +76,8 @@ service_recognize_call(const struct service *s, struct service_request *r)
     return service_check_script(s, r);
 }
 
-/* Replaces the CallResponse with the response to the put or transaction. */
-static void
-answer_as_put(struct service_request *r)
+void
+service_answer_as_put(struct service_request *r)
 {
     struct chain *out = &r->node.response, put, operation;
     uint8_t *bytes = mem_alloc(out->length);
@@ -119,7 +118,7 @@ script_done(struct service_request *r)
 {
     accounts_unref(r->script.accounts);
     if (r->node.error == ETCD_OK && r->script.sent_as != SERVICE_SCRIPT)
-        answer_as_put(r);
+        service_answer_as_put(r);
     r->done = r->script.done;
     r->done(r);
 }

@@ -512,30 +512,31 @@ rest_is(const struct service_request *r, enum operation_flag flag)
 
 /* clang-format off */
 static const struct operation_rule rules[] = {
-    ROW(RANGE, "Range", service_read, READ, OP_READ_ONLY | OP_READS_KEYS | OP_REPEATABLE,
+    ROW(RANGE, "Range", service_read, READ, OP_READ_ONLY | OP_READS_KEYS | OP_NO_CATCH_UP,
         .is = range_is, .check = check_range),
     ROW(RANGE_PIECE, "RangeStream", service_read, READ, OP_READ_ONLY | OP_READS_KEYS | OP_LOCAL,
         .check = check_piece),
 
-    ROW(PUT, "Put", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY,
+    ROW(PUT, "Put", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY | OP_IN_LOG,
         .check = check_put, .node_op = NODE_PUT),
-    ROW(DELETE_RANGE, "DeleteRange", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY,
+    ROW(DELETE_RANGE, "DeleteRange", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY | OP_IN_LOG,
         .check = check_delete_range, .node_op = NODE_DELETE_RANGE),
-    ROW(TXN, "Txn", transact, WRITE, OP_KEYS_ONLY, .is = txn_is, .check = check_txn, .node_op = NODE_TXN),
-    ROW(COMPACT, "Compact", service_write, WRITE, OP_SIZE_LIMIT, .node_op = NODE_COMPACT),
-    ROW(LEASE_GRANT, "LeaseGrant", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY,
+    ROW(TXN, "Txn", transact, WRITE, OP_KEYS_ONLY | OP_IN_LOG,
+        .is = txn_is, .check = check_txn, .node_op = NODE_TXN),
+    ROW(COMPACT, "Compact", service_write, WRITE, OP_SIZE_LIMIT | OP_IN_LOG, .node_op = NODE_COMPACT),
+    ROW(LEASE_GRANT, "LeaseGrant", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY | OP_IN_LOG,
         .node_op = NODE_LEASE_GRANT),
-    ROW(LEASE_REVOKE, "LeaseRevoke", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY,
+    ROW(LEASE_REVOKE, "LeaseRevoke", service_write, WRITE, OP_SIZE_LIMIT | OP_KEYS_ONLY | OP_IN_LOG,
         .node_op = NODE_LEASE_REVOKE),
-    ROW(ALARM, "Alarm", service_write, LOCAL, OP_SIZE_LIMIT,
+    ROW(ALARM, "Alarm", service_write, LOCAL, OP_SIZE_LIMIT | OP_IN_LOG,
         .is = alarm_is, .check = check_alarm, .node_op = NODE_ALARM),
 
     /* These go through the log's queue to keep their order, and write little or nothing. */
-    ROW(LEASE_KEEPALIVE, "LeaseKeepAlive", service_write, REPEAT, OP_READ_ONLY | OP_REPEATABLE,
+    ROW(LEASE_KEEPALIVE, "LeaseKeepAlive", service_write, REPEAT, OP_READ_ONLY | OP_NO_CATCH_UP,
         .node_op = NODE_LEASE_KEEPALIVE),
-    ROW(LEASE_TIME_TO_LIVE, "LeaseTimeToLive", service_write, REPEAT, OP_READ_ONLY | OP_REPEATABLE,
+    ROW(LEASE_TIME_TO_LIVE, "LeaseTimeToLive", service_write, REPEAT, OP_READ_ONLY | OP_NO_CATCH_UP,
         .node_op = NODE_LEASE_TIME_TO_LIVE),
-    ROW(LEASE_LEASES, "LeaseLeases", service_write, REPEAT, OP_READ_ONLY | OP_REPEATABLE,
+    ROW(LEASE_LEASES, "LeaseLeases", service_write, REPEAT, OP_READ_ONLY | OP_NO_CATCH_UP,
         .node_op = NODE_LEASE_LEASES),
     ROW(BARRIER, "Barrier", service_write, READ, OP_READ_ONLY, .node_op = NODE_BARRIER),
     ROW(DEFRAGMENT, "Defragment", service_write, LOCAL, OP_LOCAL, .node_op = NODE_DEFRAGMENT),
@@ -549,7 +550,7 @@ static const struct operation_rule rules[] = {
 
     ROW(STATUS, "Status", service_status, LOCAL, ABOUT_SERVER),
     ROW(DESCRIBE, "Describe", service_describe, LOCAL, ABOUT_SERVER),
-    ROW(MEMBER_LIST, "MemberList", service_read, LOCAL, OP_READ_ONLY | OP_REPEATABLE, .is = member_list_is),
+    ROW(MEMBER_LIST, "MemberList", service_read, LOCAL, OP_READ_ONLY | OP_NO_CATCH_UP, .is = member_list_is),
     ROW(MEMBER_ADD, "MemberAdd", service_member_add, LOCAL, 0, .check = service_check_member_add),
     ROW(MEMBER_REMOVE, "MemberRemove", service_member_remove, LOCAL, 0),
     ROW(MEMBER_UPDATE, "MemberUpdate", service_member_update, LOCAL, 0),
@@ -565,9 +566,9 @@ static const struct operation_rule rules[] = {
         .check = service_check_usage),
 
     ROW(AUTHENTICATE, "Authenticate", service_authenticate, USERS, OP_READ_ONLY | OP_ALWAYS_AUDITED | OP_LOCAL),
-    ROW(ACCOUNTS, "Auth", service_accounts, USERS, OP_SIZE_LIMIT,
+    ROW(ACCOUNTS, "Auth", service_accounts, USERS, OP_SIZE_LIMIT | OP_IN_LOG,
         .is = accounts_is, .check = service_check_accounts, .node_op = NODE_ACCOUNTS),
-    ROW(SCRIPT, "Script", service_script, LOCAL, OP_SIZE_LIMIT,
+    ROW(SCRIPT, "Script", service_script, LOCAL, OP_SIZE_LIMIT | OP_IN_LOG,
         .is = script_is, .check = service_check_script, .node_op = NODE_SCRIPT),
     ROW(REST, "Rest", service_identify, LOCAL, OP_LOCAL, .is = rest_is),
 
@@ -583,6 +584,12 @@ operation_is(const struct service_request *r, enum operation_flag flag)
 
     ASSERT(rule->name != NULL);
     return (rule->flags & flag) != 0 || (rule->is != NULL && rule->is(r, flag));
+}
+
+enum node_op
+operation_in_node(enum service_op op)
+{
+    return rules[op].node_op;
 }
 
 enum mirror_way

@@ -43,6 +43,7 @@
 #include "format/wire/etcd_error.h"
 #include "node/health.h"
 #include "node/node.h"
+#include "node/outcome.h"
 
 struct service;
 
@@ -243,6 +244,10 @@ struct route {
     uint32_t charged;    /* bytes that count against the limit */
     bool is_retry;       /* it has already run on this server */
     bool is_unconfirmed; /* a login that was let in without catching up */
+    bool has_id;         /* `outcome` has begun and not ended */
+    bool avoids_id;      /* the leader cannot log one */
+    bool awaits_upload; /* it has its rebuilt response, but asked for object durability */
+    struct outcome outcome;
 };
 
 /* For traffic.h. */

@@ -206,6 +206,9 @@ bool service_join_peer_urls(const struct service_request *r, char *out, size_t s
 /* Runs a permitted request on this server. */
 void service_carry_out(struct service_request *r);
 
+/* scripts.c.  Replaces the CallResponse with the response to the put or transaction. */
+void service_answer_as_put(struct service_request *r);
+
 /* route.c. `refusal` is the result of service_permit(). */
 void route_submit(struct router *t, struct service_request *r, enum etcd_error refusal);
 void route_stop(struct router *t);

@@ -405,6 +405,7 @@ remember(struct listing *l, struct entry head, const struct summary *s)
                                      (size_t)travel_page_bytes(l->page.request)))
         drop_oldest(l);
     head.mutations = 0;
+    head.result.len = 0;
     entry_encode_head(b, &head);
     buffer_append_varint(b, (uint64_t)s->count);
     buffer_append_varint(b, (uint64_t)s->deleted);

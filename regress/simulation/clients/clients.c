@@ -117,7 +117,7 @@ check_term(const struct server *s, const char *line)
 }
 
 void
-clients_see_log(const struct server *s, const char *line)
+clients_see_log(struct server *s, const char *line)
 {
     if (strstr(line, "starting without the object store") != NULL)
         resumes_term = s->process;
@@ -127,6 +127,9 @@ clients_see_log(const struct server *s, const char *line)
         check_term(s, line);
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
+    if (strstr(line, " INFO no longer leading ") != NULL ||
+        strstr(line, " may end with an unknown outcome ") != NULL)
+        s->unsure_at = sim_now();
     voters_see_log(s, line);
     members_see_log(line);
     guests_see_log(line);

@@ -48,7 +48,8 @@ struct call {
     char name[56]; /* for messages */
     uint64_t began;
     const struct sim_process *process; /* the server's, at that time */
-    int64_t floor; /* the newest revision that any client had seen by then */
+    int64_t floor;   /* the newest revision that any client had seen by then */
+    unsigned format; /* the data format at that time */
     bool is_over;
     enum code code;
     char message[512];

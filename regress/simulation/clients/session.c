@@ -5,8 +5,10 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "clients/clients.h"
+#include "format/data_format.h"
 #include "os/disk.h"
 
 static char root_token[TOKEN_BYTES];
@@ -54,6 +56,7 @@ ask_begin(struct call *c, const char *method, const void *request)
     if (c->token == NULL)
         c->token = token_of_root(c->server);
     c->floor = history_floor();
+    c->format = stored_format();
     grpc_begin(c, method, request);
 }
 
@@ -95,6 +98,24 @@ is_unexplained(const struct call *c)
     }
 }
 
+/* I19.  A leader's own clients are not covered, nor are those of a server that stops. */
+static bool
+is_needlessly_unknown(const struct call *c)
+{
+    const struct server *s = c->server;
+    const char *service = c->method->input->name;
+
+    if (!call_says(c, "previous leader failure") ||
+        !(strstr(service, "etcdserverpb.") != NULL ||
+          strstr(service, ".CallRequest") != NULL) ||
+        strstr(service, ".Member") != NULL || strstr(service, ".MoveLeader") != NULL)
+        return false;
+    /* The server's clock may run a little fast. */
+    return sim_now() - c->began < MIN(c->patience_ns, 30 * SECOND) / 100 * 97 &&
+           c->format >= DATA_FORMAT_WRITE_IDS && s->unsure_at < c->began &&
+           s->process == c->process && !s->may_exit && !s->is_damaged;
+}
+
 void *
 ask_end(struct call *c)
 {
@@ -106,6 +127,8 @@ ask_end(struct call *c)
     if (is_unexplained(c))
         sim_fail("unexplained-error", "%s got code %d: %s", c->name, (int)c->code,
                  c->message);
+    if (is_needlessly_unknown(c))
+        sim_fail("needless-unknown", "%s: %s", c->name, c->message);
     sim_count(c->code == CODE_OK    ? "calls that succeeded"
               : call_was_refused(c) ? "calls that were refused"
                                     : "calls with an unknown outcome");

@@ -40,6 +40,7 @@ struct server {
     unsigned disk_failures;       /* up to its last start */
     bool
         had_disk_errors; /* its directories remember that, even if the disk is well again */
+    uint64_t unsure_at; /* when it last gave a reason for unknown outcomes */
     struct waiters restarted;
 };
 
@@ -254,6 +255,6 @@ extern const char *const sicknesses[]; /* their names, up to a NULL */
 /* After the faults: stops the clients and the servers, and makes all remaining checks. */
 void clients_end(void);
 /* Sees each line that a server logs.  It runs in the server's task, and must not wait. */
-void clients_see_log(const struct server *s, const char *line);
+void clients_see_log(struct server *s, const char *line);
 
 #endif

@@ -95,6 +95,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     w = find(s->origins, e.revision);
     if (w != NULL && w->head.len == 0 && changes_keys(&e, &r)) {
         e.mutations = 0;
+        e.result.len = 0;
         entry_encode_head(&w->head, &e);
         s->origins->missing--;
     }
