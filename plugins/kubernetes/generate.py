@@ -21,7 +21,7 @@ from pathlib import Path
 RELEASES = ["38.0", "37.2", "36.8", "35.12", "34.3", "33.13", "32.13", "31.0", "30.14", "29.15", "28.4",
             "27.4", "26.9", "25.0", "24.17", "21.14"]
 STABLE_RELEASES = ["38.0", "34.3", "21.14"]  # enough for the modules that rarely drop anything
-SERVER_RELEASE = "1.38.0-rc.0"  # of k8s.io/kubernetes, which gives only directories, plurals and short names
+SERVER_RELEASE = "1.38.0"  # of k8s.io/kubernetes, which gives only directories, plurals and short names
 MODULES = [("api", "*/v*", RELEASES),
            ("apimachinery", "pkg/apis/meta/v1", STABLE_RELEASES),
            ("apiextensions-apiserver", "pkg/apis/apiextensions/v*", STABLE_RELEASES),
