@@ -62,13 +62,18 @@ class Suites:
             link.parent.mkdir(exist_ok=True)
             link.unlink(missing_ok=True)
             link.symlink_to(program.resolve(strict=True))
-        if not self.source.exists():  # the tests write beside their sources, which Go's cache forbids
-            module = subprocess.check_output(["go", "mod", "download", "-json", "k8s.io/kubernetes@v" + self.version], cwd="/")
-            self.source.parent.mkdir(parents=True, exist_ok=True)
-            subprocess.run(["cp", "-rT", "--no-preserve=mode", json.loads(module)["Dir"], self.out / "new"], check=True)
-            (self.out / "new").rename(self.source)
+        self.copy_module("k8s.io/kubernetes@v" + self.version, self.source)
+        self.copy_module("k8s.io/api@v0" + self.version[1:], self.source / "staging/src/k8s.io/api")
         # The server for custom resources keeps its certificates here.
         (self.source.parent / "apiextensions-apiserver@v0.0.0/pkg/cmd/server/testing/testdata").mkdir(parents=True, exist_ok=True)
+
+    def copy_module(self, module: str, folder: Path) -> None:
+        """The tests write beside their sources, which Go's cache forbids."""
+        if not folder.exists():
+            found = json.loads(subprocess.check_output(["go", "mod", "download", "-json", module], cwd="/"))
+            folder.parent.mkdir(parents=True, exist_ok=True)
+            subprocess.run(["cp", "-rT", "--no-preserve=mode", found["Dir"], self.out / "new"], check=True)
+            (self.out / "new").rename(folder)
 
     def seconds_left(self) -> float:
         return self.deadline - time.monotonic()

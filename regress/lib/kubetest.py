@@ -114,7 +114,7 @@ def controllers(kube, publishes_ca=False):
         [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
          "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller"
          + ("" if publishes_ca else ",-root-ca-certificate-publisher-controller"),
-         "--flex-volume-plugin-dir", kube.directory + "/flex"], stderr=subprocess.DEVNULL)
+         "--root-ca-file", kube.certificate, "--flex-volume-plugin-dir", kube.directory + "/flex"], stderr=subprocess.DEVNULL)
     try:
         yield kubectl
     finally:
