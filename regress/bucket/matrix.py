@@ -98,8 +98,7 @@ def run_command(site: Site, state: str, kind: str, fault: str) -> int:
 
 def run(shape: str, state: str, kind: str, fault: str, site: Site) -> None:
     options, servers = SHAPES[shape]
-    site.launch(*options, "--checkpoint-interval=100ms", *["--scrub-interval=3s", "--history-retention=30s"] * (kind in DATA),
-                servers=servers)
+    site.launch(*options, "--checkpoint-interval=100ms", *["--scrub-interval=3s"] * (kind in DATA), servers=servers)
     target = site.urls[0 if shape == "catalog" or kind == "endpoints" else -1]
     early = site.copy(target) if shape == "catalog" else None
     old = fill(site, kind)

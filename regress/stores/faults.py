@@ -247,14 +247,12 @@ def follow_recover(site: Site) -> None:
 
 def notices(site: Site, name: str) -> None:
     """The control. This store does not sync, so t4 must repair it from the disks, or say that it is damaged."""
-    for server in site.servers:
-        server.options.append("--history-retention=1m")
     for _ in range(ROUNDS):
         cut_unsynced(site, f"{name}, power cut")
         if complaint := outcome_of_start(site):
             TAP.diag(complaint)
             follow_recover(site)
-        # The leader gives up lost history only after 20 checkpoint intervals, and its retention.
+        # The leader gives up lost history only after 20 checkpoint intervals.
         site.check(f"{name}, power cut", repair_seconds=300)
 
     if site.is_single:

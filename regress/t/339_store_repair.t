@@ -134,15 +134,8 @@ def long_gap(cluster):
     server.stop()
     fresh = single(cluster)
     TAP.equal(len(contents(fresh)), 5, "a checkpoint covers a long gap at once")
-    logged(fresh, "will be given up")
-    fresh.stop()
-    before = set(objects(cluster, "wal"))
-    run = command(cluster, "store", "repair")
-    TAP.ok(run.returncode == 1 and "--accept-loss" in run.stdout and first_kept_slot(cluster) == 0 and before <= set(objects(cluster, "wal")),
-           "t4 store repair keeps the history before the gap", run.stdout)
-    run = command(cluster, "store", "repair", "--accept-loss")
-    TAP.ok(run.returncode == 0 and first_kept_slot(cluster) > 0, "unless the operator accepts the loss", run.stdout)
-    check_store(cluster, fresh.start(), "a gap that lasts")
+    logged(fresh, "gave up the log")
+    check_store(cluster, fresh, "a gap that lasts")
 
 
 def segment_returns(cluster):
@@ -193,7 +186,6 @@ def checkpoint_objects(cluster):
     flip(older)
     flip(newest)
     assert not newest.read_bytes().startswith(good)
-    server.options.append("--history-retention=5s")
     server.start()
     logged(server, "will be given up")
     TAP.ok(newest.read_bytes().startswith(good), "the newest checkpoint object is written again")

@@ -21,7 +21,6 @@ from losstest import checkpoint, durable_put, run_cases, single, t4
 
 SCRUB = ("--scrub-interval=2s", "--scrub-rate=1GiB")
 OFTEN = "--checkpoint-interval=300ms"
-BRIEF = "--history-retention=5s"  # lost history is given up only after it
 
 
 def objects(folder, *kinds):
@@ -73,7 +72,7 @@ def archived(cluster):
 
 
 def archive(cluster):
-    """an archive and a fence below the floor are rebuilt; history that a later leader cannot rebuild expires"""
+    """an archive and a fence below the floor are rebuilt; a later leader gives up that history"""
     server = archived(cluster)
     for harm, kind in ((flip, "log"), (Path.unlink, "wal")):
         harm(objects(cluster.store.path, kind)[0])
@@ -81,8 +80,8 @@ def archive(cluster):
     assert "gave up" not in server.log()
     server.stop()
     remove(objects(cluster.store.path, "log", "wal"))
-    server.options.append(BRIEF)
     survives(cluster, server.start())
+    assert "gave up the log" in server.log()
 
 
 def built_in(_):
@@ -104,18 +103,18 @@ def branch(cluster):
     checkpoint(parent)
     parent.stop()
     t4("branch", "fork", "b", url(cluster))
-    child = single(cluster, "--branch=b", *SCRUB, OFTEN, BRIEF).start()
+    child = single(cluster, "--branch=b", *SCRUB, OFTEN).start()
     retry(child.client.call, "Maintenance/HashKV", api.HashKVRequest())  # waits for all files
     remove(objects(cluster.store.path, "sst"))
     becomes_whole(url(cluster))
     remove(objects(cluster.store.path, "run"))
-    wait_for("the repair", lambda: "wrote a new base" in child.log())
+    wait_for("the repair", lambda: "gave up" in child.log())
     survives(cluster, child, "--branch=b")
 
 
 def restored(cluster):
     """a lost restore is not undone"""
-    server = single(cluster, *SCRUB, OFTEN, BRIEF).start()
+    server = single(cluster, *SCRUB, OFTEN).start()
     checkpoint(server)
     server.client.put(b"undone")
     t4("restore", "--in-place", "--to-revision=2", "--endpoints=" + server.address)
@@ -131,7 +130,7 @@ def sleeper(cluster):
     keys.chmod(0o600)
     cluster.store.plain_url = "seal+" + cluster.store.plain_url
     seal = "--plugin-option=seal.key_file=%s" % keys
-    server = cluster.add("--fleet", seal, *SCRUB, OFTEN, BRIEF, "--sleep-after=2s", kind=FleetMember)
+    server = cluster.add("--fleet", seal, *SCRUB, OFTEN, "--sleep-after=2s", kind=FleetMember)
     server.start(wait=False)
     cluster.settle()
     folder = server.create("red", no_auth=True)["url"].split("file://")[1]

@@ -210,7 +210,7 @@ def repair(site):
         assert has_history()
         for lost in site.objects.list("log/") + [slot for slot in site.objects.list("wal/") if 0 < int(slot[4:]) < 60]:
             site.objects.delete(lost)
-        site.repair("--accept-loss")
+        site.repair()
         assert not has_history()
         standby.await_manifest()
         assert site.repair("--force", *copy) == 0 and has_history()

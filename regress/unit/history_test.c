@@ -503,8 +503,7 @@ test_a_long_history_of_one_key(void **state)
     base = &lead_manifest(&l)->newest.run[lead_manifest(&l)->newest.n_runs - 1];
     run_key(key, base->sha256, base->term, base->index);
     lose_all(&l, key);
-    assert_int_equal(repair_step(l.checkpointer, REPAIR_BY_HAND, &(struct error){0}),
-                     T4_OK);
+    assert_int_equal(repair_step(l.checkpointer, true, &(struct error){0}), T4_OK);
     assert_true(assert_all_can_be_read(&l, &c) > SST_OBJECT_MAX);
 
     write_hot_runs(&l, &c, 3);

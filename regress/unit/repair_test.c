@@ -381,12 +381,6 @@ repair(struct site *s)
 }
 
 static void
-end_retention(struct site *s)
-{
-    s->lead.checkpointer->options.set.retention_ns = 0;
-}
-
-static void
 repair_fails(struct site *s, const char *control)
 {
     lead_control(&s->lead, control);
@@ -616,17 +610,6 @@ give_up(const struct hopeless *h, enum harm how)
 
     harm(&s, key, how, &body);
     scrub_all(&s);
-    /* The intact history around it stays for its retention. */
-    for (unsigned looks = 0; looks < 3; looks++, skipped_ns += WAIT_NS)
-        succeeds(repair(&s));
-    assert_int_equal(manifest(&s)->counter, counter);
-    put(&s, key, &body);
-    succeeds(repair(&s));
-    assert_repaired(&s);
-
-    end_retention(&s);
-    harm(&s, key, how, &body);
-    scrub_all(&s);
     since = env_now_ns(&env);
     for (unsigned looks = 0; manifest(&s)->counter == counter; looks++) {
         assert_in_range(looks, 0, 10);
@@ -733,7 +716,6 @@ test_the_engine_gives_a_new_base(void **state)
         uint64_t counter;
 
         site_open(&s, WITH_ENGINE);
-        end_retention(&s);
         counter = manifest(&s)->counter;
         while (count_objects(s.lead.store, "sst/") > 0)
             harm_nth(&s, "sst/", 0, REMOVED, NULL);

@@ -548,17 +548,13 @@ refill_objects(struct recovery_plan *p)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
     else if (check->problems > 0 && lead_is_vacant(p, own_database(p->primary)) &&
-             needs_checkpoint(p) && !has_gone_hosted(p)) {
-        bool force = !own_database(p->primary)->lock.released;
-        struct plan_step *s =
-            refill_repair(p, p->primary, NULL, force,
+             needs_checkpoint(p) && !has_gone_hosted(p))
+        step_loses(
+            refill_repair(p, p->primary, NULL, !own_database(p->primary)->lock.released,
                           "Rebuild the lost objects from the rest of the store. If a "
-                          "problem is left, choose a backup with --keep.");
-
-        if (!force)
-            step_word(p, s, "--accept-loss");
-        step_loses(s, NULL, "the history that needs an object which cannot be rebuilt");
-    } else
+                          "problem is left, choose a backup with --keep."),
+            NULL, "the history that needs an object which cannot be rebuilt");
+    else
         return false;
     return true;
 }

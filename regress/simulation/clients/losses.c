@@ -19,9 +19,7 @@
 #define SELF_REPAIR_NS MINUTE
 #define COMMAND_REPAIR_NS (2 * MINUTE) /* without other faults */
 #define HISTORY_WAIT_NS                                                                  \
-    (22 * MINUTE +                                                                       \
-     2 * world                                                                           \
-             .history_retention_ns) /* before a leader gives up what it cannot rebuild */
+    (22 * MINUTE) /* before a leader gives up what it cannot rebuild */
 
 struct loss {
     bool is_alone;        /* the other faults pause */

@@ -718,10 +718,8 @@ checkpointer_make_room(const struct checkpointer_options *options, struct error 
 }
 
 t4_status
-checkpointer_repair(const struct checkpointer_options *options, bool accepts_loss,
-                    struct error *error)
+checkpointer_repair(const struct checkpointer_options *options, struct error *error)
 {
-    enum repair_mode mode = accepts_loss ? REPAIR_ACCEPTING_LOSS : REPAIR_BY_HAND;
     struct checkpointer *c = checkpointer_new(options);
     t4_status status = open_log(c, error);
 
@@ -729,10 +727,10 @@ checkpointer_repair(const struct checkpointer_options *options, bool accepts_los
         const struct manifest_object *m = objectlog_manifest(c->log);
 
         c->mark.place = m->newest.place;
-        status = repair_step(c, mode, error);
+        status = repair_step(c, true, error);
         if (status == T4_E_CORRUPT && c->repair.gap.next_slot == 0 &&
             publish_without_damaged(c, error) == T4_OK)
-            status = repair_step(c, mode, error);
+            status = repair_step(c, true, error);
     }
     checkpointer_free(c);
     return status;
@@ -744,7 +742,7 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
     if (work & WORK_OPEN)
         return open_log(c, error);
     if (work & WORK_REPAIR)
-        return repair_step(c, REPAIR_BY_LEADER, error);
+        return repair_step(c, false, error);
     if (work & WORK_ARCHIVE)
         return archive_step(c, error);
     if (work & WORK_CHECKPOINT)

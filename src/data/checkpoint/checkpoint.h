@@ -158,12 +158,12 @@ struct checkpointer *checkpointer_new(const struct checkpointer_options *options
 t4_status checkpointer_make_room(const struct checkpointer_options *options,
                                  struct error *error);
 /*
- * Reads the whole store of a database that nobody leads, rebuilds what it can, and may give up
+ * Reads the whole store of a database that nobody leads, rebuilds what it can, and gives up
  * the history that is lost.  CORRUPT: the newest checkpoint stays incomplete.  It does not
  * look at the raw slots after that checkpoint.
  */
 t4_status checkpointer_repair(const struct checkpointer_options *options,
-                              bool accepts_loss, struct error *error);
+                              struct error *error);
 /* `mark`: the current end of the chain. */
 void checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark);
 void checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark);

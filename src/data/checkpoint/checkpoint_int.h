@@ -360,9 +360,6 @@ struct checkpoint_lag {
 /* Something that every look since then has found lost. */
 struct lasting_loss {
     uint64_t id, since_ns;
-    uint64_t
-        retry_age_ns; /* at this age, rebuilds that seemed hopeless are tried again */
-    bool is_expired;  /* the intact history that would go with it need not be kept */
 };
 
 #define REPORTED_SLOTS_MAX 32u
@@ -590,8 +587,6 @@ void window_explain(struct checkpointer *c, const struct window *w, t4_status st
  * on the list, so it must come off with age like any other.
  */
 void publish_retirement_of_damaged(struct checkpointer *c);
-/* How many must go to keep the history within its share of the disk. */
-uint32_t checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m);
 
 /* The same for t4 gc, as far as the retention allows, and even in a store that refuses all writes. */
 [[nodiscard]] t4_status publish_retirement_by_hand(struct collector *g,
@@ -604,10 +599,9 @@ struct repair_pass {
     struct checkpointer *c;
     struct repair_reports reports;
     uint64_t began_ns;
-    bool is_manual;    /* read everything */
-    bool accepts_loss; /* the operator does, so wait for nothing */
-    bool is_final;     /* a wait has ended, so this pass may give something up */
-    bool yields;       /* it has stopped early, to let other work run */
+    bool is_manual; /* read everything, and wait for nothing */
+    bool is_final;  /* a wait has ended, so this pass may give something up */
+    bool yields;    /* it has stopped early, to let other work run */
     struct buffer object;
 
     struct file_set listed;        /* the files in the store */
@@ -619,7 +613,6 @@ struct repair_pass {
 
     struct lasting_loss *loss;
     size_t n_losses;
-    struct window window;        /* measured at the first loss */
     struct error pending;        /* a loss that must wait; status OK: none */
     struct manifest_object next; /* without what is given up */
     bool drops_restore;
@@ -628,20 +621,15 @@ struct repair_pass {
 
 /* repair.c.  This kind of work has met damage. */
 void repair_suspect(struct checkpointer *c, unsigned work);
-enum repair_mode { REPAIR_BY_LEADER, REPAIR_BY_HAND, REPAIR_ACCEPTING_LOSS };
-t4_status repair_step(struct checkpointer *c, enum repair_mode mode, struct error *error);
+t4_status repair_step(struct checkpointer *c, bool is_manual, struct error *error);
 /* Waits until the chain has this entry.  An idle database logs an empty one for it. */
 t4_status repair_await_entry(struct checkpointer *c, uint64_t index, struct error *error);
 void repair_state_free(struct repair_state *r);
 /* CORRUPT: it is too long, fails its seal, or neither a read nor a listing finds it. */
 t4_status repair_fetch(struct checkpointer *c, const char *key, size_t limit,
                        struct buffer *object, struct error *error);
-/*
- * Notes a loss.  A pass that does not note the same id restarts its wait.  Giving it up would also
- * cost intact history, up to the checkpoint of `until_ms`.
- */
-bool repair_may_give_up(struct repair_pass *p, uint64_t id, uint64_t until_ms,
-                        const struct error *why);
+/* Notes a loss.  A pass that does not note the same id restarts its wait. */
+bool repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why);
 /* repair_log.c.  Sets repair.gap, and describes that in *why. */
 t4_status repair_log(struct repair_pass *p, struct error *why, struct error *error);
 /* repair_runs.c.  CORRUPT: the checkpoint stays incomplete. */

@@ -334,7 +334,7 @@ cut_log(struct checkpointer *c, struct manifest_object *next, bool *changed,
  * Returns how many checkpoints must go for the history to fit its share of the disk.  This
  * assumes that they are of equal size; the next round measures again.
  */
-uint32_t
+static uint32_t
 checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m)
 {
     uint64_t kept = c->collector.result.kept_bytes, limit = c->space.history_bytes;

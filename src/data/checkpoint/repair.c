@@ -4,8 +4,8 @@
  * Whatever a hash proves is written again at once.  If that does not restore the present
  * state, a new checkpoint does: from the local log, or with a base from the engine.  None of
  * this harms a store that only seemed to miss an object.  Giving up history would, so that
- * waits until the loss has lasted (I8), and the retention has ended too.  It is a swap of the
- * manifest, which fails if another server leads.
+ * waits until the loss has lasted (I8).  It is a swap of the manifest, which fails if another
+ * server leads.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -103,39 +103,21 @@ wait_ns(const struct checkpointer *c)
 static bool
 has_lasted(const struct repair_pass *p, const struct lasting_loss *loss)
 {
-    return loss->is_expired && p->began_ns - loss->since_ns >= wait_ns(p->c);
-}
-
-/* A loss blocks other work, so it must not outlast a need for room, or hold up t4 forget. */
-static bool
-is_expired(struct repair_pass *p, uint64_t until_ms)
-{
-    struct checkpointer *c = p->c;
-    struct window *w = &p->window;
-
-    if (p->n_losses == 0 && window_measure(c, w, &(struct error){}) != T4_OK)
-        w->end_ms = 0;
-    return until_ms + w->length_ms <= w->end_ms || c->store_is_full ||
-           checkpoints_over_limit(c, objectlog_manifest(c->log)) > 0 ||
-           (c->failing & WORK_FORGET) != 0;
+    return p->began_ns - loss->since_ns >= wait_ns(p->c);
 }
 
 bool
-repair_may_give_up(struct repair_pass *p, uint64_t id, uint64_t until_ms,
-                   const struct error *why)
+repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why)
 {
     const struct repair_state *r = &p->c->repair;
-    struct lasting_loss loss = {id, p->began_ns, wait_ns(p->c), false};
+    struct lasting_loss loss = {id, p->began_ns};
 
-    if (p->is_manual)
-        return p->accepts_loss;
     for (size_t i = 0; i < r->n_losses; i++)
         if (r->loss[i].id == id)
             loss = r->loss[i];
-    loss.is_expired = is_expired(p, until_ms);
     p->loss = mem_realloc(p->loss, (p->n_losses + 1) * sizeof loss);
     p->loss[p->n_losses++] = loss;
-    if (p->is_final && has_lasted(p, &loss))
+    if (p->is_manual || (p->is_final && has_lasted(p, &loss)))
         return true;
     p->pending = *why;
     return false;
@@ -223,10 +205,9 @@ checkpoint_anew(struct checkpointer *c, bool has_new_base, struct error *error)
 
 /* --- giving up ---------------------------------------------------------------------- */
 
-/* Lets the log begin at the oldest checkpoint that covers the gap.  With `why`, that may wait. */
+/* Lets the log begin at the oldest checkpoint that covers the gap. */
 static t4_status
-cut_log_after(struct repair_pass *p, uint64_t gap_end, const struct error *why,
-              struct error *error)
+cut_log_after(struct repair_pass *p, uint64_t gap_end, struct error *error)
 {
     struct manifest_object *m = &p->next;
     struct checkpoint_object after = m->newest, o;
@@ -240,8 +221,7 @@ cut_log_after(struct repair_pass *p, uint64_t gap_end, const struct error *why,
         else if (status != T4_OK && status != T4_E_CORRUPT)
             return status;
     }
-    if (after.place.next_slot < m->archive.next_slot ||
-        (why != nullptr && !repair_may_give_up(p, gap_end, after.time_ms, why)))
+    if (after.place.next_slot < m->archive.next_slot)
         return T4_OK;
     m->archive = after.place;
     if (m->floor.next_slot <= m->archive.next_slot)
@@ -314,9 +294,10 @@ run_pass(struct repair_pass *p, struct error *error)
     if (status == T4_OK && p->reports.checkpoints)
         status = repair_older_checkpoints(p, error);
     if (status == T4_OK && p->drops_restore)
-        status = cut_log_after(p, 0, nullptr, error);
-    if (status == T4_OK && gap->next_slot != 0)
-        status = cut_log_after(p, gap->next_slot, &gap_why, error);
+        status = cut_log_after(p, 0, error);
+    if (status == T4_OK && gap->next_slot != 0 &&
+        repair_may_give_up(p, gap->next_slot, &gap_why))
+        status = cut_log_after(p, gap->next_slot, error);
     return status == T4_OK ? give_up(p, error) : status;
 }
 
@@ -332,16 +313,8 @@ begin_pass(struct repair_pass *p)
     r->reports = (struct repair_reports){0};
     r->due_ns = UINT64_MAX;
     mutex_unlock(&c->lock);
-    for (size_t i = 0; i < r->n_losses; i++) {
-        struct lasting_loss *loss = &r->loss[i];
-
-        p->is_final |= has_lasted(p, loss);
-        /* Their sources may have been rebuilt or restored since. */
-        if (p->began_ns - loss->since_ns >= loss->retry_age_ns) {
-            loss->retry_age_ns *= 2;
-            file_set_free(&r->hopeless);
-        }
-    }
+    for (size_t i = 0; i < r->n_losses; i++)
+        p->is_final |= has_lasted(p, &r->loss[i]);
     p->is_final &= c->options.filling == NULL || !c->options.filling(c->options.arg);
     p->reports.raw_slots |= p->is_manual;
     p->reports.checkpoints |= r->n_losses > 0 || p->is_manual;
@@ -375,8 +348,7 @@ end_pass(struct repair_pass *p)
     bool waits = p->pending.status != T4_OK;
 
     if (waits && r->n_losses == 0)
-        LOG_WARN("a part of the history cannot be rebuilt, and will be given up when its "
-                 "retention ends",
+        LOG_WARN("a part of the history cannot be rebuilt, and will be given up",
                  "reason", p->pending.message, "hint",
                  "restore the object to keep all history", NULL);
     mem_free(r->loss);
@@ -396,14 +368,13 @@ end_pass(struct repair_pass *p)
 }
 
 t4_status
-repair_step(struct checkpointer *c, enum repair_mode mode, struct error *error)
+repair_step(struct checkpointer *c, bool is_manual, struct error *error)
 {
     struct repair_pass *p = mem_zalloc(sizeof *p);
     t4_status status;
 
     p->c = c;
-    p->is_manual = mode != REPAIR_BY_LEADER;
-    p->accepts_loss = mode == REPAIR_ACCEPTING_LOSS;
+    p->is_manual = is_manual;
     begin_pass(p);
     status = run_pass(p, error);
     if (status == T4_OK)

@@ -344,8 +344,8 @@ repair_older_checkpoints(struct repair_pass *p, struct error *error)
 
         if (status != T4_OK && status != T4_E_CORRUPT)
             return status;
-        if (status == T4_OK || !repair_may_give_up(p, get_u64be(m->checkpoint[i].sha256),
-                                                   m->checkpoint[i - 1].time_ms, error))
+        if (status == T4_OK ||
+            !repair_may_give_up(p, get_u64be(m->checkpoint[i].sha256), error))
             continue;
         /* Nothing from before a restore may outlast its checkpoint: see retire.c. */
         if (checkpoint_is_restored(&m->checkpoint[i])) {

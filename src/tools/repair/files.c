@@ -136,15 +136,8 @@ note_replaced_archive(struct repair *r, struct fault *f, struct error *error)
     return status;
 }
 
-/* With --force, the new manifest has already left out what lies before a gap. */
-static bool
-accepts_loss(const struct repair *r)
-{
-    return r->options->set->lead.accept_loss || r->options->force;
-}
-
 static t4_status
-rebuild(struct repair *r, bool *keeps_history, struct error *error)
+rebuild(struct repair *r, struct error *error)
 {
     struct buffer before = r->faults;
     struct fault *f;
@@ -154,9 +147,8 @@ rebuild(struct repair *r, bool *keeps_history, struct error *error)
                                        .address = REPAIR_ADDRESS,
                                        .timeout_ns = r->options->set->lead.timeout_ns,
                                        .term = r->manifest.term},
-        accepts_loss(r), error);
+        error);
 
-    *keeps_history = status == T4_OK && !accepts_loss(r);
     r->faults = (struct buffer){0};
     if (status == T4_OK || status == T4_E_CORRUPT)
         status = repair_find_faults(r, error);
@@ -180,14 +172,13 @@ t4_status
 repair_files(struct repair *r, struct error *error)
 {
     t4_status status = repair_find_faults(r, error);
-    bool keeps_history = false;
     const struct fault *f;
 
     if (status == T4_OK && r->faults.len > 0)
         status = repair_chain(r, error);
     if (status == T4_OK && r->faults.len > 0 && !may_have_leader(r) &&
         !r->options->dry_run)
-        status = rebuild(r, &keeps_history, error);
+        status = rebuild(r, error);
     if (status != T4_OK)
         return status;
     EACH (f, r->faults)
@@ -200,12 +191,8 @@ repair_files(struct repair *r, struct error *error)
             "gone, start another one, or add --force",
             r->lock.address);
     else if (r->has_losses && r->options->dry_run)
-        repair_tell(r, REPAIR_NOTE, "a repair would try to rebuild these objects, and %s",
-                    accepts_loss(r) ? "give up any history that it cannot"
-                                    : "keep the history around any that it cannot");
-    else if (r->has_losses && keeps_history)
         repair_tell(r, REPAIR_NOTE,
-                    "the history around the lost objects was kept; restore them, or add "
-                    "--accept-loss to give it up");
+                    "a repair would try to rebuild these objects, and give up any "
+                    "history that it cannot");
     return T4_OK;
 }
