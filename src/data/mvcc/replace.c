@@ -63,6 +63,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
     previous_clear(&m->previous);
     if (m->job.flushing != NULL)
         memtable_unref(m->job.flushing);
+    buffer_clear(&m->job.tidy_from);
     m->job.flushing = NULL;
     m->job.flush_stuck = m->job.compacting = m->job.compaction_next = false;
     m->active = memtable_new(m->options.memtable_bytes, m->hash_seed, m->options.pool);
