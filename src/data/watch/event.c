@@ -19,7 +19,7 @@ struct event {
     struct watch_hub *hub;
     int type;
     struct key_value kv;
-    bool unread; /* kv only has key and mod_revision so far */
+    bool is_scanned; /* kv.value points into the reader, which has the whole range */
     /* Without and with the previous key value; NULL: not needed yet. */
     struct block *encoded[2];
     t4_status status; /* from reading values */
@@ -73,17 +73,19 @@ set_version(struct key_value *kv, const struct version *v)
  * compacted.
  */
 static t4_status
-previous(struct watch_hub *h, const struct key_value *kv, struct key_value *prev)
+previous(const struct event *e, struct key_value *prev)
 {
+    struct watch_hub *h = e->hub;
+    const struct key_value *kv = &e->kv;
     struct version v;
     t4_status status;
 
     /* Fetch before reading: a reader does not see what arrives after it began. */
-    if (!(h->reading && h->reads_all) && h->options.fetch != NULL &&
-        !mvcc_is_complete(h->options.mvcc))
-        h->options.fetch(h->options.fetch_arg, kv->key, kv->mod_revision - 1);
-    if (h->reading && !h->reads_all)
+    if (!e->is_scanned && !(h->reading && h->reads_all)) {
+        if (h->options.fetch != NULL && !mvcc_is_complete(h->options.mvcc))
+            h->options.fetch(h->options.fetch_arg, kv->key, kv->mod_revision - 1);
         events_end_slice(h); /* this reader began before the fetch */
+    }
     status = read_version(h, kv->key, kv->mod_revision - 1, true, &v);
     if (status != T4_OK)
         return status;
@@ -106,7 +108,6 @@ read_value(struct event *e)
     struct version v;
     t4_status status = read_version(e->hub, kv->key, kv->mod_revision, false, &v);
 
-    e->unread = false;
     if (status == T4_E_NOTFOUND ||
         (status == T4_OK &&
          (v.stamp != (uint64_t)kv->mod_revision || v.flags & VERSION_TOMBSTONE)))
@@ -132,14 +133,12 @@ encoded(struct event *e, bool with_previous)
     struct key_value prev;
     bool has = false;
 
-    if (e->unread)
-        e->status = read_value(e);
     with_previous = with_previous && may_have_previous(e);
     b = &e->encoded[with_previous];
     if (*b != NULL)
         return *b;
     if (with_previous) {
-        t4_status status = previous(e->hub, &e->kv, &prev);
+        t4_status status = previous(e, &prev);
 
         has = status == T4_OK;
         if (status != T4_OK && status != T4_E_NOTFOUND)
@@ -231,9 +230,10 @@ give_out(struct event *e, struct watch_index *ix, struct error *error)
 /* Also precedes the put of a key that its revision has deleted first, which stores only the put. */
 static t4_status
 give_deletion(struct watch_hub *h, struct watch_index *ix, struct t4_slice key,
-              int64_t revision, struct error *error)
+              int64_t revision, bool is_scanned, struct error *error)
 {
     struct event e = {.hub = h,
+                      .is_scanned = is_scanned,
                       .type = WIRE_EVENT_DELETE,
                       .kv = {.key = key, .mod_revision = revision}};
 
@@ -270,7 +270,7 @@ events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice byt
                                   .version = m.version,
                                   .lease = m.lease};
         if (m.flags & MUTATION_RECREATES)
-            status = give_deletion(h, ix, m.key, entry.revision, error);
+            status = give_deletion(h, ix, m.key, entry.revision, false, error);
         if (status == T4_OK)
             status = give_out(&e, ix, error);
         if (status != T4_OK)
@@ -307,22 +307,21 @@ t4_status
 events_of_version(struct watch_hub *h, struct watch_index *ix, struct t4_slice key,
                   int64_t revision, bool deleted, struct error *error)
 {
-    struct event e = {
-        .hub = h, .type = WIRE_EVENT_PUT, .kv = {.key = key, .mod_revision = revision}};
+    struct event e = {.hub = h,
+                      .type = WIRE_EVENT_PUT,
+                      .kv = {.key = key, .mod_revision = revision},
+                      .is_scanned = true};
 
     if (deleted)
-        return give_deletion(h, ix, key, revision, error);
+        return give_deletion(h, ix, key, revision, true, error);
     e.status = read_value(&e);
     if (e.status == T4_OK && !may_have_previous(&e)) {
-        bool reads_all = h->reads_all;
-        t4_status status = previous(h, &e.kv, &(struct key_value){});
+        t4_status status = previous(&e, &(struct key_value){});
 
-        if (status == T4_OK && give_deletion(h, ix, key, revision, error) != T4_OK)
+        if (status == T4_OK && give_deletion(h, ix, key, revision, true, error) != T4_OK)
             return error->status;
         if (status != T4_OK && status != T4_E_NOTFOUND)
             e.status = status;
-        e.unread =
-            e.status == T4_OK && !reads_all; /* previous() has replaced the reader */
     }
     return give_out(&e, ix, error);
 }

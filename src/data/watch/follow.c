@@ -112,7 +112,7 @@ follow_place(struct watch_hub *h, struct watcher *w, enum watcher_place place)
     if (place == PLACE_SYNCED) {
         watch_index_add(&h->synced, w);
         if (w->stream->eager_link != NULL)
-            h->announced = 0;
+            h->announced = w->stream->answered = 0;
         return;
     }
     if (place == PLACE_BELOW) { /* first come, first served */
