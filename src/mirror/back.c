@@ -306,6 +306,13 @@ skipped(const struct run *r, struct error *error)
     return needs_snapshot(error);
 }
 
+static bool
+is_put_again(Mvccpb__Event *const *events, size_t i, size_t n)
+{
+    return i + 1 < n && slice_equal(remote_key_value(events[i]->kv).key,
+                                    remote_key_value(events[i + 1]->kv).key);
+}
+
 static t4_status
 repeat(struct run *r, Mvccpb__Event *const *events, size_t n, struct error *error)
 {
@@ -314,6 +321,14 @@ repeat(struct run *r, Mvccpb__Event *const *events, size_t n, struct error *erro
 
     if (status != T4_OK)
         return status;
+    for (size_t i = 0; i < n; i++)
+        if (is_put_again(events, i, n)) {
+            error_set(error, T4_E_UNSUPPORTED,
+                      "revision %" PRId64
+                      " deletes a key and puts it again, which etcd refuses",
+                      r->received);
+            return needs_snapshot(error);
+        }
     status = send_events(r, events, n, error);
     if (status == T4_E_NOTFOUND) { /* a lease */
         for (size_t i = 0; i < n; i++)
@@ -352,6 +367,8 @@ compare(struct run *r, Mvccpb__Event *const *events, size_t n, struct error *err
         struct key_value ours = remote_key_value(events[i]->kv), theirs = {0};
         bool same;
 
+        if (is_put_again(events, i, n))
+            continue;
         q.key = events[i]->kv->key;
         if (REMOTE_ASK(r->b->etcd, "KV/Range", &q, range, &response, error) != T4_OK)
             return error->status;

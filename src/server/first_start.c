@@ -64,7 +64,8 @@ first_start_refuse_etcd(const struct run_options *o, struct error *error)
         error,
         "nothing was changed, so etcd can start again. To migrate, "
         "start t4 on an empty directory, with --mirror for a "
-        "running etcd or with --from-snapshot for its snapshot. If etcd's "
+        "running etcd, or --from-snapshot and --keep-revisions for a stopped one. If "
+        "etcd's "
         "etcdutl has just restored it, start one member with "
         "--from-snapshot=%s/member/snap/db --skip-hash-check%s, and any others "
         "with empty directories, all with the same new, empty --object-store",
