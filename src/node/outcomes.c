@@ -72,6 +72,14 @@ needs_keys(const struct outcome *o)
             (r->op == NODE_PUT && r->put.prev_kv));
 }
 
+/* As much as a leader grants to a delete. */
+static uint64_t
+memory_limit(const struct core *c)
+{
+    return usage_limit(usage_clients(c->usage, c->options.guest), USAGE_WORK_MEMORY) / 2 *
+           3;
+}
+
 /* Triggers change what is written, but never the response, so they need not run. */
 static enum etcd_error
 evaluate_again(const struct evaluation *e, const struct outcome *o)
@@ -79,9 +87,7 @@ evaluate_again(const struct evaluation *e, const struct outcome *o)
     struct core *c = e->core;
     struct node_request *r = o->request;
     struct response_header header = core_header(c, o->revision_before);
-    struct budget fixed = {
-        .max_bytes =
-            usage_limit(usage_clients(c->usage, c->options.guest), USAGE_WORK_MEMORY)};
+    struct budget fixed = {.max_bytes = memory_limit(c)};
     struct mvcc_reader reader;
     enum etcd_error error = etcd_read_error(mvcc_read_begin(c->mvcc, &reader));
     struct txn *t;
@@ -98,8 +104,8 @@ evaluate_again(const struct evaluation *e, const struct outcome *o)
     return error;
 }
 
-/* [lock], which it releases meanwhile. */
-static void
+/* [lock], which it releases meanwhile.  Returns the bytes of the response. */
+static uint64_t
 build(struct evaluation *e, struct outcome *o, bool has_keys)
 {
     struct outcomes *all = &e->outcomes;
@@ -108,15 +114,20 @@ build(struct evaluation *e, struct outcome *o, bool has_keys)
     o->is_building = true;
     mutex_unlock(&all->lock);
     is_built = has_keys && evaluate_again(e, o) == ETCD_OK;
-    if (!has_keys)
-        LOG_INFO(HIDDEN_MESSAGE, "reason", "this server has not loaded their keys yet",
-                 NULL);
+    if (!is_built)
+        LOG_INFO(
+            HIDDEN_MESSAGE, "reason",
+            has_keys
+                ? "this server has too little memory for them, or cannot read its engine"
+                : "this server has not loaded their keys yet",
+            NULL);
     mutex_lock(&all->lock);
     o->is_building = false;
     o->has_response = is_built;
     if (!is_built)
         decide(e, o, OUTCOME_HIDDEN, o->index);
     condition_broadcast(&all->built);
+    return o->request->response.length;
 }
 
 /* [lock] The leader's response will probably still come, but nothing guarantees that. */
@@ -124,6 +135,7 @@ static void
 build_all(struct evaluation *e)
 {
     struct outcomes *all = &e->outcomes;
+    uint64_t bytes = 0;
 
     for (uint32_t i = 0; i < OUTCOME_LISTS; i++)
         for (struct outcome *o = all->list[i].first; o != NULL;) {
@@ -132,8 +144,10 @@ build_all(struct evaluation *e)
                 o = all->list[i].first; /* it may have ended */
                 continue;
             }
-            if (needs_keys(o)) /* the role must not wait for the store */
-                build(e, o, filling_is_complete(e->filling));
+            if (needs_keys(o) && bytes > memory_limit(e->core))
+                decide(e, o, OUTCOME_HIDDEN, o->index);
+            else if (needs_keys(o)) /* the role must not wait for the store */
+                bytes += build(e, o, filling_is_complete(e->filling));
             o = o->next;
         }
 }

@@ -8,6 +8,7 @@
  */
 #include "base/memory.h"
 #include "base/trace/trace.h"
+#include "base/usage/usage.h"
 #include "format/jump.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
@@ -46,6 +47,11 @@ doubt_begin(struct router *t, struct service_request *r)
 static void
 succeed(struct service_request *r)
 {
+    if (r->node.response.length > RELAYED_BYTES_ASSURED &&
+        !usage_has_room(r->node.account, USAGE_RESPONSE_MEMORY, 1)) {
+        route_lose(r->service->router, r); /* its client does not read what it has */
+        return;
+    }
     metric_add(r->service->metrics, METRIC_FORWARDED_REBUILT, 1);
     if (r->op == SERVICE_SCRIPT && r->script.sent_as != SERVICE_SCRIPT)
         service_answer_as_put(r);
