@@ -321,7 +321,7 @@ make_segment(struct buffer *out)
             e.origin = (struct origin){.via = (uint8_t)chance(3),
                                        .user = slice_of("user", chance(5)),
                                        .name = slice_of("name", chance(5))};
-            e.origin.id = (struct write_id){chance(2), chance(1000)};
+            e.origin.id = (struct write_id){.sender = chance(2), .serial = chance(1000)};
             e.result = slice_of("result", chance(7));
             buffer_clear(&entry);
             entry_encode_head(&entry, &e);
