@@ -99,7 +99,7 @@ def command(*words, binary=None):
     """Runs a t4 with the plugins beside it; returns the completed process."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("T4_")}
     return subprocess.run([binary or t4test.T4.binary, *words], capture_output=True, text=True,
-                          env=environment, timeout=60)
+                          env=environment, timeout=600 if t4test.EXHAUSTIVE else 60)
 
 
 class Release:

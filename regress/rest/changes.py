@@ -43,7 +43,7 @@ def request(operation: Json) -> Json:
     """The parameters and the body as one schema."""
     body = operation.get("requestBody", {})
     return {"properties": {f"{p['in']} {p['name']}": p["schema"] for p in operation["parameters"]} | {"body": content(body)},
-            "required": [p["name"] for p in operation["parameters"] if "required" in p] + ["body"] * ("required" in body)}
+            "required": [p["name"] for p in operation["parameters"] if "required" in p]}
 
 
 def responses(document: Json, operation: Json) -> Json:
@@ -76,5 +76,7 @@ def breaking(before: Json, after: Json) -> Iterator[str]:
             continue
         if ACCESS.index(new["x-t4-access"]) > ACCESS.index(old["x-t4-access"]):
             yield where + " needs more rights"
+        if "required" in new.get("requestBody", {}) and "required" not in old.get("requestBody", {}):
+            yield where + " without a body"
         yield from compare(where, request(old), request(new), True)
         yield from compare(where, responses(before, old), responses(after, new), False)
