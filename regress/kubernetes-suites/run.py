@@ -155,7 +155,7 @@ def words_of(text: str) -> tuple[str, ...]:
 
 
 def report(suites: Suites, tests: dict[str, list[Test]]) -> bool:
-    """Returns whether there is no fault."""
+    """Prints the results. Returns True if the tests found no faults."""
     verdicts = {test: suites.verdicts.get(str(test), "not run") for some in tests.values() for test in some}
     rows = {package: Counter(verdicts[test] for test in some) for package, some in tests.items() if some}
     rows["all"] = Counter(verdicts.values())

@@ -28,8 +28,8 @@ enum origin_via {
 
 /* Lets a follower find the write that it has forwarded in the log (node/outcome.h). */
 struct write_id {
-    uint64_t
-        sender; /* drawn each time a follower opens the database; 0: there is no id */
+    /* A follower picks a new one each time it opens the database.  0 means no id. */
+    uint64_t sender;
     uint64_t serial;
     uint64_t term;  /* the only one in which it may be logged */
     bool is_cutoff; /* not a write: none up to this serial may be logged after it */
