@@ -177,6 +177,10 @@ def three_members():
            "the fence holds on every member, even one that was down")
     TAP.ok(second.reaches("disconnected", "has taken over") and second.command("mirror", "promote").returncode == 1,
            "a second mirror cannot take over too")
+    used = t4.client.put(b"later").header.revision
+    t4test.kill_together(members)
+    TAP.ok(until(lambda: second.command("mirror", "promote", "--force").returncode == 0) and
+           second.client.put(b"later").header.revision > used, "by force it can, but it repeats no revision")
 
 
 with storetest.DirStore() as directory:

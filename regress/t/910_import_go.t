@@ -39,7 +39,7 @@ def matches_go(name, client):
 def folders():
     for name, *flags in (("log",), ("failover",), ("branch", "--ancestor=parent")):
         with t4test.T4() as server:
-            report("import", name, "--data-dir=" + server.data_dir, *flags)
+            report("import", name, "--keep-revisions", "--data-dir=" + server.data_dir, *flags)
             client = Client(server.start().address)
             revision = matches_go(name, client)
             if name == "log":
@@ -54,7 +54,7 @@ def sealed():
     Path("seal.keys").write_text("first:" + "3c" * 32 + "\n")
     target = ["--object-store=file://%s/sealed" % os.getcwd(),
               "--object-store-encryption-key-file=" + os.path.abspath("seal.keys")]
-    report("import", "encrypted", "--source-key-file=encrypted.key", *target)
+    report("import", "encrypted", "--keep-revisions", "--source-key-file=encrypted.key", *target)
     TAP.equal(run("verify", target[0])[0], 1, "a sealed target is unreadable without its key")
     with t4test.T4(target) as server:
         matches_go("encrypted", Client(server.start().address))
@@ -122,7 +122,7 @@ def overlapping_terms():
 def interruptions(source, target):
     source.objects.update({"some/prefix/" + str(path.relative_to("collected")): path.read_bytes()
                            for path in Path("collected").rglob("*") if path.is_file()})
-    words = ["import", "fault+s3://bucket/some/prefix", "--progress", "--object-store-timeout=5m", *target.options(),
+    words = ["import", "fault+s3://bucket/some/prefix", "--keep-revisions", "--progress", "--object-store-timeout=5m", *target.options(),
              "--s3-endpoint=" + source.url, "--s3-region=us-east-1"]
     keys = {"T4_S3_ACCESS_KEY_ID": ID, "T4_S3_SECRET_ACCESS_KEY": SECRET}
 

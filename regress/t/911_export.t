@@ -57,8 +57,13 @@ def round_trip():
                       [6, 6, 1, 2, 2], form + ": the report counts the content")
             TAP.equal(os.stat(form).st_mode & 0o777, 0o600, form + ": only the owner can read it")
             with t4test.T4() as copy:
-                report("import", form, "--data-dir=" + copy.data_dir)
+                report("import", form, "--keep-revisions", "--data-dir=" + copy.data_dir)
                 TAP.equal(state(copy.start()), want, form + ": the copy has the history, leases, users and scripts")
+        later = client.put(b"b", b"after the export").header.revision
+        with t4test.T4() as copy:
+            said = report("import", "ndjson", "--no-users", "--data-dir=" + copy.data_dir)
+            TAP.ok(Client(copy.start().address).put(b"b").header.revision == said["new_revision"] + 1 > later,
+                   "by default, the copy uses no revision of its source's later writes", said)
         refuses(TAP, "a used data directory is refused", "is not empty",
                 "import", "ndjson", "--data-dir=" + server.data_dir)
 
@@ -85,7 +90,7 @@ def through_etcd():
         TAP.ok(copy.start(wait=False).wait() != 0 and "is not finished" in copy.log(),
                "no server starts after a failed import", copy.log())
         with open("etcd.ndjson") as lines:
-            report("import", "-", "--data-dir=" + copy.data_dir, stdin=lines)
+            report("import", "-", "--keep-revisions", "--data-dir=" + copy.data_dir, stdin=lines)
         TAP.equal(observe(Client(copy.start().address)), want, "a second import takes etcd's export")
 
 

@@ -20,7 +20,8 @@
 struct import_flags {
     struct job_flags job;
     const char *tmp, *ancestor, *key_file;
-    bool dry_run, live;
+    int64_t above_revision;
+    bool dry_run, live, keep_revisions;
 };
 
 struct import {
@@ -138,6 +139,7 @@ finish(void *job, struct error *error)
 static t4_status
 restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
 {
+    const struct import_flags *f = m->job.v->flags;
     const struct run_options *o = &m->options;
     struct snapshot_restore_options options = {
         .env = env_posix(),
@@ -156,8 +158,12 @@ restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
         .arg = &m->job,
     };
 
+    if (f->keep_revisions)
+        snapshot_bump(snapshot, 0);
+    else
+        snapshot_jump(snapshot, f->above_revision);
     job_progress(&m->job, "sorting versions", 0, 0);
-    return snapshot_restore(snapshot, &options, &(struct snapshot_restored){0}, error);
+    return snapshot_restore(snapshot, &options, &m->job.restored, error);
 }
 
 /* --- the command -------------------------------------------------------------------- */
@@ -259,6 +265,13 @@ static const struct flag import_flags[] = {
                   "the target without --object-store: an empty directory"),
     SWITCH(import_flags, dry_run, "dry-run",
            "check the source and print the report; needs no target"),
+    SWITCH(import_flags, keep_revisions, "keep-revisions",
+           "keep the source's revision and history; only for the last state of a stopped "
+           "source",
+           .not_with = "above-revision"),
+    FLAG(import_flags, above_revision, "above-revision", NUMBER, "REVISION",
+         "continue far above both this revision and the source's",
+         .valid = "0 to 1000000000000000000"),
     JOB_FLAGS(import_flags),
     FLAG(import_flags, tmp, "tmp", PATH, "DIR",
          "where to create the work folder t4-import.work", .default_text = "."),

@@ -216,7 +216,8 @@ static const struct flag promote_flags[] = {
     SWITCH(promote_flags, force, "force",
            "take over even if etcd is gone, so that its writes cannot be stopped"),
     FLAG(promote_flags, bump_revision, "bump-revision", NUMBER, "N",
-         "with --force, skip N revisions so that watchers must resynchronize",
+         "with --force, continue exactly N revisions above etcd's, instead of far above "
+         "it",
          .valid = "0 to 1000000000000000"),
     FLAGS_END,
 };

@@ -172,6 +172,8 @@ job_report(const struct transfer_job *j, FILE *out)
     if (j->target != NULL)
         report_text(&r, "target", "imported into", j->target);
     report_i64(&r, "revision", "revision", c->revision);
+    if (j->restored.revision > c->revision)
+        report_i64(&r, "new_revision", "continues at revision", j->restored.revision);
     report_i64(&r, "compact_revision", "compacted revision",
                c->compacted > 0 ? c->compacted : 0);
     report_u64(&r, "versions", "versions", c->n_versions);

@@ -30,8 +30,9 @@ struct transfer_job {
     const struct invocation *v;
     const struct job_flags *flags;
     struct transfer transfer;
-    const char *target; /* for the report; or NULL */
-    int lock;           /* the open work folder; -1: it is not ours */
+    const char *target;                /* for the report; or NULL */
+    struct snapshot_restored restored; /* what an import has stored there */
+    int lock;                          /* the open work folder; -1: it is not ours */
     const char *step;
     uint64_t shown_ns;
 };

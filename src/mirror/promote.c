@@ -176,17 +176,16 @@ static t4_status
 force(struct mirror *m, const struct service_request *r, struct error *error)
 {
     struct mirror_record record = {MIRROR_FORCED, .cluster_id = m->etcd};
-    struct node_restore_request bump = {
-        .min_revision = jump_revision((struct jump){JUMP_BUMP, .known = m->applied,
-                                                    .size = r->mirror.bump_revision}),
-        .origin = origin_of_task("mirror"),
-        .mirror = &record};
-    t4_status status =
-        r->mirror.bump_revision > 0
-            ? node_restore(m->node, &bump, &(struct node_restored){0}, error)
-            : mirror_set_phase(m, MIRROR_FORCED, error);
+    /* etcd may have acknowledged writes that we never got (I10). */
+    struct jump jump = {JUMP_LOST_TAIL, .known = m->applied, .above = m->etcd_revision};
+    struct node_restore_request request = {.origin = origin_of_task("mirror"),
+                                           .mirror = &record};
 
-    if (status != T4_OK)
+    if (r->mirror.bump_revision > 0)
+        jump = (struct jump){JUMP_BUMP, .known = m->applied,
+                             .size = r->mirror.bump_revision};
+    request.min_revision = jump_revision(jump);
+    if (node_restore(m->node, &request, &(struct node_restored){0}, error) != T4_OK)
         return error_hint(
             error,
             "etcd was not touched; t4 mirror status shows whether t4 has taken over");
@@ -225,7 +224,7 @@ promote(struct mirror *m, const struct service_request *r, struct error *error)
                    ? force(m, r, error)
                    : error_hint(error,
                                 "nothing has changed; if etcd is gone for good, --force "
-                                "continues from revision %" PRId64,
+                                "takes over the keys of revision %" PRId64,
                                 m->applied);
     if (status != T4_OK || prepare(m, r, error) != T4_OK)
         return error_hint(
