@@ -128,11 +128,15 @@ def directory_of_etcd():
 
 def directory_of_go():
     with server_on() as server:
+        current = Path(server.data_dir, "db", "CURRENT")
+        current.parent.mkdir(parents=True)
+        current.write_text("MANIFEST-000001\n")
+        refusal(server.data_dir, "only Go t4's data", "holds Go t4's data", "t4 import")
+        current.unlink()
         server.start().stop()
         TAP.ok("another program" not in server.log(), "our own directory gets no warning")
-        Path(server.data_dir, "db").mkdir()
-        Path(server.data_dir, "db", "CURRENT").write_text("MANIFEST-000001\n")
-        TAP.ok("t4 import" in server.start().log(), "Go t4's files: later starts warn too", server.log())
+        current.write_text("MANIFEST-000001\n")
+        TAP.ok("t4 import" in server.start().log(), "Go t4's files beside t4's: a warning says how to move its keys", server.log())
 
 
 def main():

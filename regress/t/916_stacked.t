@@ -349,13 +349,14 @@ def without_bucket(cluster):
     refuses(a, cluster.store.path, "if the flag is lost again, the stale built-in store is not served")
     pki.must(pki.run(ETCDUTL, "--data-dir", b.reset().data_dir, "snapshot", "restore", "snapshot"))
     b.has_bucket, b.others = False, [a]
-    refuses(b, "each restored member", "members that etcd's recovery has restored do not become separate databases")
+    refuses(b, "a database of its own", "members that etcd's recovery has restored do not become separate databases")
     c = cluster.add("--from-snapshot=" + pki.path("snapshot"), kind=Machine)
     c.has_bucket, c.others = False, [a]
-    refuses(c, "each restored member", "nor do members with --from-snapshot")
+    refuses(c, "a database of its own", "nor do members with --from-snapshot")
     c.others = []
     c.start().others = [a]
-    tap.ok(keys(c.restart()) == ["/a"] and "shares no data" in c.log(), "one that has served before only warns")
+    c.stop()
+    refuses(c, "a database of its own", "nor does one that has served before")
     b.has_bucket, b.others = True, []
     refuses(b, "already holds another database", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
     b.store.plain_url += "2"

@@ -491,8 +491,8 @@ identity_open(struct core *c, struct error *error)
 }
 
 /*
- * Users who switch to t4 may keep their --data-dir, and then find the database empty.  We
- * must not refuse such a directory: earlier versions started there and may have stored data.
+ * A server refuses its first start beside these files.  But earlier releases started there, and
+ * may have stored data.
  */
 void
 identity_warn_of_foreign_data(const struct core *c)

@@ -43,6 +43,15 @@ first_start_refuse_etcd(const struct run_options *o, struct error *error)
     const char *dir = o->set.place.data_dir;
     bool is_joining = o->etcd != NULL && o->etcd->is_joining;
 
+    if (directory_has(dir, "db/CURRENT") && !has_t4_data(o)) {
+        error_set(
+            error, T4_E_INVALID,
+            "the data directory %s holds Go t4's data, which t4 cannot serve in place",
+            dir);
+        return error_hint(error,
+                          "nothing was changed. Convert its bucket with t4 import, "
+                          "and start t4 on an empty directory");
+    }
     if (!directory_has(dir, "member/snap") && !directory_has(dir, "member/wal"))
         return T4_OK;
     if (from_snapshot_replaces_etcd(o) && !is_joining)
@@ -230,24 +239,14 @@ admit_data_without_store(const struct run_options *o, struct error *error)
 {
     if (!etcd_flags_list_others(o->etcd, o->set.clients.node_id))
         return T4_OK;
-    if (directory_has(o->own_dir, "identity")) { /* its clients depend on it by now */
-        LOG_WARN(
-            "without --object-store, this server shares no data with the other "
-            "members of --initial-cluster",
-            "hint",
-            "for a cluster, give one member this data and all members the same "
-            "--object-store, and start the others with empty directories; for a single "
-            "server, remove the others from --initial-cluster",
-            NULL);
-        return T4_OK;
-    }
     error_set(error, T4_E_INVALID,
               "--initial-cluster with other members needs --object-store; without it, "
-              "each restored member would be a database of its own");
+              "each member would be a database of its own");
     return error_hint(
         error,
         "for a cluster, give all members the same --object-store, with a new, empty "
-        "prefix; for a single server, remove the others from --initial-cluster");
+        "prefix, and start those that lack this data with empty directories; for a "
+        "single server, remove the others from --initial-cluster");
 }
 
 /*
