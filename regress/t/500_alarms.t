@@ -223,6 +223,7 @@ def leases_under_corrupt():
         TAP.equal(metric(server, "t4_corrupt"), 1.0, "t4_corrupt is 1")
         TAP.equal(probe(server, "/health"), (503, '{"health":"false","reason":"ALARM CORRUPT"}'),
                   "/health says so, in etcd's words")
+        TAP.equal(probe(server, "/healthz/leader"), (503, "writes are refused: ALARM CORRUPT"), "a load balancer hears it too")
         status, text = probe(server, "/readyz")
         TAP.ok(status == 503 and "[-]data_corruption failed: alarm activated: CORRUPT" in text,
                "and so does /readyz", status, text)

@@ -128,7 +128,9 @@ page_leader(struct http_server *s, struct http_request *r, struct buffer *out)
     struct probe_view v = view_now(s, r);
     bool leads = serves(&v) && (service_of(s, r) == NULL || s->health.leads);
 
-    if (leads && !v.refuses_writes) {
+    if (leads && v.corrupt) /* NOSPACE still allows the deletes that end it */
+        v.reason = "ALARM CORRUPT";
+    else if (leads && !v.refuses_writes) {
         buffer_append_text(out, "ok\n");
         return MHD_HTTP_OK;
     }
