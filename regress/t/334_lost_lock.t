@@ -135,7 +135,8 @@ def snapshot_without_store(cluster):
     server, _ = in_second_term(cluster, SHORT_LEASE)
     empty(cluster)
     says(server, "t4 recover")
-    t4("snapshot", "save", cluster.store.path + ".db", "--endpoints=" + server.address)
+    save = ["snapshot", "save", cluster.store.path + ".db", "--endpoints=" + server.address]
+    t4(*save, "--consistency=s")
     refuses(single(cluster), "has cluster but no leader-lock")
 
 

@@ -45,7 +45,7 @@ def serving(site):
         for database in ([], ["--branch=late"]):
             assert ask(standby, "get", key, "--at=%d" % first, *database) == 0 and key in standby.said
             assert ask(standby, "log", *database) == 0 and "k" in standby.said
-            assert ask(standby, "snapshot", "save", standby.top + "/snapshot%d" % len(database), *database) == 0
+            assert ask(standby, "snapshot", "save", "--consistency=s", standby.top + "/snapshot%d" % len(database), *database) == 0
         assert ask(standby, "branch", "list") == 0 and "early" in standby.said
         for words in ("put a b", "get a", "lease grant 9", "lease keep-alive --once 1", "compaction 2", "branch fork x",
                       "branch unfork early", "restore --in-place --to-revision=2", "role add r", "member remove 1"):

@@ -87,7 +87,7 @@ def lone_survivor(cluster):
         c.store.control()
         restart([c], "--member-wait=1s")
         wait_for("its old state", lambda: c.client.range(b"stored", serializable=True))
-        save = ["snapshot", "save", c.directory + "/snapshot", endpoints([c]), PATIENT]
+        save = ["snapshot", "save", c.directory + "/snapshot", "--consistency=s", endpoints([c]), PATIENT]
         assert "t4 recover" in t4(*save, status=1) and not os.path.exists(save[2])
         assert "--alone" in on_store(cluster, "recover", endpoints([c])) and has_votes(cluster.store.path)
         on_store(cluster, "recover", "--alone", "--accept-loss", status=2)

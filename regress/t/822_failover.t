@@ -10,6 +10,7 @@ SPDX-License-Identifier: Apache-2.0
 import itertools
 import os
 import shutil
+import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -142,6 +143,12 @@ def no_leader(cluster):
         tap.ok(not c.is_ready() and storetest.metric(c, "etcd_server_has_leader") == 0,
                "the server reports that it is not ready")
         tap.ok(c.client.prefix(b"k/", serializable=True).count, "it still answers serializable reads")
+        for words in ["snapshot", "save"], ["export"]:
+            refused, rescued = (subprocess.run([c.binary, *words, c.directory + "/copy", "--endpoints=" + c.address, flag],
+                                               capture_output=True, text=True, check=False)
+                                for flag in ("--command-timeout=200ms", "--consistency=s"))
+            tap.ok(refused.returncode == 1 and "--consistency=s" in refused.stderr and rescued.returncode == 0,
+                   "t4 %s takes its old state only on request" % " ".join(words), refused.stderr + rescued.stderr)
         c.kill()
     for server in cluster.servers:
         server.start(wait=False)

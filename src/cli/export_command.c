@@ -26,7 +26,7 @@ enum { FORMAT_NDJSON, FORMAT_SNAPSHOT };
 struct export_flags {
     struct job_flags job;
     const char *from;
-    int64_t format;
+    int64_t format, consistency;
     bool resume;
 };
 
@@ -96,7 +96,8 @@ read_source(struct transfer_job *j, struct client_session *s, struct error *erro
     if (f->from == NULL && access(path, F_OK) != 0) {
         job_progress(j, "waiting for the server's snapshot", 0, 0);
         if (endpoints_connect(s->v, s->queue, &s->client, error) != T4_OK ||
-            snapshot_download(s, path, show_download, j, error) != T4_OK)
+            snapshot_download(s, path, f->consistency != 0, show_download, j, error) !=
+                T4_OK)
             return error->status;
     }
     j->transfer.options.source.path = path;
@@ -179,6 +180,7 @@ static const struct flag export_flags[] = {
          "convert this snapshot or NDJSON file instead of asking a server"),
     SWITCH(export_flags, resume, "resume",
            "continue an interrupted export at its revision"),
+    CONSISTENCY_FLAG(export_flags),
     JOB_FLAGS(export_flags),
     FLAGS_END,
 };

@@ -42,6 +42,7 @@ struct saving {
     char version[64];
     download_progress_fn *progress;
     void *arg;
+    bool may_be_stale;
 };
 
 static t4_status
@@ -123,6 +124,31 @@ check(struct saving *v, struct error *error)
     return error_hint(error, "try again; nothing was written to %s", v->path);
 }
 
+/*
+ * A snapshot has the state of one server, which may lag or be cut off.  AuthStatus makes it catch
+ * up first, and needs no permission.  etcd 3.4 lacks that method.
+ */
+static t4_status
+catch_up(struct client_session *s, struct error *error)
+{
+    Etcdserverpb__AuthStatusRequest request = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    Etcdserverpb__AuthStatusResponse *answer;
+    int code = client_session_call(
+        s, s->client, "/etcdserverpb.Auth/AuthStatus", &request,
+        &etcdserverpb__auth_status_response__descriptor, &answer, error);
+
+    if (code == 0)
+        client_free_answer(answer);
+    if (code != GRPC_STATUS_UNAVAILABLE && code != CLIENT_TIMEOUT) {
+        error_clear(error); /* the download reports what else is wrong */
+        return T4_OK;
+    }
+    error_wrap(error, "%s cannot confirm that it has the newest writes",
+               client_endpoint(s->client));
+    return error_hint(
+        error, "ask another server, or add --consistency=s to save what this one has");
+}
+
 static t4_status
 fetch(struct saving *v, struct error *error)
 {
@@ -130,6 +156,8 @@ fetch(struct saving *v, struct error *error)
     struct client_stream *stream;
     t4_status status = T4_OK;
 
+    if (!v->may_be_stale && catch_up(v->s, error) != T4_OK)
+        return error->status;
     if (client_stream_open(v->s->client, "/etcdserverpb.Maintenance/Snapshot",
                            CLIENT_FOREVER, &stream, error) != 0)
         return error->status;
@@ -200,10 +228,14 @@ download(struct saving *v, struct error *error)
 }
 
 t4_status
-snapshot_download(struct client_session *s, const char *path,
+snapshot_download(struct client_session *s, const char *path, bool may_be_stale,
                   download_progress_fn *progress, void *arg, struct error *error)
 {
-    struct saving v = {.s = s, .path = path, .progress = progress, .arg = arg};
+    struct saving v = {.s = s,
+                       .path = path,
+                       .progress = progress,
+                       .arg = arg,
+                       .may_be_stale = may_be_stale};
 
     if (snprintf(v.part, sizeof v.part, "%s.part", path) >= (int)sizeof v.part)
         return error_set(error, T4_E_INVALID, "the path is too long");
@@ -247,15 +279,25 @@ save_to(struct saving *v)
     return complain(v->s->v, &error, EXIT_FAILED);
 }
 
+struct save_flags {
+    int64_t consistency;
+};
+
 static int
 save(struct client_session *s)
 {
+    const struct save_flags *f = s->v->flags;
     struct saving v = {.s = s, .path = s->v->word[0], .progress = show_progress};
 
+    /* etcd's runbooks take a snapshot after the loss of the majority. */
+    v.may_be_stale =
+        flag_given(s->v, "consistency") ? f->consistency != 0 : s->v->is_etcdctl;
     if (v.path[0] == '\0')
         return misused(s->v, "write t4 snapshot save FILE", "FILE is missing");
     return client_session_connect(s) ? save_to(&v) : s->status;
 }
+
+static const struct flag save_flags[] = {CONSISTENCY_FLAG(save_flags), FLAGS_END};
 
 static const struct command save_command = {
     .name = "save",
@@ -266,6 +308,8 @@ static const struct command save_command = {
             "--command-timeout limits the pause between messages.  By default there is "
             "no limit,\n"
             "because a server sorts its whole history before it sends the first byte.\n",
+    .flags = save_flags,
+    .flags_bytes = sizeof(struct save_flags),
     .takes = TAKES_CLIENT_FLAGS,
     .least = 1,
     .most = 1,

@@ -8,6 +8,7 @@
 #include "api/rest/rest_int.h"
 #include "base/env/thread.h"
 #include "base/memory.h"
+#include "pb/etcd/rpc.pb-c.h"
 
 #define DOWNLOADS_OF_ONE 2u /* database, with its branches in a fleet */
 
@@ -144,9 +145,15 @@ take_slot(struct rest_call *c)
 static void
 get_snapshot(struct rest_call *c)
 {
-    const struct usage_account **slot = take_slot(c);
+    Etcdserverpb__AuthStatusRequest catch_up = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    const struct usage_account **slot;
     enum etcd_error error = ETCD_TOO_MANY_REQUESTS;
 
+    if (!rest_bool(c->in, "serializable") &&
+        rest_rpc(c, "/etcdserverpb.Auth/AuthStatus", &catch_up.base,
+                 &etcdserverpb__auth_status_response__descriptor) == NULL)
+        return;
+    slot = take_slot(c);
     if (slot != NULL) {
         error = download(c);
         mutex_lock(&c->rest->lock);
@@ -160,8 +167,9 @@ get_snapshot(struct rest_call *c)
 /* clang-format off */
 const struct rest_route rest_snapshot_routes[] = {
     ROUTE(GET, "/snapshot", get_snapshot, "Download a snapshot", .roles = ROLE_BACKUP,
-          .doc = "The same file as `t4 snapshot save` writes, with this server's state. It contains password "
+          .doc = "The same file as `t4 snapshot save` writes. It contains password "
                  "hashes. A failure during the download breaks the connection. Two can run at a time.",
+          .params = FIELDS(OPTIONAL("serializable", BOOL, "Take what this server has, even without a leader.")),
           .media = MEDIA_BYTES),
     {0}};
 /* clang-format on */
