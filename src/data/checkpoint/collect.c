@@ -587,6 +587,41 @@ fence_slots(struct collector *g, const struct slots *s, struct error *error)
     return status == T4_E_NOSPACE ? T4_OK : status; /* the deletions will make room */
 }
 
+struct saved_slots {
+    struct collector *g;
+    uint64_t begins; /* the log */
+    struct doomed doomed;
+};
+
+/* The copy of a damaged slot has the same values as the log there, so it goes with that log. */
+static t4_status
+take_saved_slot(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct saved_slots *s = arg;
+    uint64_t slot;
+
+    if (!saved_slot_key_parse(key, &slot))
+        return T4_OK;
+    if (slot < s->begins)
+        doom(&s->doomed, key, info->length);
+    else
+        note_unfenced(s->g, slot);
+    return T4_OK;
+}
+
+static t4_status
+remove_saved_slots(struct collector *g, uint64_t begins, struct error *error)
+{
+    struct saved_slots s = {.g = g, .begins = begins};
+    t4_status status =
+        objectlog_walk(g->log, DAMAGED_SLOT_PREFIX, NULL, take_saved_slot, &s, error);
+
+    if (status == T4_OK)
+        status = remove_all(g, g->log, &s.doomed, error);
+    doomed_free(&s.doomed);
+    return status;
+}
+
 /* `m` is the manifest that the round goes by. */
 static t4_status
 remove_slots(struct collector *g, const struct manifest_object *m, bool all,
@@ -613,6 +648,8 @@ remove_slots(struct collector *g, const struct manifest_object *m, bool all,
         status = remove_all(g, g->log, &d, error);
     if (status == T4_OK && all)
         status = fence_slots(g, &s, error);
+    if (status == T4_OK && all)
+        status = remove_saved_slots(g, s.begins, error);
     doomed_free(&d);
     buffer_free(&s.archives);
     mem_free(s.at);

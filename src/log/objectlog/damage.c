@@ -78,6 +78,18 @@ keep_copy(struct objectlog *c, uint64_t slot, struct t4_slice bytes, struct erro
     return status == T4_E_EXISTS ? objectlog_replace(c, key, bytes, error) : status;
 }
 
+bool
+saved_slot_key_parse(struct t4_slice key, uint64_t *slot)
+{
+    size_t n = sizeof DAMAGED_SLOT_PREFIX - 1;
+    char name[SLOT_KEY_BYTES];
+
+    if (key.len <= n + 20 || !slice_has_prefix(key, slice_str(DAMAGED_SLOT_PREFIX)))
+        return false;
+    snprintf(name, sizeof name, "wal/%.20s", (const char *)key.data + n);
+    return slot_key_parse(slice_str(name), slot);
+}
+
 /* A new leader writes the manifest first, so what we saw before `term` there is not its object. */
 t4_status
 objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,

@@ -28,6 +28,9 @@ t4_status objectlog_read_slot(struct objectlog *c, uint64_t slot, enum slot_stat
                                             uint64_t slot, struct t4_slice body,
                                             bool *is_swapped, struct error *error);
 
+/* Reads the slot from the key of such a copy. */
+bool saved_slot_key_parse(struct t4_slice key, uint64_t *slot);
+
 /* No segment with entries is this short, so a listing tells fences from the rest. */
 #define FENCE_OBJECT_BYTES 140u
 /*
