@@ -441,10 +441,11 @@ struct checkpointer {
         changed; /* the checkpoints below this index have other runs than the newest */
     int64_t
         purged; /* no garbage of the compactions up to this revision is left to fold */
-    uint64_t retry_ns;  /* do nothing before this */
-    unsigned failures;  /* in a row */
-    unsigned failing;   /* the kinds of work whose last attempt failed */
-    unsigned last_work; /* the kind that ran last; 0: the thread was idle since */
+    uint32_t receipt_runs; /* a run above this many may delete a receipt in them; or 0 */
+    uint64_t retry_ns;     /* do nothing before this */
+    unsigned failures;     /* in a row */
+    unsigned failing;      /* the kinds of work whose last attempt failed */
+    unsigned last_work;    /* the kind that ran last; 0: the thread was idle since */
     unsigned archives_in_a_row;
     uint64_t published_bytes;      /* log in the last checkpoint */
     struct checkpoint_space space; /* as of the last look at what is due */

@@ -252,7 +252,9 @@ static bool
 may_have_garbage(const struct checkpointer *c)
 {
     return c->log != NULL && c->options.advance != NULL && c->space.room == UINT64_MAX &&
-           objectlog_manifest(c->log)->newest.compacted > c->purged;
+           (objectlog_manifest(c->log)->newest.compacted > c->purged ||
+            (c->receipt_runs > 0 &&
+             objectlog_manifest(c->log)->newest.n_runs > c->receipt_runs));
 }
 
 uint64_t
@@ -284,6 +286,27 @@ first_named_ms(const struct manifest_object *m, const struct checkpoint_run *run
     return ms;
 }
 
+/* A stored response (script/receipt.h) may quote a compacted value, and expires only later. */
+static bool
+has_receipt(const struct run_index *run)
+{
+    struct t4_slice prefix = slice_str("scall/id/"), key, value;
+    struct sst_cursor cursor;
+    struct error ignored;
+    struct sst *s;
+    bool has;
+
+    if (run->system.len == 0 ||
+        sst_open(buffer_slice(&run->system), &s, &ignored) != T4_OK)
+        return false;
+    sst_cursor_init(&cursor, s);
+    has = sst_cursor_seek(&cursor, prefix, &key, &value, &ignored) == T4_OK &&
+          slice_has_prefix(key, prefix);
+    sst_cursor_free(&cursor);
+    sst_close(s);
+    return has;
+}
+
 t4_status
 folding_find_garbage(struct checkpointer *c, bool is_hurried, uint32_t *span,
                      uint64_t *wait_ms, struct error *error)
@@ -297,12 +320,15 @@ folding_find_garbage(struct checkpointer *c, bool is_hurried, uint32_t *span,
 
     *span = 0;
     *wait_ms = 0;
-    if (own == 0)
+    if (own == 0) {
+        c->receipt_runs = 0;
         return T4_OK;
+    }
     status = run_fetch(c->log, &run[own - 1], &lowest, error);
     if (status != T4_OK)
         return status;
-    if (lowest.compacted < m->newest.compacted)
+    c->receipt_runs = has_receipt(&lowest) ? m->newest.n_runs - own + 1 : 0;
+    if (lowest.compacted < m->newest.compacted || (c->receipt_runs > 0 && own > 1))
         *span = own;
     run_index_free(&lowest);
     due_ms = (own == m->newest.n_runs ? c->base_ms : first_named_ms(m, &run[own - 1])) +
