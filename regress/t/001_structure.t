@@ -16,6 +16,7 @@
 # 6. In those READMEs and in sql-like-docs/internals, `file.c: function, function` names functions
 #    that the file defines, and `function()` names one that appears in some source.
 # 7. Only t4 recover and its steps advise what can lose or fork data (src/base/hints.h).
+# 8. src/format/places.tbl has a row for each file and object that the sources or formats.md name.
 # Each rule is first tried on a small tree that breaks it.
 #
 # SPDX-License-Identifier: Apache-2.0
@@ -352,6 +353,46 @@ sub risky_advice {
     return @problems;
 }
 
+# What t4 forget does not know makes it fail, so this finds the missing row first.
+sub unlisted_places {
+    my ($root) = @_;
+    my (@rows, %text, @names);
+    for (slurp_lines("$root/src/format/places.tbl")) {
+        my ($where, $kind, $pattern) = /^IN_(\w+)\((\w+), "(.*)"\)/ or next;
+        $pattern = quotemeta($pattern) =~ s{\\\*}{[^/]*}gr =~ s/\\#/[0-9a-f]{10,}/gr;
+        push @rows, [ $where, $kind eq 'FOLDER' || $where eq 'STORE' ? qr/^$pattern$/ : qr{^$pattern(?:/|$)} ];
+    }
+    my %source = map { substr($_, length "$root/") => join '', slurp_lines($_) } files_below("$root/src", qr/\.[ch]$/);
+    my $string = qr/(?:\s*(?:"[^"\n]*"|[A-Z][A-Z_]+\b))+/;
+    for my $file (keys %source) {
+        my $scope = $file =~ /\.h$/ ? '' : $file;
+        $text{$scope}{$1} = $2 while $source{$file} =~ /^#define (\w+) ($string)/gm;
+    }
+    for my $file (sort grep { !m{^src/(?:cli|tools)/} } keys %source) {
+        my $expand = sub {
+            my $again = CORE::__SUB__;
+            join '', map { /^"(.*)"$/ ? $1 : $again->($text{$file}{$_} // $text{''}{$_} // '""') } $_[0] =~ /"[^"]*"|\w+/g;
+        };
+        push @names, [ $file, 'DIRECTORY', $expand->($_) ] for $source{$file} =~
+            /(?:env_path\([^,]*\b(?:data_dir|own_dir|directory)|env_replace_file\([^,]+,[^,]+|core_(?:has|remove)_file\([^,]+),($string)\s*[,)]/g;
+        push @names, [ $file, 'STORE', $expand->($_) ] for $source{$file} =~ m{((?:(?<!define )PROBE_PREFIX\s+"[^"\n]+"|"probe/[^"\n]*")$string?)}g;
+    }
+    my $where;
+    for (-e "$root/sql-like-docs" ? slurp_lines("$root/sql-like-docs/internals/formats.md") : ()) {
+        $where = /^<data/ ? 'DIRECTORY' : /^<object/ ? 'STORE' : /^```/ ? undef : $where;
+        push @names, map { [ 'formats.md', $where, s{/$}{}r =~ s/[A-Z]+/0000000000/gr ] } split /, /, $1
+            if defined $where && /^(?:├|└)── ((?:\S+, )*\S+)/ && !m{branches/PARENT|probe/\.\.\.};
+    }
+    return map { "$_->[0]: src/format/places.tbl has no row for $_->[2]" } grep {
+        my (undef, $place, $name) = @$_;
+        my $stem = $name =~ s/-?%.*|-$//r; # a number may follow
+        $name !~ m{^(?:\.\.|probe/|)$} && !grep {
+            my $row = $_;
+            $row->[0] eq $place && grep { $_ =~ $row->[1] } $name, "$stem-0000000000", "$stem-0000000000-0";
+        } @rows;
+    } @names;
+}
+
 sub none {
     my ($what, @problems) = @_;
     ok(!@problems, $what) or diag(join "\n", map { s/\n+$//r } @problems);
@@ -438,11 +479,15 @@ subtest 'broken rules are detected' => sub {
         qr/size_t/, 'a header that needs another one before it');
     is_deeply([ risky_advice(toy_tree('src/low/low.c' => qq{/* "--moved" */ f('"', "run t4 store "\n    "reseed");\n})) ],
         ['src/low/low.c: use RECOVER_HINT in place of "run t4 store reseed"'], 'a hint that can fork the data');
+    is_deeply([ unlisted_places(toy_tree('src/format/places.tbl' => qq{IN_DIRECTORY(PLAIN, "old")\n}, 'src/low/low.c' =>
+        qq{#define NAME "new"\nenv_path(c->data_dir, "old"); env_path(c->data_dir, NAME); put("probe/copy");\n})) ],
+        [ map { "src/low/low.c: src/format/places.tbl has no row for $_" } qw(new probe/copy) ], 'a file or an object that t4 forget does not know');
 };
 
 none('the sources follow src/LAYERS', source_problems($src_dir));
 none('every folder has a README.md, and every source a description', readme_problems($src_dir));
 none('no hint advises what can lose or fork data', risky_advice($src_dir));
+none('t4 forget knows every file and object', unlisted_places($src_dir));
 none('the functions that pages name exist', function_problems($src_dir));
 
 my ($layers) = read_layers($src_dir);

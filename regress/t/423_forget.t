@@ -210,6 +210,109 @@ def built_in():
                "they go with --with-unapplied")
 
 
+def everywhere():
+    """Each feature that stores users' bytes gets a value of its own, so that the scan shows which one keeps it."""
+    features = []
+
+    def secret(feature):
+        features.append(feature)
+        return f"{SECRET}-{feature}"
+
+    def must(at, *words):
+        done = t4(at, *words)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def offline(*words):
+        done = subprocess.run([t4test.T4.binary, *words], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done
+
+    def load(at, constant):
+        source = Path(at.directory, "hook.lua")
+        source.write_text(f'#!t4 lua name=hook\nlocal token = "{constant}"\n'
+                          'function quote(a) local v = a.text:reverse() kv.incr("calls") log("info", a.line:reverse()) return v end\n')
+        must(at, "script", "load", str(source))
+
+    def kept(*places):
+        return [feature for feature in features if scantest.find(f"{SECRET}-{feature}".encode(), *places)]
+
+    with Cluster("--upload-max-age=10ms") as cluster, t4test.T4() as source:
+        leader, export = cluster.add(), Path(source.directory, "export")
+        Client(source.start().address).put(b"imported", secret("import").encode())
+        must(source, "export", str(export))
+        source.kill()
+        shutil.rmtree(source.data_dir)
+        offline("import", "--data-dir=" + source.data_dir, str(export))
+        Client(source.start().address).put(b"moved", secret("move").encode())
+        source.stop()
+        offline("store", "move", "--data-dir=" + source.data_dir, "--to=" + cluster.store.plain_url)
+        leader.data_dir = source.data_dir
+        leader.start()
+        follower = cluster.add().start()
+        cluster.settle()
+        client, objects, old_store = follower.client, Directory(cluster.store.plain_url), Path(leader.data_dir, "store")
+        places = cluster.store.path, leader.data_dir, follower.data_dir
+
+        had = client.put(b"password", secret("put").encode()).header.revision
+        lease = must(follower, "lease", "grant", "600").split()[1]
+        must(follower, "put", "session", secret("lease"), "--lease=" + lease)
+        load(follower, secret("module"))
+        must(follower, "mark", secret("mark"))
+        must(leader, "branch", "fork", "copy")
+        must(leader, "put", "own", secret("branch"), "--branch=copy")
+        client.put(b"swapped", secret("response").encode())
+        assert SECRET in str(Rest(follower).put("/keys/swapped", b"next", headers={"Idempotency-Key": "once"}, prev_kv="true"))
+        objects.put("probe/damaged-slot-%020d-00000000" % 1, secret("slot").encode())
+        checkpoint(leader)
+        client.put(b"password", b"next")
+        must(follower, "restore", "--in-place", f"--to={had}", "--prefix=password")
+        for key in b"imported", b"moved", b"password":
+            client.delete(key)
+        must(follower, "lease", "revoke", lease)
+        must(follower, "mark", f"--remove={SECRET}-mark")
+        load(follower, "replaced")
+        for feature, flags in ("receipt", ["--idempotency-key=call"]), ("result", []):  # the last entry has a forwarded result
+            text = {"text": secret(feature)[::-1], "line": secret(feature + "-line")[::-1]}
+            must(follower, "script", "call", "hook.quote", json.dumps(text), *flags)
+        wait_for("the log", lambda: "result" in kept(cluster.store.path))
+        TAP.equal(kept(*places), features, "the scan finds the value of each feature")
+        must(leader, "branch", "unfork", "copy")
+
+        stray = Path(follower.data_dir, "engine", "data.mdb.bak")
+        stray.write_text(SECRET)
+        objects.put("wal/copy", SECRET.encode())
+        Path(follower.data_dir, "empty", "folder").mkdir(parents=True)
+        preview = forget(leader, "--before=now")
+        TAP.ok(preview["lost_versions"] == ["hook@1"] and str(old_store) in str(preview) and "wal/copy" in str(preview) and
+               SECRET in must(leader, "script", "show", "hook", "1"), "the preview names replaced modules, and what t4 does not know", preview)
+        answer = forget(follower, "--before=now", "--yes", "--with-unapplied")
+        named = [re.search(r"values \((.*?)\)", holder["text"])[1] for holder in answer["still_in"]]
+        TAP.equal(sorted(named), sorted([str(old_store), str(stray), "wal/copy"]), "it names the store before the move, and an unknown file and object")
+        shutil.rmtree(old_store)
+        stray.unlink()
+        objects.delete("wal/copy")
+        TAP.equal((kept(*places), scantest.find(SECRET.encode(), *places)), ([], []), "it has deleted none of them, and no other file has any value")
+        TAP.ok(forget(follower, "--before=now", "--yes")["gone"] and "replaced" in must(follower, "script", "show", "hook") and
+               all(t4(one, "script", "show", "hook", "1").returncode == 1 for one in (leader, follower)),
+               "without them it is gone, and only the module's current version is left")
+
+
+def deleted_later():
+    with t4test.T4() as one:
+        one.options.append(f"--object-store=file://{one.data_dir}/bucket")
+        os.mkdir(one.data_dir)
+        client, source = Client(one.start().address), Path(one.directory, "hook.lua")
+        for constant in SECRET, "replaced":
+            source.write_text(f'#!t4 lua name=hook\nlocal token = "{constant}"\nfunction f() return 1 end\n')
+            assert t4(one, "script", "load", str(source)).returncode == 0
+        moment = client.put(b"k").header.revision
+        client.compact(client.put(b"k").header.revision)
+        checkpoint(one)
+        assert t4(one, "script", "remove", "hook").returncode == 0
+        TAP.ok(forget(one, f"--before={moment}", "--yes")["gone"], "a bucket in the data directory is not taken for a copy")
+        TAP.equal(scantest.find(SECRET.encode(), one.data_dir), [], "no checkpoint keeps a replaced module that was removed after the moment")
+
+
 def early_time():
     def refuses(at, name):
         client = Client(at.address)
@@ -272,9 +375,12 @@ def tenant():
                wait_for("the standby", lambda: forget(standby, "--database=blue", "--status")["gone"]) and
                not scantest.find(SECRET.encode(), *places), "one tenant forgets, at both sites", scantest.find(SECRET.encode(), *places))
         TAP.ok(OTHER in t4(primary, "get", "a", f"--at={had}", "--database=green").stdout, "its neighbour keeps its history")
+        Path(primary.data_dir, "db", "copy").write_text(SECRET)
+        answer = forget(primary, "--database=blue", "--before=now", "--yes")
+        TAP.ok("(db/copy)" in str(answer), "an unknown file beside a tenant's directory counts too", answer)
 
 
-for part in (built_in, interrupted, incomplete, early_time, marks, tenant, two_sites):
+for part in (built_in, everywhere, deleted_later, interrupted, incomplete, early_time, marks, tenant, two_sites):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

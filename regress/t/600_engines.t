@@ -12,6 +12,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 
@@ -43,6 +44,17 @@ def hello():
     enginetest.make(TAP, "contrib/hello_engine", folder, "T4_CFLAGS=-I" + include)
     enginetest.passes(TAP, "hello_engine", 40, "--seed=" + SEED, "--dir=" + MEMORY,
                       folder + "/hello_engine.so")
+    TAP.ok("t4 forget" in enginetest.t4("check", "--rounds=1", "--dir=" + MEMORY, folder + "/hello_engine.so")[1], "the check says what it lacks")
+    with t4test.T4(["--storage-engine=hello_engine", "--plugin-dir=" + folder]) as server:
+        def ask(*words):
+            return subprocess.run([server.binary, *words, "--endpoints=" + server.address], capture_output=True, text=True, timeout=120, check=False)
+
+        server.start()
+        ask("put", "a", "1")
+        preview, done = ask("forget", "--before=now"), ask("forget", "--before=now", "--yes")
+        TAP.ok("cannot defragment" in preview.stdout and "cannot defragment" in done.stdout and done.returncode == 1,
+               "t4 forget names an engine without defragment(), and does not wait for it", preview, done)
+        TAP.ok(ask("defrag").returncode == 1 and "has no defragment()" in server.log(), "t4 defrag fails on it")
     page = open(os.path.join(t4test.SRC_DIR, "sql-like-docs", "guide", "storage-plugin.md")).read()
     source = open(os.path.join(folder, "hello_engine.c")).read()
     pieces = re.findall(r"^```c\n(.*?)^```", page, re.M | re.S)

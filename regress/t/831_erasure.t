@@ -13,12 +13,16 @@ from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import scantest
 import t4test
+from buckettest import Directory
 from clustertest import Cluster, retry, wait_for
 from etcdclient import Client
 from fleettest import FleetCluster
 from hostedtest import Hosted
-from storetest import until
+from resttest import Rest
+from storetest import DirStore, until
+from storetest import server as on_store
 
 tap = t4test.Tap()
 SECRET = b"marked-" + os.urandom(16).hex().encode()
@@ -87,6 +91,28 @@ def retention():
         yield all(kept(server.client) for server in servers), "both start from such a log"
 
 
+def quiet_database():
+    flags = "--checkpoint-interval=100ms", "--history-retention=1s", "--idempotency-retention=3s"
+    with DirStore() as store, on_store(store, *flags, *QUICK) as server:
+        objects, saved = Directory(store.plain_url), "probe/damaged-slot-%020d-00000000"
+        client = Client(server.start().address)
+        client.put(b"secret", SECRET)
+        assert Rest(server).post("/checkpoints").status == 200
+        server.stop()
+        objects.put(saved % 4, SECRET)
+        objects.put(saved % 10 ** 6, b"of a slot that the log still has")
+        server.start()
+
+        def swap():
+            return str(Rest(server).put("/keys/secret", b"next", headers={"Idempotency-Key": "once"}, prev_kv="true")).encode()
+
+        assert SECRET in swap()
+        client.compact(retry(client.put, b"kept", b"value").header.revision)
+        yield until(lambda: not scantest.find(SECRET, store.path)), "without further writes, a stored response and a saved slot leave the bucket"
+        yield SECRET not in swap(), "no retry gets that response"
+        yield objects.list("probe/damaged-slot-") == [saved % 10 ** 6], "a saved slot stays as long as its part of the log"
+
+
 def absent_servers():
     with Cluster(*QUICK) as cluster:
         leader, = cluster.start(1)
@@ -153,6 +179,9 @@ def unable_server():
         unable.start(wait=False)
         yield "memory engine" in report(cluster.store.path, unable.name)["problem"], "a server that cannot finish says why"
         yield until(unable.is_ready) and kept(unable.client), "it serves nevertheless"
+        done = subprocess.run([leader.binary, "forget", "--status", "--wait=1h", "--endpoints=" + leader.address],
+                              capture_output=True, text=True, timeout=120, check=False)
+        yield done.returncode == 1 and "memory engine" in done.stdout, "the command does not wait for it"
 
 
 def single_server():
@@ -188,7 +217,7 @@ def sleeper():
         yield until(lambda: not holders(leader.data_dir, absent.data_dir)), "a server that was off cleans the directory of a sleeping tenant"
 
 
-CASES = [retention, absent_servers, abandoned_request, unable_server, single_server, sleeper]
+CASES = [retention, quiet_database, absent_servers, abandoned_request, unable_server, single_server, sleeper]
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for future in [pool.submit(list, case()) for case in CASES]:
         for good, name in future.result():

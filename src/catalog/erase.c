@@ -10,7 +10,7 @@
 
 #include "catalog/catalog_int.h"
 #include "format/archive.h"
-#include "format/servers.h"
+#include "format/places.h"
 #include "format/sst/sst.h"
 
 #define ERASE_KEYS 1000u
@@ -36,18 +36,12 @@ is_probe_key(struct t4_slice key)
 static bool
 is_in_layout(struct t4_slice key)
 {
-    static const char *const names[] = {
-        LOCK_KEY,    MANIFEST_KEY,  CLUSTER_KEY,   SERVERS_KEY,  ADDRESSES_KEY,
-        ADOPTED_KEY, MOVING_KEY,    RESTORING_KEY, REGISTRY_KEY, INHERITS_KEY,
-        ALIAS_KEY,   ENDPOINTS_KEY, FLEET_KEY};
     uint8_t hash[SHA256_BYTES];
     uint64_t a, b;
     int64_t revision;
 
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (slice_equal(key, slice_str(names[i])))
-            return true;
-    return slot_key_parse(key, &a) || archive_key_parse(key, &a, &b) ||
+    return place_of_object(key) == PLACE_PLAIN || slot_key_parse(key, &a) ||
+           archive_key_parse(key, &a, &b) ||
            checkpoint_key_parse(key, &a, &revision, &b) ||
            sst_key_parse(key, hash, &a, &b) || run_key_parse(key, hash, &a, &b) ||
            is_probe_key(key);

@@ -65,6 +65,10 @@ print_cost(const t4_report *r, bool is_done)
         if (loses_mark(r, r->periods[i]))
             printf("    %s (revision %" PRId64 ")\n", r->periods[i]->text,
                    r->periods[i]->first.revision);
+    if (r->n_scripts > 0)
+        puts("  Replaced versions of modules to delete:");
+    for (size_t i = 0; i < r->n_scripts; i++)
+        printf("    %s\n", r->scripts[i]->name);
     printf("  The leader rewrites up to %s in the store, and each server rewrites its "
            "database file.\n",
            size_text((uint64_t)r->bytes).text);
@@ -133,6 +137,10 @@ print_as_json(const t4_report *cost, const t4_report *r)
             if (loses_mark(cost, cost->periods[i]))
                 jw_text(&out, NULL, cost->periods[i]->text);
         jw_array_end(&out);
+        jw_array(&out, "lost_versions");
+        for (size_t i = 0; i < cost->n_scripts; i++)
+            jw_text(&out, NULL, cost->scripts[i]->name);
+        jw_array_end(&out);
     }
     jw_bool(&out, "gone", r != cost && r->at.revision > 0 && r->n_warnings == 0);
     jw_array(&out, "still_in");
@@ -149,6 +157,21 @@ print_as_json(const t4_report *cost, const t4_report *r)
 }
 
 /* --- the command -------------------------------------------------------------------- */
+
+/* `r` is NULL if no server has answered. */
+static void
+show_wait(const t4_report *r)
+{
+    for (size_t i = 0; r != NULL && i < r->n_warnings; i++) {
+        const t4_warning *w = r->warnings[i];
+
+        if (strcmp(w->danger, "store") == 0 || strcmp(w->danger, "server") == 0) {
+            progress_show("%s %.*s: %s", w->danger, SLICE_ARGS(w->key), w->text);
+            return;
+        }
+    }
+    progress_show("waiting for the store and the servers");
+}
 
 /* Keeps waiting through a failover or a restart, because the servers carry on. */
 static t4_status
@@ -168,7 +191,7 @@ await_holders(struct travel_link *l, uint64_t wait_ns, t4_report **out,
         if ((status == T4_OK ? (*out)->count == 0 : status != T4_E_UNAVAILABLE) ||
             env_now_ns(env_posix()) >= until_ns)
             break;
-        progress_show("waiting for the store and the servers");
+        show_wait(status == T4_OK ? *out : NULL);
         owned_free(*out);
         nanosleep(
             &(struct timespec){(time_t)(pause_ns / SECOND), (long)(pause_ns % SECOND)},

@@ -19,8 +19,9 @@ struct forgotten_report {
     char name[ADDRESS_BYTES];
     /* Why its log or its engine still has that past.  Empty: neither has. */
     char problem[512];
-    bool is_pinned; /* of the store: a branch kept some of that past */
-    /* Files with writes that were never applied: their number, and the names that fit. */
+    /* Waiting does not help.  Store: a branch kept some of that past.  Server: the problem lasts. */
+    bool is_pinned;
+    /* Other files that may have old values: their number, and the names that fit. */
     uint64_t n_unapplied;
     char unapplied[1024];
 };

@@ -261,7 +261,7 @@ struct t4_engine_ops {
     /* May be NULL; see the contract. */
     t4_status (*open_reading)(void *plugin, struct t4_call *, struct t4_slice dir,
                               struct t4_engine **);
-    /* May be NULL.  Shrinks the file to what it holds; see the contract. */
+    /* May be NULL, but t4 forget needs it: it must leave no deleted record in any file. */
     t4_status (*defragment)(struct t4_engine *, struct t4_call *, int32_t *more);
     /* May be NULL.  Tells the database's data format; see the contract. */
     void (*keep_format)(struct t4_engine *, uint32_t data_format);

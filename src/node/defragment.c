@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "node/defragment_int.h"
+#include "node/erasure_int.h"
 #include "node/request_int.h"
 
 #define FROZEN_FIRST 2u     /* with this many frozen memtables, flushing has priority */
@@ -99,7 +100,7 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
 {
     struct error error;
     t4_status status;
-    bool more;
+    bool more = false;
 
     if (d->served == NULL && !take_requests(d))
         return false;
@@ -120,7 +121,13 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
     if (mvcc_frozen_count(d->core->mvcc) >= FROZEN_FIRST &&
         ++d->turn % FLUSHES_PER_STEP != 0)
         return false;
-    status = engine_defragment(d->core->engine, &more, &error);
+    if (erasure_can_defragment(d->core)) {
+        status = engine_defragment(d->core->engine, &more, &error);
+    } else {
+        error_set(&error, T4_E_UNSUPPORTED, "the plugin %s has no defragment()",
+                  d->core->engine_name);
+        status = error_hint(&error, "use another engine, such as lmdb");
+    }
     if (status == T4_E_CORRUPT)
         core_engine_damaged(d->core);
     if (status == T4_E_IO) /* the engine is unusable */

@@ -18,8 +18,8 @@
 #include "format/entry.h"
 #include "format/text.h"
 #include "node/node_int.h"
+#include "node/remains_int.h"
 #include "node/request_int.h"
-#include "node/reseed.h"
 
 #define FILE_NAME "forgotten"
 #define FILE_BYTES 4096u
@@ -298,23 +298,37 @@ defragment_done(struct node_request *r)
     lazy_wake(&x->thread);
 }
 
-static bool
-can_defragment(const struct t4_engine_ops *ops)
+bool
+erasure_can_defragment(const struct core *c)
 {
+    const struct t4_engine_ops *ops = c->options.engine_ops;
+
     return ops == NULL || !(ops->caps & T4_ENGINE_DURABLE) ||
            (ops->size > offsetof(struct t4_engine_ops, defragment) &&
             ops->defragment != NULL);
+}
+
+/* UNSUPPORTED: no wait lets this server finish. */
+static t4_status
+find_obstacle(const struct core *c, struct error *error)
+{
+    if (c->options.engine_ops == NULL)
+        return error_set(error, T4_E_UNSUPPORTED,
+                         "the memory engine needs the whole log; restart the server with "
+                         "--storage-engine=lmdb");
+    if (!erasure_can_defragment(c))
+        return error_set(error, T4_E_UNSUPPORTED,
+                         "the storage engine %s cannot defragment its files; stop the "
+                         "server, delete its folder engine, and start it with "
+                         "--storage-engine=lmdb",
+                         c->engine_name);
+    return T4_OK;
 }
 
 /* Free pages keep their bytes, so the file is written anew. */
 static t4_status
 defragment(struct erasure *x, struct error *error)
 {
-    if (!can_defragment(x->core->options.engine_ops))
-        return error_set(error, T4_E_UNSUPPORTED,
-                         "the storage engine %s cannot defragment its files; stop the "
-                         "server, and delete the engine's folder",
-                         x->core->engine_name);
     if (own_request_is_under_way(&x->defragment))
         return T4_E_BUSY;
     if (!x->is_defragmenting) {
@@ -346,7 +360,7 @@ clean_engine(struct erasure *x, struct error *error)
     if (!is_flushed(x, r->compacted_by) || !mvcc_is_complete(x->core->mvcc) ||
         mvcc_compacted_physically(x->core->mvcc) < r->revision)
         return T4_E_BUSY;
-    return defragment(x, error);
+    return erasure_can_defragment(x->core) ? defragment(x, error) : T4_OK;
 }
 
 /* --- other files -------------------------------------------------------------------- */
@@ -381,58 +395,74 @@ is_newer(const struct core *c, const char *name, const struct forgetting *reques
     return !is_old;
 }
 
+/* The names that fit, with a space after each. */
 struct listing {
-    const char *folder; /* with its slash, or empty */
     char *names;
     size_t size;
     uint64_t n;
-    bool has_damaged; /* a damaged directory that was set aside counts too */
 };
 
 static void
 add_name(struct listing *l, const char *name)
 {
-    size_t at = strlen(l->names);
+    size_t at = strlen(l->names), n = strlen(name);
 
     l->n++;
-    if (strchr(name, ' ') == NULL && at + strlen(l->folder) + strlen(name) + 1 < l->size)
-        snprintf(l->names + at, l->size - at, "%s%s ", l->folder, name);
+    if (at + n + 1 >= l->size)
+        return;
+    for (size_t i = 0; i < n; i++) /* that is no longer its name, so it is not deleted */
+        l->names[at + i] = name[i] > ' ' && name[i] <= '~' ? name[i] : '?';
+    memcpy(l->names + at + n, " ", 2);
 }
 
 static void
-add_if_unapplied(void *listing, const char *name)
+add_if_unapplied(void *listing, enum place_kind kind, const char *name)
 {
-    static const char *const prefixes[] = {"divergent-", WAL_DAMAGED_PREFIX,
-                                           WAL_DIVERGED_PREFIX, NODE_ENGINE_ASIDE "-"};
-    struct listing *l = listing;
-    char path[64];
-
-    snprintf(path, sizeof path, "%s%.40s", l->folder, name);
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
-        if (slice_has_prefix(slice_str(path), slice_str(prefixes[i])))
-            add_name(l, name);
+    if (kind == PLACE_UNAPPLIED)
+        add_name(listing, name);
 }
 
-/* Finds the files with writes that were never applied.  It stores the names that fit. */
-static t4_status
-list_unapplied(struct core *c, struct listing *l, struct error *error)
+static void
+add_if_lasting(void *listing, enum place_kind kind, const char *name)
 {
-    struct env *env = c->options.env;
-    char *engine = env_path(c->data_dir, "engine"), twin[64];
-    t4_status status;
+    if (kind != PLACE_TEMPORARY)
+        add_name(listing, name);
+}
 
-    l->names[0] = '\0';
-    l->folder = "";
+/* Finds the files with writes that were never applied. */
+static void
+list_unapplied(struct core *c, struct listing *l)
+{
+    char twin[64];
+
     if (name_twin(c, UNLISTED_TWIN, twin) != NULL)
         add_name(l, twin);
-    if (l->has_damaged && name_twin(c, DAMAGED_TWIN, twin) != NULL)
-        add_name(l, twin);
-    status = env->list(env->state, c->data_dir, add_if_unapplied, l, error);
-    l->folder = "engine/";
-    if (status == T4_OK)
-        status = env->list(env->state, engine, add_if_unapplied, l, error);
-    mem_free(engine);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+    remains_walk(c, add_if_unapplied, l, &(struct error){0}); /* the report looks again */
+}
+
+/* Names the files that stay until the operator decides. */
+static t4_status
+list_lasting(const struct core *c, struct forgotten_report *r, struct error *error)
+{
+    struct listing l = {.names = r->unapplied, .size = sizeof r->unapplied};
+    char twin[64];
+    t4_status status;
+
+    if (name_twin(c, DAMAGED_TWIN, twin) != NULL)
+        add_name(&l, twin);
+    status = remains_walk(c, add_if_lasting, &l, error);
+    r->n_unapplied = l.n;
+    if (r->unapplied[0] != '\0')
+        r->unapplied[strlen(r->unapplied) - 1] = '\0';
+    return status;
+}
+
+static void
+await_if_temporary(void *error, enum place_kind kind, const char *name)
+{
+    if (kind == PLACE_TEMPORARY)
+        error_set(error, T4_E_UNAVAILABLE,
+                  "%s is still needed, or stays until the next start", name);
 }
 
 static t4_status
@@ -454,17 +484,16 @@ remove_durably(struct erasure *x, const char *name, struct error *error)
 static t4_status
 clean_files(struct erasure *x, struct error *error)
 {
-    /* Their owners delete these as soon as that is safe. */
-    static const char *const copies[] = {NODE_ENGINE_ASIDE, NODE_ENGINE_ASIDE ".deleted",
-                                         ENGINE_INCOMING, "wal.incoming"};
     char name[sizeof x->record.doomed];
-    t4_status status = T4_OK;
+    struct error waits = {0};
+    t4_status status = remains_walk(x->core, await_if_temporary, &waits, error);
 
-    for (size_t i = 0; i < sizeof copies / sizeof *copies; i++)
-        if (core_has_file(x->core, copies[i]))
-            return error_set(error, T4_E_UNAVAILABLE,
-                             "%s is still needed, or stays until the next start",
-                             copies[i]);
+    if (status != T4_OK)
+        return status;
+    if (waits.status != T4_OK) {
+        *error = waits;
+        return waits.status;
+    }
     if (name_twin(x->core, DAMAGED_TWIN, name) != NULL &&
         !is_newer(x->core, "identity", &x->record.request))
         status = remove_durably(x, name, error);
@@ -497,8 +526,7 @@ adopt(struct erasure *x, const struct forgetting *request)
         r->deleter != tag_of(request)) {
         r->deleter = tag_of(request);
         list_unapplied(x->core,
-                       &(struct listing){.names = r->doomed, .size = sizeof r->doomed},
-                       &(struct error){0});
+                       &(struct listing){.names = r->doomed, .size = sizeof r->doomed});
     }
     r->request = *request;
     enter(x, x->holds_clients ? ERASURE_HOLDS_CLIENTS : ERASURE_BEGUN);
@@ -528,13 +556,14 @@ clean(struct erasure *x, struct error *error)
 {
     const struct forgetting *r = &x->record.request;
     uint64_t applied = publication_now(x->publication).index;
-    t4_status of_log, status;
+    t4_status of_log = T4_OK, status;
     struct error log_error = {0};
 
     if (lacks_compaction(x) || !request_local_is_taken(x->core))
         return error_set(error, x->has_served ? T4_E_UNAVAILABLE : T4_E_BUSY,
                          "this server has not caught up");
-    of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);
+    if (x->core->options.engine_ops != NULL)
+        of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);
     status = clean_engine(x, error); /* it need not wait for the log */
     if (of_log != T4_OK &&
         (status == T4_OK || (is_problem(of_log) && status != T4_E_BUSY))) {
@@ -545,33 +574,42 @@ clean(struct erasure *x, struct error *error)
         return error_set(error, T4_E_NOSPACE, "the disk is full");
     if (status == T4_OK)
         status = save_record(x, error); /* invariant (3) */
-    return status == T4_OK ? clean_files(x, error) : status;
+    if (status == T4_OK)
+        status = clean_files(x, error);
+    /* This comes last, because the command stops waiting when it hears of it. */
+    return status == T4_OK ? find_obstacle(x->core, error) : status;
+}
+
+static void
+describe(const struct core *c, t4_status status, const struct error *problem,
+         struct forgotten_report *r)
+{
+    snprintf(r->name, sizeof r->name, "%s", c->name);
+    if (status != T4_OK)
+        snprintf(r->problem, sizeof r->problem, "%.*s", (int)sizeof r->problem - 1,
+                 problem->message);
+    r->is_pinned = status == T4_E_UNSUPPORTED;
 }
 
 static t4_status
-report(struct erasure *x, const char *problem, struct error *error)
+report(struct erasure *x, t4_status outcome, const struct error *problem,
+       struct error *error)
 {
     struct core *c = x->core;
     struct forgotten_report r = {.lineage = c->identity.lineage,
                                  .member_id = c->identity.member_id,
                                  .number = x->record.request.number};
-    struct listing files = {
-        .names = r.unapplied, .size = sizeof r.unapplied, .has_damaged = true};
     struct t4_put put = {.size = sizeof put};
     char key[FORGOTTEN_KEY_BYTES];
     struct buffer text = {0};
     t4_status status;
 
-    snprintf(r.name, sizeof r.name, "%s", c->name);
-    snprintf(r.problem, sizeof r.problem, "%.*s", (int)sizeof r.problem - 1, problem);
+    describe(c, outcome, problem, &r);
     if (x->told.number == r.number && strcmp(x->told.problem, r.problem) == 0)
         return T4_OK;
-    status = list_unapplied(c, &files, error);
-    if (status != T4_OK)
+    status = list_lasting(c, &r, error);
+    if (status != T4_OK && outcome == T4_OK) /* a problem is worth telling anyway */
         return status;
-    r.n_unapplied = files.n;
-    if (r.unapplied[0] != '\0')
-        r.unapplied[strlen(r.unapplied) - 1] = '\0';
     forgotten_key(key, r.member_id);
     forgotten_encode(&text, &r);
     put.key = slice_str(key);
@@ -671,8 +709,7 @@ carry_out(struct erasure *x)
     if (status != T4_OK && !x->is_stuck && !x->core->stopping)
         LOG_WARN("cannot remove the history that t4 forget has given up; retrying",
                  "reason", error.message, NULL);
-    if (report(x, status == T4_OK ? "" : error.message, &ignored) != T4_OK ||
-        status != T4_OK)
+    if (report(x, status, &error, &ignored) != T4_OK || status != T4_OK)
         return false;
     enter(x, ERASURE_REPORTED);
     save_record(x, &ignored); /* otherwise the next start repeats some work */
@@ -800,6 +837,18 @@ bool
 node_erases_first(const struct node *n)
 {
     return erasure_holds_clients(&n->erasure);
+}
+
+void
+node_foresee_erasure(struct node *n, struct forgotten_report *out)
+{
+    struct error error = {0};
+    t4_status status;
+
+    *out = (struct forgotten_report){0};
+    status = list_lasting(&n->core, out, &error);
+    describe(&n->core, status == T4_OK ? find_obstacle(&n->core, &error) : status, &error,
+             out);
 }
 
 bool

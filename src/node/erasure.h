@@ -8,9 +8,20 @@
 #ifndef NODE_ERASURE_H
 #define NODE_ERASURE_H
 
-#include "format/objects.h"
+#include "format/forgotten.h"
 #include "node/node.h"
 
+/* NODE_FORGET points to `step`.  The caller frees the buffers. */
+struct forget_work {
+    struct node_forget step;
+    uint64_t moment;        /* the index up to which replaced versions of modules go */
+    bool must_cut_now;      /* no earlier checkpoint may count as clean */
+    bool has_looked;        /* at the modules */
+    struct buffer versions; /* those that go, as NAME@VERSION with a NUL each */
+};
+
+/* Finds what `t4 forget` would leave on this disk. */
+void node_foresee_erasure(struct node *n, struct forgotten_report *out);
 /* True while it refuses clients, because it was off during a `t4 forget`. */
 bool node_erases_first(const struct node *n);
 /* True while it removes what the store has given up, and nothing keeps it from finishing. */

@@ -89,6 +89,8 @@ void erasure_free(struct erasure *x);
 void erasure_read_manifest(struct erasure *x);
 void erasure_hear(struct erasure *x, const struct given_up *news);
 struct given_up erasure_given_up(struct erasure *x);
+/* False if the engine keeps files, but has no way to rewrite them. */
+bool erasure_can_defragment(const struct core *c);
 /* Says why no part of the log may go, or returns NULL. */
 const char *erasure_log_hold(struct core *c, bool disk_is_low);
 /* A start no longer needs the log up to `index`.  Returns how much of that must go. */

@@ -24,6 +24,7 @@
 #define NODE_EVALUATION_INT_H
 
 #include "data/lease/lease.h"
+#include "data/script/receipt.h"
 #include "data/txn/txn.h"
 #include "format/entry.h"
 #include "format/voters.h"
@@ -75,6 +76,7 @@ struct evaluation {
     uint64_t time_ms, time_boot_ns; /* the newest, and when it was set */
     uint64_t took_over_ns;          /* when it last continued from replayed entries */
     uint64_t boot_id;               /* 0: no receipt has needed it yet */
+    _Atomic enum receipts_left receipts; /* at the last look; the keeper reads it */
 
     struct lease_table *leases;
     uint64_t leases_index; /* the published index at the last lease request */
@@ -198,6 +200,7 @@ void marks_remove(struct evaluation *e, struct node_request *r);
 
 /* forget.c */
 void forget_evaluate(struct evaluation *e, struct node_request *r);
+void forget_expire_receipts(struct evaluation *e, struct node_request *r);
 
 /* users.c */
 void users_evaluate(struct evaluation *e, struct node_request *r);
@@ -211,6 +214,9 @@ void mirroring_evaluate(struct evaluation *e, struct node_request *r);
 
 /* scripts.c */
 void scripts_evaluate(struct evaluation *e, struct node_request *r);
+/* Logs the difference between e->catalog and this sealed one, which then replaces it. */
+enum etcd_error scripts_log_catalog(struct evaluation *e, struct catalog *next);
+struct receipt_clock scripts_receipt_clock(struct evaluation *e);
 /* Completes a write that has triggers or is a dry run.  Ends e->reader. */
 void scripts_finish_write(struct evaluation *e, struct node_request *r, bool urgent);
 /* True if the idempotency key settles the write.  Then it ends the reader and answers. */

@@ -390,6 +390,36 @@ count_prefixes(struct keeper *k, uint64_t now)
     return 2 * MILLISECOND;
 }
 
+static void
+receipts_done(struct node_request *r)
+{
+    struct keeper *k = container_of(r, struct keeper, receipts.request);
+
+    atomic_store(&k->receipts_failed, r->error != ETCD_OK);
+    own_request_over(&k->receipts);
+}
+
+/* New receipts delete expired ones.  This is for a database that gets no new ones. */
+static uint64_t
+expire_receipts(struct keeper *k, uint64_t now)
+{
+    const struct node_options *o = &k->core->options;
+    enum receipts_left left = atomic_load(k->receipts_left);
+    uint64_t pause_ns = (uint64_t)o->script.receipt_ns / 4;
+
+    if (left == RECEIPTS_NONE || o->script.receipt_ns == RECEIPTS_STAY_NS)
+        return REST_NS;
+    if (own_request_is_under_way(&k->receipts))
+        return LOOK_NS;
+    pause_ns = pause_ns < SECOND ? SECOND : pause_ns < REST_NS ? pause_ns : REST_NS;
+    if ((left == RECEIPTS_YOUNG || atomic_load(&k->receipts_failed)) &&
+        now - k->last_receipts_ns < pause_ns)
+        return k->last_receipts_ns + pause_ns - now;
+    k->last_receipts_ns = now;
+    intake_submit_own(k->intake, &k->receipts, NODE_INTERNAL_RECEIPTS, receipts_done);
+    return LOOK_NS;
+}
+
 /* --- the table ------------------------------------------------------------------------------ */
 
 /* A single server starts its log only when it leads. */
@@ -409,7 +439,7 @@ static const struct chore {
     {log_remainders, LEADING},   {notice_outage, ALWAYS},
     {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
     {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
-    {raise_format, ALWAYS},
+    {raise_format, ALWAYS},      {expire_receipts, LEADING},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */
@@ -473,6 +503,7 @@ keeper_init(struct keeper *k)
     k->compact.request.origin = origin_of_task("auto-compaction");
     k->expire.request.origin = origin_of_task("lease-expiry");
     k->remainders.request.origin = origin_of_task("lease-checkpoint");
+    k->receipts.request.origin = origin_of_task("idempotency-expiry");
     mutex_init(&k->lock);
 }
 

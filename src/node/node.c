@@ -76,7 +76,8 @@ connect(struct node *n)
                                 .checkpoints = &n->lead.checkpoints,
                                 .checkpoint_users = &n->lead.checkpoint_users,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns,
-                                .must_count = &n->evaluation.prefixes.is_unsettled};
+                                .must_count = &n->evaluation.prefixes.is_unsettled,
+                                .receipts_left = &n->evaluation.receipts};
     n->erasure = (struct erasure){.core = core,
                                   .filling = &n->filling,
                                   .limits = &n->limits,

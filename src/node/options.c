@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/units.h"
+#include "data/script/receipt.h"
 #include "node/node.h"
 
 #define QUOTA_BYTES (2048 * (int64_t)MIB) /* if none is given, as in etcd */
@@ -67,5 +68,6 @@ node_options_for_one_task(struct node_options *o, const char *holder)
     o->checkpoint.interval_ns = o->scrub.interval_ns = 0;
     o->database.compaction_retention = 0;
     o->database.quota_bytes = -1;
+    o->script.receipt_ns = RECEIPTS_STAY_NS;
     o->script.dir = o->script.call_prefix = NULL;
 }

@@ -68,8 +68,11 @@ system_record(struct evaluation *e, uint64_t index, struct t4_slice key,
         return prefix_uses_apply(&e->prefixes, key, value);
     if (script_is_key(key))
         return catalog_apply(&e->catalog, key, value);
-    if (receipt_is_key(key) || mark_is_key(key) ||
-        slice_equal(key, slice_str(MERGES_KEY)))
+    if (receipt_is_key(key)) {
+        e->receipts = RECEIPTS_DUE; /* a sleeper may be awake only briefly */
+        return true;
+    }
+    if (mark_is_key(key) || slice_equal(key, slice_str(MERGES_KEY)))
         return true;
     if (slice_equal(key, slice_str(VOTERS_KEY))) {
         e->voters = (struct voters_record){0};

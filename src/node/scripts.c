@@ -53,20 +53,28 @@ retry(struct evaluation *e, struct node_request *r)
         apply_answer(e, r, error);
 }
 
+struct receipt_clock
+scripts_receipt_clock(struct evaluation *e)
+{
+    uint64_t time_ms = apply_next_time_ms(e), now = core_now(e->core);
+
+    if (e->boot_id == 0)
+        e->boot_id = env_boot_id(e->core->options.env);
+    return (struct receipt_clock){time_ms, e->boot_id, now / MILLISECOND,
+                                  (now - e->took_over_ns) / MILLISECOND};
+}
+
 static enum etcd_error
 store_receipt(struct evaluation *e, struct node_work *n, struct receipt *receipt,
               struct buffer *records)
 {
-    uint64_t time_ms = apply_next_time_ms(e), now = core_now(e->core);
+    struct receipt_clock now = scripts_receipt_clock(e);
     enum etcd_error error;
 
-    if (e->boot_id == 0)
-        e->boot_id = env_boot_id(e->core->options.env);
     receipt->account = n->request->account;
-    error = receipt_store(&n->work, &e->reader, receipt,
-                          &(struct receipt_clock){time_ms, e->boot_id, now / MILLISECOND,
-                                                  (now - e->took_over_ns) / MILLISECOND},
-                          records);
+    error = receipt_store(&n->work, &e->reader, receipt, &now, records);
+    if (e->receipts == RECEIPTS_NONE)
+        e->receipts = RECEIPTS_YOUNG;
     n->request->refusal = receipt->refusal;
     return error;
 }
@@ -392,8 +400,8 @@ evaluate_call(struct evaluation *e, struct node_request *r)
 
 /* --- modules ------------------------------------------------------------------------ */
 
-static enum etcd_error
-log_catalog(struct evaluation *e, struct catalog *next)
+enum etcd_error
+scripts_log_catalog(struct evaluation *e, struct catalog *next)
 {
     /* Urgent: a full disk must not prevent repairing a trigger that blocks deletes. */
     struct effects f = {.urgent = true};
@@ -436,7 +444,7 @@ evaluate_modules(struct evaluation *e, struct node_request *r)
     if (changes && e->origin.id.sender != 0)
         log_result(e, header.revision, &t->modules, &result);
     if (changes)
-        error = log_catalog(e, t->next);
+        error = scripts_log_catalog(e, t->next);
     else if (error == ETCD_FAILURE)
         script_report(&t->attempt.work, r->failure);
     e->result = (struct t4_slice){};

@@ -13,6 +13,7 @@
 #ifndef NODE_UPKEEP_INT_H
 #define NODE_UPKEEP_INT_H
 
+#include "data/script/receipt.h"
 #include "node/compactor.h"
 #include "node/defragment_int.h"
 #include "node/engine_aside_int.h"
@@ -48,20 +49,22 @@ struct keeper {
     _Atomic uint32_t *checkpoint_users;     /* keeps a cluster from freeing them */
     const _Atomic uint64_t *next_expiry_ns; /* its only views of the evaluation */
     const _Atomic bool *must_count;
+    const _Atomic enum receipts_left *receipts_left;
 
     struct mutex lock;
     node_followers_heard *followers_heard; /* [lock], also held during the call */
     void *followers_arg;                   /* [lock] */
-    struct own_request expire, remainders, count, compact, freeze, defragment;
+    struct own_request expire, remainders, count, receipts, compact, freeze, defragment;
     _Atomic bool expire_failed;   /* the last try found no space */
     _Atomic bool count_failed;    /* the same, or a prefix is still in the checkpoint */
+    _Atomic bool receipts_failed; /* the last try was refused */
     _Atomic int64_t compacted_to; /* an automatic compaction that is done */
     uint64_t ticked_ns;           /* [timer] when keeper_tick() last acted */
     struct compactor compactor;   /* [lock] */
     bool keeps_ages; /* [lock] it has slept, so its samples outlast a keeper_stop() */
     /* [keeper thread] */
     struct outage outage;
-    uint64_t last_remainders_ns, last_trim_ns, last_count_ns;
+    uint64_t last_remainders_ns, last_trim_ns, last_count_ns, last_receipts_ns;
     uint64_t defragment_after_ns;
     uint64_t stirred_ns;
     uint64_t flushed_for; /* the last checkpoint that had the memtable flushed */

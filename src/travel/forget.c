@@ -13,7 +13,11 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "data/checkpoint/forget.h"
+#include "data/checkpoint/moment.h"
+#include "data/script/record.h"
+#include "format/places.h"
 #include "format/site.h"
+#include "node/erasure.h"
 #include "plugin/object/parent.h"
 #include "travel/travel_int.h"
 
@@ -21,6 +25,7 @@
 #define POLL_NS (SECOND / 10)
 #define BRANCHES_MAX 100u /* that are examined one by one */
 #define REPORTS_MAX 64u
+#define NAMES_BYTES 512u /* of the unknown objects that are named */
 
 /* --- what holds the past ------------------------------------------------------------ */
 
@@ -109,23 +114,73 @@ add_other_site(const struct travel_context *c, t4_report *r, struct error *error
 }
 
 static void
-add_reported(t4_report *r, const char *kind, const char *name,
+add_reported(t4_report *r, const char *kind, const char *name, bool is_at_work,
              const struct forgotten_report *f)
 {
     struct buffer text = {0};
 
     if (f->problem[0] != '\0')
-        add_holder(r, kind, name, true, f->problem);
+        add_holder(r, kind, name, is_at_work, f->problem);
     if (f->n_unapplied == 0)
         return;
-    buffer_printf(&text,
-                  "%" PRIu64
-                  " saved file(s) hold writes that were never applied (%s); save what "
-                  "you need with t4 wal export, then add --with-unapplied",
-                  f->n_unapplied, f->unapplied);
+    buffer_printf(
+        &text,
+        "%" PRIu64 " file(s) may hold old values (%s); delete them, then run t4 "
+        "forget again. --with-unapplied deletes those that a recovery has saved, "
+        "which t4 wal export can read",
+        f->n_unapplied, f->unapplied);
     buffer_append_u8(&text, '\0');
     add_holder(r, "files", name, false, (const char *)text.data);
     buffer_free(&text);
+}
+
+struct strangers {
+    struct buffer names;
+    uint64_t n;
+};
+
+static t4_status
+note_stranger(void *strangers, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct strangers *s = strangers;
+
+    if (info->length == 0 || place_of_object(branch_relative_key(key)) != PLACE_FOREIGN)
+        return T4_OK;
+    if (s->n++ > 0 && s->names.len + key.len > NAMES_BYTES)
+        return T4_OK;
+    buffer_append_text(&s->names, s->n > 1 ? " " : "");
+    for (size_t i = 0; i < key.len; i++)
+        buffer_append_u8(&s->names,
+                         key.data[i] > ' ' && key.data[i] <= '~' ? key.data[i] : '?');
+    return T4_OK;
+}
+
+/* It lists the whole store.  An object that t4 does not know may be a copy of anything. */
+static t4_status
+add_strangers(const struct travel_context *c, struct objectlog *log, t4_report *r,
+              struct error *error)
+{
+    struct strangers s = {0};
+    struct buffer text = {0};
+    struct error why = {0};
+    t4_status status = objectlog_walk(log, "", NULL, note_stranger, &s, &why);
+
+    if (status == T4_E_CORRUPT || status == T4_E_DENIED)
+        buffer_printf(&text, "they cannot be listed: %s%c", why.message, '\0');
+    else if (status != T4_OK)
+        *error = why;
+    else if (s.n > 0)
+        buffer_printf(&text,
+                      "%" PRIu64 " object(s) are not part of the database, and may hold "
+                      "old values (%.*s); delete or move them%c",
+                      s.n, SLICE_ARGS(buffer_slice(&s.names)), '\0');
+    if (text.len > 0) {
+        add_holder(r, "objects", object_url(c->store), false, (const char *)text.data);
+        status = T4_OK;
+    }
+    buffer_free(&text);
+    buffer_free(&s.names);
+    return status;
 }
 
 /* Those that the cluster lists, and then those that have ever reported. */
@@ -164,7 +219,8 @@ add_servers(const struct travel_context *c, struct objectlog *log, t4_report *r,
 
         status = forget_read_report(log, server->id, &f, error);
         if (status == T4_OK && (f.problem[0] == '\0' || server->is_reachable))
-            add_reported(r, "server", i < n_listed ? server->name : f.name, &f);
+            add_reported(r, "server", i < n_listed ? server->name : f.name, !f.is_pinned,
+                         &f);
         else if (status == T4_OK)
             add_holder(r, "server", f.name, false, f.problem);
         else if (status == T4_E_NOTFOUND && server->is_reachable)
@@ -194,7 +250,7 @@ add_store(const struct travel_context *c, struct objectlog *log, bool has_branch
                    "old files were kept for a branch that has since been removed; run t4 "
                    "forget again");
     if (status == T4_OK)
-        add_reported(r, "store", url, &f);
+        add_reported(r, "store", url, true, &f);
     else if (status == T4_E_NOTFOUND)
         add_holder(r, "store", url, true,
                    objectlog_manifest(log)->forgetting.is_unlisted
@@ -236,6 +292,8 @@ travel_forgotten(const struct travel_context *c, const struct travel_request *q,
         status = add_servers(c, d.log, report, error);
     if (status == T4_OK && f.is_unlisted)
         status = add_other_site(c, report, error);
+    if (status == T4_OK && f.is_unlisted && report->count == 0) /* not at every poll */
+        status = add_strangers(c, d.log, report, error);
     travel_close(&d);
     return status;
 }
@@ -291,25 +349,86 @@ find_moment(const struct travel_context *c, const struct past_database *d, t4_mo
     return status;
 }
 
-static t4_status
-log_compaction(const struct travel_context *c, bool dry_run, struct forgetting *f,
-               struct error *error)
+/*
+ * True unless the state at the moment is known to have no stored response and no replaced module.
+ * Such a record may have been deleted since, and then only checkpoints still show it.
+ */
+static bool
+may_have_old_records(const struct travel_context *c, const struct past_database *d,
+                     const struct forgetting *f)
 {
-    struct node_forget work = {.revision = f->revision, .index = f->compacted_by};
+    const struct forgetting *earlier = &objectlog_manifest(d->log)->forgetting;
+    struct history_options o = travel_history_options(c, d);
+    size_t n_modules = 0, n_records = 0;
+    struct moment *m;
+    t4_status status;
+
+    if (f->index == 0 || (earlier->index >= f->index && earlier->revision >= f->revision))
+        return false;
+    m = mem_alloc(sizeof *m);
+    status = moment_open(m, &o, &(struct history_moment){.index = f->index},
+                         &(struct error){0});
+    for (size_t i = 0; status == T4_OK && i < m->system.n; i++) {
+        struct t4_slice key = m->system.at[i].key;
+
+        n_modules += slice_has_prefix(key, slice_str(MODULE_PREFIX));
+        n_records += slice_has_prefix(key, slice_str(VERSION_PREFIX)) ||
+                     slice_has_prefix(key, slice_str(RECEIPT_PREFIX "id/"));
+    }
+    moment_close(m);
+    mem_free(m);
+    return status != T4_OK || n_records > n_modules;
+}
+
+static void
+add_versions(t4_report *r, const struct buffer *names)
+{
+    for (size_t at = 0; at < names->len; at += strlen((const char *)names->data + at) + 1)
+        *travel_add_script_change(r) =
+            (t4_script_change){.kind = "module",
+                               .name = travel_text(r, (const char *)names->data + at),
+                               .change = "removed",
+                               .detail = ""};
+}
+
+/* With a report, it only finds out what it would do. */
+static t4_status
+log_compaction(const struct travel_context *c, bool must_cut_now, struct forgetting *f,
+               t4_report *preview, struct error *error)
+{
+    struct forget_work work = {
+        .step = {.revision = f->revision, .index = f->compacted_by},
+        .moment = f->index,
+        .must_cut_now = must_cut_now};
     t4_status status = T4_OK;
 
-    while (status == T4_OK && !work.is_done) {
+    while (status == T4_OK && !work.step.is_done) {
         struct travel_write w = {.request = {.op = NODE_FORGET,
-                                             .forget = &work,
+                                             .forget = &work.step,
                                              .origin = c->origin,
-                                             .dry_run = dry_run,
+                                             .dry_run = preview != NULL,
                                              .admit = travel_admit_write}};
 
         status = travel_submit(c, c->node, &w, error);
     }
-    buffer_free(&work.after);
-    f->compacted_by = work.index;
-    return status == T4_OK && !dry_run ? travel_wait_for_store(c, error) : status;
+    if (preview != NULL)
+        add_versions(preview, &work.versions);
+    buffer_free(&work.versions);
+    buffer_free(&work.step.after);
+    f->compacted_by = work.step.index;
+    return status == T4_OK && preview == NULL ? travel_wait_for_store(c, error) : status;
+}
+
+/* The other servers tell of their disks only once they have tried. */
+static t4_status
+foresee_remains(const struct travel_context *c, const struct past_database *d,
+                t4_report *r, struct error *error)
+{
+    struct forgotten_report own;
+
+    node_foresee_erasure(c->node, &own);
+    add_reported(r, "server", own.name, false, &own);
+    return add_strangers(c, d->log, r, error);
 }
 
 static t4_status
@@ -392,6 +511,7 @@ travel_forget(const struct travel_context *c, const struct travel_request *q,
     struct history_window window;
     struct past_database d;
     struct forgetting f = {0}, planned;
+    bool must_cut_now;
     t4_status status = open_own(c, q, &d, error);
 
     o = travel_history_options(c, &d);
@@ -402,12 +522,14 @@ travel_forget(const struct travel_context *c, const struct travel_request *q,
     if (status == T4_OK)
         status = find_moment(c, &d, q->at, &window, &f, error);
     planned = f;
+    must_cut_now = status == T4_OK && may_have_old_records(c, &d, &f);
     if (status == T4_OK)
-        status = log_compaction(c, true, &planned, error);
+        status = log_compaction(c, must_cut_now, &planned, report, error);
     if (status == T4_OK)
         status = describe_cost(c, &d, &planned, &window, report, error);
-    if (status == T4_OK && !q->dry_run)
-        status = log_compaction(c, false, &f, error);
+    if (status == T4_OK)
+        status = q->dry_run ? foresee_remains(c, &d, report, error)
+                            : log_compaction(c, must_cut_now, &f, NULL, error);
     f.with_unapplied = q->force;
     if (status == T4_OK && !q->dry_run)
         status = store_request(c, d.log, &f, error);

@@ -20,8 +20,9 @@
 #define TIME_KEY_BYTES (sizeof TIME_PREFIX - 1 + 8 + SHA256_BYTES)
 
 #define RECORD_FORMAT 1
-#define SWEEP_AT_ONCE 4u    /* more than one, so that a backlog shrinks */
-#define LEAP_LEAST_MS 1000u /* less is the jitter between two clocks */
+#define SWEEP_AT_ONCE 4u     /* more than one, so that a backlog shrinks */
+#define EXPIRE_AT_ONCE 1024u /* without a new receipt */
+#define LEAP_LEAST_MS 1000u  /* less is the jitter between two clocks */
 
 static const uint8_t no_request[SHA256_BYTES]; /* marks a blank */
 
@@ -36,6 +37,7 @@ struct ledger {
     struct txn *txn;
     struct buffer *mutations;
     struct receipt_total total;
+    uint32_t n_swept;
 };
 
 void
@@ -262,9 +264,10 @@ measure(struct receipt_ages a, const struct receipt_clock *now, uint64_t retenti
                                  a.calm_ms};
 }
 
-/* Deletes expired receipts: a few, or as many as it takes to get below the limit. */
+/* Deletes expired receipts: `n` of them, or as many as it takes to get below the limit. */
 static enum etcd_error
-sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set)
+sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set,
+      uint32_t n)
 {
     const struct receipt_ages *ages = &l->total.ages;
     static const uint8_t lowest[SHA256_BYTES];
@@ -278,7 +281,7 @@ sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings
     /* Start behind the tombstones of earlier sweeps. */
     mvcc_walk_begin(&walk, reader, time_key(from, l->total.swept_ms, lowest),
                     slice_str(TIME_END), STAMP_NEWEST);
-    for (uint32_t n = 0; n < SWEEP_AT_ONCE || l->total.bytes > set->receipt_bytes; n++) {
+    for (; l->n_swept < n || l->total.bytes > set->receipt_bytes; l->n_swept++) {
         uint64_t time_ms;
 
         status = mvcc_walk_next(&walk, &ikey, &v);
@@ -349,7 +352,7 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
             : (struct receipt_ages){now->time_ms, now->boot_id, now->boot_ms, 0, 0};
     l.total.bytes += size;
     if (error == ETCD_OK)
-        error = sweep(&l, reader, set);
+        error = sweep(&l, reader, set, SWEEP_AT_ONCE);
     if (error == ETCD_OK)
         error = make_room(w, &l, reader, r, owner, size);
     if (error != ETCD_OK) {
@@ -368,6 +371,33 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     buffer_free(&value);
     buffer_free(&l.shares);
     return ETCD_OK;
+}
+
+enum etcd_error
+receipt_expire(struct txn *txn, struct mvcc_reader *reader,
+               const struct script_settings *set, const struct receipt_clock *now,
+               struct buffer *mutations, enum receipts_left *left)
+{
+    struct ledger l = {.txn = txn, .mutations = mutations};
+    struct buffer value = {0};
+    struct byte_reader total;
+    enum etcd_error error = read_record(reader, slice_str(TOTAL_KEY), &total);
+
+    receipt_total_decode(&total, &l.total);
+    l.total.ages = measure(l.total.ages, now, set->receipt_ns / MILLISECOND);
+    if (error == ETCD_OK && l.total.bytes > 0)
+        error = sweep(&l, reader, set, EXPIRE_AT_ONCE);
+    if (error == ETCD_OK && l.n_swept > 0) {
+        receipt_total_encode(&value, &l.total);
+        add(&l, slice_str(TOTAL_KEY), &value);
+        add_shares(&l, &value);
+    }
+    *left = l.total.bytes == 0           ? RECEIPTS_NONE
+            : l.n_swept < EXPIRE_AT_ONCE ? RECEIPTS_YOUNG
+                                         : RECEIPTS_DUE;
+    buffer_free(&value);
+    buffer_free(&l.shares);
+    return error;
 }
 
 static void

@@ -17,7 +17,8 @@
  * before data format 4 have none.
  *
  * The id is the SHA-256 of the user and the key.  Nothing is kept in memory.  Each new
- * receipt deletes a few expired ones in the same log entry.  Runs in the commit role.
+ * receipt deletes a few expired ones in the same log entry, and receipt_expire() the rest.
+ * Runs in the commit role.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -76,6 +77,16 @@ enum etcd_error receipt_find(struct script_work *w, struct mvcc_reader *reader,
 enum etcd_error receipt_store(struct script_work *w, struct mvcc_reader *reader,
                               struct receipt *r, const struct receipt_clock *now,
                               struct buffer *mutations);
+
+/* A retention under which none expires. */
+#define RECEIPTS_STAY_NS INT64_MAX
+
+enum receipts_left { RECEIPTS_NONE, RECEIPTS_YOUNG, RECEIPTS_DUE };
+/* Appends the struct mutations that delete some expired receipts.  Their bytes live in `txn`. */
+enum etcd_error receipt_expire(struct txn *txn, struct mvcc_reader *reader,
+                               const struct script_settings *set,
+                               const struct receipt_clock *now, struct buffer *mutations,
+                               enum receipts_left *left);
 
 #define RECEIPT_BLANKS_MAX 256u
 struct receipt_blanks {

@@ -239,6 +239,9 @@ check_defragment(struct bench *b)
     engine_snap_end(b->engine, s);
     bench_flushed(b, 9);
     bench_line(b, "defragment(), if the engine has it, ends and changes no content");
+    if (b->ops.defragment == NULL && (b->ops.caps & T4_ENGINE_DURABLE))
+        check_note(b->check,
+                   "the engine has no defragment(), which t4 forget and t4 defrag need");
 }
 
 static void
