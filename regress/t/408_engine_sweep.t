@@ -131,7 +131,8 @@ def single_server():
         flush(Client(one.address))
         swept(one, metric(one, "t4_engine_sweeps_total") + 2).stop()
         lose_write(one.data_dir)  # a small engine keeps no checksums of its pages
-        is_rebuilt(one.start(wait=False), "a write that the disk lost", "it has lost records")
+        TAP.ok(has_data(Client(one.start().address)) and "it has lost records" in one.log() and await_deletion(one),
+               "a start finds a write that the disk lost in a small engine, before it serves", one.log_tail())
         system_records(one)
 
 
@@ -231,7 +232,10 @@ def checkpoint_and_damage(one):
 def incomplete_bucket():
     with DirStore() as store, server(store, "--checkpoint-interval=100ms") as one:
         disk = Disk(one)
-        fill(Client(one.start().address))
+        client = Client(one.start().address)
+        for i in range(3):  # or the start would find the damage, and not the sweep
+            client.put(b"big/%d" % i, bytes(800000))
+        fill(client)
         old, saved = checkpoint_and_damage(one), aside(one) / "data.mdb"
         store.control("fail get sst/ 1000000 denied")
         unfinished = aside(one).with_suffix(".new")

@@ -1147,7 +1147,7 @@ note_failure(void *status, const t4_error *error)
 static void
 damage_engine(const char *folder, const char *text)
 {
-    static char bytes[1 << 20];
+    static char bytes[8 << 20];
     char path[SCRATCH_ROOM + 64];
     FILE *file;
     size_t n;
@@ -1171,12 +1171,22 @@ a_damaged_engine_is_reported_and_rebuilt(void **state)
     t4_db *db = open_with(folder, NULL);
     atomic_int failure = T4_OK;
     t4_error error;
+    static char large[800000];
     char value[1000]; /* outside the leaves, which an opening reads */
 
     (void)state;
     snprintf(value, sizeof value, "%900s", "precious");
     put(db, "key", value);
     assert_int_equal(t4_defragment(db, NULL), T4_OK); /* moves it into the file */
+    t4_close(db);
+    damage_engine(folder, "precious");
+    db = open_with(folder, NULL); /* which checks a small engine whole */
+    expect(db, "key", value);
+    memset(large, 'x', sizeof large - 1);
+    put(db, "large1", large);
+    put(db, "large2", large);
+    put(db, "large3", large);
+    assert_int_equal(t4_defragment(db, NULL), T4_OK);
     t4_close(db);
     damage_engine(folder, "precious");
     t4_options_set_failed(options, note_failure, &failure);

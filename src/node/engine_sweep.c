@@ -20,6 +20,7 @@
 #define SLICE_MAX_NS (40 * MILLISECOND) /* a longer one has waited, and not worked */
 #define MAPPED_FILE "engine/data.mdb"
 #define READ_BYTES ((size_t)2 << 20)
+#define SMALL_BYTES ((uint64_t)2 << 20) /* LMDB saves no checksums for such a file */
 #define RETRY_NS (10 * SECOND)
 #define SAVE_SLICES 1024u /* what a crash repeats at most: about a minute */
 
@@ -106,6 +107,29 @@ read_file_slice(struct engine_sweep *s, struct error *error)
     s->read_bytes += got;
     s->has_read_file = got < READ_BYTES;
     return T4_OK;
+}
+
+t4_status
+engine_sweep_if_small(struct core *c, struct error *error)
+{
+    struct engine_sweep s = {.core = c};
+    struct t4_engine_stats stats;
+    struct mvcc_reader reader;
+    t4_status status = T4_OK;
+
+    if (c->options.database.engine_check_ns == 0 ||
+        core_engine_stats(c, &stats) != T4_OK || stats.file_bytes > SMALL_BYTES)
+        return T4_OK;
+    while (status == T4_OK && c->options.avoids_sigbus && !s.has_read_file)
+        status = read_file_slice(&s, error);
+    if (status != T4_OK)
+        return error->status = status;
+    if ((status = mvcc_read_begin(c->mvcc, &reader)) != T4_OK)
+        return error_set(error, status, "cannot read the storage engine: %s",
+                         status_text(status));
+    status = mvcc_check_at_start(&reader, error);
+    mvcc_read_end(&reader);
+    return status;
 }
 
 static void

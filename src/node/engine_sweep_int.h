@@ -19,6 +19,8 @@ struct engine_sweep {
     bool is_whole; /* this sweep began since the start */
 };
 
+/* Checks a small engine whole, before the node serves.  [main thread] */
+t4_status engine_sweep_if_small(struct core *c, struct error *error);
 /* Checks a slice if one is due.  Returns the time until the next, or UNTIL_WOKEN. */
 uint64_t engine_sweep_step(struct engine_sweep *s);
 /* Lets the next start continue here.  Call it after the thread has stopped, too. */

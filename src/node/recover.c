@@ -25,6 +25,7 @@
 #include "format/merges.h"
 #include "format/unfinished.h"
 #include "node/disk_int.h"
+#include "node/engine_sweep_int.h"
 #include "node/evaluation_int.h"
 
 /* --- system records ------------------------------------------------------------------------- */
@@ -434,6 +435,8 @@ resume_engine(struct evaluation *e, struct error *error)
 {
     t4_status status = open_versions(e, error);
 
+    if (status == T4_OK)
+        status = engine_sweep_if_small(e->core, error);
     if (status == T4_OK)
         status = filling_resume(e->filling, error);
     if (status != T4_E_CORRUPT)

@@ -198,7 +198,7 @@ compare(struct scan *s, const struct engine_hash *h)
 
 /* After the last slice of one snapshot, or a slice that has failed. */
 static t4_status
-finish_snapshot(struct scan *s, t4_status status, struct error *error)
+compare_snapshot(struct scan *s, t4_status status)
 {
     struct engine_hash h = {0};
 
@@ -207,18 +207,31 @@ finish_snapshot(struct scan *s, t4_status status, struct error *error)
     buffer_free(&h.position);
     if (status == T4_OK && h.is_known) /* the engine's own count is not the snapshot's */
         status = compare(s, &h);
-    return scan_end(s, mvcc_note_damage(s->reader->mvcc, status), error);
+    return status;
+}
+
+static t4_status
+finish_snapshot(struct scan *s, t4_status status, struct error *error)
+{
+    return scan_end(s, mvcc_note_damage(s->reader->mvcc, compare_snapshot(s, status)),
+                    error);
 }
 
 t4_status
-mvcc_check_all(struct mvcc_reader *r, struct error *error)
+mvcc_check_at_start(struct mvcc_reader *r, struct error *error)
 {
     struct scan s = {.reader = r};
     t4_status status;
 
     while ((status = check_slice(&s)) == T4_OK && s.found.position.len > 0)
         continue;
-    return finish_snapshot(&s, status, error);
+    return scan_end(&s, compare_snapshot(&s, status), error);
+}
+
+t4_status
+mvcc_check_all(struct mvcc_reader *r, struct error *error)
+{
+    return mvcc_note_damage(r->mvcc, mvcc_check_at_start(r, error));
 }
 
 static void

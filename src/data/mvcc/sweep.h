@@ -16,6 +16,9 @@ t4_status mvcc_check_system(struct mvcc_reader *r, struct error *error);
 /* Checks every record of the reader's snapshot, which takes long.  Any thread. */
 t4_status mvcc_check_all(struct mvcc_reader *r, struct error *error);
 
+/* The same before anything uses the engine, so it does not call mvcc_options.damaged. */
+t4_status mvcc_check_at_start(struct mvcc_reader *r, struct error *error);
+
 struct sweep_slice {
     uint64_t records;
     bool is_first, is_last;
