@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import json
 import os
 import sys
 import tempfile
@@ -92,15 +93,32 @@ def keys(folder):
     key, store = os.path.join(folder, "blue.keys"), storetest.S3Store()
     replace(key, "a:" + "01" * 32)
     options = ["--plugin-option=" + setting for setting in store.settings]
-    with Fleet("--database-key-dir=" + folder, *options, url=store.plain_url, environment=store.environment) as fleet:
+    def lost():
+        findings = json.loads(fleet.t4("doctor", "--json")[1])["findings"]
+        return {f["subject"]: f for f in findings if (f["check"], f["severity"]) == ("seal_key_lost", "critical")}
+
+    with Fleet("--database-key-dir=" + folder, "--sleep-after=300ms", *options, url=store.plain_url, environment=store.environment) as fleet:
         blue, green = new(fleet, "blue", seal_key="blue.keys"), new(fleet, "green")
         TAP.equal([put(blue, value=b"blue"), put(green)], [OK, OK], "tenants with and without a key share a bucket")
         fleet.act("blue", "sleep")
         fleet.wait_state("blue", "asleep")
         replace(key, "a:" + "02" * 32)
         TAP.ok("cannot serve blue" in put(blue) and put(green) == OK, "a wrong key fails only its tenant", put(blue))
+        TAP.equal(list(wait_for("a finding", lost)), ["blue"], "t4 doctor reports a sleeper's changed key file as critical")
         replace(key, "a:" + "01" * 32)
         wait_for("the right key", lambda: put(blue, b"again") == OK, 15)
+        lease = fleet.t4("lease", "grant", "600", "--database=blue")[1].split()[1]  # keeps it awake
+        os.unlink(key)
+        found = wait_for("a finding", lambda: [f for f in lost().values() if "is not in" in f["reason"]])
+        TAP.ok("snapshot save" in found[0]["command"], "and one that is gone while its tenant is awake", found)
+        fleet.t4("lease", "revoke", lease, "--database=blue")
+        for _ in range(2):
+            put(green)
+            fleet.wait_state("green", "asleep")
+        TAP.equal(fleet.t4("snapshot", "save", folder + "/saved", "--database=blue")[0], 0, "that tenant stays awake for a snapshot")
+        replace(key, "a:" + "01" * 32)
+        fleet.wait_state("blue", "asleep")
+        TAP.ok(wait_for("the end of the finding", lambda: not lost()), "once the file is back, it sleeps, and the finding ends")
         url = fleet.act("blue", "detach")["url"]
         with t4test.T4(["--object-store=" + url, "--object-store-encryption-key-file=" + key, *options], store.environment).start() as alone:
             TAP.equal(Scripts(alone.address).range(b"k").kvs[0].value, b"blue", "t4 run serves a sealed tenant alone")

@@ -36,6 +36,36 @@ report_key(struct exam *e, json_t *f, const char *subject, bool should_reseal)
                           should_reseal ? "store keys --reseal" : "store keys");
 }
 
+static void
+note_awake(void *is_awake, const struct fleet_view *v)
+{
+    *(bool *)is_awake = v->service != NULL;
+}
+
+static void
+report_lost_key(struct exam *e, struct fleet *fleet, const struct lost_key *key)
+{
+    json_t *f = finding_add(e, FOUND_SEAL_KEY_LOST, key->reason,
+                            "This server can no longer read the seal keys of the "
+                            "database %s, so it could not wake it again.",
+                            key->database);
+    bool is_awake = false;
+
+    if (finding_about(f, key->database, 0) == NULL)
+        return;
+    member_set(f, "database", doctor_string(slice_str(key->database)));
+    fleet_look(fleet, key->database, note_awake, &is_awake);
+    if (is_awake) {
+        finding_command(f, "t4 snapshot save %s.snapshot --database=%s", key->database,
+                        key->database);
+        return;
+    }
+    member_set_text(f, "advice",
+                    "Put its key file back. Until then, keep the data directory, which "
+                    "may have the only readable copy.");
+    finding_command(f, "t4 database wake %s", key->database);
+}
+
 /* The IDs of keys are not secret. */
 static void
 examine_keys(struct exam *e, const struct doctor_options *o)
@@ -52,6 +82,17 @@ examine_keys(struct exam *e, const struct doctor_options *o)
                         "This server can no longer read its seal keys, so it could not "
                         "start again."),
             "t4 snapshot save t4.snapshot");
+    for (size_t i = 0; i < v.lost.n && i < LOST_KEYS_LISTED; i++)
+        report_lost_key(e, o->fleet, &v.lost.at[i]);
+    if (v.lost.n > LOST_KEYS_LISTED)
+        finding_command(
+            finding_about(
+                finding_add(
+                    e, FOUND_SEAL_KEY_LOST, "",
+                    "This server has also lost the seal keys of %zu more databases.",
+                    v.lost.n - LOST_KEYS_LISTED),
+                "more databases", -1),
+            "t4 database list --json");
     if (v.state == ROTATION_NONE)
         return;
     if (v.state == ROTATION_COUNTING)

@@ -17,6 +17,7 @@
 #include "node/erasure.h"
 #include "node/settle.h"
 #include "plugin/formats/formats.h"
+#include "plugin/object/seal.h"
 #include "service/host.h"
 
 #define CHECKPOINT_WAIT_NS (10 * SECOND)
@@ -366,6 +367,29 @@ awaits_upkeep(struct node *n)
 }
 
 /* A start gives each lease its time again, so sleep would keep leases alive. */
+/* Its key file would not wake it again, so its memory may have the only copy of the keys. */
+static bool
+has_lost_keys(const struct fleet_database *d)
+{
+    const struct fleet *f = d->fleet;
+    struct object_store *store = NULL;
+    char name[FLEET_NAME_BYTES];
+    struct error error = {};
+    struct tenant t;
+    t4_status status;
+    bool is_lost;
+
+    if (f->catalog == NULL || f->options.set->fleet.key_dir == NULL ||
+        !seal_covers(object_url(d->instance->store)))
+        return false;
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(d->name, "/"), d->name);
+    status = f->catalog->find(f->catalog->arg, name, &t, &store, &error);
+    is_lost = status == T4_OK ? stores_check_key(store, &error) != T4_OK
+                              : status == T4_E_INVALID;
+    object_close(store);
+    return is_lost;
+}
+
 bool
 instance_prepare_sleep(struct fleet_database *d)
 {
@@ -373,7 +397,7 @@ instance_prepare_sleep(struct fleet_database *d)
 
     if (tenant_stays_awake(d))
         return false;
-    if (node_has_running_lease(n) || !is_stored(n))
+    if (node_has_running_lease(n) || !is_stored(n) || has_lost_keys(d))
         return false;
     node_settle(n, CHECKPOINT_WAIT_NS);
     return !node_has_running_lease(n) && is_stored(n) && !awaits_upkeep(n) &&

@@ -5,9 +5,7 @@
  */
 #include "rotation/watch.h"
 
-#include "base/env/file.h"
 #include "base/env/lazy.h"
-#include "base/hash.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -30,50 +28,20 @@ struct key_watch {
 
     /* [thread] */
     uint64_t stamp; /* of what the last census depended on */
+    struct key_files files;
     uint64_t due_ns, rest_ns, settled_ns;
     bool counts_own;    /* the stores that have the server's keys */
     bool has_counted;   /* any store, in this census */
     bool is_unfinished; /* so a key that has left the list may still be needed */
 
     struct mutex lock;
-    bool is_stopping;                 /* [lock] */
+    _Atomic bool is_stopping;         /* [lock to set] */
     struct object_store *tenant;      /* [lock] the one that is being counted */
     struct key_watch_view view;       /* [lock] */
     uint64_t view_ns;                 /* [lock] */
     char problem[SEAL_PROBLEM_BYTES]; /* [lock] */
+    struct lost_keys lost;            /* [lock] */
 };
-
-struct folder_stamp {
-    struct env *env;
-    const char *path;
-    uint64_t sum;
-};
-
-static void
-stamp_file(void *folder, const char *name)
-{
-    struct folder_stamp *f = folder;
-    char *path = env_path(f->path, name);
-    struct env_stat st;
-
-    if (f->env->stat(f->env->state, path, &st, NULL) == T4_OK) {
-        const uint64_t facts[] = {st.inode, st.size, st.modified_ns};
-
-        f->sum += hash_bytes(hash_bytes(0, name, strlen(name)), facts, sizeof facts);
-    }
-    mem_free(path);
-}
-
-/* To learn the keys of thousands of tenants, we would have to load a plugin for each. */
-static uint64_t
-stamp_key_files(const struct key_watch *w)
-{
-    struct folder_stamp f = {node_env(w->node), w->set->fleet.key_dir, 0};
-
-    if (f.path != NULL)
-        f.env->list(f.env->state, f.path, stamp_file, &f, NULL);
-    return f.sum;
-}
 
 static void
 publish(struct key_watch *w, const struct key_watch_view *view, uint64_t since_ns)
@@ -170,7 +138,7 @@ take_census(struct key_watch *w, bool reseal)
     object_work_in_background(true);
     count_site(w, &c);
     object_work_in_background(false);
-    /* Without a rotation, a tenant's missing key file is the business of other checks. */
+    /* Without a rotation, a tenant's missing key file is the business of key_files.c. */
     if (w->has_counted) {
         view = (struct key_watch_view){
             .state = ROTATION_COUNTED, .unknown = c.unknown, .failure = c.failure};
@@ -203,8 +171,10 @@ turn(void *watch)
     char problem[SEAL_PROBLEM_BYTES] = "";
 
     seal_find_problem(w->store, problem);
+    key_files_look(&w->files, w->catalog);
     mutex_lock(&w->lock);
     memcpy(w->problem, problem, sizeof problem);
+    w->lost = w->files.lost;
     mutex_unlock(&w->lock);
     /* Doctor asks all servers of a primary, but those of a standby do not know each other. */
     if (standby == NULL && !node_leads(w->node)) {
@@ -213,7 +183,8 @@ turn(void *watch)
         return LOOK_NS;
     }
     has_several = census_has_several_keys(w->store, &stamp);
-    stamp += stamp_key_files(w);
+    /* To learn the keys of thousands of tenants, we would have to load a plugin for each. */
+    stamp += w->files.stamp;
     if (stamp != w->stamp) {
         w->stamp = stamp;
         w->due_ns = has_several ? now : w->rest_ns;
@@ -242,6 +213,8 @@ key_watch_new(const struct settings *set, struct fleet *fleet, struct node *node
     w->set = set;
     w->fleet = fleet;
     w->node = node;
+    w->files = (struct key_files){node_env(node), fleet, set->fleet.key_dir,
+                                  .is_stopping = &w->is_stopping};
     w->store = object_view(store, (struct branch_folder){0});
     object_cancel_alone(w->store);
     mutex_init(&w->lock);
@@ -279,6 +252,7 @@ key_watch_free(struct key_watch *w)
     if (w == NULL)
         return;
     lazy_destroy(&w->thread);
+    key_files_free(&w->files);
     object_close(w->store);
     mutex_destroy(&w->lock);
     mem_free(w);
@@ -293,6 +267,7 @@ key_watch_look(struct key_watch *w, struct key_watch_view *out)
     mutex_lock(&w->lock);
     *out = w->view;
     memcpy(out->problem, w->problem, sizeof out->problem);
+    out->lost = w->lost;
     out->age_ms = (env_now_ns(node_env(w->node)) - w->view_ns) / MILLISECOND;
     mutex_unlock(&w->lock);
 }

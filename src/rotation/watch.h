@@ -11,6 +11,7 @@
 #include "catalog/catalog.h"
 #include "node/node.h"
 #include "rotation/census.h"
+#include "rotation/key_files.h"
 
 struct key_watch;
 
@@ -26,6 +27,7 @@ struct key_watch_view {
     struct error failure;
     char current[SEAL_ID_BYTES];      /* of the first store that was counted */
     char problem[SEAL_PROBLEM_BYTES]; /* of this server's own keys, in any state */
+    struct lost_keys lost;            /* the same for its tenants' keys */
 };
 
 /* NULL if nothing can be sealed.  The arguments must outlive key_watch_stop(). */
