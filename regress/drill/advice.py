@@ -180,7 +180,6 @@ class Operator:
         words = [f"--endpoints={world.primary.machines[0].address}" if word.startswith("--endpoints=") and
                  not any(machine.address in word for machine in world.machines()) else word for word in words]
         run = world.t4(*(word + ":secret" * (word == "--user=root") for word in words))
-        self.drill.has_reseeded |= words[:2] == ["store", "reseed"] and "later writes" in run.stdout
         return run.returncode == 0
 
     def do(self, step: dict) -> bool:

@@ -60,7 +60,7 @@ class Drill:
         self.backups, self.disk_snapshots, self.store_snapshots = [], {}, {}
         self.hurt_stores, self.damaged_disks = set(), set()
         self.restored_stores, self.reseeded_restores, self.promoted_stores = set(), set(), set()
-        self.has_changed_roles = self.has_reseeded = self.has_silent_old_disk = False
+        self.has_changed_roles = self.has_silent_old_disk = False
         self.snapshot_lacks_member = set()  # databases
 
     # --- what the operations share ---

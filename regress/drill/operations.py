@@ -384,8 +384,6 @@ def reseed(d: "Drill") -> None:
     said = "".join(run.stdout for run in runs)
     if any(run.returncode < 0 for run in runs) or re.search("later writes|cannot save", said) and took_effect(runs):
         d.ledger.excuse("what the re-seed has said")
-        d.ledger.revisions_may_recur |= d.has_reseeded  # two re-seeds from old disks (I10)
-        d.has_reseeded = True
     if took_effect(runs) and d.has_changed_roles and site is not world.primary:
         d.ledger.doomed.add(target)  # a disk from before a switchover knows nothing of the other site (I17)
         d.ledger.from_before_switchover.add(target)

@@ -644,7 +644,6 @@ def diverge_member(d, has_higher_counters):
     """Two re-seeds begin with the same state, and a disk of one history joins the other. Returns its machine."""
     east, store = d.world.primary, Path(path_of(d.world.primary.store))
     east.kill()
-    d.ledger.revisions_may_recur = True
     seeds = []
     for machine in east.machines[:2]:
         empty(store)

@@ -178,6 +178,18 @@ def dead_leader(cluster, disk):
     assert "user name is empty" in t4("get", "last", endpoints(others), PATIENT, status=1)
 
 
+def twice_from_one_disk(cluster):
+    """a second re-seed from the same old disk does not use the revisions of the first"""
+    server = single(cluster)
+    durable_put(server, b"a")
+    server.stop()
+    revisions = []
+    for _ in range(2):
+        wipe(cluster.store.path)
+        revisions.append(int(reseed(*directories([server]), target(cluster, "same")).split("continue at ")[1].split()[0]))
+    assert abs(revisions[1] - revisions[0]) >= 1000, revisions
+
+
 def dead_follower(cluster):
     """a leader that could not drop a dead member commits again"""
     leader, other, dead = cluster.start(3)
@@ -1066,7 +1078,7 @@ def run(case):
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
-         (late_upload,), (late_segments,), (stale_host, "stopped"), (kept_promotion, "stopped"),
+         (late_upload,), (late_segments,), (twice_from_one_disk,), (stale_host, "stopped"), (kept_promotion, "stopped"),
          (left_out_disk, "member", "empty", "lost jump", "kept"), (returning_fleet,), (damaged_newest, "engine")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),

@@ -40,6 +40,8 @@ static const struct side {
 };
 
 static const int64_t forks[] = {1, 1000000, GAP + 7, POWER(44), POWER(47), POWER(60)};
+#define WRAP_MS                                                                          \
+    (UINT64_C(1600) * (16 * GAP / 1000)) /* in 2025; the spread begins anew here */
 static const uint64_t clocks[] = {0, YEAR(2026), YEAR(2030), YEAR(2100)};
 
 /* The revision at which a database serves again, as its writers compute it. */
@@ -79,6 +81,35 @@ different_causes_do_not_collide(void **state)
             for (size_t a = 0; a < COUNT(sides); a++)
                 for (size_t b = a + 1; b < COUNT(sides); b++)
                     check_pair(&sides[a], &sides[b], forks[f], clocks[c]);
+}
+
+/* Even with the largest spread for the lower cause, and none for the higher. */
+static void
+the_spread_keeps_the_order(void **state)
+{
+    (void)state;
+    for (size_t a = 0; a < COUNT(sides); a++)
+        for (size_t b = a + 1; b < COUNT(sides); b++)
+            if (sides[a].rank < sides[b].rank && sides[b].rank < BY_CLOCK)
+                assert_true(
+                    jump_lies_between(continued(&sides[a], POWER(47), WRAP_MS - 1),
+                                      continued(&sides[b], POWER(47), WRAP_MS)));
+}
+
+static void
+the_same_cause_does_not_collide(void **state)
+{
+    (void)state;
+    for (const struct side *s = sides; s < sides + COUNT(sides); s++) {
+        if (s->jump.cause != JUMP_RESEED &&
+            (s->jump.cause != JUMP_PROMOTION || s->was_taking_over))
+            continue;
+        /* A second later, it is above a million writes.  Or it has wrapped, and is far below. */
+        assert_true(continued(s, 5, WRAP_MS + 1000) >=
+                    continued(s, 5, WRAP_MS) + 1000000);
+        assert_true(continued(s, 5, WRAP_MS) + 15 * GAP <
+                    continued(s, 5, WRAP_MS - 1000));
+    }
 }
 
 static int64_t
@@ -156,6 +187,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(different_causes_do_not_collide),
+        cmocka_unit_test(the_spread_keeps_the_order),
+        cmocka_unit_test(the_same_cause_does_not_collide),
         cmocka_unit_test(the_other_side_has_room_to_jump),
         cmocka_unit_test(the_sizes_stay),
         cmocka_unit_test(a_bound_is_passed),

@@ -13,6 +13,11 @@
  *   lost fleet   640 plus the clock      promotions, reused names, and an earlier restore
  *   copy         the same                the same
  *
+ * Two re-seeds, or two promotions, may start from one state.  So these add a *spread* of less than
+ * 16 gaps, which fits below the next size.  It is the clock's microseconds, so the later side is
+ * above all that the earlier one has written, unless the spread has wrapped around in between.  It is
+ * then far below.  Adding the whole clock would outrun the room that the other causes leave.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "format/jump.h"
@@ -30,6 +35,8 @@
 #define PROMOTION_ROOM (256 * GAP)
 #define NAME_ROOM (128 * GAP)
 #define FLEET_ROOM (512 * GAP)
+
+#define SPREAD (16 * GAP) /* of microseconds: 12.7 days */
 
 #define HIDDEN_JUMPS_MAX 1024u /* a damaged disk may report any generation */
 
@@ -65,6 +72,12 @@ clock_revision(uint64_t now_ms)
     return (int64_t)jump_clock_ms(now_ms) * REVISIONS_PER_MS;
 }
 
+static int64_t
+spread(uint64_t now_ms)
+{
+    return (int64_t)(now_ms % (SPREAD / REVISIONS_PER_MS)) * REVISIONS_PER_MS;
+}
+
 int64_t
 jump_highest_known(struct jump j)
 {
@@ -86,9 +99,11 @@ jump_revision(struct jump j)
     case JUMP_LOST_TAIL:
     case JUMP_TEMPLATE: return add(known, lost_tail);
     case JUMP_RESEED:
-        return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP +
+        return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP + spread(j.now_ms) +
                               (j.was_standby ? STANDBY_ROOM + ONE_JUMP : lost_tail));
-    case JUMP_PROMOTION: return add(add(known, higher(j.size, GAP)), STEP);
+    case JUMP_PROMOTION: /* only one standby at a time can be in a switchover */
+        return add(add(known, higher(j.size, GAP)),
+                   STEP + (j.size >= PROMOTION_ROOM ? spread(j.now_ms) : 0));
     case JUMP_BUMP: return add(known, higher(j.size, 0));
     case JUMP_REUSED_NAME: return add(higher(known, clock), NAME_ROOM);
     case JUMP_COPY: /* where a restored fleet ends up, so that only the clock orders them */

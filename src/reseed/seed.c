@@ -200,15 +200,18 @@ add_reset(struct seed *z, struct error *error)
 {
     const struct copy *c = &z->copy;
     uint64_t generation = c->generation + jump_generations(JUMP_RESEED);
-    struct jump jump = {JUMP_RESEED, .known = c->last_revision,
-                        .above = z->request->jump_above, .had_voters = has_voters(z),
-                        .was_standby = was_standby(z->subject)};
+    struct env *env = z->subject->donor->env;
+    struct jump jump = {JUMP_RESEED,
+                        .known = c->last_revision,
+                        .above = z->request->jump_above,
+                        .had_voters = has_voters(z),
+                        .was_standby = was_standby(z->subject),
+                        .now_ms = env->wall_ns(env->state) / MILLISECOND};
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};
     struct new_era era = {&z->copy.eras, ERA_RESEED, .after_term = c->last_term,
                           .in_doubt = c->last_index - c->base.index, .slot = z->start};
-    struct env *env = z->subject->donor->env;
     struct buffer entry = {0};
     t4_status status;
 

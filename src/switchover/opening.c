@@ -92,6 +92,7 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
 {
     const struct site_object *site = &v->pass->hold->site;
     struct lock_object next = *objectlog_lock(c);
+    struct env *env = v->pass->sites->env;
     struct recovery end = {0};
     t4_status status = recovery_find_end(c, &end, error);
 
@@ -99,11 +100,12 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
         status = announce_late_slots(c, error);
     if (status == T4_OK &&
         end.writer != site->change) { /* or an earlier run has jumped */
-        status = recovery_append_reset(c, ERA_PROMOTION,
-                                       (struct jump){JUMP_PROMOTION,
-                                                     .above = next.released_revision,
-                                                     .size = site->jump},
-                                       &end, error);
+        status = recovery_append_reset(
+            c, ERA_PROMOTION,
+            (struct jump){JUMP_PROMOTION, .above = next.released_revision,
+                          .now_ms = env->wall_ns(env->state) / MILLISECOND,
+                          .size = site->jump},
+            &end, error);
         end.index++;
         end.revision = end.new_revision;
     }

@@ -113,6 +113,7 @@ bool revision_was_kept(int64_t revision);
 void rewinds_see_revision(const struct call *c, int64_t revision);
 void rewinds_see_upload(int64_t revision);
 void rewinds_see_base(int64_t previous, int64_t base);
+void rewinds_see_reseed(struct t4_slice output);
 void rewinds_see_log(const struct server *s, const char *line);
 /* True if a jump that may lose writes lies between the two. */
 bool loss_lies_between(int64_t low, int64_t high);

@@ -620,6 +620,7 @@ reseed_from(struct loss *l, bool stops_all)
             break;
         p = command_finish(workstation(), words);
     }
+    rewinds_see_reseed(buffer_slice(&p->output));
     if (p->exit_status == 0) {
         settings_use_place(l->place);
         l->database = world.store_url;

@@ -8,12 +8,14 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/memory.h"
 #include "clients/clients.h"
 
 #define JUMP (INT64_C(1) << 36)
 #define ERAS 16384
+#define WRITES_MOST 65536 /* that a watch can miss, or a jump lose */
 #define VOTERS_ERAS 64 /* that a recovery skips as well, for the jumps of lost voters */
 /* The store may fail for this long between the wait for a member and the jump. */
 #define JUMP_DELAY (10 * SECOND)
@@ -35,6 +37,10 @@ static int64_t era_now;
 static uint64_t advanced_at;
 static const struct server *last_with_damaged_log;
 static struct restore *newest_restore;
+static struct {
+    struct buffer said;     /* by all of them */
+    int64_t previous, base; /* of a jump that is not checked yet */
+} reseeds;
 
 static uint64_t
 earlier_by(uint64_t time, uint64_t ns)
@@ -141,20 +147,13 @@ rewinds_see_revision(const struct call *c, int64_t revision)
     check_loss(e);
 }
 
-/*
- * Each jump adds JUMP + 2 to the last revision that it keeps.  If the watches have missed
- * writes or a restore between two jumps, the result is too high, and proves nothing.
- */
 static void
-check_jump(int64_t previous, int64_t base)
+check_kept(struct era *e, int64_t kept, int64_t base)
 {
-    struct era *e = &eras[previous / JUMP];
-    int64_t n_eras = base / JUMP - previous / JUMP;
     struct span all = span_of_prefix("/");
     const char *key;
 
-    eras[base / JUMP].first_base = base;
-    e->kept = base - n_eras * JUMP - n_eras % VOTERS_ERAS * 2;
+    e->kept = kept;
     check_loss(e);
     if (e->highest > e->kept)
         sim_count("jumps that lost writes");
@@ -162,6 +161,55 @@ check_jump(int64_t previous, int64_t base)
         (key = history_difference(&all, e->kept, base, false)) != NULL)
         sim_fail("bad-jump", "%s differs between revisions %" PRId64 " and %" PRId64, key,
                  e->kept, base);
+}
+
+/* The watches may see such a jump before the command ends, or after it. */
+static void
+check_reseed(void)
+{
+    static const char intro[] = " up to revision ";
+
+    for (const char *at = (const char *)reseeds.said.data;
+         reseeds.base != 0 && at != NULL && (at = strstr(at, intro)) != NULL; at++) {
+        int64_t kept, base;
+
+        if (sscanf(at + strlen(intro), "%" SCNd64 "; %*[^0-9\n]%" SCNd64, &kept, &base) ==
+                2 &&
+            base == reseeds.base && kept / JUMP == reseeds.previous / JUMP) {
+            check_kept(&eras[kept / JUMP], kept, base);
+            reseeds.base = 0;
+        }
+    }
+}
+
+void
+rewinds_see_reseed(struct t4_slice output)
+{
+    reseeds.said.len -= reseeds.said.len > 0; /* its NUL */
+    buffer_append_slice(&reseeds.said, output);
+    buffer_append_u8(&reseeds.said, '\0');
+    check_reseed();
+}
+
+/*
+ * Each jump adds JUMP + 2 to the last revision that it keeps.  If the watches have missed
+ * writes or a restore between two jumps, the result is too high, and proves nothing.
+ * A re-seed also adds its clock, so only the command can say what it has kept.
+ */
+static void
+check_jump(int64_t previous, int64_t base)
+{
+    int64_t n_eras = base / JUMP - previous / JUMP;
+    int64_t kept = base - n_eras * JUMP - n_eras % VOTERS_ERAS * 2;
+
+    eras[base / JUMP].first_base = base;
+    if (llabs(kept - previous) > WRITES_MOST) {
+        reseeds.previous = previous;
+        reseeds.base = base;
+        check_reseed();
+    } else {
+        check_kept(&eras[previous / JUMP], kept, base);
+    }
 }
 
 void
