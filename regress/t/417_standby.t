@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import re
 import shutil
 import sys
 import urllib.request
@@ -273,10 +274,11 @@ def switch_to(standby):
 
 
 def reseeded(site):
-    """it follows a re-seed with and without saved branches, keeps the lost one for a while, and takes over"""
+    """it follows a re-seed with and without saved branches, keeps the lost ones until they are unforked, and takes over"""
     site.launch(OFTEN)
     site.checkpoint()
     with standby_of(site) as standby:
+        missing = []
         for lost, saved in ("first", None), ("second", "fix"):
             assert ask(site, "branch", "fork", lost) == 0
             kept = dict(site.written[None])
@@ -294,10 +296,35 @@ def reseeded(site):
                 site.ask("PUT", "/keys/k", b"later", database=saved)
             standby.start()
             standby.await_writes()
-            wait_for("the lost branch", lambda lost=lost, kept=kept: standby.keys(standby.servers[0], lost) == kept)
-        assert standby.verifies()
+            found = wait_for("its new name", lambda lost=lost: re.search(lost + r"-missing-\w+", standby.objects.get(REGISTRY).decode()))
+            missing.append(found[0])
+            wait_for("the lost branch", lambda kept=kept: standby.keys(standby.servers[0], missing[-1]) == kept)
+        assert ask(standby, "branch", "list") == 0 and standby.said.count("may be its only copy") == 2
+        assert standby.t4("standby", "switchover", "--object-store=" + standby.url) != 0 and "only copy" in standby.said
+        assert standby.t4("branch", "unfork", missing[0], "--object-store=" + standby.url) != 0
+        assert ask(site, "branch", "unfork", missing[0]) == 0, site.said
+        standby.stop()
+        standby.start("--standby-keep-deleted=1s")
+        wait_for("its deletion", lambda: not standby.objects.list("branches/%016x-%s" % (0, missing[0][-16:])))
+        assert standby.t4("restore", "--from=" + standby.url, "--branch=" + missing[1], f"--into=file://{site.top}/saved") == 0
+        assert standby.verifies() and ask(site, "branch", "unfork", missing[1]) == 0
         switch_to(standby)
         standby.check_bucket()
+
+
+def two_promotions(site):
+    """two promoted standbys of one primary do not use the same revisions"""
+    site.launch(RARELY)
+    site.put()
+    with standby_of(site) as standby:
+        standby.stop()
+        site.stop()
+        shutil.copytree(standby.top + "/bucket", standby.top + "/twin")
+        revisions = []
+        for folder in standby.top + "/bucket", standby.top + "/twin":
+            assert standby.t4("standby", "promote", "--force", "--no-fence", "--object-store=file://" + folder) == 0
+            revisions.append(int(re.search(r"continue at (\d+)", standby.said)[1]))
+        assert abs(revisions[1] - revisions[0]) >= 1000, revisions
 
 
 def reseeded_fleet(site):
@@ -342,7 +369,8 @@ def scrub(site):
         wait_for("the end of the loss", lambda: "complete again" in server.log())
 
 
-CASES = (one_copier, reseeded, reseeded_fleet, scrub, repair, other_history, repair_fleet, serving, slow_files, long_pause, unfork, damage)
+CASES = (one_copier, reseeded, reseeded_fleet, scrub, repair, other_history, repair_fleet, serving, slow_files, long_pause, unfork, damage,
+         two_promotions)
 CASES = [case for case in CASES if case.__name__ in sys.argv or not sys.argv[1:]]
 TAP = t4test.Tap()
 for case, problem in zip(CASES, side_by_side([(case, False) for case in CASES], 3), strict=True):

@@ -691,6 +691,43 @@ prune_after(struct follower *f, uint64_t ns)
     EXPECT(round_after(f, ns) == T4_OK && follower_prune(f));
 }
 
+/* After a rollback or a re-seed, the source may lack a branch that nobody has removed. */
+static void
+a_branch_goes_only_with_proof(void **state)
+{
+    (void)state;
+    for (int k = 0; k < 4; k++) {
+        struct follower *f = new_follower(k % 2 * KEEP_NS);
+        struct db *d = &family.main;
+        struct follower_progress p;
+
+        CASE("%d", k);
+        begin("wcfWCF");
+        prune_after(f, SECOND);
+        if (k < 2) {
+            play(&family, "v");
+        } else { /* only the hold of its fork is left */
+            d->line[0] =
+                (struct branch_line){.id = SIDE.id, .checkpoint = d->line[0].checkpoint};
+            db_put_registry(d);
+        }
+        for (int i = 0; i < 4; i++) {
+            EXPECT(follower_round(f, true, &p, &error) == T4_OK);
+            prune_after(f, 2 * KEEP_NS);
+        }
+        EXPECT(verified(west.store, SIDE).checkpoints > 0 &&
+               verified(west.store, DEEP).checkpoints > 0);
+
+        DB_PUT(d, REMOVED_KEY, removed_ids_encode, (&(struct removed_ids){{SIDE.id}, 1}));
+        d->registry.n = 0;
+        db_put_registry(d);
+        for (int i = 0; i < 4; i++)
+            prune_after(f, 2 * KEEP_NS);
+        EXPECT(!has(SIDE, MANIFEST_KEY) && !has(DEEP, MANIFEST_KEY));
+        follower_free(f);
+    }
+}
+
 static void
 deleted_objects_stay_for_a_while(void **state)
 {
@@ -886,6 +923,7 @@ main(void)
         cmocka_unit_test(resting_branches_are_checked_together_or_count_for_the_lag),
         cmocka_unit_test(a_long_sleep_costs_few_reads_and_hides_no_change),
         cmocka_unit_test(the_data_format_and_the_bound_names_only_grow),
+        cmocka_unit_test(a_branch_goes_only_with_proof),
         cmocka_unit_test(deleted_objects_stay_for_a_while),
         cmocka_unit_test(pruning_keeps_what_the_source_has),
         cmocka_unit_test(history_that_a_repair_brings_back_is_not_pruned),

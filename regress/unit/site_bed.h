@@ -29,6 +29,7 @@
 #include "format/archive.h"
 #include "format/branch_limits.h"
 #include "format/codec/codec.h"
+#include "format/removals.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/site.h"
 #include "plugin/object/redirect.h"
@@ -746,6 +747,10 @@ play(struct family *f, const char *story)
             erase_below(d->store, KEY(folder, "checkpoint/"), 0);
             break;
         case 'u': /* and ends */
+            DB_PUT(d, REMOVED_KEY, removed_ids_encode,
+                   (&(struct removed_ids){{d->line[0].id}, 1}));
+            [[fallthrough]];
+        case 'v': /* or it vanishes, as after a re-seed */
             d->line[0] = d->line[--d->registry.n];
             db_put_registry(d);
             erase_below(d->store, KEY(folder, ""), 0);

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/hints.h"
+#include "format/removals.h"
 #include "log/leadership/recovery.h"
 #include "log/objectlog/hosted.h"
 #include "switchover/switchover_int.h"
@@ -330,6 +331,43 @@ find_production(struct visit *v, struct error *error)
     return T4_OK;
 }
 
+/* Both sites must end with the same branches, and the copier gives up none without proof (I16). */
+static t4_status
+check_no_missing_branch(struct visit *v, struct error *error)
+{
+    const struct registry *copy, *original = NULL;
+    struct removed_ids removed = {};
+    struct buffer text = {};
+    t4_status status = objectlog_read_registry(v->own, &copy, error);
+
+    if (status == T4_E_CORRUPT) /* the copier replaces it */
+        return not_copied(v, error);
+    for (size_t i = 0; status == T4_OK && i < copy->n; i++) {
+        const struct branch_line *line = &copy->line[i];
+
+        if (!branch_is_missing(line))
+            continue;
+        if (original == NULL) {
+            if ((status = objectlog_read_registry(v->other, &original, error)) != T4_OK)
+                break;
+            status =
+                objectlog_fetch(v->other, REMOVED_KEY, OBJECT_TEXT_MAX, &text, error);
+            removed_ids_decode(buffer_slice(&text), &removed);
+            status = status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+        }
+        if (status == T4_OK && registry_find(original, line->id) == NULL &&
+            !removed_ids_has(&removed, line->id)) {
+            error_set(error, T4_E_INVALID,
+                      "%s may have the only copy of the branch %s%s%s",
+                      url_of_log(v->own), v->branch != NULL ? v->branch : "",
+                      v->branch != NULL ? "/" : "", line->name);
+            status = error_hint(error, MISSING_HINT);
+        }
+    }
+    buffer_free(&text);
+    return status;
+}
+
 /* Waits for what the primary had at the first call, so that writes pause only briefly. */
 t4_status
 await_recent_copy(struct visit *v, struct error *error)
@@ -348,10 +386,11 @@ await_recent_copy(struct visit *v, struct error *error)
     }
     if (status == T4_OK)
         status = find_copied_end(v, &e, error);
-    return status == T4_OK && (e.free < v->noted ||
-                               objectlog_manifest(v->own)->newest.index < v->noted_index)
+    if (status != T4_OK)
+        return status;
+    return e.free < v->noted || objectlog_manifest(v->own)->newest.index < v->noted_index
                ? not_copied(v, error)
-               : status;
+               : check_no_missing_branch(v, error);
 }
 
 /* Each segment has the hash of the one before, and each fence a random id. */

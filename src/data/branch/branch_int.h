@@ -53,8 +53,9 @@ t4_status database_hold(struct database *d, struct error *error);
 void database_release(const struct database *d);
 /* Removes it from its ancestors' lists.  Their servers also find out by themselves. */
 void database_unlist(struct database *d);
-/* Leaves the proof that servers need to delete its directory.  Without it, they set that aside. */
-void database_note_removal(struct database *parent, uint64_t id);
+/* Leaves the proof that servers and standbys need to delete their copies.  Otherwise they keep them. */
+[[nodiscard]] t4_status database_note_removal(struct database *parent, uint64_t id,
+                                              struct error *error);
 
 /* Refuses a database that only keeps the files of an outside branch. */
 t4_status database_check_inside(const struct database *d, struct error *error);

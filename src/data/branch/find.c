@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "format/branch_limits.h"
+#include "format/removals.h"
 #include "plugin/object/fate.h"
 
 #define WORD_CHARACTERS                                                                  \
@@ -525,7 +526,10 @@ database_report(const struct database *d, const struct branch_line *line,
                        "has branches; unfork them";
     if (d->all_were_removed || (line != NULL && branch_was_removed(line))) {
         info.expires_ms = 0;
-        info.warning = "was removed, and is kept only for recovery";
+        info.warning = line != NULL && branch_is_missing(line)
+                           ? "vanished from the primary without a record of its removal, "
+                             "so this may be its only copy; " MISSING_HINT
+                           : "was removed, and is kept only for recovery";
     }
     if (info.id == 0 && own != NULL && registry_kept_line(own) != NULL)
         report_outside(d, &info, outside, sizeof outside);

@@ -14,7 +14,6 @@
 #include "format/servers.h"
 
 #define REWRITE_STEPS 1000000u
-#define REMOVED_KEY PROBE_PREFIX "removed"
 #define REMOVED_SWAPS_MAX 20u
 
 t4_status
@@ -108,26 +107,16 @@ read_removals(struct database *parent, struct removals *r, struct error *error)
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
-static bool
-has_removal(const struct removals *r, uint64_t id)
-{
-    for (size_t i = 0; i < r->ids.n; i++)
-        if (r->ids.id[i] == id)
-            return true;
-    return false;
-}
-
-void
-database_note_removal(struct database *parent, uint64_t id)
+t4_status
+database_note_removal(struct database *parent, uint64_t id, struct error *error)
 {
     t4_status status = T4_E_PRECONDITION;
     struct buffer text = {};
-    struct error ignored = {};
     struct removals r;
 
-    for (unsigned tries = 0;
-         status == T4_E_PRECONDITION && tries < REMOVED_SWAPS_MAX &&
-         read_removals(parent, &r, &ignored) == T4_OK && !has_removal(&r, id);
+    for (unsigned tries = 0; status == T4_E_PRECONDITION && tries < REMOVED_SWAPS_MAX &&
+                             (status = read_removals(parent, &r, error)) == T4_OK &&
+                             !removed_ids_has(&r.ids, id);
          tries++) {
         if (r.ids.n == REMOVED_MAX)
             memmove(r.ids.id, r.ids.id + 1, --r.ids.n * sizeof id);
@@ -135,9 +124,10 @@ database_note_removal(struct database *parent, uint64_t id)
         removed_ids_encode(&text, &r.ids);
         status = objectlog_replace_version(parent->log, REMOVED_KEY,
                                            r.exists ? &r.version : nullptr,
-                                           buffer_slice(&text), &ignored);
+                                           buffer_slice(&text), error);
     }
     buffer_free(&text);
+    return status;
 }
 
 t4_status
@@ -213,9 +203,9 @@ judge_absence(struct database *owner, const char *name, const struct trail_step 
     }
     if (read_removals(owner, &removals, error) != T4_OK)
         return error->status;
-    *verdict = has_removal(&removals, step->child)       ? TRAIL_REMOVED
-               : counter > step->counter + REWRITE_STEPS ? TRAIL_REWRITTEN
-                                                         : TRAIL_UNPROVEN;
+    *verdict = removed_ids_has(&removals.ids, step->child) ? TRAIL_REMOVED
+               : counter > step->counter + REWRITE_STEPS   ? TRAIL_REWRITTEN
+                                                           : TRAIL_UNPROVEN;
     return T4_OK;
 }
 

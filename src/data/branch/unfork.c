@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
+#include "format/removals.h"
 #include "log/objectlog/ages.h"
 #include "log/objectlog/hosted.h"
 
@@ -189,7 +190,7 @@ finish(struct database *parent, struct database *d, struct error *error)
     if (status != T4_OK)
         return status;
     if (parent != NULL)
-        database_note_removal(parent, id);
+        (void)database_note_removal(parent, id, &(struct error){});
     database_unlist(d);
     status = shrink(d, error); /* also deletes the leftovers of its own children */
     if (parent == NULL || registry_names(r, names, sizeof names) > 0)
@@ -368,7 +369,7 @@ remove_damaged(struct database *parent, struct database *d, struct error *error)
         status = database_check_no_folders(d, error);
     if (status != T4_OK)
         return status;
-    database_note_removal(parent, id);
+    (void)database_note_removal(parent, id, &(struct error){});
     status = checkpoint_erase(&gc, error);
     return status == T4_OK ? objectlog_edit_registry(parent->log, drop_line, &id, error)
                            : status;
@@ -404,13 +405,55 @@ unfork_one(const struct branch_options *o, const struct branch_unfork *u, char *
     return status;
 }
 
+static t4_status
+check_unlisted(void *id, struct registry *r, struct error *error)
+{
+    const struct branch_line *line = registry_find(r, *(uint64_t *)id);
+
+    if (r->counter == 0)
+        return error_set(error, T4_E_NOTFOUND, "its parent has no registry of branches");
+    if (line == nullptr || line->name[0] == '\0')
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION,
+              "that branch is no longer missing, and is called %s", line->name);
+    return error_hint(error, "to delete it, unfork it under that name");
+}
+
+/* Gives a standby the proof that it lacks.  The swap of the registry makes it look for that. */
+static t4_status
+unfork_missing(const struct branch_options *o, const char *name, uint64_t id,
+               struct error *error)
+{
+    char *above = branch_parent_name(name);
+    struct database parent = {};
+    const struct registry *r;
+    t4_status status = database_find(o, above, &parent, error);
+
+    if (status == T4_OK)
+        status = database_check_role(&parent, USE_DROP_HOLDS, error);
+    if (status == T4_OK &&
+        (status = objectlog_read_registry(parent.log, &r, error)) == T4_OK)
+        status = check_unlisted(
+            &id, &(struct registry){r->counter, .line = r->line, r->n}, error);
+    if (status == T4_OK)
+        status = database_note_removal(&parent, id, error);
+    if (status == T4_OK)
+        status = objectlog_edit_registry(parent.log, check_unlisted, &id, error);
+    database_close(&parent);
+    mem_free(above);
+    return status;
+}
+
 t4_status
 branch_unfork(const struct branch_options *o, const struct branch_unfork *unfork,
               struct error *error)
 {
     char *name;
     t4_status status = unfork_one(o, unfork, &name, error);
+    uint64_t id = missing_name_id(unfork->name);
 
+    if (status == T4_E_NOTFOUND && id != 0 && !unfork->only_resume)
+        status = unfork_missing(o, unfork->name, id, error);
     /* Removed ancestors may have waited for this branch.  If this fails, t4 gc retries. */
     while (name != NULL) {
         struct branch_unfork next = {.name = name, .only_resume = true};

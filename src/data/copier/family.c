@@ -3,8 +3,10 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/log.h"
 #include "data/copier/follower_int.h"
 #include "format/branch_limits.h"
+#include "format/removals.h"
 
 #include <stdio.h>
 
@@ -64,46 +66,113 @@ follower_swap(struct follower *f, struct branch_folder folder, const char *key,
     return status == T4_E_PRECONDITION ? (error->status = T4_E_NOTFOUND) : status;
 }
 
+/* A source that went back to the middle of a fork has only the hold. */
+static const struct branch_line *
+find_branch(const struct registry *r, uint64_t id)
+{
+    const struct branch_line *line = registry_find(r, id);
+
+    return line != NULL && line->state != BRANCH_MAKING ? line : NULL;
+}
+
 /* A new branch may have its name by now. */
 static void
 add_removed(struct registry *next, const struct branch_line *old)
 {
     struct branch_line line = *old;
 
-    if (registry_find_name(next, slice_str(old->name)) != NULL)
-        snprintf(line.name, sizeof line.name, "%.40s-removed-%08x", old->name,
-                 (unsigned)old->id);
+    if (!branch_is_missing(old) && registry_find_name(next, slice_str(old->name)) != NULL)
+        branch_name_as_removed(&line);
+    for (unsigned i = 0;
+         branch_is_missing(old) && registry_find_name(next, slice_str(line.name)) != NULL;
+         i++) {
+        snprintf(line.name, sizeof line.name, "branch%u", i);
+        branch_name_as_missing(&line);
+    }
     registry_add(next, &line);
+}
+
+static bool
+lacks_proof(const struct branch_line *line)
+{
+    return !branch_was_removed(line) || branch_is_missing(line);
+}
+
+/* Only if a line needs them.  An unfork writes them before it changes the registry. */
+static t4_status
+read_removals(struct follower *f, struct followed *b, const struct registry *next,
+              struct removed_ids *out, struct error *error)
+{
+    bool is_due = b->checked_ns == 0 || b->removals_counter != b->registry.counter,
+         is_needed = false;
+    char room[IMAGE_KEY_BYTES];
+    struct buffer text = {};
+    t4_status status;
+
+    out->n = 0;
+    for (const struct branch_line *line = next->line;
+         line != NULL && line < next->line + next->n; line++)
+        is_needed |= branch_is_ready(line) &&
+                     (branch_is_missing(line) ? is_due : !branch_was_removed(line)) &&
+                     find_branch(&b->registry, line->id) == NULL;
+    if (!is_needed)
+        return T4_OK;
+    status = copier_get(f->log, f->options.source,
+                        image_key(room, b->image.folder, REMOVED_KEY), OBJECT_TEXT_MAX,
+                        &text, error);
+    if (status == T4_OK)
+        removed_ids_decode(buffer_slice(&text), out);
+    buffer_free(&text);
+    if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
+        return status;
+    b->removals_counter = b->registry.counter;
+    return T4_OK;
 }
 
 /*
  * Goes by the source's newest registry, so that a removal waits neither for files nor for the log.
- * True if a line has changed.
+ * An absent line alone proves no removal, because a rollback or a re-seed may have lost it (I16).
  */
-static bool
-mark_removed(const struct followed *b, struct registry *next)
+static t4_status
+mark_removed(struct follower *f, struct followed *b, struct registry *next,
+             bool *has_changed, struct error *error)
 {
-    bool has_changed = false;
+    struct removed_ids removed;
+    t4_status status;
 
-    for (size_t i = 0; b->registry.counter >= next->counter && i < next->n; i++) {
+    if (b->registry.counter < next->counter)
+        return T4_OK;
+    status = read_removals(f, b, next, &removed, error);
+    for (size_t i = 0; status == T4_OK && i < next->n; i++) {
         struct branch_line *line = &next->line[i];
-        const struct branch_line *original = registry_find(&b->registry, line->id);
-        uint64_t until_ms = original != NULL ? UNTIL_REMOVED : UNTIL_ALL_REMOVED;
+        const struct branch_line old = *line,
+                                 *original = find_branch(&b->registry, line->id);
 
         if (!branch_is_ready(line) ||
             (original != NULL && original->state != BRANCH_REMOVING))
             continue;
-        has_changed |= line->state != BRANCH_READY || line->until_ms != until_ms;
         line->state = BRANCH_READY;
-        line->until_ms = until_ms;
+        line->until_ms = original != NULL ? UNTIL_REMOVED : UNTIL_ALL_REMOVED;
+        if (original != NULL || removed_ids_has(&removed, line->id)) {
+            if (branch_is_missing(line))
+                branch_name_as_removed(line);
+        } else if (!branch_was_removed(&old)) {
+            branch_name_as_missing(line);
+            LOG_WARN("a branch has vanished from the primary without a record of its "
+                     "removal; keeping its copy",
+                     "store", object_url(f->options.target), "branch", line->name, "hint",
+                     MISSING_HINT, NULL);
+        }
+        *has_changed |= line->state != old.state || line->until_ms != old.until_ms ||
+                        strcmp(line->name, old.name) != 0;
     }
-    return has_changed;
+    return status;
 }
 
 /* The source's lines, without branches that are not copied yet, and with those that we keep. */
-static void
-compose_registry(const struct follower *f, const struct followed *b,
-                 struct registry *next)
+static t4_status
+compose_registry(struct follower *f, struct followed *b, struct registry *next,
+                 struct error *error)
 {
     const struct registry *source = &b->ready_registry, *target = &b->stored_registry;
 
@@ -115,17 +184,33 @@ compose_registry(const struct follower *f, const struct followed *b,
         const struct followed *child = follower_find(f, line->id);
         bool was_named = old != NULL && old->name[0] != '\0';
 
-        if (was_named && line->state == BRANCH_REMOVING && follower_keeps(f, line->id))
+        if (was_named && line->state == BRANCH_MAKING)
+            continue;
+        /* Our line may have been marked by a newer registry than this one. */
+        if (was_named &&
+            ((line->state == BRANCH_REMOVING && follower_keeps(f, line->id)) ||
+             (branch_was_removed(old) && find_branch(&b->registry, old->id) == NULL)))
             registry_add(next, old);
         else if (line->name[0] == '\0' || was_named ||
                  (child != NULL && child->stored.counter > 0))
             registry_add(next, line);
     }
-    for (size_t i = 0; i < target->n && next->n < REGISTRY_LINES_MAX; i++)
-        if (branch_is_ready(&target->line[i]) && follower_keeps(f, target->line[i].id) &&
-            registry_find(source, target->line[i].id) == NULL)
+    for (size_t i = 0; i < target->n; i++)
+        if (branch_is_ready(&target->line[i]) && lacks_proof(&target->line[i]) &&
+            find_branch(source, target->line[i].id) == NULL)
             add_removed(next, &target->line[i]);
-    mark_removed(b, next);
+    if (next->n > REGISTRY_LINES_MAX) {
+        error_set(error, T4_E_INVALID,
+                  "%s keeps too many branches that the primary lacks",
+                  object_url(f->options.target));
+        return error_hint(error,
+                          "t4 branch list shows them there; unfork some at the primary");
+    }
+    for (size_t i = 0; i < target->n && next->n < REGISTRY_LINES_MAX; i++)
+        if (!lacks_proof(&target->line[i]) && follower_keeps(f, target->line[i].id) &&
+            find_branch(source, target->line[i].id) == NULL)
+            add_removed(next, &target->line[i]);
+    return mark_removed(f, b, next, &(bool){}, error);
 }
 
 static t4_status
@@ -145,19 +230,27 @@ store_registry(struct follower *f, struct followed *b, struct error *error)
 t4_status
 follower_publish_removals(struct follower *f, struct followed *b, struct error *error)
 {
+    bool has_changed = false;
+    t4_status status;
+
     ASSERT(b->is_surveyed);
-    return mark_removed(b, &b->stored_registry) ? store_registry(f, b, error) : T4_OK;
+    status = mark_removed(f, b, &b->stored_registry, &has_changed, error);
+    return has_changed ? store_registry(f, b, error) : status;
 }
 
 t4_status
 follower_publish_registry(struct follower *f, struct followed *b, struct error *error)
 {
     struct registry next;
+    t4_status status;
 
     if (!b->is_surveyed || b->ready_registry.counter == 0 ||
         b->ready_registry.counter < b->stored_registry.counter)
         return T4_OK;
-    compose_registry(f, b, &next);
+    if ((status = compose_registry(f, b, &next, error)) != T4_OK) {
+        registry_free(&next);
+        return status;
+    }
     registry_free(&b->stored_registry);
     b->stored_registry = next;
     return store_registry(f, b, error);

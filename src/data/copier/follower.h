@@ -45,7 +45,7 @@ void follower_cancel(struct follower *f);
 void follower_free(struct follower *f); /* accepts NULL */
 
 /*
- * Copies what is new.  Exact rounds visit every branch in turn, and keep none that was removed.
+ * Copies what is new.  Exact rounds visit every branch in turn, and keep none whose removal is proven.
  * It fills *out even if it fails.  PRECONDITION: the source has another history.  CORRUPT: it is
  * damaged or empty.  CANCELLED: the target is no longer a standby, or a slot is missing
  * from it.  The caller must then free this follower.

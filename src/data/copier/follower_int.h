@@ -38,7 +38,8 @@ struct followed {
     uint64_t active_ns; /* of the last visit that a glance could not replace */
     unsigned n_glances;
     uint64_t confirmed_slot, confirmed_ns; /* the target had all slots below it then */
-    uint64_t listed_counter; /* of the registry whose children the follower has */
+    uint64_t listed_counter;   /* of the registry whose children the follower has */
+    uint64_t removals_counter; /* of the registry for which it has read probe/removed */
     uint64_t continued_slot; /* the source's log that begins here contains the target's */
     uint64_t asked_number,
         forgotten_number; /* requests of t4 forget: looked at, and done */
@@ -75,7 +76,8 @@ struct pruning {
     _Atomic enum job_state state;
     struct live_folder *live;
     size_t n_live;
-    uint64_t again_in_ns; /* see follower_prunes_again_in() */
+    struct buffer missing; /* the ids of missing branches (format/removals.h) */
+    uint64_t again_in_ns;  /* see follower_prunes_again_in() */
     struct buffer
         expired; /* its result: the ids of branches that were kept long enough */
 };

@@ -15,6 +15,7 @@
 #include "data/checkpoint/checkpoint.h"
 #include "data/checkpoint/forget.h"
 #include "data/copier/follower_int.h"
+#include "format/removals.h"
 #include "log/objectlog/ages.h"
 
 #define SAVED_PREFIX PROBE_PREFIX "manifest-"
@@ -240,6 +241,27 @@ note_removed(void *arg, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
+/* A missing branch stays, and so does all below it. */
+static bool
+is_missing(const struct removed *r, uint64_t id)
+{
+    const struct buffer *missing = &r->job->missing;
+
+    for (size_t depth = 0; missing->len > 0 && depth < r->ages.n; depth++) {
+        size_t i = 0;
+
+        for (size_t at = 0; at < missing->len; at += sizeof id)
+            if (get_u64le(missing->data + at) == id)
+                return true;
+        while (i < r->ages.n && r->ages.at[i].id != id)
+            i++;
+        if (i == r->ages.n)
+            break;
+        id = get_u64le(r->parents.data + 8 * i);
+    }
+    return false;
+}
+
 /* A round drops its line first.  The registry of a removed parent goes with that parent's folder. */
 static t4_status
 erase_if_unlisted(struct follower *f, const struct removed *r,
@@ -287,6 +309,8 @@ prune_branches(struct follower *f, struct error *error)
         struct live_folder *parent = find_live(&f->pruning, folder.parent);
         bool is_forgotten;
 
+        if (is_missing(&r, folder.id))
+            continue;
         if (parent == NULL) /* it was removed too */
             parent = &f->pruning.live[0];
         is_forgotten =
@@ -355,6 +379,7 @@ follower_finish_pruning(struct follower *f)
             b->forgotten_number = d->forget_number;
     }
     mem_free(f->pruning.live);
+    buffer_free(&f->pruning.missing);
     f->pruning = (struct pruning){0};
 }
 
@@ -404,6 +429,10 @@ follower_prune(struct follower *f)
         j->live[i] = (struct live_folder){f->at[i]->image.folder,
                                           f->at[i]->image.lock.move == MOVE_REMOVED,
                                           .forget_number = open_request(f, f->at[i])};
+    for (size_t i = 0; i < f->n; i++)
+        for (size_t k = 0; k < f->at[i]->stored_registry.n; k++)
+            if (branch_is_missing(&f->at[i]->stored_registry.line[k]))
+                buffer_append_u64(&j->missing, f->at[i]->stored_registry.line[k].id);
     j->state = JOB_RUNS;
     if (f->options.wake != NULL)
         lazy_wake(&f->pruner);
