@@ -5,8 +5,9 @@
  * entry, and a new leader fences the chain and adopts it. Under a set of two or more servers,
  * all of them must sync an entry, and any of them may lead with its own log. A member is a
  * process. The next process on its disk may win too, but compares logs first, because the disk
- * may have lost its end. Appends are atomic here, the wait for silent members never ends, and
- * there are no checkpoints and no clones. The simulator covers all that.
+ * may have lost its end. It needs the logs of most members, and with WAIT it may stop waiting for
+ * the others at any time. Appends are atomic here, and there are no jumps, no checkpoints and no
+ * clones. The simulator covers all that.
  *
  * Each wrong variant must fail:
  *   EARLY      the new rule applies as soon as its swap is sent
@@ -25,8 +26,12 @@
  *   LONGEST    it adopts the longest log, whatever its term
  *   ASKONLY    a server describes its log, but promises nothing
  *   ANYANSWER  the answer of another restarted server ends the comparison
- * SEE1 to SEE3 must fail too. They show that the search reaches a third term after a rule
- * change, a leader that once lost its disk, and one that adopts a committed entry.
+ *   LONE       after the wait, its own log is enough
+ *   HALF       so are the logs of half of the members
+ *   EMPTY      a member that answers with a new disk counts among those logs
+ * SEE1 to SEE4 must fail too. They show that the search reaches a third term after a rule
+ * change, a leader that once lost its disk, one that adopts a committed entry, and one that
+ * goes on without a silent member after a commit.
  *
  * With SHRINK, a candidate's swap also drops a member. With SYM, server 0 wins the first term.
  *
@@ -86,7 +91,7 @@ typedef Row { byte a[N]; byte i }; Row acked[N];          /* acked length per pe
 bit in_flight[N]; byte sent_version[N], sent_rule[N], sent_incs[N];
 /* ghosts */
 byte committed[MAXL], cterm[MAXL], nc = 0, wipes = 0, restarts = 0, damages = 0, chg = 0, chgd = 0;
-hidden byte k, t, x, r;               /* scratch inside one d_step */
+hidden byte k, w, x, r;               /* scratch inside one d_step */
 
 inline cp(d, s) { k = 0; do :: k < MAXL -> d.v[k] = s.v[k]; k++ :: else -> break od; d.n = s.n; k = 0 }
 inline down(m) { phase[m]=0; asked[m]=0; seen[m]=0; term[m]=0; rule[m]=0; rule_incs[m]=0; new_rule[m]=0; new_incs[m]=0; joint[m]=0; known[m]=0; base[m]=0; uploaded[m]=0; acked[m].i=0;
@@ -120,6 +125,20 @@ inline append(o) {
 #else
 #define VOUCHES(o) ((rule[me] & BIT(o)) && SAMEINC(BIT(o), rule_incs[me], inc))
 #endif
+#define COUNT(s) (((s) & 1) + ((s) >> 1 & 1) + ((s) >> 2 & 1))
+/* the members whose logs it has seen; a new disk is not the one that the lock names */
+#ifdef EMPTY
+#define LOGS ((asked[me] | BIT(me)) & rule[me])
+#else
+#define LOGS ((asked[me] | BIT(me)) & rule[me] & (255 - (wiped & (inc ^ rule_incs[me]))))
+#endif
+#if defined(LONE)
+#define ENOUGH (1)
+#elif defined(HALF)
+#define ENOUGH (2 * COUNT(LOGS) >= COUNT(rule[me]))
+#else
+#define ENOUGH (2 * COUNT(LOGS) > COUNT(rule[me]))
+#endif
 #define CANASK(o) (phase[me] == 4 && OK(o, term[me]) && !(asked[me] & BIT(o)))
 /* a peer promises my term and shows its log; I adopt it if it is ahead */
 inline ask(o) {
@@ -131,7 +150,7 @@ inline ask(o) {
 #endif
   if :: AHEAD(o) -> cp(logs[me], logs[o]) :: else fi;
   asked[me] = asked[me] | BIT(o);
-  if :: VOUCHES(o) || ((asked[me] | BIT(me)) & rule[me]) == rule[me] -> asked[me] = 0; lead(me) :: else fi }
+  if :: VOUCHES(o) || (((asked[me] | BIT(me)) & rule[me]) == rule[me] && ENOUGH) -> asked[me] = 0; lead(me) :: else fi }
 /* the next process starts with the first `keep` entries of the log */
 inline restart(keep) { down(me); inc = inc | BIT(me);
   if :: keep < logs[me].n -> k = keep; do :: k < MAXL -> logs[me].v[k] = 0; k++ :: else -> break od; k = 0; logs[me].n = keep :: else fi }
@@ -151,18 +170,18 @@ inline restart(keep) { down(me); inc = inc | BIT(me);
 #define CANPROPOSE (phase[me] == 3 && !joint[me] && !in_flight[me] && chg < MAXV && OK(me, term[me]))
 /* Sends the swap to rule nw. Both rules apply from now on. */
 inline propose(nw) {
-  t = nw;
-  if :: t == BIT(me) || (t == rule[me] && (t == OBJ || (t & rule_incs[me]) == (t & acked[me].i))) -> t = 255       /* no change, or one copy */
-     :: else -> sat(me, t, acked[me].i); x = (known[me] > base[me] -> known[me] : base[me]);
+  w = nw;
+  if :: w == BIT(me) || (w == rule[me] && (w == OBJ || (w & rule_incs[me]) == (w & acked[me].i))) -> w = 255       /* no change, or one copy */
+     :: else -> sat(me, w, acked[me].i); x = (known[me] > base[me] -> known[me] : base[me]);
 #ifdef BASE0
         x = known[me];
 #endif
 #ifndef NOPRE
-        if :: r < x -> t = 255 :: else fi;
+        if :: r < x -> w = 255 :: else fi;
 #endif
         x = 0; r = 0 fi;
-  if :: t != 255 -> new_rule[me] = t; new_incs[me] = acked[me].i & t; joint[me] = 1; chg++; in_flight[me] = 1; sent_version[me] = seen[me]; sent_rule[me] = t; sent_incs[me] = acked[me].i & t
-     :: else fi; t = 0 }
+  if :: w != 255 -> new_rule[me] = w; new_incs[me] = acked[me].i & w; joint[me] = 1; chg++; in_flight[me] = 1; sent_version[me] = seen[me]; sent_rule[me] = w; sent_incs[me] = acked[me].i & w
+     :: else fi; w = 0 }
 
 proctype Node(byte me) {
   do
@@ -209,6 +228,14 @@ proctype Node(byte me) {
 #if N > 2
   :: d_step { CANASK((me+2)%N) -> ask((me+2)%N) }
 #endif
+#ifdef WAIT
+  /* --member-wait ends */
+  :: d_step { phase[me] == 4 && ENOUGH ->
+#ifdef SEE4
+       assert(nc == 0);
+#endif
+       asked[me] = 0; lead(me) }
+#endif
   /* leader appends (own copy fsynced) */
   :: d_step { phase[me] == 3 && logs[me].n < MAXL && OK(me, term[me]) -> logs[me].v[logs[me].n] = term[me]; logs[me].n++; acked[me].a[me] = logs[me].n }
   :: d_step { CANAPPEND((me+1)%N) -> append((me+1)%N) }
@@ -220,19 +247,19 @@ proctype Node(byte me) {
        cfence = term[me]; cp(chain, logs[me]); uploaded[me] = logs[me].n }
   /* commit and acknowledge */
   :: d_step { phase[me] == 3 ->
-       sat(me, rule[me], rule_incs[me]); t = r;
-       if :: joint[me] -> sat(me, new_rule[me], new_incs[me]); if :: r < t -> t = r :: else fi :: else fi;
+       sat(me, rule[me], rule_incs[me]); w = r;
+       if :: joint[me] -> sat(me, new_rule[me], new_incs[me]); if :: r < w -> w = r :: else fi :: else fi;
 #ifdef EARLY
-       if :: joint[me] -> t = r :: else fi;
+       if :: joint[me] -> w = r :: else fi;
 #endif
 #ifdef NOMODE
-       t = logs[me].n;
+       w = logs[me].n;
 #endif
-       if :: t > known[me] -> commit_to(me, t) :: else fi;
+       if :: w > known[me] -> commit_to(me, w) :: else fi;
 #ifdef SEE1
        assert(!(term[me] == 3 && chgd > 0 && known[me] > 0 && committed[0] == 1));
 #endif
-       t = 0; r = 0 }
+       w = 0; r = 0 }
   /* new rule: object, or S with one peer more or one less */
   :: d_step { CANPROPOSE -> propose(OBJ) }
   :: d_step { CANPROPOSE -> propose(rule[me] | BIT(me) | BIT((me+1)%N)) }
