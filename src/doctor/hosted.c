@@ -28,6 +28,7 @@ struct suspect {
 };
 
 struct suspects {
+    struct fleet *fleet;
     struct buffer list; /* struct suspect */
     bool has_catalog;
 };
@@ -87,6 +88,8 @@ examine_open(void *arg, const struct fleet_view *v)
     struct suspects *all = arg;
     struct open_troubles t;
 
+    if (v->state == FLEET_WAKING && fleet_wakes_without_leader(all->fleet, v->name, NULL))
+        add_suspect(all, FOUND_DATABASE_LEADERLESS, v->name, NULL);
     if (v->service == NULL)
         return;
     t = fleet_troubles_of(service_node(v->service));
@@ -161,6 +164,8 @@ report_suspect(struct exam *e, struct fleet *fleet, const struct suspect *s)
 
     if (s->check == FOUND_DATABASE_FAILED)
         fleet_look(fleet, s->name, copy_failure, &failure);
+    else if (s->check == FOUND_DATABASE_LEADERLESS)
+        fleet_wakes_without_leader(fleet, s->name, &failure);
     if (s->percent > 0)
         snprintf(share, sizeof share, " It uses %" PRId64 " %% of its quota.",
                  s->percent);
@@ -207,7 +212,7 @@ advise_on_hosted_losses(struct exam *e, struct fleet *fleet)
 void
 examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
 {
-    struct suspects all = {.has_catalog = fleet_has_catalog(fleet)};
+    struct suspects all = {fleet, .has_catalog = fleet_has_catalog(fleet)};
     size_t n, count[N_HEALTH_CHECKS] = {0};
     struct suspect *list;
 

@@ -206,6 +206,9 @@ link_look(struct fleet_link *l)
     node_cluster_look(l->instance->node, &view);
     if ((view.is_ready && view.may_serve) || view.is_diverged)
         table_ready(l->database);
+    else
+        table_note_wait(l->database,
+                        service_is_leaderless(l->instance->service) ? view.why : NULL);
     /* A new leader has not been told of the followers' requests. */
     if (view.leader != 0 && atomic_exchange(&l->leader, view.leader) != view.leader &&
         view.leader == l->cluster->network.self)

@@ -88,6 +88,7 @@ struct fleet_database {
 
     struct error *failure;     /* [lock] why it failed, or is closing in order to fail */
     char *last_failure;        /* [lock] its message, until it is awake again */
+    char *wait_reason;         /* [lock] why it is waking without a leader; or NULL */
     bool has_forked;           /* [lock] a divergent tail, until it is awake again */
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
     _Atomic bool is_damaged;   /* damage in its directory has stopped its last opening */
@@ -324,6 +325,8 @@ bool table_wake_for_peer(struct fleet *f, const char *name);
 bool table_commit_to_open(struct fleet_database *d);
 /* Its clustered node may serve clients. */
 void table_ready(struct fleet_database *d);
+/* It may not, because it has long had no leader.  NULL: that is over. */
+void table_note_wait(struct fleet_database *d, const char *reason);
 /* It was used on another server. */
 void table_touch(struct fleet_database *d);
 bool table_is_idle(struct fleet_database *d);

@@ -19,6 +19,8 @@ struct open_troubles {
     bool no_leader, no_space, store_fails, bucket_commits;
 };
 struct open_troubles fleet_troubles_of(struct node *node);
+/* True if it has long been waking without a leader.  `why` may be NULL. */
+bool fleet_wakes_without_leader(struct fleet *f, const char *name, struct error *why);
 /* Calls fn for each tenant, without a lock. */
 void fleet_list_health(const struct fleet *f, tenant_health_fn *fn, void *arg);
 

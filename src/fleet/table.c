@@ -78,6 +78,7 @@ free_entry(void *entry)
 {
     struct fleet_database *d = entry;
 
+    mem_free(d->wait_reason);
     mem_free(d->last_failure);
     mem_free(d->failure);
     mem_free(d);
@@ -261,6 +262,8 @@ become_closed(struct fleet_database *d, bool is_marked, uint64_t began_ns)
 
     f->n_open--;
     d->has_job = d->must_close = d->is_open = d->is_ready = d->is_dismissed = false;
+    mem_free(d->wait_reason);
+    d->wait_reason = NULL;
     d->is_unfinished = is_marked;
     d->must_wake |= is_marked && d->n_holds == 0;
     if (d->failure != NULL) {
@@ -687,6 +690,30 @@ table_ready(struct fleet_database *d)
     mutex_lock(&d->fleet->lock);
     d->is_ready = true;
     finish_waking(d);
+}
+
+void
+table_note_wait(struct fleet_database *d, const char *reason)
+{
+    mutex_lock(&d->fleet->lock);
+    mem_free(d->wait_reason);
+    d->wait_reason = reason != NULL ? mem_strdup(reason) : NULL;
+    mutex_unlock(&d->fleet->lock);
+}
+
+bool
+fleet_wakes_without_leader(struct fleet *f, const char *name, struct error *why)
+{
+    const struct fleet_database *d;
+    bool waits;
+
+    mutex_lock(&f->lock);
+    d = find(f, name);
+    waits = d != NULL && d->state == FLEET_WAKING && d->wait_reason != NULL;
+    if (waits && why != NULL)
+        error_set(why, T4_E_UNAVAILABLE, "%s", d->wait_reason);
+    mutex_unlock(&f->lock);
+    return waits;
 }
 
 void
