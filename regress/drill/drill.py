@@ -293,6 +293,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1, help="of the pairs' set-ups, and of the first random sequence")
     parser.add_argument("--pairs", type=int, nargs="?", const=len(OPERATIONS) ** 2, default=0, help="all ordered pairs, or so many")
     parser.add_argument("--minutes", type=float, default=0, help="then begin random sequences for this long")
+    parser.add_argument("--count", type=int, default=0, help="or play so many of them")
     parser.add_argument("--near-found", action="store_true", help="make those from the sequences in the file found")
     parser.add_argument("--jobs", type=int, default=4 * os.cpu_count(), help="sequences at a time; they mostly wait")
     parser.add_argument("--program", default=t4test.T4.binary, help="another release; the advice stays this one's")
@@ -303,7 +304,8 @@ def main() -> None:
         yield from all_pairs(options.seed)[:options.pairs]
         end = time.monotonic() + options.minutes * 60
         draw = sequence_near_found if options.near_found else random_sequence
-        yield from itertools.takewhile(lambda _: time.monotonic() < end, map(draw, itertools.count(options.seed)))
+        yield from map(draw, range(options.seed, options.seed + options.count))
+        yield from itertools.takewhile(lambda _: time.monotonic() < end, map(draw, itertools.count(options.seed + options.count)))
 
     todo, played, failed, began = sequences(), 0, 0, time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
