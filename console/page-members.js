@@ -11,7 +11,7 @@ import { code, keyRange, load, poll, table, title } from "./ui.js";
 const STATE_TAGS = { healthy: "span.good", unknown: "span.minor", unstarted: "span.minor" };
 const unknown = m => m.started && h("span.minor", {}, "unknown");
 const ELECTIONS = {
-  lock: "The lock in the bucket elects the leader. One server can go on alone.",
+  lock: "The lock in the bucket elects the leader. One survivor keeps serving.",
   majority: "A majority of the voters elects the leader, even while the bucket is down.",
 };
 

@@ -29,6 +29,7 @@ class Write:
     is_stored: bool = False  # the bucket had it when it was acknowledged, or a later one of its history
     is_copied: bool = False  # the standby has shown it
     disks: frozenset = frozenset()  # their servers ran when it was acknowledged, or a later one of its history
+    forgotten_by: frozenset = frozenset()  # disks that have been rolled back or damaged since then
 
 
 class Book:
@@ -118,6 +119,7 @@ class Ledger:
         for earlier in map(book.writes.get, state):
             earlier.is_stored |= is_stored
             earlier.disks |= {m.disk for m in machine.site.running()}
+            earlier.forgotten_by = frozenset()
         if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur and not book.revisions_may_recur:
             raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")
         if machine.store not in self.doomed:

@@ -115,16 +115,34 @@ def roll_back(d: "Drill", machine: Machine) -> None:
     d.world.say(f"the disk of {machine.name} is rolled back")
 
 
+def elects_by_lock(d: "Drill", database: str) -> bool:
+    return d.world.setup.shape == "lock" or d.world.setup.shape == "majority" and database != ""
+
+
+def note_bad_disk(d: "Drill", machine: Machine, database: str) -> None:
+    """With elections by the lock, a write is lost only if most disks have forgotten it, or all that had it (I4)."""
+    book, present = d.ledger.books[database], {m.disk for m in machine.site.machines}
+    at_risk = [write for write in book.writes.values() if not write.is_stored and any(disk.machine.site is machine.site for disk in write.disks)]
+    for write in at_risk:
+        write.forgotten_by |= {machine.disk}
+    gone = [write for write in at_risk if machine.disk in write.disks and not write.disks & present - write.forgotten_by]
+    d.ledger.excuse("several bad disks", lambda write: write in gone or len(write.forgotten_by & present) > 1, database)
+    book.revisions_may_recur |= bool(gone)
+
+
 @operation
 def roll_back_disk(d: "Drill") -> None:
     machine = d.rng.choice(a_site(d, d.world.primary).machines)
     roll_back(d, machine)
     others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk cannot show the loss (I4)
-    if len(others) < 2 and (d.world.setup.shape != "single" or machine.site in d.hurt_stores):
-        d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored)
-        d.ledger.revisions_may_recur = True
-    elif d.world.setup.shape != "single":  # new disks may have served only a branch
-        d.ledger.excuse("an old disk beside disks that never had them", lambda write: not write.is_stored and not write.disks & others)
+    for name, book in d.ledger.books.items() if d.world.setup.shape != "single" else ():
+        if elects_by_lock(d, name):
+            note_bad_disk(d, machine, name)
+        elif len(others) < 2:
+            d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored, name)
+            book.revisions_may_recur = True
+        else:  # new disks may have served only a branch
+            d.ledger.excuse("an old disk beside disks that never had them", lambda write: not write.is_stored and not write.disks & others, name)
     note_lost_disks(d, machine.site)  # it may fit a store that was set back, and lead first (I16)
     d.has_silent_old_disk = True
     perhaps_restart(d, machine.site)
@@ -151,6 +169,9 @@ def damage_log(d: "Drill") -> None:
     if d.world.setup.shape == "asynchronous" or site in d.hurt_stores or \
             sum(m.disk in d.damaged_disks or not m.disk.is_used for m in site.machines) > 1:
         d.ledger.excuse("damage to the only copies", lambda write: not write.is_stored)
+    for name in d.ledger.books:
+        if elects_by_lock(d, name):
+            note_bad_disk(d, machine, name)
     machine.start()
 
 
@@ -223,14 +244,15 @@ def note_unwitnessed(d: "Drill", site: Site) -> None:
 
 
 def note_passed_over(d: "Drill", site: Site, name: str) -> None:
-    """The stopped witnesses of a write refuse the store. A member that lacks it then goes on without them (I4, I16)."""
+    """The stopped witnesses of a write refuse the store. If most members lack it, they then go on without them (I4, I16)."""
     present, book = {machine.disk for machine in site.machines}, d.ledger.books[name]
     # Nobody asks a running server that the older lock does not name.  And only a leader exposes the rollback (I16).
     guards = {machine.disk for machine in site.running() if name not in d.snapshot_lacks_member and (book.has_leader or not name)}
+    needed = 1 if name in d.snapshot_lacks_member else 2
 
     def may_be_passed_over(write) -> bool:
         witnesses = {disk for disk in write.disks if not name or name in disk.served}  # a server may run without opening it
-        return not write.disks & guards and any(disk.is_used for disk in present - witnesses)
+        return not write.disks & guards and sum(disk.is_used for disk in present - witnesses) >= needed
 
     d.ledger.excuse("a member that has not seen the newer store", may_be_passed_over, name)
     # The older lock may not name the witness.  Nobody then misses it, so nobody jumps (I16).

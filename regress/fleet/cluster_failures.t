@@ -78,7 +78,7 @@ def many():
         for server in cluster.servers:
             server.start(wait=False)
         tap.ok(all(each(lambda database: database.get(c, b"k") == [b"2"], databases)), "all three die, and nothing is lost")
-        tap.ok(not any("alone" in line and "goes on alone after" not in line for server in cluster.servers for line in server.log().splitlines()),
+        tap.ok(not any("going on alone" in server.log() for server in cluster.servers),
                "no database goes on without a member's log")
         tap.equal([server.stop() for server in cluster.servers], [0, 0, 0], "they stop one after the other")
         tap.ok(not any("could not leave" in server.log() for server in cluster.servers), "and each leaves all sync sets")

@@ -154,18 +154,39 @@ leader_restarts(uint64_t seed)
     expect_no_jump();
 }
 
-static void
-members_stay_silent(uint64_t seed)
+/* All crash, and only one returns, on an old disk. */
+static int
+restart_on_old_disk(uint64_t seed, int nodes)
 {
     int i;
 
-    S.member_wait = seed % 3 == 0 ? CLUSTER_FOREVER : 12 * SEC;
-    cluster_of(seed, 3);
-    i = (int)random_below(3);
+    cluster_of(seed, nodes);
+    i = (int)random_below((uint64_t)nodes);
     run_past_snapshot(i);
     cut_all_power();
     node_set_back(i);
     node_start(i);
+    return i;
+}
+
+static void
+members_stay_silent(uint64_t seed)
+{
+    restart_on_old_disk(seed, 2 + (int)(seed % 2));
+    expect_no_writes(60 * SEC);
+    finish();
+    expect_no_jump();
+}
+
+static void
+one_member_stays_silent(uint64_t seed)
+{
+    int i;
+
+    S.member_wait = seed % 3 == 0 ? CLUSTER_FOREVER : 12 * SEC;
+    i = restart_on_old_disk(seed, 3);
+    sim_run(random_below(20 * SEC));
+    node_start(other(i));
     expect_no_writes(10 * SEC);
     if (S.member_wait == CLUSTER_FOREVER)
         expect_no_writes(120 * SEC);
@@ -176,7 +197,48 @@ members_stay_silent(uint64_t seed)
         sim_fail("the revisions have jumped %lu times", S.chain.generation);
 }
 
-/* The wait is finite, but does not end for a server that knows of its loss. */
+/* The others answer, but perhaps only because their volumes are not mounted. */
+static void
+members_have_new_disks(uint64_t seed)
+{
+    int i = restart_on_old_disk(seed, 2 + (int)(seed % 2));
+
+    for (int k = 0; k < S.nodes; k++)
+        if (k != i)
+            node_lose_disk(k);
+    expect_no_writes(40 * SEC);
+}
+
+static void
+members_are_given_up(uint64_t seed)
+{
+    S.member_wait = seed % 3 == 0 ? CLUSTER_FOREVER : 12 * SEC;
+    restart_on_old_disk(seed, 2 + (int)(seed % 2));
+    expect_no_writes(20 * SEC);
+    give_up_members();
+    expect_write_within(30 * SEC);
+    finish();
+    if (S.chain.generation != 1)
+        sim_fail("the revisions have jumped %lu times", S.chain.generation);
+}
+
+/* Two logs are most, but both have lost entries. */
+static void
+two_damaged_disks(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    run_past_snapshot(0);
+    cut_all_power();
+    for (int i = 0; i < 2; i++) {
+        node_damage(i, 3);
+        S.n[i].sees_damage = true;
+        node_start(i);
+    }
+    expect_no_writes(40 * SEC);
+    finish();
+    expect_no_jump();
+}
+
 static void
 damaged_disk_alone(uint64_t seed)
 {
@@ -201,17 +263,18 @@ damaged_disk_alone(uint64_t seed)
         expect_no_jump();
 }
 
-/* A damaged winner must not keep the lock from an intact member that it cannot reach. */
+/* A lone winner must not keep the lock from a majority that it cannot reach. */
 static void
 damaged_disk_apart(uint64_t seed)
 {
-    cluster_of(seed, 2);
+    cluster_of(seed, 3);
     run_past_snapshot(0);
     cut_all_power();
     node_damage(0, 1);
     S.n[0].sees_damage = true;
     node_isolate(0, true);
     node_start(1);
+    node_start(2);
     sim_run(3 * SEC);
     node_start(0);
     expect_write_within(40 * SEC);
@@ -256,7 +319,7 @@ restart_on_slow_store(uint64_t seed)
     finish();
 }
 
-/* They must not take the lock from each other for ever. */
+/* None of them leads. Two that meet must not keep losing the lock to the third. */
 static void
 restart_apart(uint64_t seed)
 {
@@ -265,15 +328,16 @@ restart_apart(uint64_t seed)
     memset(S.cut, 1, sizeof(S.cut));
     for (int i = 0; i < 3; i++)
         node_start(i);
-    expect_write_within(25 * SEC);
+    expect_no_writes(40 * SEC);
+    S.cut[0][1] = S.cut[1][0] = false;
+    expect_write_within(45 * SEC);
     finish();
 }
 
-/* The clone reaches only the store. */
-static void
-clone_apart(uint64_t seed)
+/* The clone reaches only the store. Returns the leader. */
+static int
+start_clone_apart(uint64_t seed, bool is_idle)
 {
-    bool is_idle = seed % 2;
     int a;
 
     cluster_of(seed, 3);
@@ -286,13 +350,38 @@ clone_apart(uint64_t seed)
     S.slow_chain = is_idle ? 0 : 60 * SEC;
     node_clone(seed % 4 < 2 ? a : (a + 1) % 3);
     node_isolate(3, true);
+    return a;
+}
+
+/* It never leads, even if the leader cannot read the lock. */
+static void
+clone_apart(uint64_t seed)
+{
+    bool is_idle = seed % 2;
+    int a = start_clone_apart(seed, is_idle);
+
+    S.n[a].store_out = seed % 3 == 0;
     sim_run(20 * SEC);
-    S.quiet = false;
+    S.n[a].store_out = S.quiet = false;
     S.leaders = 0;
     sim_run(30 * SEC);
-    if (S.lost != 0 || S.stale != 0 || (!is_idle && (leader() == 3 || S.leaders > 1)))
-        sim_fail("the clone has cost %lu entries, %lu responses and %lu elections",
-                 S.lost, S.stale, S.leaders);
+    if (leader() == 3 || (!is_idle && S.leaders > 1))
+        sim_fail("the clone has cost %lu elections", S.leaders);
+    finish();
+    expect_no_jump();
+}
+
+/* The operator wrongly lets it go on alone. The old leader must then answer nothing. */
+static void
+clone_is_let_alone(uint64_t seed)
+{
+    start_clone_apart(seed, seed % 2);
+    give_up_members();
+    sim_run(25 * SEC);
+    S.quiet = false;
+    sim_run(30 * SEC);
+    if (S.stale != 0)
+        sim_fail("%lu responses came from before the jump", S.stale);
     finish();
 }
 
@@ -418,12 +507,17 @@ const struct scenario BAD_DISK_SCENARIOS[] = {
     {"longer-older-log", longer_older_log},
     {"leader-restarts", leader_restarts},
     {"members-stay-silent", members_stay_silent},
+    {"one-member-stays-silent", one_member_stays_silent},
+    {"members-have-new-disks", members_have_new_disks},
+    {"members-are-given-up", members_are_given_up},
+    {"two-damaged-disks", two_damaged_disks},
     {"damaged-disk-alone", damaged_disk_alone},
     {"damaged-disk-apart", damaged_disk_apart},
     {"all-disks-damaged", all_disks_damaged},
     {"restart-on-slow-store", restart_on_slow_store},
     {"restart-apart", restart_apart},
     {"clone-apart", clone_apart},
+    {"clone-is-let-alone", clone_is_let_alone},
     {"clone-follows", clone_follows},
     {"clone-leads", clone_leads},
     {"foreign-promise", foreign_promise},

@@ -102,6 +102,18 @@ could_answer(int k, int i)
            cluster_same_directory(S.lock.set.inc[n->number], n->directory);
 }
 
+/* Only the operator may give up a committed entry, unless most members' disks are bad. */
+static bool
+may_lose_entries(int winner)
+{
+    uint32_t bad = 0;
+
+    for (int i = 0; i < S.nodes; i++)
+        bad += S.lock.set.inc[i] != 0 && S.n[i].state == DISK_BEHIND;
+    return S.n[winner].c.set.inc[S.n[winner].number] == CLUSTER_GIVEN_UP ||
+           (S.member_wait != CLUSTER_FOREVER && 2 * bad > cluster_set_count(&S.lock.set));
+}
+
 void
 check_jump(int i)
 {
@@ -115,7 +127,7 @@ check_jump(int i)
             S.n[other].disk.e[k + 1].hash == S.committed[k + 1].hash)
             sim_fail("server %d gives up entry %lu, which server %d has", i, k + 1,
                      other);
-    if (k < S.last_committed && S.member_wait == CLUSTER_FOREVER)
+    if (k < S.last_committed && !may_lose_entries(i))
         sim_fail("server %d gives up entry %lu instead of waiting", i, k + 1);
     if (S.trace)
         printf("%9.3f server %d jumps, and gives up %lu entries\n", S.now / 1e6, i,

@@ -194,7 +194,6 @@ random_run(uint64_t seed)
     S.mode = seed % 11 == 0  ? CLUSTER_WAIT_NONE
              : seed % 3 == 0 ? CLUSTER_WAIT_ALL
                              : CLUSTER_WAIT_QUORUM;
-    /* Without an end to the wait, no committed entry may ever be lost. */
     S.member_wait = seed % 5 < 3 ? CLUSTER_FOREVER : seed % 5 == 3 ? 12 * SEC : 3 * SEC;
     S.uses_votes = seed / 4 % 2 == 1;
     if (S.uses_votes)

@@ -60,13 +60,43 @@ watched_campaigns(void)
     return S.n[watched].c.swap.open;
 }
 
+/* A winner waits for logs that no longer exist, and no member has kept running. */
+static bool
+needs_operator(void)
+{
+    bool waits = false;
+    int disks = 0;
+
+    for (int i = 0; i < S.nodes; i++) {
+        if (S.n[i].up && S.lock.set.inc[i] == S.n[i].c.inc)
+            return false;
+        waits |= S.n[i].up && cluster_lacks_logs(&S.n[i].c);
+        disks +=
+            !S.n[i].gone && cluster_same_directory(S.lock.set.inc[i], S.n[i].directory);
+    }
+    return waits && disks > 0 && 2 * disks <= members() && S.lock.epoch == 0;
+}
+
+static bool
+writes_or_needs_operator(void)
+{
+    return writes_again() || needs_operator();
+}
+
 uint64_t
 must_recover(uint64_t limit)
 {
     uint64_t took;
 
     since = S.now;
-    if (!sim_until(writes_again, limit))
+    if (sim_until(writes_or_needs_operator, limit) && !writes_again()) {
+        uint64_t lost = S.lost;
+
+        give_up_members();
+        if (sim_until(writes_again, limit + 12 * SEC) && S.lost != lost)
+            sim_fail("the survivors have given up entries that they had");
+    }
+    if (!writes_again())
         sim_fail("no write for %lu s after the faults ended", limit / SEC);
     took = S.last_ack - since;
     S.quiet = true;

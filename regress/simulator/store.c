@@ -41,9 +41,24 @@ static bool
 may_take_lock(uint64_t directory)
 {
     for (int i = 0; i < S.nodes; i++)
-        if (cluster_same_directory(S.lock.set.inc[i], directory))
+        if (cluster_same_directory(S.lock.set.inc[i], directory) ||
+            S.lock.set.inc[i] == CLUSTER_GIVEN_UP)
             return true;
     return cluster_set_is_empty(&S.lock.set);
+}
+
+void
+give_up_members(void)
+{
+    for (int i = 0; i < S.nodes; i++)
+        if (S.lock.set.inc[i] != 0)
+            S.lock.set.inc[i] = CLUSTER_GIVEN_UP;
+    S.lock.term += 10000000;
+    S.lock.version++;
+    S.lock.claimed = S.lock.for_majority = false;
+    S.etag = etag_of(&S.lock);
+    if (S.trace)
+        print_lock(&S.lock);
 }
 
 static void

@@ -178,6 +178,7 @@ void node_announce_long_write(int i, uint64_t allowance);
 void node_suspect(int i, int peer);
 void node_isolate(int i, bool on); /* from its peers */
 void heal(void);
+void give_up_members(void); /* t4 recover --alone */
 void node_snapshot(int i);
 /* These two stop the server, and leave it down. */
 void node_set_back(int i);                 /* to its snapshot */

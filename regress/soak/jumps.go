@@ -2,7 +2,7 @@
 
 package main
 
-// A restarted server that hears nothing from a member goes on alone, and jumps its revisions.
+// A restarted majority that hears nothing from a member goes on without it, and jumps its revisions.
 // This file records what the nemeses did, and judges each jump by it.
 
 import (

@@ -347,6 +347,7 @@ sub risky_advice {
         my $source = join '', slurp_lines($path);
         while ($source =~ m{/\*.*?\*/|'(?:[^'\\]|\\.)'|($literal(?:[\s\\]*$literal)*)}gs) {
             my $text = ($1 // next) =~ s/"[\s\\]*"//gr;
+            $text =~ s/give up any writes that only they had with t4 recover --alone//;    # it names its cost
             push @problems, "$name: use RECOVER_HINT in place of $text" if $text =~ $RISKY;
         }
     }

@@ -206,6 +206,7 @@ def switchover_to_forked_sleeper():
 
 def killed_member_as_standby():
     def go_on_alone(site):
+        any_t4("recover", "--object-store=" + site.url, "--alone", "--take-over-now")
         site.first.start()
         for text in GIVEN_UP:
             revision = site.put(*text.encode().split(b"="))

@@ -1004,19 +1004,25 @@ def repair_from_standby(d, database=""):
     d.world.t4("store", "repair", "--object-store=" + east.store, "--from-copy=" + west.store, "--leadership-lease=1s")
 
 
+def start_in_turn(d, first, second):
+    first.start()
+    d.must("its wait", lambda: "compares logs" in first.last_log())
+    second.start()
+
+
 @case("lock", standby=True)
 def follower_after_repair(d):
-    follower = stop_copying(d)[1]
+    _, follower, other = stop_copying(d)
     repair_from_standby(d)
-    follower.start()
+    start_in_turn(d, follower, other)
     yield serves(d, follower), "a follower that starts first keeps the writes that the standby lacked"
 
 
 @case("lock", standby=True, hosted="fleet")
 def follower_opens_tenant_after_repair(d):
-    follower = stop_copying(d, "blue")[1]
+    _, follower, other = stop_copying(d, "blue")
     repair_from_standby(d, "blue")
-    follower.start()
+    start_in_turn(d, follower, other)
     yield serves(d, follower, "blue"), "also those of a tenant"
 
 
@@ -1025,8 +1031,10 @@ def former_leader_after_repair(d):
     first = stop_copying(d)[0]
     first.kill()
     repair_from_standby(d)
-    d.ledger.excuse("the silence of the others")
     first.start()
+    d.must("its wait", lambda: "t4 recover --alone" in first.last_log())
+    d.world.t4("recover", "--object-store=" + d.world.primary.store, "--alone", "--take-over-now")
+    d.ledger.excuse("--alone")
     yield serves(d, first), "if the standby has missed a failover, the former leader reuses no revision"
 
 

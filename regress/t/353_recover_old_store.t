@@ -726,4 +726,54 @@ def copy_of_other_database(d):
     yield log and all(slot.read_bytes() == text for slot, text in log.items()), "and leaves the log alone", run.stdout
 
 
+def restart_one(d, database):
+    """All crash, and only one returns."""
+    east = d.world.primary
+    d.must("three members", lambda: d.ledger.write(east.machines[0], database) and any(commits_on_all(m, database) for m in east.machines))
+    east.kill()
+    machine = east.machines[0]
+    machine.start()
+    d.must("its wait", lambda: "t4 recover --alone" in machine.last_log())
+    return machine
+
+
+def hosted_waits_for_operator(d, database):
+    machine, commands = restart_one(d, database), set()
+    for n in 1, 2:  # the server's own database comes first
+        def advised():
+            d.ledger.write(machine, database, seconds=0.3)
+            return set(re.findall(r"t4 (recover --alone [^\" ]+)", machine.last_log())) - commands
+
+        d.must("the advice", advised)
+        words = min(advised(), key=len)
+        if n == 2:
+            d.must("its own database", machine.leads)
+            yield not d.ledger.write(machine, database, seconds=4), "it waits beyond --member-wait"
+            yield any(words in d.world.t4("doctor", "--json", "--endpoints=" + machine.address).stdout for _ in t4test.polls(30)), \
+                "doctor names the same command as the log", words
+        commands.add(words)
+        d.world.t4(*words.split(), "--take-over-now", *d.world.seal_flags)
+    yield serves(d, machine, database), "those commands let it go on with all writes"
+
+
+@case("lock", hosted="branch")
+def branch_on_one_restarted_server(d):
+    yield from hosted_waits_for_operator(d, "preview")
+
+
+@case("lock", hosted="fleet", seal=True)
+def tenant_on_one_restarted_server(d):
+    yield from hosted_waits_for_operator(d, "blue")
+
+
+@case("lock", hosted="fleet")
+def plan_for_one_restarted_server(d):
+    machine = restart_one(d, "blue")
+    words = ["recover", "--endpoints=" + machine.address, "--take-over-now"]
+    plan = d.operator.look(words)
+    yield sum("--alone" in step["words"] for step in plan["steps"]) == 2, "the plan frees the catalog and the tenant", plan
+    d.world.t4(*words, "--apply=" + plan["plan"])
+    yield serves(d, machine, "blue"), "which then goes on with all writes"
+
+
 run_cases()

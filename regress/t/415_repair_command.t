@@ -122,6 +122,7 @@ def cluster(site):
     site.servers.pop().close()
     lose_both(site)
     assert site.repair() == 0
+    assert site.t4("recover", "--object-store=" + site.url, "--alone", "--take-over-now") == 0
     site.start("--member-wait=1s")
     site.check_bucket()
     assert site.revision > JUMP

@@ -11,6 +11,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import pki
 import t4test
 from clustertest import Cluster, retry, wait_for
 from diskfault import Disk
@@ -44,6 +45,7 @@ def five_servers(cluster):
     replica.options.append("--take-over-now")
     replica.start(wait=False)
     last.options += ["--take-over-now", "--election-timeout=1000", "--member-wait=1s"]
+    pki.t4("recover", "--alone", "--take-over-now", *cluster.store.options())
     last.start(wait=False)
     tap.ok(everywhere([last, replica], b"all"), "all: the fifth server alone has every write")
     tap.ok(cluster.settle(0)[0] is last, "a replica neither leads nor joins the set")

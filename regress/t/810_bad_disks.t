@@ -74,6 +74,12 @@ def crash(*servers):
     t4test.kill_together(servers)
 
 
+def let_alone(server):
+    """Waits until a restarted server has given up hope, and runs the command that it names."""
+    words = wait_for("the advice", lambda: (page := server.page("/readyz")) and re.search(r"t4 (recover --alone \S+)", page[1]))
+    return pki.t4(*words[1].split(), "--take-over-now", *server.store.options()[1:])
+
+
 def write_past_snapshot(cluster, value, *disks):
     """Returns all keys. The snapshots lack the last one."""
     for server in disks:
@@ -98,6 +104,13 @@ def old_disk_starts_first(cluster):
     tap.ok(code == 503 and set(re.findall(r"member ([0-9a-f]+)\b", why)) == silent,
            "a restarted server is not ready, and names the members that it waits for", why)
     tap.ok(c.stop() == 0 and "keep this data directory" in c.log(), "SIGTERM ends the wait", c.log_tail())
+    start(c, "--member-wait=1s")
+    await_comparison(c)
+    tap.ok(not any(c.is_ready() for _ in t4test.polls(3)), "alone, it waits beyond --member-wait", c.log_tail())
+    doctor = pki.t4("doctor", "--endpoints=" + c.address).stdout
+    tap.ok(all("t4 recover --alone" in " ".join(text.split()) for text in (why, c.log(), doctor)),
+           "its probe, its log and doctor name the command that ends the wait", why, doctor)
+    c.kill()
     start(c)
     await_comparison(c)
     start(a)
@@ -164,8 +177,9 @@ def latecomers(cluster):
         crash(b, c)
         set_back(c)
         start(c, "--member-wait=1s")
+        let_alone(c)
         tap.ok(retry(c.client.put, b"k").header.revision > seen + JUMP and ALONE in c.log(),
-               "if all members stay silent, a server goes on alone, says so and jumps its revisions")
+               "after that command, a server goes on alone, says so and jumps its revisions")
     start(b)
     cluster.settle()
     for server, name in ((a, "the thawed leader"), (b, "a restarted member")):
@@ -183,6 +197,7 @@ def latecomer_after_restore(cluster):
     crash(a, b, c)
     set_back(c)
     start(c, "--member-wait=1s")
+    let_alone(c)
     moment = retry(c.client.put, b"restored").header.revision
     c.client.put(b"mistake")
     done = pki.t4("restore", "--endpoints=" + c.address, "--to-revision=%d" % moment, "--in-place",
@@ -218,17 +233,16 @@ def damaged_survivor(cluster):
         flip_bit(b, value)
         before = len(b.log())
         start(b, "--member-wait=1s")
-        # That line comes two seconds after the start of the comparison.
         wait_for("its decision", lambda: re.search(ALONE + "|cannot serve.*log has lost entries.*t4 recover", b.log()[before:]))
         return a, b, c, expected
 
     a, b, c, expected = survivor_of(b"on two disks")
-    tap.ok(not b.is_ready(), "a server that has lost entries waits beyond --member-wait, and names t4 recover", b.log_tail())
+    tap.ok(not b.is_ready(), "a server that has lost entries says so, and names t4 recover", b.log_tail())
     start(a)
     tap.equal(keys(b), expected, "one intact member then brings the acknowledged write back")
     start(c)
     a, b, c, expected = survivor_of(b"given up")
-    done = pki.t4("recover", "--alone", "--take-over-now", "--object-store=" + cluster.store.plain_url)
+    done = let_alone(b)
     del expected[b"given up"]
     tap.ok("may be lost" in done.stdout and keys(b) == expected, "after t4 recover --alone, it goes on with what it has", done.stdout)
     start(a)
@@ -244,11 +258,13 @@ def moved_directory(cluster):
     shutil.rmtree(b.data_dir)
     os.rename(b.data_dir + ".rescued", b.data_dir)
     start(b, "--moved", "--member-wait=1s")
+    await_comparison(b)
+    start(a)
     tap.ok(keys(b) == expected and ALONE in b.log(),
            "a moved directory is still a member, but cannot vouch for its disk", b.log_tail())
 
 
-with Cluster("--upload-max-age=1h", "--member-wait=forever", "--election-timeout=2000") as three:
+with Cluster("--upload-max-age=1h", "--member-wait=forever", "--leadership-lease=1s", "--election-timeout=2000") as three:
     three.start(3)
     for part in (old_disk_starts_first, damaged_disk_wins, follower_checks_leader, latecomers,
                  latecomer_after_restore, all_disks_damaged, damaged_survivor, moved_directory):

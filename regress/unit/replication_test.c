@@ -83,7 +83,7 @@ static const struct {
     bool (*holds)(const struct cluster *);
 } queries[] = {
     Q(accepts), Q(is_able), Q(needs_chain), Q(is_leaderless), Q(has_votes), Q(awaits_naming),
-    Q(awaits_voters), Q(awaits_whole_log), Q(lacks_voters), Q(may_fence)};
+    Q(awaits_voters), Q(lacks_logs), Q(lacks_voters), Q(may_fence)};
 /* clang-format on */
 
 /* The server, and all that it talks to.  Lists of ids begin with the newest. */

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -19,6 +20,8 @@
 #define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
 #define UNMET_NS (15 * SECOND)
+#define NAMED_MAX                                                                        \
+    4u /* missing members in a message, which must leave room for the advice */
 #define JOIN_US 10000000u /* a healthy follower is in the sync set well before this */
 
 /* --- the view ----------------------------------------------------------------------- */
@@ -83,20 +86,25 @@ static void
 explain_comparing(const struct member *m, char *out, size_t size)
 {
     const struct cluster *c = &m->machine;
+    const char *url = object_url(m->core->options.store);
     struct buffer text = {0};
 
     buffer_printf(&text, "this server has restarted, and compares logs before it leads");
-    for (uint32_t i = 0; i < c->o.nodes; i++)
-        if (cluster_awaits(c, i))
+    for (uint32_t i = 0, n = 0; i < c->o.nodes; i++)
+        if (cluster_awaits(c, i) && n++ < NAMED_MAX)
             buffer_printf(&text, "; waiting for member %" PRIx64, m->peer[i].id);
-    if (cluster_awaits_whole_log(c))
-        buffer_printf(&text, "; this server's log has lost entries, so if the others are "
-                             "gone for good, " RECOVER_HINT);
-    else if (c->o.member_wait == CLUSTER_FOREVER)
-        buffer_printf(&text, "; if its disk is lost, " RECOVER_HINT);
-    else
-        buffer_printf(&text, "; it goes on alone after %" PRIu64 " s (--member-wait)",
-                      c->o.member_wait / 1000000);
+    if (cluster_lacks_logs(c)) {
+        buffer_printf(&text,
+                      "; %s, so start the other members on their data directories; if "
+                      "those are lost for good, give up any writes that only they had "
+                      "with t4 recover --alone --object-store=",
+                      c->o.lost_entries ? "its own log has lost entries"
+                                        : "its own disk may be out of date");
+        /* A part of the URL may be that of another database. */
+        buffer_append_text(&text, text.len + strlen(url) < size ? url : "URL");
+    } else {
+        buffer_printf(&text, "; after --member-wait it goes on, and revisions jump");
+    }
     snprintf(out, size, "%.*s", (int)text.len, (const char *)text.data);
     buffer_free(&text);
 }
@@ -361,11 +369,13 @@ log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t n
 {
     struct node_cluster_view v;
     char id[24], number[24];
+    uint64_t comparison;
 
     look(m, &v);
     log_elections(m, &v, now);
-    if (is_comparing && v.term != said->compared_term) { /* a new reason */
-        said->compared_term = v.term;
+    comparison = v.term ^ (uint64_t)crc32c(0, v.why, strlen(v.why)) << 32;
+    if (is_comparing && comparison != said->comparison) { /* a new reason */
+        said->comparison = comparison;
         said->complain_ns = now + COMPLAIN_NS / 6;
     }
     if (v.why[0] == '\0') {

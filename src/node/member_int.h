@@ -107,7 +107,8 @@ struct logged {
     uint32_t n_members;
     bool by_majority;
     uint64_t unmet_ns; /* when to say that --elections has had no effect */
-    uint64_t compared_term;
+    uint64_t
+        comparison; /* identifies the term in which it compares logs, and the reason */
 };
 
 struct member {

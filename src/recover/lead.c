@@ -277,7 +277,8 @@ judge_members(struct recovery_plan *p, const struct found_database *stored,
     else if (present < lock->n_members &&
              (lock_has_votes(lock)
                   ? intact == 0 || 2 * (intact + lagging) <= lock->n_members
-                  : intact == 0 && !lock_has_former_voters(lock)))
+                  : (intact == 0 || 2 * present <= lock->n_members) &&
+                        !lock_has_former_voters(lock)))
         v->need = NEEDS_ALONE;
 }
 

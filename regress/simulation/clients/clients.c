@@ -131,7 +131,7 @@ clients_see_log(struct server *s, const char *line)
         strstr(line, " may end with an unknown outcome ") != NULL)
         s->unsure_at = sim_now();
     voters_see_log(s, line);
-    members_see_log(line);
+    members_see_log(s, line);
     guests_see_log(line);
     sick_see_log(line);
     if (s->own_flags != NULL || strstr(line, " database=") != NULL)
@@ -226,6 +226,8 @@ clients_begin(void)
     set_up();
     for (unsigned i = 0; i < world.n_servers; i++)
         sim_start("monitor", service_monitor, world.servers[i]);
+    if (world.is_cluster)
+        sim_start("attendant", members_attend, NULL);
     start_clients();
     if (world.has_standby)
         standby_set_up();

@@ -144,7 +144,9 @@ void service_monitor(void *server);
 
 /* --- members.c ----------------------------------------------------------------------- */
 
-void members_see_log(const char *line);
+void members_see_log(const struct server *s, const char *line);
+/* A task that runs `t4 recover --alone` if a server asks for it, and waits only for lost disks. */
+void members_attend(void *unused);
 /*
  * A rebuilt directory is a new voter.  If another voter restarts before the list says so, they
  * wait for the old one, perhaps forever.  Returns true if the operator has ended such a wait.

@@ -136,10 +136,93 @@ end_wait_for(const struct server *gone)
 
 static bool has_set_aside; /* a server has replaced a hosted database's directory */
 
+#define PLEA "t4 recover --alone "
+
+/* What a process has last logged about one database, if that names the command. */
+static struct plea {
+    const struct sim_process *process; /* NULL: unused */
+    char database[100], line[800];
+    uint64_t at;
+} pleas[64];
+
+static void
+note_plea(const struct server *s, const char *line)
+{
+    const char *name = strstr(line, " database=");
+    struct plea said = {s->process, .at = sim_now()}, *unused = NULL;
+
+    if (name != NULL)
+        snprintf(said.database, sizeof said.database, "%.*s",
+                 (int)strcspn(name + 1, " \n"), name + 1);
+    for (struct plea *p = pleas; p < pleas + sizeof pleas / sizeof *p; p++) {
+        if (p->process != NULL &&
+            (p->process->has_ended ||
+             (p->process == s->process && strcmp(p->database, said.database) == 0)))
+            p->process = NULL;
+        if (p->process == NULL)
+            unused = p;
+    }
+    if (strstr(line, PLEA) != NULL && unused != NULL) {
+        snprintf(said.line, sizeof said.line, "%s", line);
+        *unused = said;
+    }
+}
+
 void
-members_see_log(const char *line)
+members_see_log(const struct server *s, const char *line)
 {
     has_set_aside |= strstr(line, " directory is damaged; rebuilding it ") != NULL;
+    if (s->own_flags == NULL && s != world.clone &&
+        (strstr(line, " cannot serve all requests ") != NULL ||
+         strstr(line, " INFO writes commit ") != NULL ||
+         strstr(line, " INFO following ") != NULL))
+        note_plea(s, line);
+}
+
+/* All servers answer, and none of them is awaited.  So no start can end that wait. */
+static bool
+awaits_lost_disks(const struct plea *p)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        uint64_t id = member_id(world.servers[i]);
+        char text[48];
+
+        snprintf(text, sizeof text, "waiting for member %" PRIx64, id);
+        if (id == 0 || strstr(p->line, text) != NULL)
+            return false;
+    }
+    return true;
+}
+
+static void
+answer_plea(struct plea *p)
+{
+    const char *flag = strstr(p->line, PLEA) + strlen(PLEA);
+
+    flag = text_of("%.*s", (int)strcspn(flag, "\" \n"), flag);
+    trouble_begin(TROUBLE_JUMP);
+    trouble_begin(TROUBLE_LOSS);
+    p->at = sim_now() + MINUTE; /* if it is still there then, the command has failed */
+    command_run_on(world.operator, MINUTE,
+                   WORDS("recover", flag, "--alone", "--take-over-now"));
+    trouble_end(TROUBLE_LOSS);
+    trouble_end(TROUBLE_JUMP);
+    sim_count("members given up");
+}
+
+void
+members_attend(void *unused)
+{
+    (void)unused;
+    for (; !clients.watches_are_stopping; sim_sleep(SECOND))
+        for (struct plea *p = pleas; p < pleas + sizeof pleas / sizeof *p; p++) {
+            uint64_t at = p->at;
+
+            if (p->process != NULL && !p->process->has_ended &&
+                sim_now() > at + 3 * SECOND && awaits_lost_disks(p) &&
+                p->process != NULL && p->at == at)
+                answer_plea(p);
+        }
 }
 
 bool

@@ -156,7 +156,7 @@ recover_cluster(void)
 }
 
 static void
-end_votes(const char *store_flag)
+let_alone(const char *store_flag)
 {
     command_finish(workstation(),
                    WORDS("recover", store_flag, "--alone", "--take-over-now"));
@@ -168,8 +168,9 @@ recover_alone(void)
 {
     struct server *s = server_any();
 
-    if (!world.may_have_votes || world.waits_forever || s->is_replica ||
-        metric_of(s, "t4_cluster_voters") <= 0 || !servers_take_with_disks())
+    if (world.n_servers < 2 || world.waits_forever || s->is_replica ||
+        (world.may_have_votes && metric_of(s, "t4_cluster_voters") <= 0) ||
+        !servers_take_with_disks())
         return false;
     sim_note("only %s survives", s->name);
     trouble_begin(TROUBLE_JUMP);
@@ -177,7 +178,11 @@ recover_alone(void)
     for (unsigned i = 0; i < world.n_servers; i++)
         if (world.servers[i] != s)
             server_lose_power(world.servers[i]);
-    for_each_lock(end_votes);
+    if (!world.may_have_votes) { /* or it would not need the command */
+        server_lose_power(s);
+        server_start(s);
+    }
+    for_each_lock(let_alone);
     for (uint64_t end = sim_now() + MINUTE; sim_now() < end && !clients_are_served_by(s);)
         nap(200, 1000);
     servers_release();

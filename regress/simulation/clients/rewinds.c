@@ -56,11 +56,13 @@ can_jump(void)
     return world.is_cluster ? !world.waits_forever : !world.commits_by_upload;
 }
 
+/* With elections by the lock, one bad disk loses nothing. */
 bool
 may_have_lost(uint64_t since)
 {
     return trouble_since(TROUBLE_LOSS, since) ||
            (can_jump() && !world.commits_by_upload &&
+            (!world.is_cluster || world.has_both_modes) &&
             trouble_during(TROUBLE_BAD_DISK, earlier_by(since, 1), sim_now()) > 0);
 }
 

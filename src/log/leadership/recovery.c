@@ -2,8 +2,8 @@
  * recovery.c - frees a store that has lost all its members, or most of its voters.
  *
  * Surviving voters only need a lock that names them as members.  They then compare their logs
- * and jump the revisions, as after a crash of all servers.  The same lock lets a member whose log
- * is damaged go on without the others.
+ * and jump the revisions, as after a crash of all servers.  The same lock lets restarted members
+ * go on if they are too few, or if their logs are damaged.
  *
  * Without survivors, we take the lock under the rule LOCAL, which says that writes may be missing.
  * If we are interrupted, the next run goes on.  So does --take-over-now, which also jumps.

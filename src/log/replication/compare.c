@@ -6,12 +6,18 @@
  * the logs that continue ours, the one with the highest term and index has every committed
  * entry that any of them has.
  *
+ * A restarted server's disk may be old without any sign of it.  So unless a member has kept
+ * running, the winner needs the logs of most members.  One bad disk then loses nothing.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stddef.h>
 
 #include "base/assert.h"
 #include "log/replication/replication_int.h"
+
+/* Times `able`.  It replaces an endless `member_wait` once the operator has given up members. */
+#define GIVEN_UP_WAITS 6u
 
 void
 compare_start(struct cluster *c)
@@ -21,7 +27,7 @@ compare_start(struct cluster *c)
     c->compare.seq = c->ids + 1;
     c->compare.since = c->now;
     c->compare.source = 0;
-    c->compare.is_blocked = false;
+    c->compare.is_blocked = true;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node)
             leader_send(c, i);
@@ -81,7 +87,7 @@ cluster_awaits(const struct cluster *c, uint32_t peer)
 }
 
 bool
-cluster_awaits_whole_log(const struct cluster *c)
+cluster_lacks_logs(const struct cluster *c)
 {
     return c->role == CLUSTER_COMPARING && c->compare.is_blocked;
 }
@@ -136,10 +142,30 @@ compare_on_entries(struct cluster *c, const struct cluster_msg *m)
     compare_progress(c);
 }
 
+/* A new disk says nothing about the member's log, unless a repair has named no directories. */
+static bool
+has_most_logs(const struct cluster *c)
+{
+    uint32_t logs = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        uint64_t listed = c->set.inc[i], inc = i == c->o.node ? c->inc : c->peer[i].inc;
+
+        logs +=
+            (i == c->o.node || is_covered(c, i)) &&
+            (cluster_same_directory(listed, inc) || listed == cluster_stand_in(listed));
+    }
+    return 2 * logs > cluster_set_count(&c->set);
+}
+
 void
 compare_progress(struct cluster *c)
 {
     bool is_vouched = false, is_awaited = false, has_whole_log = !c->o.lost_entries;
+    bool is_given_up = c->set.inc[c->o.node] == CLUSTER_GIVEN_UP, has_enough;
+    uint64_t wait = is_given_up && c->o.member_wait == CLUSTER_FOREVER
+                        ? GIVEN_UP_WAITS * c->o.able
+                        : c->o.member_wait;
     uint32_t source = best_source(c);
 
     CHECK(c->role == CLUSTER_COMPARING && c->base == UINT64_MAX); /* (5) */
@@ -160,16 +186,17 @@ compare_progress(struct cluster *c)
         is_vouched |= c->set.inc[i] == p->inc;
         has_whole_log |= !p->answer.lost_entries;
     }
-    /* To go on would give up writes that a silent member most likely has. */
-    c->compare.is_blocked = c->o.lost_entries && !has_whole_log && is_awaited &&
-                            c->set.inc[c->o.node] != CLUSTER_GIVEN_UP;
-    if (c->compare.is_blocked)
+    /* If all those logs have lost entries, a silent member most likely has them. */
+    has_enough = is_given_up || (has_most_logs(c) &&
+                                 !(c->o.lost_entries && !has_whole_log && is_awaited));
+    c->compare.is_blocked = !has_enough || wait == CLUSTER_FOREVER;
+    if (!has_enough)
         c->compare.since = c->now;
     if (is_vouched)
         leader_begin(c, false);
-    else if (!is_awaited && source == CLUSTER_MAX)
+    else if (has_enough && !is_awaited && source == CLUSTER_MAX)
         leader_begin(c, !has_whole_log);
-    else if (c->now - c->compare.since >= c->o.member_wait)
+    else if (c->now - c->compare.since >= wait)
         leader_begin(c, is_awaited || !has_whole_log);
     else if (source != CLUSTER_MAX)
         pull(c, source);

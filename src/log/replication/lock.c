@@ -10,8 +10,9 @@
 #include "log/replication/replication_int.h"
 
 /*
- * Our members cannot tell us that a copy of one of their disks has won the lock behind a
- * partition. That winner waits for us, so a leader with work reads the lock at this interval.
+ * Our members cannot tell us that copies of most of their disks, or a server that the operator
+ * has let go on alone, have won the lock behind a partition. That winner first waits for us, so a
+ * leader with work reads the lock at this interval.
  */
 static uint64_t
 watch_interval(const struct cluster *c)
@@ -252,7 +253,7 @@ static void
 answer_claim(struct cluster *c)
 {
     c->is_outvoted |= !c->by_votes && c->lock.for_majority && leader_fails_majority(c);
-    if (!c->is_outvoted && !cluster_awaits_whole_log(c) && !fitness_is_stuck(c))
+    if (!c->is_outvoted && !cluster_lacks_logs(c) && !fitness_is_stuck(c))
         lock_swap(c, &c->lock);
 }
 

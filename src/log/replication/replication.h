@@ -17,8 +17,8 @@
  *      It may fence later if the previous term's leader has stepped down with the same log,
  *      because nothing else can then reach the chain.
  *  (5) Only a member vouches for its log. Any other winner of a lock with members first
- *      compares logs, and adopts the best. If members stay silent, it jumps its revisions, but
- *      not while its own log has lost entries and no member has shown an intact one.
+ *      compares logs, and adopts the best. Without a member that vouches, it needs the logs of
+ *      most members, or the operator's word. If the others stay silent, it jumps its revisions.
  *  (6) Clocks and evidence of a death affect only how long things take, never what is
  *      committed or read. The one exception is the end of that wait.
  *
@@ -471,7 +471,7 @@ struct cluster {
         uint64_t source;  /* the incarnation that we pull from */
         uint64_t pulled;  /* our log is the source's up to here */
         uint64_t pull_at; /* when to ask it again */
-        bool is_blocked;  /* see cluster_awaits_whole_log() */
+        bool is_blocked;  /* see cluster_lacks_logs() */
     } compare;
 
     /* Votes */
@@ -558,8 +558,8 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev,
 
 /* Whether this server is comparing logs, and has no answer from that member. */
 bool cluster_awaits(const struct cluster *c, uint32_t peer);
-/* Whether it waits beyond `member_wait`, because every log that it has seen has lost entries. */
-bool cluster_awaits_whole_log(const struct cluster *c);
+/* Whether only another log or the operator can end that wait. */
+bool cluster_lacks_logs(const struct cluster *c);
 
 /*
  * Reports the last list in the log: after the start, with each action or fetch that changes it,
