@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <ctype.h>
 #include <math.h>
 #include <string.h>
 
@@ -17,6 +18,7 @@ enum price {
     SELECT, /* nothing; argument 1 is a position */
     SUB,    /* nothing; arguments 2 and 3 are positions */
     TEXT,   /* the length of all string arguments, which it may convert to numbers */
+    NUMBER, /* the same; argument 2 is a base */
     REPEAT, /* the length of argument 1, times argument 2 */
     REMOVE, /* the elements after position 2 */
     CONCAT  /* the elements from position 3 to position 4 */
@@ -33,7 +35,7 @@ static const struct {
       "setmetatable", "type", "_VERSION"}},
     {"_G", SELECT, {"select"}},
     {"_G", SUB, {"unpack"}},
-    {"_G", TEXT, {"tonumber"}},
+    {"_G", NUMBER, {"tonumber"}},
     {"string", FREE, {"len"}},
     {"string", SUB, {"byte"}},
     {"string", TEXT, {"char", "lower", "reverse", "upper"}},
@@ -78,6 +80,40 @@ string_length(lua_State *L, int i)
     return lua_type(L, i) == LUA_TSTRING ? (double)lua_objlen(L, i) : 0;
 }
 
+/* In f(kv.value(key)), Lua passes the second result too, which the author did not mean. */
+static bool
+ends_with_results_of_kv_value(lua_State *L)
+{
+    const struct t4_vm *vm = vm_of(L);
+
+    return lua_gettop(L) >= 2 && lua_type(L, -1) == LUA_TNUMBER &&
+           lua_tonumber(L, -1) == vm->last_mod &&
+           (lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) == vm->last_value
+                                           : lua_isnil(L, -2));
+}
+
+/*
+ * A revision up to 36 looks just like a base that the author has written.  We must not guess,
+ * unless both give the same number, as with a single digit.
+ */
+static void
+drop_revision_as_base(lua_State *L)
+{
+    double base;
+
+    if (lua_gettop(L) != 2 || !ends_with_results_of_kv_value(L))
+        return;
+    base = lua_tonumber(L, 2);
+    if (base >= 2 && base <= 36 && base != 10 &&
+        (lua_objlen(L, 1) != 1 || !isdigit((uint8_t)*lua_tostring(L, 1))))
+        sandbox_error(
+            L,
+            "tonumber cannot tell whether %d is a base or the second result of "
+            "kv.value; write tonumber((kv.value(key))), or with a base, use kv.get",
+            (int)base);
+    lua_pop(L, 1);
+}
+
 /* Upvalues: the stock function and its price. */
 static int
 priced_call(lua_State *L)
@@ -96,6 +132,10 @@ priced_call(lua_State *L)
         position(L, 2, 0);
         position(L, 3, 0);
         break;
+    case NUMBER:
+        drop_revision_as_base(L);
+        n = lua_gettop(L);
+        [[fallthrough]];
     case TEXT:
         for (int i = 1; i <= n; i++)
             cost += string_length(L, i) / 8;
@@ -282,18 +322,6 @@ lib_add(lua_State *L, const char *library, const luaL_Reg *functions)
     push_library(L, library);
     luaL_setfuncs(L, functions, 0);
     lua_pop(L, 1);
-}
-
-/* In f(kv.value(key)), Lua passes the second result too, which the author did not mean. */
-static bool
-ends_with_results_of_kv_value(lua_State *L)
-{
-    const struct t4_vm *vm = vm_of(L);
-
-    return lua_gettop(L) >= 2 && lua_type(L, -1) == LUA_TNUMBER &&
-           lua_tonumber(L, -1) == vm->last_mod &&
-           (lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) == vm->last_value
-                                           : lua_isnil(L, -2));
 }
 
 static int

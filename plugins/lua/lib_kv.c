@@ -512,12 +512,8 @@ kv_delete(lua_State *L)
     struct t4_row previous = {0};
     int64_t count = 0;
 
-    /*
-     * The caller would be told that the keys are gone.  A trigger gets only the warning,
-     * because an error would refuse other clients' writes.
-     */
-    if (lua_istable(L, 2) && host_run(L)->n_changes == 0 && push_field(L, 2, "prefix") &&
-        lua_toboolean(L, -1))
+    /* With only a warning, the script would go on as if the keys were gone. */
+    if (lua_istable(L, 2) && push_field(L, 2, "prefix") && lua_toboolean(L, -1))
         sandbox_error(L, "kv.delete has no option 'prefix'; use kv.delete_prefix");
     HOST(L, HOST_FUEL, remove, key, no_end, &count, &previous);
     push_row(L, &previous);

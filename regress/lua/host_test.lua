@@ -59,6 +59,13 @@ t.test("a host function takes the value of kv.value, and not its revision", func
   t.contains(t.fails("UNKNOWN", run, "kv.put('k', kv.value('doc'), 60)").message, "the options must be a table")
 end)
 
+t.test("tonumber never takes the revision of kv.value as its base", function()
+  t.seed {n = "100"}
+  t.contains(t.fails("UNKNOWN", run, "return tonumber(kv.value('n'))").message, "cannot tell")
+  for i = 1, 36 do t.seed {n = tostring(i)} end
+  t.eq(run "return {tonumber(kv.value('n')), tonumber(kv.value('none')) or 'nil', tonumber(kv.value('n'), 16)}", {36, "nil", 54})
+end)
+
 t.test("json.decode takes all of RFC 8259", function()
   for _, text in ipairs {'"\\ud800"', '"\\udc00\\ud800x"', '"\\ud800\\u0000"', '{"a":{},"\\udfff":1}',
                          ('[{"a":'):rep(256) .. "1" .. (',"b":2},3]'):rep(256)} do

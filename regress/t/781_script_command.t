@@ -117,7 +117,7 @@ def calls():
 
 def warnings():
     careless = source("w", """function delete() kv.delete("/w/", {prefix = true}) end
-local function change(ev) ev.new.value = "changed" kv.delete("/x/", {prefix = true}) end
+local function change(ev) ev.new.value = "changed" kv.delete("/x/", {prefix = ev.key == "/w/all"}) end
 trigger {name = "late", after = "put", prefix = "/w/", call = function(ev) change(ev) end}
 trigger {name = "all", after = "put", prefix = "/w/", each = "txn", call = function(all) all[1].key = "" end}
 trigger {name = "idle", after = "put", key = "/idle", enabled = false, call = type}""")
@@ -129,6 +129,7 @@ trigger {name = "idle", after = "put", key = "/idle", enabled = false, call = ty
     client.run("writer.put")
     for line in ("w:2: kv.delete ignores", "w:3: kv.delete ignores", "w:4: assigning ev.new.value", "w:5: assigning ev.key"):
         TAP.ok(until(lambda line=line: line in server.log()), "the server logs: " + line)
+    TAP.ok("use kv.delete_prefix" in calltest.failure(lambda: client.put(b"/w/all", b"")), "a trigger cannot ask kv.delete for a prefix either")
 
     # Each call has one argument too many. The lease does not exist, and the keys do not matter.
     calls = """kv.get('k',{}) kv.value('k',{}) kv.exists('k',{}) kv.history('k',{}) kv.range('a','b',{}) kv.prefix('a',{})
@@ -144,7 +145,7 @@ trigger {name = "idle", after = "put", key = "/idle", enabled = false, call = ty
         TAP.ok(len(log) == 1 and call.split("(")[0] + " ignores its argument" in log[0], "a surplus argument: " + call, log)
 
     script("trigger", "w/late", "off")
-    pathlib.Path("w.lua").write_bytes(careless.replace(b", {prefix = true}", b""))
+    pathlib.Path("w.lua").write_bytes(re.sub(rb", {prefix = .*?}", b"", careless))
     still = r"warning: the trigger w/late is still off; to turn it on: t4 script trigger w/late on\n\Z"
     prints("load w.lua", 0, r"\Aw: version 2 loaded\nt4 script load: " + still)
     prints("rollback w", 0, still)
