@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import glob
 import hashlib
+import json
 import os
 import random
 import sys
@@ -30,6 +31,7 @@ trigger{name = "check", before = "put", prefix = "t/", call = function() fail("c
 function add(args) kv.put("s/n", tostring(args.n)) return {n = args.n + 1} end
 function refuse() fail("NOT_FOUND", "no such article", {sku = 7}) end
 function imitate() fail("NOT_FOUND", "the write would exceed the quota of this idempotency key was used for a different ") end
+function echo(args, fails) if fails then fail("NOT_FOUND", "no", args) end return args end
 function spin() while true do end end
 """ % calltest.ENDLESS.encode()
 
@@ -122,6 +124,14 @@ def scripts(root, ann):
               "a follower takes the kind of a problem from the leader's code, not from its words")
     TAP.equal(pick([root.post(path + "/functions/refuse:call")], "status", "details"), [(404, {"sku": 7})],
               "a script's failure is a problem with details")
+    echo, body = path + "/functions/echo:call", b'{"strings": [%s], "\\u0061rgs" : {"a\\"}": [19.99, {}], "b": 0.1} }'
+    text = b'{"a\\"}":[19.99,{}],"b":0.1}'
+    TAP.ok(b'"result":' + text in root.post(echo, body % b"").body and b'"details":' + text in root.post(echo, body % b'",}"').body,
+           "fractions keep their digits")
+    pretty = root.post(echo, body % b"", pretty="true")
+    TAP.equal(pretty.body.decode(), json.dumps(pretty, indent=2) + "\n", "also if they are indented")
+    TAP.equal([root.post(echo, b'{"args":%s}' % number, {"Idempotency-Key": "digits"}).problem for number in (b"0.1", b"0.10000000000000000001")],
+              [None, "idempotency-key-reused"], "the arguments reach the call as they were sent")
     TAP.equal([pick(root.items("/triggers"), "name", "prefix", "enabled"),
                pick(root.post("/triggers:explain", {"key": "t/x"})["steps"], "outcome"),
                root.call("PATCH", "/triggers/shop/check", {"enabled": "log"})["enabled"], root.put("/keys/t/x", b"").problem],

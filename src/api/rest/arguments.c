@@ -139,6 +139,52 @@ parse_body(struct rest_call *c, struct t4_slice text)
     return NULL;
 }
 
+/* Returns the text of member `n`'s value in an object that jansson has accepted. */
+static struct t4_slice
+member_text(struct t4_slice object, size_t n)
+{
+    size_t depth = 0, start = 0, i = 0;
+
+    for (bool in_string = false;; i++) {
+        uint8_t byte;
+
+        CHECK(i < object.len);
+        byte = object.data[i];
+        if (byte == '"')
+            in_string = !in_string;
+        else if (in_string)
+            i += byte == '\\';
+        else if (depth == 1 && byte == ':')
+            start = i + 1;
+        else if (depth == 1 && (byte == ',' || byte == '}') && n-- == 0)
+            break;
+        else if (byte == '{' || byte == '[')
+            depth++;
+        else if (byte == '}' || byte == ']')
+            depth--;
+    }
+    while (object.data[start] <= ' ')
+        start++;
+    while (object.data[i - 1] <= ' ')
+        i--;
+    return slice_of(object.data + start, i - start);
+}
+
+/* jansson rounds fractions, but keeps the order of the members. */
+static void
+keep_encoded(struct rest_call *c, json_t *body, struct t4_slice text)
+{
+    size_t n = 0;
+
+    for (void *i = json_object_iter(body); i != NULL;
+         i = json_object_iter_next(body, i), n++) {
+        const struct rest_field *f = field_find(c->route->body, json_object_iter_key(i));
+
+        if (f->is_encoded)
+            rest_set_bytes(c->in, f->name, member_text(text, n));
+    }
+}
+
 /* Most routes ignore the type, because curl -d calls everything a form. */
 static bool
 read_body(struct rest_call *c)
@@ -156,6 +202,8 @@ read_body(struct rest_call *c)
     if (is_raw)
         rest_set_bytes(body, c->route->raw_body, text);
     valid = body != NULL && validate(c, NULL, c->route->body, body);
+    if (valid && !is_raw)
+        keep_encoded(c, body, text);
     json_decref(body);
     return valid;
 }

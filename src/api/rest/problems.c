@@ -30,7 +30,8 @@ const struct rest_field rest_problem_fields[] = {
     OPTIONAL("current", OBJECT, "After a failed precondition: the key, if it exists.",
              REST_KV),
     OPTIONAL("details", ANY,
-             "After a failed call: what the script passed to fail(), or a stack trace."),
+             "After a failed call: what the script passed to fail(), or a stack trace.",
+             .is_encoded = true),
     {0},
 };
 

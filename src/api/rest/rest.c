@@ -118,22 +118,47 @@ rest_send(struct rest_call *c, struct t4_slice bytes)
     send_body(c, c->route->media, &body);
 }
 
-/* Decoded values are the users' own JSON, which jansson would parse without a bound. */
+/* Changes only the white space, so that numbers keep their digits. */
+static void
+append_indented(struct buffer *out, struct t4_slice json)
+{
+    bool in_string = false, is_escaped = false;
+    uint8_t last = 0;
+    int depth = 0;
+
+    for (size_t i = 0; i < json.len; i++) {
+        uint8_t byte = json.data[i];
+        bool has_opened = last == '{' || last == '[', closes = byte == '}' || byte == ']';
+
+        if (in_string) {
+            in_string = is_escaped || byte != '"';
+            is_escaped = !is_escaped && byte == '\\';
+        } else if (byte <= ' ') {
+            continue;
+        } else {
+            depth += has_opened - closes;
+            if (last == ',' || has_opened != closes)
+                buffer_printf(out, "\n%*s", 2 * depth, "");
+            else if (last == ':')
+                buffer_append_u8(out, ' ');
+            in_string = byte == '"';
+            last = byte;
+        }
+        buffer_append_u8(out, byte);
+    }
+}
+
+/* Decoded values are the users' own JSON, whose depth needs a bound. */
 static void
 indent(const struct rest_call *c, struct buffer *body)
 {
     struct buffer indented = {0};
-    json_t *parsed;
 
     if (c->view.decodes) {
         decoded_append_indented(&indented, buffer_slice(body));
         indented.len--; /* its line end */
     } else {
-        parsed = json_loadb((const char *)body->data, body->len, JSON_ALLOW_NUL, NULL);
-        if (parsed == NULL)
-            return;
-        rest_dump(&indented, parsed, JSON_INDENT(2));
-        json_decref(parsed);
+        append_indented(&indented, buffer_slice(body));
     }
     buffer_free(body);
     *body = indented;

@@ -39,7 +39,7 @@ struct rest_field {
     bool required;
     bool list;       /* an array of this type */
     bool map;        /* an object with any names, and values of this type */
-    bool is_encoded; /* in a response: the plain tree has a string with its JSON */
+    bool is_encoded; /* the plain tree has its JSON text; in a body, only at the top */
     const struct rest_field *of;
     const char *title;   /* names `of` in the document; recursive objects need it */
     const char *choices; /* TEXT: "on|off|log" */

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/rest_int.h"
+#include "base/json_writer.h"
 #include "base/parse.h"
 #include "data/script/header.h"
 #include "pb/t4pb/script.pb-c.h"
@@ -225,17 +226,22 @@ put_script(struct rest_call *c)
 
 /* --- calls -------------------------------------------------------------------------- */
 
-/* False if jansson cannot hold it, for example a string that is not UTF-8. */
+/*
+ * Keeps the text, because a parsed number would get other digits.  False if common parsers would
+ * refuse it, for example for a string that is not UTF-8.
+ */
 static bool
-set_json(json_t *o, const char *name, ProtobufCBinaryData text)
+set_json(json_t *o, const char *name, ProtobufCBinaryData data)
 {
-    json_t *value = text.len == 0 ? json_null()
-                                  : json_loadb((const char *)text.data, text.len,
-                                               JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+    struct t4_slice text = data.len > 0 ? rest_from_pb(data) : slice_str("null");
+    json_t *value = json_loadb((const char *)text.data, text.len,
+                               JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
 
-    if (value != NULL)
-        rest_set(o, name, value);
-    return value != NULL;
+    if (value == NULL)
+        return false;
+    json_decref(value);
+    rest_set_bytes(o, name, text);
+    return true;
 }
 
 static void
@@ -246,8 +252,13 @@ show_failure(struct rest_call *c, const T4__V1__CallResponse__Failure *f)
     failure_set(&failure, (enum failure_code)f->code, "%s", f->message);
     failure.cause = f->key_reused ? CAUSE_KEY_REUSED : CAUSE_OTHER;
     rest_fail_service(c, ETCD_FAILURE, &failure);
-    if (f->details.len > 0 && !set_json(c->out, "details", f->details))
-        rest_set_bytes(c->out, "details", rest_from_pb(f->details));
+    if (f->details.len > 0 && !set_json(c->out, "details", f->details)) {
+        struct buffer text = {0};
+
+        jw_string(&text, NULL, rest_from_pb(f->details));
+        rest_set_bytes(c->out, "details", buffer_slice(&text));
+        buffer_free(&text);
+    }
 }
 
 static void
@@ -275,19 +286,15 @@ call_function(struct rest_call *c)
 {
     T4__V1__CallRequest q = T4__V1__CALL_REQUEST__INIT;
     const T4__V1__CallResponse *r;
-    struct buffer args = {0};
 
-    if (rest_has(c->in, "args"))
-        rest_dump(&args, json_object_get(c->in, "args"), JSON_COMPACT);
     q.name = full_name(c, '.');
-    q.json = rest_to_pb(buffer_slice(&args));
+    q.json = rest_to_pb(rest_bytes(c->in, "args"));
     q.strings = read_list(c, "strings", &q.n_strings);
     q.idempotency_key = rest_to_pb(c->idempotency_key);
     q.serializable = rest_bool(c->in, "serializable");
     q.dry_run = c->dry_run;
     q.inline_failure = true;
     r = rest_rpc(c, SCRIPT "Call", &q.base, &t4__v1__call_response__descriptor);
-    buffer_free(&args);
     if (r != NULL && r->failure != NULL && !c->dry_run)
         show_failure(c, r->failure);
     else if (r != NULL)
@@ -457,10 +464,10 @@ const struct rest_route rest_script_routes[] = {
           .params = FIELDS(INCLUDE(name_fields), REQUIRED("name", TEXT, "The function.", .min = 1),
               OPTIONAL("serializable", BOOL, "A read-only function may see stale data.")),
           .body = FIELDS(
-              OPTIONAL("args", ANY, "The first argument."),
+              OPTIONAL("args", ANY, "The first argument.", .is_encoded = true),
               OPTIONAL("strings", BYTES, "Further arguments.", .list = true)),
           .response = FIELDS(
-              OPTIONAL("result", ANY, "What the function returned."),
+              OPTIONAL("result", ANY, "What the function returned.", .is_encoded = true),
               OPTIONAL("raw_result", BYTES, "Instead of `result`: its text, if the server cannot embed it."),
               REQUIRED("revision", INT64, "The revision after the call."),
               REQUIRED("version", INT, "The module's version."),
