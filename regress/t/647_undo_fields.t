@@ -293,6 +293,13 @@ def plain_keys():
     TAP.equal(values(C, b"p/", b"p0"), {b"p/a": b"1", b"p/alive": b""}, "several revisions of plain keys are undone together")
     r = call(C, "Undo", after_revision=since)
     TAP.equal((r.routine, values(C, b"p/", b"p0")), (1, {b"p/a": b"1", b"p/b": b"1", b"p/alive": b""}), "a period leaves out routine writes")
+    later = revision()
+    for key in (b"p/a", b"p/alive"):
+        C.put(key, b"leased", lease=lease)
+    C.put(b"p/new", b"leased", lease=lease)
+    r = call(C, "Undo", after_revision=later)
+    TAP.equal((r.routine, [(kv.value, kv.lease) for kv in C.prefix(b"p/a").kvs]), (2, [(b"1", 0), (b"leased", lease)]),
+              "but not a put with a lease that overwrote a permanent key")
     call(C, "Fork", branch="late")
     TAP.ok("does not reach back" in t4("undo", "--since=%d" % since, "--on-branch=late")[1], "a period beyond the log is refused")
     call(C, "Restore", revision=since)

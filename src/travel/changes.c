@@ -109,6 +109,15 @@ is_routine_change(const struct finder *f, const struct t4_change *change)
            write.flags != 0;
 }
 
+/* An undo must see the old version, because a put with a lease may have replaced a permanent key. */
+static bool
+is_upkeep(const struct change_search *s, const struct entry *e, struct mutation m)
+{
+    if (s->request->op == TRAVEL_UNDO && m.version > 1)
+        m.lease = 0;
+    return routine_is_upkeep(e, &m);
+}
+
 static bool
 read_selected(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
 {
@@ -130,8 +139,7 @@ read_selected(struct past_scan *scan, const struct entry *e, struct byte_reader 
         change.event = m.flags & MUTATION_TOMBSTONE ? T4_ON_DELETE : T4_ON_UPDATE;
         change.key = m.key;
         change.value = m.value;
-        if (s->skips_routine &&
-            (routine_is_upkeep(e, &m) || is_routine_change(f, &change)))
+        if (s->skips_routine && (is_upkeep(s, e, m) || is_routine_change(f, &change)))
             s->routine++;
         else
             list_write(f, e, &m);
@@ -161,10 +169,12 @@ judge_write(void *arg, const struct past_write *w, const t4_difference *d)
 {
     struct finder *f = arg;
     struct t4_change change = travel_change(d);
+    bool is_renewal = d->after != NULL && d->after->lease != 0 &&
+                      (d->before == NULL || d->before->lease != 0);
     uint32_t verdict = T4_MATCH_YES;
 
     f->unfound--;
-    if (f->search->skips_routine && is_routine_change(f, &change)) {
+    if (f->search->skips_routine && (is_renewal || is_routine_change(f, &change))) {
         f->search->routine++;
         return;
     }
