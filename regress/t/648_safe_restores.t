@@ -78,10 +78,11 @@ def dependents(server, c):
     delete_namespace(c, space, claim)
     TAP.equal(call(c, "Undo", revision=revision(c), dry_run=True).missing, 1, "undoing only the end of that deletion is partial")
     delete(c, binding, volume)
-    out = t4("restore", "--in-place", "-n", "a", at(server))[1]
+    status, out = t4("restore", "--in-place", "-n", "a", at(server))
     first, second = written_at(c, space.key, binding.key)
     TAP.ok(first < second, "what a namespace owned outside itself comes back after it")
-    TAP.ok("PersistentVolume disk: it stays missing" in out and "Restored" not in out, "a deleted volume makes it partial", out)
+    TAP.ok(status == 1 and "PersistentVolume disk: it stays missing" in out and "Restored" not in out,
+           "a deleted volume makes it partial, so it fails", out)
     last = revision(c)
     paste_undo(out)
     TAP.equal([c.range(o.key, revision=last + 1).count for o in (space, claim)], [0, 1], "going back deletes the namespace first")

@@ -494,6 +494,7 @@ print_objects(const struct travel_link *l, const struct travel_request *q, t4_re
 static int
 print_in_place(struct travel_link *l, const struct travel_request *q, t4_report *r)
 {
+    const struct restore_flags *f = l->v->flags;
     bool has_changes = q->dry_run || !is_whole(q, r), json = wants_json(l->v);
 
     if (travel_names_objects(q) && !json)
@@ -519,7 +520,7 @@ print_in_place(struct travel_link *l, const struct travel_request *q, t4_report 
         if (r->revision > 0)
             travel_print_undo(l, q, q->branch, r);
     }
-    return EXIT_OK;
+    return r->missing > 0 && !q->dry_run && !f->no_dependents ? EXIT_FAILED : EXIT_OK;
 }
 
 static int
