@@ -59,6 +59,14 @@ end}
 trigger{name = "keep", before = "expire", prefix = "e/lock", call = function() fail("it stays") end}
 trigger{name = "mark", after = "expire", prefix = "e/job", call = function(ev) kv.put(ev.key, "lost") end}
 """
+PARENTS = b"""#!t4 lua name=parents
+trigger{name = "stamp", before = "put", prefix = "d/", call = function(ev) ev.new.value = ev.new.value .. "+" end}
+trigger{name = "refer", after = "put", prefix = "d/", call = function(ev)
+  local parent = ev.key:match("^(.*)/child$")
+  if parent and not kv.exists(parent) then fail("no parent") end
+  if parent then kv.put(parent == "d/counted" and parent or "last-child", kv.value(parent) .. "1") end
+end}
+"""
 LIBRARY = b"""#!t4 lua name=library
 require("unique").enforce {name = "mail", prefix = "l/user/", index = "l/mail/", field = "mail"}
 require("index").maintain {name = "team", prefix = "l/user/", index = "l/team/", field = "team"}
@@ -299,6 +307,23 @@ def shared_keys(main, a):
     TAP.equal([w.key for w in report.warnings], [b"o/order"], "a restore does too")
 
 
+def doubts(main, a):
+    """No probe can write a child without its parent, to see whether that writes the parent."""
+    main.client.call("Script/Load", authtest.request("Script/Load", sources=[PARENTS]))
+    write(a.client, dict.fromkeys([b"d/plain", b"d/plain/child", b"d/counted", b"d/counted/child"], b""))
+    report = call(main.client, "Merge", branch="a", key=b"d/p", range_end=b"d/q")
+    TAP.equal((len(below(main.client, b"d/")), list(report.warnings)), (2, []), "stamps and references alone leave no doubt")
+    words = "branch", "merge", "a", "--into=main", "--prefix=d/c"
+    status, out = ask(main, *words)
+    TAP.ok(status == 1 and "--accept=trigger-writes" in out and not below(main.client, b"d/c"),
+           "a merge stops if a counter may count twice", out)
+    ask(main, *words, "--accept=trigger-writes")
+    TAP.equal(len(below(main.client, b"d/c")), 2, "unless that is accepted")
+    then = write(main.client, dict.fromkeys(below(main.client, b"d/c"))) - 1
+    got = refusal(main.client, "Restore", revision=then, key=b"d/c", range_end=b"d/d")
+    TAP.ok("accept trigger-writes" in got and not below(main.client, b"d/c"), "so does a restore", got)
+
+
 def library(main, a):
     """All rules of the library at once."""
     def user(mail, team):
@@ -416,6 +441,15 @@ def expiries(main):
     main.client.delete(b"e/node/1")
     TAP.ok(b"e/node/1" in warned(merge(dry_run=True)), "a merge warns if the target lacks the key that has expired")
     must(ask(main, "branch", "unfork", "dropped", "--force"))
+    must(ask(main, "branch", "fork", "dropped", "--leases=drop"))
+    main.client.delete(b"e/node/2")
+    got = refusal(main.client, "Merge", branch="dropped", key=b"e/", range_end=b"e0")
+    TAP.ok("accept trigger-writes" in got and b"e/down/2" not in state(), "and stops", got)
+    merge(accept="trigger-writes")
+    must(ask(main, "put", "--branch=dropped", "e/later", "1"))
+    report = merge()
+    TAP.equal((report.count, warned(report)), (1, []), "once that is accepted, the expiry does not stop later merges")
+    must(ask(main, "branch", "unfork", "dropped", "--force"))
 
     with Prefixes() as stores:
         prod = stores.start("prod", PATIENT)
@@ -480,6 +514,7 @@ def run():
             triggers(main, a)
             counters(main, a)
             shared_keys(main, a)
+            doubts(main, a)
             library(main, a)
             expiries(main)
         else:

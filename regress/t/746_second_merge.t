@@ -19,6 +19,7 @@ import resttest
 import storetest
 import t4test
 from branchtest import EAGER, Family, ask, must, start
+from kubeobjects import Object, create, delete
 from pasttest import call, refusal, values, write
 
 TAP = t4test.Tap()
@@ -159,6 +160,29 @@ def base_is_gone():
         TAP.equal((b.merge("stage", "main", "--strategy=ours"), b.get("main")),
                   (["other"], {"flag": "off", "same": "3", "other": "3", "new": "1"}),
                   "then only a key that both have written is in conflict")
+
+        main, stage = b.of["main"].client, b.of["stage"].client
+        maps = [Object("ConfigMap", "default/" + name) for name in "abc"]
+        first, second = (each.key.decode() for each in maps[:2])
+        create(stage, Object("Namespace", "default"), *maps)
+        b.set("stage", twin="1")
+        b.set("main", twin="1", early="1")
+        b.merge("stage", "main")  # in several transactions
+        b.set("main", late="1")
+        b.set("stage", new="2")
+        b.merge("stage", "main")
+        b.set("main", last="1")
+        b.merge("stage", "main")  # in none
+        delete(stage, *maps[:2])
+        b.forget("stage")
+        assert storetest.until(lambda: stage.put(b"z", os.urandom(1 << 16)) and  # until the runs are folded
+                               not call(stage, "History", key=maps[0].key).changes, 120)
+        b.set("stage", twin=None, z="1")
+        before = values(main)
+        TAP.equal((b.merge("stage", "main", "--strategy=theirs"), values(main)), ([first, second, "twin"], before),
+                  "a deletion is in conflict even if it has left the history, and no strategy then deletes the key")
+        b.merge("stage", "main", "--strategy=theirs", "--theirs=" + first, "--ours=" + second)
+        TAP.equal(before.keys() - values(main).keys(), {first.encode(), b"twin"}, "a choice for that key does")
 
 
 def undone():
@@ -388,15 +412,16 @@ class Walk:
         for p in prefixes:
             fork, ours, theirs = self.fork_between(source, target)[p], self.head[target][p], self.head[source][p]
             wanted |= merged_since(fork, ours, theirs) if fork in theirs.ancestors else merged(ours, theirs)
-        conflicts = self.b.merge(source, target, "--strategy=" + strategy, *["--prefix=" + prefix] * len(prefix))
+        words = source, target, "--strategy=" + strategy, *["--prefix=" + prefix] * len(prefix)
+        conflicts = self.b.merge(*words)
+        if not self.exact and strategy == "theirs" and conflicts:  # a deletion without a trace must be named
+            self.b.merge(*words, *("--theirs=" + key for key in conflicts))
         got = self.b.get(target)
         self.commit(target, got, self.b.of[target].client.range(b"z").header.revision,
                     {p: [self.head[source][p]] for p in prefixes})
         if self.exact and conflicts != sorted(key for key in wanted if wanted[key] is CONFLICT):
             return conflicts, wanted
         wrong = [key for key in wanted if key not in conflicts and wanted[key] not in (got.get(key), CONFLICT)]
-        if not self.exact:  # a deletion that has left no trace is not passed on
-            wrong = [key for key in wrong if wanted[key] is not None or got[key] != had.get(key)]
         return (wrong, wanted, got) if wrong else None
 
     def run(self):

@@ -175,6 +175,7 @@ trigger {name = "twins", after = "put", prefix = "w/twin", call = function(ev)
   local twin = ({["w/twin"] = "w/twins", ["w/twins"] = "w/twin"})[ev.key]
   if twin then kv.put(twin, ev.new.value .. "+") end
 end}
+trigger {name = "parent", after = "put", key = "v/z/child", call = function() kv.put("v/z", assert(kv.value("v/z")) .. "+") end}
 """
 
 
@@ -198,6 +199,11 @@ def triggers(c):
     deleted = delete_all(c, b"w/")
     got = refusal(c, "Undo", revision=deleted)
     TAP.ok("cannot tell" in got and count(c, b"w/") == 0, "keys that write each other are not silently left out", got)
+    write(c, bulk(b"v/") | {b"v/z": b""})
+    moment = write(c, {b"v/z/child": b""})
+    delete_all(c, b"v/")
+    got = refusal(c, "Restore", revision=moment, key=b"v/", range_end=b"v0")
+    TAP.ok("accept trigger-writes" in got and count(c, b"v/") == 0, "a doubt in the last step prevents the first", got)
     c.ask("Remove", name="count")
 
 

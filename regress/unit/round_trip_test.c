@@ -676,8 +676,8 @@ merges(void)
     r->state = MANY(struct merged_state, r->n = NONE_FEW_OR(9));
     for (struct merged_state *s = r->state; s < r->state + r->n; s++) {
         s->how = ANY_OF(MERGED_CONTINUED, MERGED_UNDONE);
-        if (s->how != MERGED_UNDONE)
-            s->undo_began = 0;
+        if (s->how < MERGED_OTHER || (s->how == MERGED_OTHER && OPTION()))
+            s->began = 0;
         SLICES(&s->lo, &s->hi);
     }
     THERE_AND_BACK(merge_record, r, true, merge_record_free(&got));

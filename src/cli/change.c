@@ -54,7 +54,7 @@ list_dangers(struct travel_link *l, struct travel_request q, struct error *error
         for (size_t i = 0; i < r->n_dangers; i++)
             buffer_printf(&flags, " --accept=%.*s", SLICE_ARGS(r->dangers[i]));
         error_set(error, T4_E_PRECONDITION,
-                  "nothing was written, because this could harm the cluster");
+                  "nothing was written, because this could do harm");
         error_hint(error, "remove the cause, or add%.*s",
                    SLICE_ARGS(buffer_slice(&flags)));
     }

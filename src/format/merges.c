@@ -3,7 +3,7 @@
  *
  *   u8 format (1) · varint timeline · varint trimmed · varint forgotten · for each state:
  *   varint parent's id · varint id · varint timeline · varint revision · varint fork ·
- *   u8 how · varint since · [undone: varint undo_began] · varint length, lo · varint length, hi
+ *   u8 how · varint since · [how 3, 4: varint began] · varint length, lo · varint length, hi
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -13,6 +13,7 @@
 
 #define FORMAT 1
 #define STATE_BYTES 72u /* at most, besides its keys */
+#define HOW_OTHER_WITH_BEGAN 4u
 
 bool
 merged_same_timeline(const struct merged_state *a, const struct merged_state *b)
@@ -49,10 +50,17 @@ merge_record_add(struct merge_record *r, const struct merged_state *s)
     r->state[r->n++] = *s;
 }
 
+static uint8_t
+stored_how(const struct merged_state *s)
+{
+    return s->how == MERGED_OTHER && s->began != 0 ? HOW_OTHER_WITH_BEGAN
+                                                   : (uint8_t)s->how;
+}
+
 static size_t
 size_of(const struct merged_state *s)
 {
-    return STATE_BYTES + (s->how == MERGED_UNDONE ? 9 : 0) + s->lo.len + s->hi.len;
+    return STATE_BYTES + (stored_how(s) >= MERGED_UNDONE ? 9 : 0) + s->lo.len + s->hi.len;
 }
 
 /*
@@ -106,10 +114,10 @@ merge_record_encode(struct buffer *out, struct merge_record *r)
         buffer_append_varint(out, (uint64_t)s->timeline);
         buffer_append_varint(out, (uint64_t)s->revision);
         buffer_append_varint(out, s->fork);
-        buffer_append_u8(out, (uint8_t)s->how);
+        buffer_append_u8(out, stored_how(s));
         buffer_append_varint(out, (uint64_t)s->since);
-        if (s->how == MERGED_UNDONE)
-            buffer_append_varint(out, (uint64_t)s->undo_began);
+        if (stored_how(s) >= MERGED_UNDONE)
+            buffer_append_varint(out, (uint64_t)s->began);
         buffer_append_varint(out, s->lo.len);
         buffer_append_slice(out, s->lo);
         buffer_append_varint(out, s->hi.len);
@@ -159,14 +167,14 @@ merge_record_decode(struct t4_slice value, struct merge_record *r)
         s.revision = read_revision(&in);
         s.fork = read_number(&in);
         how = reader_u8(&in);
-        s.how = (enum merged_how)how;
+        s.how = how >= HOW_OTHER_WITH_BEGAN ? MERGED_OTHER : (enum merged_how)how;
         s.since = read_revision(&in);
-        s.undo_began = how == MERGED_UNDONE ? read_revision(&in) : 0;
+        s.began = how >= MERGED_UNDONE ? read_revision(&in) : 0;
         s.lo = reader_bytes(&in, read_number(&in));
         s.hi = reader_bytes(&in, read_number(&in));
         bytes += size_of(&s);
         /* As a moment, revision 0 would mean the present. */
-        in.bad |= how > MERGED_UNDONE || s.revision == 0 || r->n == MERGES_STATES_MAX ||
+        in.bad |= how != stored_how(&s) || s.revision == 0 || r->n == MERGES_STATES_MAX ||
                   bytes > MERGES_BYTES_MAX;
         merge_record_add(r, &s);
     }

@@ -31,8 +31,11 @@ struct merged_state {
         fork; /* a child of `database` whose first checkpoint holds the state, or 0 */
     enum merged_how how;
     int64_t since; /* the revision from which the record's database contains it */
-    int64_t
-        undo_began; /* MERGED_UNDONE: the undo wrote the revisions after this, up to `since` */
+    /*
+     * The undo or the merge wrote the revisions after this, up to `since`.  0: at most `since`.
+     * Only MERGED_UNDONE and MERGED_OTHER have it, and it needs DATA_FORMAT_UNDONE_MERGES.
+     */
+    int64_t began;
     struct t4_slice lo, hi; /* lo <= key < hi; an empty hi is no bound */
 };
 

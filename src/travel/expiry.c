@@ -60,16 +60,39 @@ add_key(struct plan *p, struct t4_slice key)
     return true;
 }
 
+struct search {
+    struct plan *plan;
+    int64_t merged;
+    struct past_view *source; /* for lookups; NULL: nothing was merged since the fork */
+    t4_status status;
+    struct error *error;
+};
+
+/* What triggers wrote for such an expiry is not among the plan's changes. */
 static bool
-add_unplanned(void *plan, const t4_difference *d)
+expired_before_base(struct search *s, struct t4_slice key)
 {
-    struct plan *p = plan;
+    t4_kv kv;
+
+    if (s->source == NULL ||
+        (s->status = past_get(s->source, key, &kv, s->error)) != T4_OK)
+        return false;
+    return (kv.mod_revision > 0 ? kv.mod_revision : past_forgotten_below(s->source)) <=
+           s->merged;
+}
+
+static bool
+add_unplanned(void *search, const t4_difference *d)
+{
+    struct search *s = search;
+    struct plan *p = s->plan;
     const struct item *item = p->items.len > 0 ? plan_find(p, d->key) : NULL;
 
     if (d->before == NULL || !has_ended(p, d->before->lease) ||
-        (item != NULL && has_ended(p, item->base.lease)))
+        (item != NULL && has_ended(p, item->base.lease)) ||
+        expired_before_base(s, d->key))
         return true;
-    return add_key(p, d->key);
+    return s->status == T4_OK && add_key(p, d->key);
 }
 
 /* Returns DONE if the source still has every lease of the fork. */
@@ -96,10 +119,12 @@ find_ended_lease(const struct plan *p, struct past *past, struct past_view_optio
 t4_status
 plan_find_expiries(struct plan *p, struct past *past,
                    const struct past_view_options *fork,
-                   const struct past_view_options *source, bool has_scripts,
-                   struct error *error)
+                   const struct past_view_options *source, int64_t merged,
+                   bool has_scripts, struct error *error)
 {
     struct past_view *before = NULL, *after = NULL;
+    struct search s = {.plan = p, .merged = merged, .error = error};
+    struct past_view_options lookups = *source;
     size_t n;
     const struct item *item = items(p, &n);
     t4_status status;
@@ -113,8 +138,14 @@ plan_find_expiries(struct plan *p, struct past *past,
         status = past_open(past, fork, &before, error);
     if (status == T4_OK)
         status = past_open(past, source, &after, error);
+    lookups.is_for_lookups = true;
+    if (status == T4_OK && merged > fork->moment.kept->revision)
+        status = past_open(past, &lookups, &s.source, error);
     if (status == T4_OK)
-        status = past_diff(before, after, add_unplanned, p, error);
+        status = past_diff(before, after, add_unplanned, &s, error);
+    if (status == T4_OK)
+        status = s.status;
+    past_close(s.source);
     past_close(before);
     past_close(after);
     slices_in(&p->expiry.keys, &n);
@@ -151,21 +182,20 @@ expiry_compare(struct plan *p, struct target *t, struct error *error)
     return T4_OK;
 }
 
+bool
+expiry_is_unsure(const struct plan *p)
+{
+    return p->expiry.is_cut || p->expiry.is_unsure || p->expiry.missing.len > 0;
+}
+
 void
 expiry_warn(const struct plan *p)
 {
     struct t4_slice key = p->expiry.missing, none = slice_of("", 0);
 
-    if (p->report->count == 0)
-        return;
-    if (p->expiry.is_cut || p->expiry.is_unsure)
-        travel_warn(
-            p->report, none,
-            "leases have ended in the source, and not all that triggers wrote for "
-            "their expiry could be found; check whether this merge includes such keys");
-    else if (key.len > 0)
+    if (p->report->count > 0 && key.len > 0)
         travel_warn(
             p->report, travel_may_read(p->context, key, none) ? key : none,
             "a key's lease has ended in the source, and the target no longer has the "
-            "key; check whether this merge includes what triggers wrote for its expiry");
+            "key, so this merge cannot try out what triggers write for its expiry");
 }

@@ -229,6 +229,35 @@ check_choices(struct merge *m, struct error *error)
 }
 
 /* The parent cannot know that the two-step form has started this branch in another store. */
+static t4_status
+require_own_store(const struct merge *m, const char *name, struct error *error)
+{
+    const struct past_database *d = &m->source.database;
+    struct branch_options b = travel_branch_options(m->context);
+    struct history_options o = travel_history_options(m->context, d);
+    struct object_store *store = NULL;
+    struct history_point newest;
+    struct branch_line line;
+    t4_status status;
+
+    if (m->context->outside != NULL || object_folder(d->store).id == 0)
+        return T4_OK;
+    b.confined = false; /* open_source() has checked the access */
+    status = branch_open_ready(&b, name, &store, &line, NULL, error);
+    object_close(store);
+    if (status != T4_OK || !line.may_be_outside || m->source.at.revision > line.revision)
+        return status;
+    status = history_find(&o, &(struct history_moment){}, &newest, error);
+    if (status != T4_OK || newest.revision > line.revision)
+        return status;
+    error_set(
+        error, T4_E_PRECONDITION,
+        "%s has no writes here, and the two-step form may have put them in another store",
+        name);
+    return error_hint(error, "nothing was written; give its store with --from");
+}
+
+/* An ordinary fork can be started in that way too. */
 static void
 warn_if_never_served(const struct merge *m, const char *name)
 {
@@ -251,13 +280,22 @@ find_expiries(struct merge *m, struct error *error)
                                      .moment.kept = &m->fork};
     struct past_view_options source = {.database = m->source.database,
                                        .moment = m->source.moment};
+    int64_t merged = m->source.at.revision;
+    size_t n;
+    const struct item *item = items(&m->plan, &n);
 
     if (object_folder(source.database.store).id ==
         object_folder(fork.database.store).parent)
         return T4_OK;
+    for (size_t i = 0; i < n && m->source.has_scripts && merged > m->fork.revision; i++) {
+        int64_t shared =
+            merge_shared_revision(&m->source, &m->target, item[i].wanted.key);
+
+        merged = shared < merged ? shared : merged;
+    }
     m->plan.source_leases = &m->source.leases;
-    return plan_find_expiries(&m->plan, &m->past, &fork, &source, m->source.has_scripts,
-                              error);
+    return plan_find_expiries(&m->plan, &m->past, &fork, &source, merged,
+                              m->source.has_scripts, error);
 }
 
 static t4_status
@@ -298,6 +336,8 @@ merge_once(struct merge *m, struct error *error)
         status = find_expiries(m, error);
     if (status == T4_OK)
         status = object_ancestry(source->store, &ancestry, error);
+    if (status == T4_OK)
+        status = require_own_store(m, ancestry->name, error);
     if (status != T4_OK)
         return status;
     m->plan.source = ancestry->name;

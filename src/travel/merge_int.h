@@ -24,6 +24,7 @@ struct merge_side {
     struct history_moment moment;
     t4_moment at;
     bool can_record, has_scripts;
+    bool can_record_began;      /* of a merged_state */
     struct buffer stored;       /* its record; empty: it has none */
     struct merge_record record; /* decoded, and with the side's own state added last */
     struct past_view *deletions, *undone_deletions;

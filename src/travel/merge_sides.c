@@ -216,6 +216,7 @@ merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct erro
     }
     drop_foreign(s, &s->record);
     s->can_record = format >= DATA_FORMAT_MERGES;
+    s->can_record_began = format >= DATA_FORMAT_UNDONE_MERGES;
     if (lacks_log)
         rewind_record(s);
     if (object_is_graft(s->database.store) && distrust_record(m, s, error) != T4_OK)
@@ -367,6 +368,8 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
     const struct merge *m = container_of(p, struct merge, plan);
     const struct merge_record *source = &m->source.record;
     const struct merged_state *own = &m->target.record.state[m->target.record.n - 1];
+    const struct travel_progress *progress = p->context->progress;
+    int64_t began = progress->has_begun ? progress->began : revision;
     bool writes = p->operations.len > 0;
     struct merged_state gap = source->state[source->n - 1];
     struct merge_record next = {0};
@@ -393,6 +396,7 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
         s.how =
             is_source && writes && !m->target.has_scripts ? MERGED_WRITTEN : MERGED_OTHER;
         s.since = revision + writes;
+        s.began = m->target.can_record_began && began + 1 != s.since ? began : 0;
         if (narrow(m, &s) && !merged_same_timeline(&s, own) &&
             (is_source || !merge_record_covers(source, i + 1, &s)) &&
             !merge_record_covers(&next, is_own ? after_undo(&next, &s) : 0, &s))

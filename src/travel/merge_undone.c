@@ -35,7 +35,7 @@ merge_record_undo(struct plan *p, struct t4_slice stored, int64_t revision,
         return true;
     }
     while (r.n > 0 && r.state[r.n - 1].how == MERGED_UNDONE &&
-           r.state[r.n - 1].undo_began == began)
+           r.state[r.n - 1].began == began)
         r.n--; /* of an earlier step */
     n = r.n;
     /* A merge of several transactions enters the record after the last of them. */
@@ -47,7 +47,7 @@ merge_record_undo(struct plan *p, struct t4_slice stored, int64_t revision,
         if (s.since >= p->undone_merges.last)
             recorded = s.since;
         s.how = MERGED_UNDONE;
-        s.undo_began = began;
+        s.began = began;
         s.since = ended;
         merge_record_add(&r, &s);
     }
@@ -128,10 +128,10 @@ judge(struct merge *m, struct merge_side *s, const t4_difference *d, enum verdic
                 return error->status;
             own = &deletion;
         }
-        if (own->mod_revision > undo->undo_began && own->mod_revision <= undo->since)
+        if (own->mod_revision > undo->began && own->mod_revision <= undo->since)
             *out = UNDONE;
         else if (own->mod_revision == 0 && other->create_revision <= undo->revision &&
-                 past_forgotten_below(s->undone_deletions) > undo->undo_began)
+                 past_forgotten_below(s->undone_deletions) > undo->began)
             *out = MAYBE_UNDONE;
     }
     return T4_OK;

@@ -6,10 +6,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdlib.h>
-
 #include "travel/changes.h"
 #include "travel/merge_int.h"
+#include "travel/plan_int.h"
 
 /* --- were there earlier merges? ----------------------------------------------------- */
 
@@ -106,6 +105,20 @@ has_seen(const struct merge *m, const struct merge_side *by, const struct merge_
     return revision <= shared;
 }
 
+/* Is this one of the revisions by which the state came to its record's database? */
+static bool
+came_with(const struct merged_state *s, int64_t revision)
+{
+    return s->began != 0 ? s->began < revision && revision <= s->since
+                         : revision == s->since;
+}
+
+static bool
+is_unrecorded(const struct merge *m, const struct merge_side *of, const t4_kv *kv)
+{
+    return kv->create_revision <= of->record.trimmed || !merge_is_recorded(m, kv->key);
+}
+
 /* Could the key have come to `of` from a state that `by` has, too? */
 static bool
 may_be_shared(const struct merge *m, const struct merge_side *by,
@@ -114,11 +127,39 @@ may_be_shared(const struct merge *m, const struct merge_side *by,
     for (size_t i = 0; i + 1 < of->record.n; i++) {
         const struct merged_state *s = &of->record.state[i];
 
-        if (s->since == kv->create_revision &&
+        if (came_with(s, kv->create_revision) &&
             merge_newest(&by->record, s, kv->key) != NULL)
             return true;
     }
-    return kv->create_revision <= of->record.trimmed || !merge_is_recorded(m, kv->key);
+    return is_unrecorded(m, of, kv);
+}
+
+/* How the target's key relates to the merges that brought it work which the source has too. */
+enum key_origin { AFTER_MERGES, BEFORE_A_MERGE, BY_A_MERGE };
+
+static enum key_origin
+find_origin(const struct merge *m, const t4_kv *kv)
+{
+    const struct merge_record *r = &m->target.record;
+    enum key_origin origin = AFTER_MERGES;
+
+    for (size_t i = 0; i + 1 < r->n; i++) {
+        const struct merged_state *s = &r->state[i], *seen, *had;
+        bool wrote = came_with(s, kv->create_revision) || came_with(s, kv->mod_revision);
+
+        if (s->how == MERGED_CONTINUED || s->since < kv->create_revision ||
+            (!wrote && origin == BEFORE_A_MERGE) || !merged_has_key(s, kv->key) ||
+            (seen = merge_newest(&m->source.record, s, kv->key)) == NULL)
+            continue;
+        /* If the source has only what the target had before, it lacks what this merge brought. */
+        had = merge_newest(&(struct merge_record){.state = r->state, .n = i}, s, kv->key);
+        if (had != NULL && had->revision >= seen->revision)
+            continue;
+        if (wrote)
+            return BY_A_MERGE;
+        origin = BEFORE_A_MERGE;
+    }
+    return is_unrecorded(m, &m->target, kv) ? BY_A_MERGE : origin;
 }
 
 static t4_status
@@ -147,41 +188,32 @@ merge_read_side(struct merge *m, const struct merge_side *s, struct past_view **
 
 enum deletion { DELETED, NOT_DELETED, FORGOTTEN };
 
-/* Did a side that lacks the key delete it after the fork? */
+/* Did a side that lacks the key delete it after `since`, which is not before the fork? */
 static t4_status
-find_deletion(struct merge *m, struct merge_side *s, struct t4_slice key,
+find_deletion(struct merge *m, struct merge_side *s, struct t4_slice key, int64_t since,
               enum deletion *out, struct error *error)
 {
     t4_kv kv;
     t4_status status = merge_read_side(m, s, &s->deletions, key, &kv, error);
 
     if (status == T4_OK)
-        *out = kv.mod_revision > m->fork.revision                      ? DELETED
-               : past_forgotten_below(s->deletions) > m->fork.revision ? FORGOTTEN
-                                                                       : NOT_DELETED;
+        *out = kv.mod_revision > since                      ? DELETED
+               : past_forgotten_below(s->deletions) > since ? FORGOTTEN
+                                                            : NOT_DELETED;
     return status;
-}
-
-static int
-compare_ids(const void *a, const void *b)
-{
-    return memcmp(a, b, 8);
 }
 
 t4_status
 merge_may_have_deleted(struct merge *m, const t4_kv *leased, bool *may,
                        struct error *error)
 {
-    const struct buffer *leases = &m->source.leases;
     enum deletion deletion = NOT_DELETED;
-    t4_status status = find_deletion(m, &m->source, leased->key, &deletion, error);
-    uint8_t id[8];
+    t4_status status =
+        find_deletion(m, &m->source, leased->key, m->fork.revision, &deletion, error);
 
     /* Without the history, a source that lacks the lease has most likely skipped the key. */
-    put_u64be(id, (uint64_t)leased->lease);
     *may = deletion == DELETED ||
-           (deletion == FORGOTTEN && leases->len > 0 &&
-            bsearch(id, leases->data, leases->len / 8, 8, compare_ids) != NULL);
+           (deletion == FORGOTTEN && plan_lists_lease(&m->source.leases, leased->lease));
     return status;
 }
 
@@ -229,6 +261,38 @@ add_change(struct merge *m, const t4_difference *d, struct error *error)
     return T4_OK;
 }
 
+/*
+ * Plans a key that only the target has, and whose creation the source may not have seen.  If the
+ * source's deletion is a guess, a strategy must not take it: the key may be the target's own.
+ */
+static t4_status
+add_if_deleted(struct merge *m, const t4_difference *d, struct error *error)
+{
+    const t4_kv *ours = d->before;
+    int64_t merged = merge_shared_revision(&m->source, &m->target, d->key);
+    bool is_shared = may_be_shared(m, &m->source, &m->target, ours);
+    enum key_origin origin = find_origin(m, ours);
+    enum deletion deletion;
+    struct item *item;
+
+    if (!is_shared && origin == AFTER_MERGES)
+        return T4_OK;
+    if (find_deletion(m, &m->source, d->key,
+                      merged > m->fork.revision ? merged : m->fork.revision, &deletion,
+                      error) != T4_OK)
+        return error->status;
+    if (deletion == DELETED)
+        return add_conflict(m, d, error);
+    if (deletion == NOT_DELETED || origin != BY_A_MERGE ||
+        (ours->lease != 0 && !plan_lists_lease(&m->source.leases, ours->lease)))
+        return T4_OK;
+    if (add_conflict(m, d, error) != T4_OK)
+        return error->status;
+    if (m->plan.items.len > 0 && (item = plan_find(&m->plan, d->key)) != NULL)
+        item->is_guess = true;
+    return T4_OK;
+}
+
 t4_status
 merge_by_versions(struct merge *m, const t4_difference *d, struct error *error)
 {
@@ -247,20 +311,16 @@ merge_by_versions(struct merge *m, const t4_difference *d, struct error *error)
     if (ours != NULL) {
         bool is_doubtful = false;
 
-        /* A mere doubt is no conflict here: --strategy=theirs would delete our own new keys. */
-        if (ours->lease != 0 &&
-            ours->create_revision <= merge_shared_revision(target, source, d->key))
-            status = merge_may_have_deleted(m, ours, &is_doubtful, error);
-        else if (may_be_shared(m, source, target, ours))
-            status = find_deletion(m, source, d->key, &deletion, error);
-        return status == T4_OK && (is_doubtful || deletion == DELETED)
-                   ? add_conflict(m, d, error)
-                   : status;
+        if (ours->lease == 0 ||
+            ours->create_revision > merge_shared_revision(target, source, d->key))
+            return add_if_deleted(m, d, error);
+        status = merge_may_have_deleted(m, ours, &is_doubtful, error);
+        return status == T4_OK && is_doubtful ? add_conflict(m, d, error) : status;
     }
     if (has_seen(m, target, source, theirs, theirs->create_revision))
         deletion = DELETED;
     else if (may_be_shared(m, target, source, theirs))
-        status = find_deletion(m, target, d->key, &deletion, error);
+        status = find_deletion(m, target, d->key, m->fork.revision, &deletion, error);
     if (status != T4_OK || deletion != NOT_DELETED)
         return status == T4_OK ? add_conflict(m, d, error) : status;
     return add_change(m, d, error);

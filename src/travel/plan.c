@@ -424,6 +424,8 @@ resolve(struct travel_page *conflicts, struct item *item, const t4_kv *now)
 
     if (!diverged && !is_newer)
         return true;
+    if (item->is_guess && strategy == T4_MERGE_THEIRS)
+        strategy = item->strategy;
     if (is_newer && !(diverged && strategy == T4_MERGE_OURS))
         strategy = T4_MERGE_FAIL;
     item->is_contested = true;
@@ -755,6 +757,8 @@ admit(struct node_request *r, struct evaluation *e)
     if (status == T4_OK && !p->triggers.is_probing)
         status = expiry_compare(p, &t, &p->failure);
     p->triggers.needs_probes = status == T4_OK && plan_needs_probes(p);
+    if (status == T4_OK && !p->triggers.needs_probes && !r->dry_run)
+        status = plan_check_triggers(p, &p->failure);
     if (p->triggers.needs_probes)
         buffer_clear(&p->operations);
     else if (status == T4_OK && p->write_record != NULL && !r->dry_run)
@@ -1123,6 +1127,11 @@ complete_report(struct plan *p)
             travel_warn_missing(
                 p->report, item[i].wanted.key,
                 "it was created again during the restore, and stays as it is");
+        if (item[i].is_guess && item[i].is_reviewed && !item[i].is_written)
+            travel_warn(
+                p->report, item[i].wanted.key,
+                "the history no longer shows whether the source has deleted it, so "
+                "only --theirs with this key deletes it; --strategy=ours keeps it");
         plan_add_to_tally(item[i].tally, item[i].is_new, item[i].wanted.version == 0);
     }
 }

@@ -1,5 +1,5 @@
 /*
- * plan_int.h - what plan.c, expiry.c, parts.c, steps.c, stored.c and triggers.c share.
+ * plan_int.h - what plan.c, expiry.c, parts.c, review.c, steps.c, stored.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,6 +20,7 @@ struct item {
     int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
     bool is_left_out; /* the triggers take care of it */
     bool is_doubtful; /* `base` cannot tell whether the target has changed it */
+    bool is_guess; /* the source of a merge may have deleted it, or never have had it */
 
     struct travel_turn turn;
 
@@ -183,6 +184,8 @@ bool plan_lists_lease(const struct buffer *leases, int64_t id);
 bool expiry_explains(const struct plan *p, const struct item *item);
 /* [commit role] Finds the keys whose expiry would fire a trigger in the target. */
 t4_status expiry_compare(struct plan *p, struct target *t, struct error *error);
+/* True if the plan may include what triggers wrote for an expiry. */
+bool expiry_is_unsure(const struct plan *p);
 void expiry_warn(const struct plan *p);
 
 static inline const struct t4_slice *
@@ -200,8 +203,23 @@ t4_status plan_leave_to_triggers(struct plan *p, struct error *error);
 /* [commit role] After a probe's comparison: replaces p->operations with what it tries. */
 void plan_shape_probe(struct plan *p);
 void plan_warn_of_triggers(const struct plan *p);
+/* [commit role] After a real transaction's comparison: refuses it if that danger remains. */
+t4_status plan_check_triggers(const struct plan *p, struct error *error);
+/* The same for a change whose rehearsal has found the danger. */
+t4_status plan_refuse_unsure(const struct travel_context *c,
+                             const struct travel_request *q, struct error *error);
 /* Refuses a change whose own keys cannot be told from those of the triggers. */
 t4_status plan_cannot_tell(const struct travel_request *q, struct error *error);
+
+/* --- review.c ----------------------------------------------------------------------- */
+
+/*
+ * Adds a danger of the whole request, unless another step has.  PRECONDITION: it is new, and
+ * stops the request as in travel_review().
+ */
+t4_status plan_add_danger(const struct travel_context *c, const struct travel_request *q,
+                          t4_report *report, const char *name, const char *text,
+                          struct error *error);
 
 /* --- stored.c ----------------------------------------------------------------------- */
 

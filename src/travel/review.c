@@ -6,7 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/encode.h"
-#include "travel/travel_int.h"
+#include "travel/plan_int.h"
 
 #define WARNINGS_MAX 1000u
 #define WARNINGS_BYTES (256u << 10)
@@ -177,6 +177,20 @@ refuse_dangers(const struct reviewer *r, struct error *error)
                SLICE_ARGS(buffer_slice(&text)));
     buffer_free(&text);
     return T4_E_PRECONDITION;
+}
+
+t4_status
+plan_add_danger(const struct travel_context *c, const struct travel_request *q,
+                t4_report *report, const char *name, const char *text,
+                struct error *error)
+{
+    struct reviewer r = {
+        .context = c, .report = report, .accept = q->change.accept, .is_partial = true};
+
+    note_danger(&r, slice_of("", 0), name, text);
+    if (r.first_danger == NULL || q->dry_run || c->progress->has_begun)
+        return T4_OK;
+    return refuse_dangers(&r, error);
 }
 
 static void

@@ -500,6 +500,7 @@ struct passes {
     struct sort *left_out;  /* the keys that triggers maintain; NULL: none */
     struct sort *triggered; /* the last rehearsal's triggers wrote these for other keys */
     struct error failure;   /* of that sort */
+    bool is_unsure;         /* that rehearsal could not tell which keys those are */
 };
 
 static int
@@ -635,6 +636,8 @@ try_all(struct passes *g, bool *has_conflicts, struct error *error)
     status = run_pass(g, true, trial, error);
     g->step.note_triggered = NULL;
     *has_conflicts = trial->unresolved > 0;
+    g->is_unsure =
+        trial->n_dangers > 0; /* steps are not reviewed, so it is the only one */
     owned_free(trial);
     if (status != T4_OK && travel_lacks_space(g->steps->context))
         return refuse_for_space(g->steps, error);
@@ -782,6 +785,8 @@ run_passes(struct passes *g, struct error *error)
         status = list_conflicts(g, error);
     if (status != T4_OK || report->unresolved > 0)
         return status;
+    if (g->is_unsure && plan_refuse_unsure(s->context, s->request, error) != T4_OK)
+        return error->status;
     if (s->objects > 0 && (status = sort_by_turn(s, error)) != T4_OK)
         return status;
     progress->planned = (int64_t)s->keys;

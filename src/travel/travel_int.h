@@ -429,11 +429,14 @@ uint64_t plan_bytes(const t4_difference *d);
 uint64_t plan_max_bytes(const struct travel_context *c);
 /* Adds a key that is in conflict unless the target already has the wanted value. */
 void plan_add_conflict(struct plan *p, const t4_difference *d);
-/* Lists a merge's keys whose lease has ended in the source.  Call it once the plan is made. */
+/*
+ * Lists a merge's keys whose lease has ended in the source.  Call it once the plan is made.  For all
+ * planned keys, the target contains the source up to the revision `merged`.
+ */
 t4_status plan_find_expiries(struct plan *p, struct past *past,
                              const struct past_view_options *fork,
-                             const struct past_view_options *source, bool has_scripts,
-                             struct error *error);
+                             const struct past_view_options *source, int64_t merged,
+                             bool has_scripts, struct error *error);
 /* Returns the request's list of keys in order.  The caller frees it. */
 struct t4_slice *travel_named_keys(const struct travel_request *q);
 /* Writes the plan to the target, which is called `name`, and fills the report. */

@@ -6,6 +6,7 @@
  * proves that triggers write a key on their own: a dry run, or probe, changes the key although
  * the plan did not.  But clients may write the same key.  So if the triggers do not arrive at the
  * wanted value, the key returns to the plan, becomes a conflict, or at least gets a warning.
+ * If the probes cannot tell, the caller must accept that as a danger.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -21,6 +22,15 @@
 #define EXPIRIES_PER_PROBE 100u /* so that the response has room for their steps */
 #define EXPIRY_PROBES_MAX 100u
 #define STEPS_LISTED 1000u /* in a response */
+
+#define DANGER "trigger-writes"
+#define KEYS_UNSURE                                                                      \
+    "cannot tell which of these keys the triggers maintain, so a counter may count "     \
+    "this "                                                                              \
+    "change twice"
+#define EXPIRIES_UNSURE                                                                  \
+    "leases have ended in the source, and this merge may include what triggers wrote "   \
+    "for their expiry"
 
 struct probes {
     struct plan *plan;
@@ -221,6 +231,31 @@ probe_refusal(struct probes *s, struct error *error)
 }
 
 /*
+ * False if each write of a trigger in the last probe shows as a key that the plan did not write.
+ * The altered keys were then only rewritten by their own `before` triggers.
+ */
+static bool
+may_have_overwritten(const struct probes *s)
+{
+    struct byte_reader r = reader_of(buffer_slice(&s->response));
+    uint64_t steps = 0, writes = 0, other_keys = 0;
+    struct wire_field f;
+
+    while (wire_next_field(&r, &f))
+        if (f.number == PB_CALL_RESPONSE_STEPS) {
+            steps++;
+            if (field_of(f.bytes, PB_STEP_LOG_ONLY).v == 0)
+                writes += field_of(f.bytes, PB_STEP_WRITES).v;
+        } else if (f.number == PB_CALL_RESPONSE_EFFECTS) {
+            const struct item *item =
+                plan_find(s->plan, field_of(f.bytes, PB_EFFECT_KEY).bytes);
+
+            other_keys += item == NULL || !item->is_written;
+        }
+    return steps >= STEPS_LISTED || writes > other_keys;
+}
+
+/*
  * An altered key is either a counter, or a key that its own trigger rewrites.  Holding all
  * of them back finds most counters, but not those that another altered key drives.  For
  * these we hold back half of them, by each bit of their index.  So for any two keys, some
@@ -232,7 +267,7 @@ probe_altered(struct probes *s, struct error *error)
     size_t n, m = 0, had = s->left_out;
     struct item *item = items(s->plan, &n);
     size_t *altered = mem_zalloc(n * sizeof *altered);
-    bool is_refused, must_split;
+    bool is_refused, must_split, may_be_counter = may_have_overwritten(s);
     t4_status status;
 
     for (size_t i = 0; i < n; i++)
@@ -251,11 +286,11 @@ probe_altered(struct probes *s, struct error *error)
             is_refused |= s->is_refused;
         }
     mem_free(altered);
-    if (status != T4_OK || !is_refused || s->left_out > had)
+    /* Triggers that stamp keys and check their references refuse these probes too. */
+    if (status != T4_OK || !is_refused || !may_be_counter || s->left_out > had)
         return status;
     if (s->plan->request->op == TRAVEL_UNDO)
         return plan_cannot_tell(s->plan->request, error);
-    /* Triggers that stamp keys and check their references would rule out every merge. */
     s->plan->triggers.is_unsure = true;
     return T4_OK;
 }
@@ -551,6 +586,7 @@ search_sample(struct probes *s, struct error *error)
     struct item *item = items(s->plan, &n);
     struct suspect *suspect = mem_alloc(n * sizeof *suspect);
     struct buffer effects;
+    bool may_be_counter;
     t4_status status;
 
     s->is_checking = false;
@@ -558,10 +594,11 @@ search_sample(struct probes *s, struct error *error)
         item[i].is_held_back |= !item[i].is_covered;
     status = probe_with_withheld(s, error);
     s->plan->triggers.is_unsure |= s->is_refused;
+    may_be_counter = may_have_overwritten(s);
     effects = s->response; /* the suspects point into it */
     s->response = (struct buffer){0};
     for (size_t i = 0; i < n; i++) {
-        s->plan->triggers.is_unsure |= item[i].is_altered;
+        s->plan->triggers.is_unsure |= item[i].is_altered && may_be_counter;
         if (item[i].is_left_out && item[i].differs && !item[i].is_missed) {
             item[i].is_missed = true; /* until stored.c knows better */
             suspect[m++] = (struct suspect){&item[i], item[i].effect};
@@ -615,11 +652,50 @@ plan_leave_to_triggers(struct plan *p, struct error *error)
     return status;
 }
 
+/* Returns NULL if the plan writes nothing, or nothing that may be the triggers' own. */
+static const char *
+describe_danger(const struct plan *p)
+{
+    if (p->report->count == 0)
+        return NULL;
+    return p->triggers.is_unsure ? KEYS_UNSURE
+           : expiry_is_unsure(p) ? EXPIRIES_UNSURE
+                                 : NULL;
+}
+
+/* A report of its own makes the danger new each time that the node asks. */
+static t4_status
+refuse(const struct travel_context *c, const struct travel_request *q, const char *text,
+       struct error *error)
+{
+    t4_report *report = travel_report_new();
+    t4_status status = plan_add_danger(c, q, report, DANGER, text, error);
+
+    owned_free(report);
+    return status;
+}
+
+t4_status
+plan_check_triggers(const struct plan *p, struct error *error)
+{
+    const char *text = describe_danger(p);
+
+    return text != NULL ? refuse(p->context, p->request, text, error) : T4_OK;
+}
+
+t4_status
+plan_refuse_unsure(const struct travel_context *c, const struct travel_request *q,
+                   struct error *error)
+{
+    return refuse(c, q, KEYS_UNSURE, error);
+}
+
 void
 plan_warn_of_triggers(const struct plan *p)
 {
     size_t n;
     const struct item *item = items(p, &n);
+    const char *danger = describe_danger(p);
     bool is_untried = p->request->dry_run && p->triggers.may_fire &&
                       (p->triggers.are_skipped || plan_stays_untried(p));
 
@@ -631,11 +707,10 @@ plan_warn_of_triggers(const struct plan *p)
                   "refuse these keys, and write others"
                 : "this dry run is too large to show what triggers do; they may "
                   "change or refuse these keys, and write others");
-    if (p->triggers.is_unsure)
-        travel_warn_once(
-            p->report,
-            "keys that triggers maintain could not all be told from the others, "
-            "so a counter may count this change twice; check such keys");
+    /* plan_check_triggers() has already refused what it had to. */
+    if (danger != NULL)
+        (void)plan_add_danger(p->context, p->request, p->report, DANGER, danger,
+                              &(struct error){0});
     for (size_t i = 0; i < n; i++) {
         bool stays_behind = item[i].is_left_out && item[i].differs;
         /* steps.c has left it to the triggers of other steps, which have run by now. */

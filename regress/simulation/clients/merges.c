@@ -120,6 +120,7 @@ merge(struct session *s, enum side into)
     struct call c = call_to(MAIN);
     bool takes_theirs = sim_percent(50);
     unsigned results[KEYS] = {0};
+    const T4__V1__Report *report;
 
     /* Main's servers change only a branch that is idle. */
     if (into == BRANCH)
@@ -131,8 +132,11 @@ merge(struct session *s, enum side into)
     q.strategy = takes_theirs ? T4__V1__MERGE_REQUEST__STRATEGY__THEIRS
                               : T4__V1__MERGE_REQUEST__STRATEGY__OURS;
     c.patience_ns = 30 * SECOND;
-    if (ask(&c, "Branch/Merge", &q) == NULL || !read_side(s, into, results) ||
-        may_have_rewound(s->began))
+    report = ask(&c, "Branch/Merge", &q);
+    /* THEIRS does not decide a deletion that has left the history. */
+    if (report == NULL ||
+        (takes_theirs && report->unresolved > 0 && report->n_warnings > 0) ||
+        !read_side(s, into, results) || may_have_rewound(s->began))
         return false;
     for (unsigned i = 0; i < KEYS; i++) {
         struct merged_key *k = &s->keys[i];
