@@ -13,6 +13,7 @@ import os
 import re
 import shutil
 import sys
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -135,20 +136,74 @@ def no_lone_survivor(cluster):
                "one server does not go on through the store, and says why")
 
 
-def all_set_back(cluster):
-    t4test.kill_together(settle(cluster))
-    for server in cluster.servers:
+def snapshot(server):
+    with server.frozen():
         shutil.copytree(server.data_dir, server.data_dir + ".old")
+
+
+def set_back(server):
+    """Like the snapshot of a volume, this keeps the files that identify the directory."""
+    for path in Path(server.data_dir).iterdir():
+        if path.name not in ("place", "identity"):
+            (shutil.rmtree if path.is_dir() else os.unlink)(path)
+    shutil.copytree(server.data_dir + ".old", server.data_dir, dirs_exist_ok=True)
+    shutil.rmtree(server.data_dir + ".old")
+
+
+def start(*servers):
+    for server in servers:
         server.start(wait=False)
-    t4test.kill_together(settle(cluster))
+
+
+def saved_tails(*servers):
+    return [path for server in servers for path in Path(server.data_dir).glob("divergent-*")]
+
+
+def one_set_back(cluster):
+    a, b, c = settle(cluster)
+    snapshot(b)
+    with cluster.store_outage([a]):
+        c.kill()
+        a.client.put(b"only on two disks")
+        t4test.kill_together([a, b])
+    set_back(b)
+    for server in (b, c):
+        server.options = [word.replace("--member-wait=forever", "--member-wait=1s") for word in server.options]
+    start(b, c)
+    upload(b)
+    start(a)
+    tap.ok(has_all(a) and "may hold acknowledged writes" in a.log() and
+           any(b"only on two disks" in path.read_bytes() for path in saved_tails(a)),
+           "a voter saves the writes that an old disk has made the others lose", a.log_tail())
+
+
+def set_all_back(cluster):
+    """Returns the revision of a write that only the store has."""
+    for server in settle(cluster):
+        snapshot(server)
+    revision = upload(cluster.servers[0])
+    t4test.kill_together(cluster.servers)
     for server in cluster.servers:
-        shutil.rmtree(server.data_dir)
-        os.rename(server.data_dir + ".old", server.data_dir)
-        server.options.append("--moved")
-    for server in cluster.servers:
-        server.start(wait=False)
-    tap.ok(wait_for("the alarm", lambda: any("DIVERGED" in server.page("/readyz")[1] for server in cluster.servers)),
-           "voters that lack a part of the store's log raise an alarm")
+        set_back(server)
+    return revision
+
+
+def all_set_back(cluster):
+    stored = set_all_back(cluster)
+    start(*cluster.servers)
+    tap.ok(has_all(cluster.servers[0]), "voters on old disks serve nothing older than the store")
+    tap.ok(write(cluster.servers[0]) > stored + JUMP, "they jump the revisions, because later writes may be lost")
+
+    set_all_back(cluster)
+    with cluster.store_outage():
+        start(*cluster.servers)
+        retry(cluster.servers[0].client.put, b"forked")
+        t4test.kill_together(cluster.servers)
+    served = sum(server.log().count("INFO leading") for server in cluster.servers)
+    start(*cluster.servers)
+    tap.ok(wait_for("the alarm", lambda: any(re.search("DIVERGED.*t4 recover", server.page("/readyz")[1]) for server in cluster.servers)) and
+           sum(server.log().count("INFO leading") for server in cluster.servers) <= served,
+           "after writes that fork from the store, a winner does not lead, and names t4 recover")
     t4test.kill_together(cluster.servers)
     for server in cluster.servers:
         server.options.append("--discard-divergent-tail")
@@ -207,6 +262,7 @@ with Cluster("--member-wait=forever") as three:
     without_store(three)
     silent_voter(three)
     no_lone_survivor(three)
+    one_set_back(three)
     all_set_back(three)
     change_voters(three)
     switch_off(three)

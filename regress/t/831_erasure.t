@@ -17,9 +17,10 @@ import scantest
 import t4test
 from buckettest import Directory
 from clustertest import Cluster, retry, wait_for
-from etcdclient import Client
+from etcdclient import Client, api
 from fleettest import FleetCluster
 from hostedtest import Hosted
+from outagetest import MAJORITY, voters
 from resttest import Rest
 from storetest import DirStore, until
 from storetest import server as on_store
@@ -152,6 +153,24 @@ def absent_servers():
                "a request with a lower number is carried out, but deletes no later file")
 
 
+def absent_voter():
+    with Cluster(*MAJORITY) as cluster:
+        leader, present, absent = voters(cluster)
+        write_secret(leader.client)
+        wait_for("the voter", lambda: kept(absent.client))
+        absent.stop()
+        retry(leader.client.delete, b"secret")
+        forget(leader)
+        report(cluster.store.path, leader.name)
+        t4test.kill_together([leader, present])
+        absent.start(wait=False)
+        wait_for("its reason", lambda: "majority of the voters" in absent.page("/readyz")[1] + absent.log())
+        read = absent.client.begin("KV/Range", api.RangeRequest(key=b"secret", serializable=True), timeout=1)
+        yield read.exception() is not None, "a voter that was off, and starts before the others, does not serve the forgotten value"
+        voters(cluster)
+        yield kept(absent.client) and until(lambda: not holders(absent.data_dir)), "it serves once it has caught up, and cleans its disk"
+
+
 def abandoned_request():
     with Cluster(*QUICK) as cluster:
         leader, follower = cluster.start(2)
@@ -217,7 +236,7 @@ def sleeper():
         yield until(lambda: not holders(leader.data_dir, absent.data_dir)), "a server that was off cleans the directory of a sleeping tenant"
 
 
-CASES = [retention, quiet_database, absent_servers, abandoned_request, unable_server, single_server, sleeper]
+CASES = [retention, quiet_database, absent_servers, absent_voter, abandoned_request, unable_server, single_server, sleeper]
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for future in [pool.submit(list, case()) for case in CASES]:
         for good, name in future.result():

@@ -51,7 +51,7 @@ static const struct field {
     size_t offset, size;
 } fields[] = {
     F(e, id), F(e, seq), F(e, index), F(e, term), F(e, writer), F(e, count), F(e, status),
-    F(a, first), F(a, index), F(a, term), F(a, id), F(a, alone),
+    F(a, first), F(a, index), F(a, term), F(a, id), F(a, alone), F(a, in_doubt),
     F(m, term), F(m, seq), F(m, abstains), F(m, prev), F(m, prev_term), F(m, last), F(m, commit),
     F(m, nruns), F(m, install), F(m, take_over), F(m, prepare), F(m, able), F(m, member),
     F(m, by_votes), F(m, is_notice), F(m, reset), F(m, matched), F(m, index), F(m, end), F(m, id),
@@ -62,6 +62,7 @@ static const struct field {
     F(v, index), F(v, term), F(v, epoch), F(v, is_open), F(v, set), F(v, since[0]),
     F(o, nodes), F(o, lost_entries), F(o, member_wait), F(o, mode), F(o, replica), F(o, majority),
     F(o, wants_votes), F(o, needs_lock), F(o, needs_fence), F(o, take_over), F(o, jitter),
+    F(o, awaits_store), F(o, lacked_chain),
     F(o, settle), F(o, lock_lease), F(o, idle_read), F(o, retry), F(o, batch), F(o, window),
     F(s, disk), F(s, gets), F(s, swaps), F(s, fences), F(s, begins), F(s, uploads), F(s, drains),
     F(s, proposes), F(s, full), F(s, busy), F(s, chain), F(s, oldest), F(s, voting),

@@ -59,7 +59,7 @@ struct log_task {
     enum cluster_action_kind kind;
     uint64_t seq, term, index;
     int64_t stored_revision; /* ACT_BEGIN_UNFENCED: the chain has at least this */
-    bool alone;
+    bool alone, in_doubt;
     struct wal_group entries;
 };
 
@@ -211,6 +211,7 @@ struct member {
 
     /* [log thread] or its borrower */
     uint64_t applied, log_term, followed_slot, followed_covered;
+    uint64_t short_end; /* our log ended here when the chain had more; or 0 */
     struct wal_reader *apply_reader;
     bool is_marked;
 };

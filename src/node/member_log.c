@@ -15,6 +15,7 @@
 #include "base/units.h"
 #include "format/jump.h"
 #include "log/leadership/reseed.h"
+#include "log/leadership/voter.h"
 #include "node/evaluation_int.h"
 #include "node/intake_int.h"
 #include "node/lead_int.h"
@@ -230,14 +231,48 @@ append(struct member *m, struct log_task *t, struct error *error)
 }
 
 static t4_status
-cut(struct member *m, uint64_t keep, struct error *error)
+note_write(void *has_writes, uint64_t index, struct t4_slice bytes, struct error *error)
 {
+    struct byte_reader r = reader_of(bytes);
+    struct voters_record list;
+    struct entry e;
+
+    (void)index, (void)error;
+    *(bool *)has_writes |= !entry_decode_head(&r, &e) || !voters_of_entry(r, &list);
+    return T4_OK;
+}
+
+/* A failed election leaves only a list of voters behind, which is not worth a file. */
+static t4_status
+save_tail(struct member *m, uint64_t keep, struct error *error)
+{
+    struct wal *wal = m->core->wal;
+    bool has_writes = false;
+    t4_status status =
+        wal_replay(wal, keep, wal_last_index(wal), note_write, &has_writes, error);
+
+    if (status != T4_OK || !has_writes)
+        return status;
+    do
+        status = leadership_save_tail(m->core->leadership, keep, error);
+    while (must_retry(m, status));
+    return status;
+}
+
+static t4_status
+cut(struct member *m, const struct log_task *t, struct error *error)
+{
+    t4_status status = T4_OK;
     char first[24];
 
-    CHECK(keep >= m->applied); /* replication.h (3) */
-    snprintf(first, sizeof first, "%" PRIu64, keep + 1);
-    LOG_INFO("replacing entries that no leader has committed", "from_index", first, NULL);
-    return wal_cut(m->core->wal, keep, error);
+    CHECK(t->index >= m->applied); /* replication.h (3) */
+    snprintf(first, sizeof first, "%" PRIu64, t->index + 1);
+    if (t->in_doubt)
+        status = save_tail(m, t->index, error);
+    else
+        LOG_INFO("replacing entries that no leader has committed", "from_index", first,
+                 NULL);
+    return status == T4_OK ? wal_cut(m->core->wal, t->index, error) : status;
 }
 
 static t4_status
@@ -251,7 +286,7 @@ write_task(struct member *m, struct log_task *t, struct error *error)
     if (t->kind == ACT_APPEND)
         status = append(m, t, error);
     else if (t->kind == ACT_CUT)
-        status = cut(m, t->index, error);
+        status = cut(m, t, error);
     note_disk_wait(m, false);
     if (status == T4_OK && t->kind != ACT_APPEND)
         status = write_start(m, t->term, error);
@@ -585,6 +620,18 @@ return_log(struct member *m, struct cluster_event event, struct error *error)
     return leads || m->led_term == 0 ? T4_OK : step_down(m, error);
 }
 
+/* [lock], which it releases */
+static t4_status
+return_log_as_it_is(struct member *m, struct error *error)
+{
+    struct cluster_log log = m->machine.log;
+
+    return return_log(m,
+                      (struct cluster_event){
+                          .kind = EV_INSTALLED, .status = STORE_UNKNOWN, .log = &log},
+                      error);
+}
+
 /* ACT_INSTALL, ACT_CHAIN_TAKE and ACT_BEGIN all lend the log to log/leadership. */
 static t4_status
 fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error *error)
@@ -645,7 +692,6 @@ static t4_status
 install(struct member *m, const struct log_task *t, uint64_t commit, struct error *error)
 {
     uint64_t last = wal_last_index(m->core->wal);
-    struct cluster_log log;
     t4_status status;
 
     if (catchup_begin_fetch(&m->catchup)) {
@@ -654,11 +700,7 @@ install(struct member *m, const struct log_task *t, uint64_t commit, struct erro
         return status;
     }
     mutex_lock(&m->lock);
-    log = m->machine.log;
-    return return_log(m,
-                      (struct cluster_event){
-                          .kind = EV_INSTALLED, .status = STORE_UNKNOWN, .log = &log},
-                      error);
+    return return_log_as_it_is(m, error);
 }
 
 /* After votes or a handover, the log is complete. The tick connects it to the store later. */
@@ -697,6 +739,65 @@ begin_unfenced(struct member *m, const struct log_task *t, uint64_t commit,
         error);
 }
 
+static t4_status
+compare_with_store(struct member *m, uint64_t term, bool *is_behind, struct error *error)
+{
+    uint64_t epoch, last = wal_last_index(m->core->wal);
+    t4_status status;
+
+    mutex_lock(&m->lock);
+    epoch = m->machine.electors.epoch;
+    m->machine.o.awaits_store = true;
+    mutex_unlock(&m->lock);
+    status = leadership_compare(m->core->leadership, term, epoch, m->applied, is_behind,
+                                error);
+    mutex_lock(&m->lock);
+    m->machine.o.awaits_store = false;
+    mutex_unlock(&m->lock);
+    /* A store that fails now does not take back what it has shown. */
+    if (status == T4_E_UNAVAILABLE && m->short_end == last) {
+        *is_behind = true;
+        return T4_E_EXISTS;
+    }
+    if (*is_behind || status == T4_OK)
+        m->short_end = *is_behind ? last : 0;
+    return status;
+}
+
+/*
+ * The disks that have elected us may all be old.  If the store has more, we fetch it as a follower,
+ * because it may have later terms and other voters.  The next election then jumps the revisions.
+ */
+static t4_status
+begin_in_doubt(struct member *m, const struct log_task *t, uint64_t commit,
+               struct error *error)
+{
+    struct error why = {0};
+    bool is_behind = false;
+    t4_status status = compare_with_store(m, t->term, &is_behind, &why);
+
+    if (status == T4_E_UNAVAILABLE)
+        LOG_WARN("the restarted voters continue without comparing their log with the "
+                 "object store",
+                 "reason", why.message, NULL);
+    if (status == T4_OK || status == T4_E_UNAVAILABLE)
+        return begin_unfenced(m, t, commit, error);
+    if (is_behind)
+        LOG_WARN("the object store has writes that the voters' disks have lost; fetching "
+                 "them before the next election",
+                 NULL);
+    else if (status == T4_E_EXISTS)
+        divergence_raise(m->core, why.message, false);
+    mutex_lock(&m->lock);
+    m->machine.o.lacked_chain |= is_behind;
+    member_step(m, (struct cluster_event){.kind = EV_RESIGN}, NULL);
+    if (!is_behind)
+        return return_log_as_it_is(m, error);
+    mutex_unlock(&m->lock);
+    return fetch(m, &(struct log_task){.kind = ACT_INSTALL, .term = t->term}, commit,
+                 error);
+}
+
 /* --- starting ----------------------------------------------------------------------- */
 
 /* Even the last entry may be the one that began the votes. */
@@ -714,14 +815,27 @@ has_open_log(struct member *m, const struct recovered *r)
     return last.is_open;
 }
 
+/* A voter has not asked the store yet.  A hosted database waits for a leader anyway. */
+static bool
+has_forgotten_state(struct member *m)
+{
+    if (m->core->options.guest != NULL || !leadership_is_outdated(m->core->leadership))
+        return false;
+    LOG_INFO(
+        "the object store has given up the state on this disk; serving nothing until "
+        "this server has caught up with a leader",
+        NULL);
+    return true;
+}
+
 t4_status
 member_open(struct member *m, const struct recovered *r, struct error *error)
 {
     struct cluster_log *log = &m->machine.log;
     struct leadership_acquired a = {0};
-    t4_status status = m->core->awaits_copy
-                           ? T4_OK
-                           : lead_prepare(m->lead, r, has_open_log(m, r), &a, error);
+    bool is_voter = !m->core->awaits_copy && has_open_log(m, r);
+    t4_status status =
+        m->core->awaits_copy ? T4_OK : lead_prepare(m->lead, r, is_voter, &a, error);
 
     if (m->core->awaits_copy) {
         log_begin(log, 0, 0);
@@ -741,7 +855,8 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
         !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
         !r->history_in_doubt && !m->core->awaits_fork &&
         a.object_frontier <= m->applied &&
-        !(m->core->options.wants_majority && identity_has_lost_entries(m->core));
+        !(m->core->options.wants_majority && identity_has_lost_entries(m->core)) &&
+        !(is_voter && has_forgotten_state(m));
     begin_terms(m, log, m->applied);
     return read_terms(m, log, error);
 }
@@ -845,6 +960,19 @@ wait_for_turn(struct member *m, struct turn *t)
 }
 
 static t4_status
+run_task(struct member *m, struct log_task *t, uint64_t commit, struct error *error)
+{
+    switch (t->kind) {
+    case ACT_INSTALL: return install(m, t, commit, error);
+    case ACT_CHAIN_TAKE:
+    case ACT_BEGIN: return fetch(m, t, commit, error);
+    case ACT_BEGIN_UNFENCED:
+        return (t->in_doubt ? begin_in_doubt : begin_unfenced)(m, t, commit, error);
+    default: return write_task(m, t, error);
+    }
+}
+
+static t4_status
 follow(struct member *m, const struct turn *turn, struct error *error)
 {
     t4_status status = m->led_term != 0 ? step_down(m, error) : T4_OK;
@@ -859,12 +987,7 @@ follow(struct member *m, const struct turn *turn, struct error *error)
     for (struct log_task *t = turn->tasks; t != NULL && status == T4_OK; t = t->next) {
         limit +=
             t->entries.entries; /* or a busy follower would fall ever further behind */
-        status = t->kind == ACT_INSTALL ? install(m, t, turn->commit, error)
-                 : t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
-                     ? fetch(m, t, turn->commit, error)
-                 : t->kind == ACT_BEGIN_UNFENCED
-                     ? begin_unfenced(m, t, turn->commit, error)
-                     : write_task(m, t, error);
+        status = run_task(m, t, turn->commit, error);
     }
     if (status != T4_OK || m->led_term != 0 ||
         leadership_is_latecomer(m->core->leadership))

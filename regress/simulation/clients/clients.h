@@ -165,8 +165,8 @@ _Noreturn void promise_check(void);
 /* --- voters.c ------------------------------------------------------------------------ */
 
 void voters_see_log(const struct server *s, const char *line);
-/* Voters have jumped while a disk was bad, so they may lack even uploaded writes (I4). */
-bool voters_may_have_lost(void);
+/* Voters have jumped while a disk was bad and the bucket did not answer (I4). */
+bool voters_may_lack_uploads(void);
 /* That server has just taken a write. */
 void voters_see_write(const struct call *c);
 /* How long a majority around that server may wait before it elects.  SIM_NEVER: there is none. */

@@ -88,7 +88,8 @@ check_loss(const struct era *e)
                  "a jump kept revision %" PRId64 ", but clients have seen %" PRId64
                  " and no disk was bad",
                  e->kept, e->highest);
-    if (e->kept != 0 && e->uploaded > e->kept && !(e->may_lose && voters_may_have_lost()))
+    if (e->kept != 0 && e->uploaded > e->kept &&
+        !(e->may_lose && voters_may_lack_uploads()))
         sim_fail("lost-write",
                  "a jump kept revision %" PRId64 ", but %" PRId64
                  " was acknowledged as uploaded",

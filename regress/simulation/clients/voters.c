@@ -17,6 +17,8 @@
 
 /* A server waits this long for a silent bucket before it copies a peer's data. */
 #define COPY_NS (10 * SECOND)
+/* Restarted voters wait for a slow bucket, as long as it answers. */
+#define COMPARE_REQUESTS 15u
 
 /* By machine: the newest process that has taken writes. */
 static struct writer {
@@ -65,6 +67,7 @@ static uint64_t
 wait_of_group(unsigned group)
 {
     unsigned all = servers_that_may_vote(), n = 0, n_named = 0;
+    uint64_t lag_ns = 0;
 
     for (unsigned i = 0; i < all; i++) {
         if (!(group >> i & 1))
@@ -79,14 +82,16 @@ wait_of_group(unsigned group)
                 return SIM_NEVER;
         }
         n++;
+        lag_ns = MAX(lag_ns, store_lag_ns(world.servers[i]->machine));
         n_named += has_kept_running(world.servers[i]);
     }
     if (2 * n_named > all)
         return 0;
     if (n == all)
-        return COPY_NS;
-    return 2 * n > all && !world.waits_forever ? COPY_NS + world.member_wait_ns
-                                               : SIM_NEVER;
+        return COPY_NS + COMPARE_REQUESTS * lag_ns;
+    return 2 * n > all && !world.waits_forever
+               ? COPY_NS + COMPARE_REQUESTS * lag_ns + world.member_wait_ns
+               : SIM_NEVER;
 }
 
 /* No log ends in a closing entry, or in another list.  A page of metrics is costly. */
@@ -146,12 +151,14 @@ voters_are_complete(struct server *s)
 
 /* --- after a loss -------------------------------------------------------------------- */
 
-static bool has_trusted_bad_disk;
+static bool has_trusted_bad_disk, has_missed_bucket;
+static const struct sim_process
+    *skipped_bucket; /* a winner that has just logged that, and has not led yet */
 
 bool
-voters_may_have_lost(void)
+voters_may_lack_uploads(void)
 {
-    return has_trusted_bad_disk;
+    return has_missed_bucket;
 }
 
 void
@@ -159,13 +166,23 @@ voters_see_log(const struct server *s, const char *line)
 {
     if (strstr(line, " INFO switched to the copy") != NULL)
         sim_count("copies from peers");
+    if (strstr(line, "without comparing their log") != NULL) {
+        skipped_bucket = s->process;
+        sim_count("elections without the bucket");
+    }
     if (strstr(line, "going on without a quorum") != NULL) {
         has_trusted_bad_disk |= may_have_lost(sim_now());
+        has_missed_bucket |= may_have_lost(sim_now()) && skipped_bucket == s->process;
         sim_count("jumps of voters");
     }
+    if (strstr(line, " INFO leading ") != NULL && skipped_bucket == s->process &&
+        !world.is_fleet)
+        skipped_bucket = NULL;
     if (!has_trusted_bad_disk || strstr(line, " ERROR DIVERGED: ") == NULL ||
         strstr(line, "t4 recover") == NULL)
         return;
+    if (strstr(line, "that the leader's log lacks") != NULL && !has_missed_bucket)
+        sim_fail("diverged", "%s could read the bucket: %s", s->name, line);
     /* The operator must now choose between two histories, which the model cannot follow. */
     sim_note("%s has reported the loss, so the run ends", s->name);
     sim_count("runs that ended in a permitted divergence");

@@ -13,6 +13,7 @@
 
 #include "base/hints.h"
 #include "log/leadership/leadership_int.h"
+#include "log/leadership/voter.h"
 #include "log/replication/replication.h"
 #include "log/roster/roster.h"
 
@@ -179,20 +180,38 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
     return acquire_note_counters(l, error);
 }
 
+static bool
+glance_at_manifest(struct leadership *l, const struct object_policy *policy,
+                   struct manifest_object *out)
+{
+    struct buffer text = {0};
+    bool is_read = object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                              OBJECT_TEXT_MAX, policy, &text, NULL, NULL) == T4_OK &&
+                   manifest_decode(buffer_slice(&text), out) == T4_OK &&
+                   out->lineage == l->ids.lineage;
+
+    buffer_free(&text);
+    return is_read;
+}
+
+bool
+leadership_is_outdated(struct leadership *l)
+{
+    struct manifest_object m;
+
+    return glance_at_manifest(l, OBJECT_RETRY(GLANCE_NS), &m) &&
+           (m.forgetting.compacted_by > l->applied ||
+            m.archive.last_index > l->local_end);
+}
+
 /* Only the chain can tell whether a re-seed, a promotion or a jump has kept what this disk holds. */
 static bool
 must_read_chain(struct leadership *l)
 {
     struct manifest_object manifest;
-    struct buffer text = {0};
-    bool must =
-        object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
-                   OBJECT_TEXT_MAX, OBJECT_ONCE(GLANCE_NS), &text, NULL, NULL) == T4_OK &&
-        manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
-        manifest.lineage == l->ids.lineage && !join_may_skip_chain(l, &manifest);
 
-    buffer_free(&text);
-    return must;
+    return glance_at_manifest(l, OBJECT_ONCE(GLANCE_NS), &manifest) &&
+           !join_may_skip_chain(l, &manifest);
 }
 
 /*

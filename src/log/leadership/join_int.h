@@ -6,7 +6,7 @@
  *   join_history.c  compares the directory with the store, and finds where both agree
  *   join_reset.c    the entry that jumps the revisions (I10)
  *   joint.c         reads the chain into the log, for each kind of server
- *   join_late.c     only compares the chain with a log that is in use
+ *   join_late.c     only compares the chain with a log, before or while its server leads
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -45,6 +45,7 @@ struct join {
     bool is_ahead_of_store; /* ... or for a leader that the store no longer shows */
     /* A member's first applied entry that the chain contradicts, or 0. */
     uint64_t contradicted;
+    bool is_behind;          /* join_late.c: the chain has more, but is no fork */
     bool may_be_late;        /* the chain has a jump of revisions that the log lacked */
     struct saved_tail saved; /* a member's, until we know what to say about it */
 };
@@ -82,6 +83,8 @@ void join_describe(const struct join *j, bool was_reset, struct leadership_acqui
                                        struct error *error);
 /* Logs what was saved, if anything. */
 void join_report_tail(struct join *j, const char *message);
+/* The same for a member's tail that the cluster may have committed. */
+void join_report_given_up(struct join *j);
 t4_status join_refuse_tail(struct join *j, uint64_t keep, struct error *error);
 /* For writes that we cannot find in the log, and so can neither save nor cut off. */
 t4_status join_refuse_state(const struct leadership *l, struct error *error);

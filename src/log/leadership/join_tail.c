@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "log/leadership/join_int.h"
+#include "log/leadership/voter.h"
 
 struct tail_facts {
     struct buffer text;
@@ -56,7 +57,7 @@ note_tail_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *
 
 /* Forks use the same indexes, so the usual name may belong to an earlier tail. */
 static void
-name_saved_tail(struct join *j, uint64_t keep, uint64_t last_ms)
+name_saved_tail(struct join *j, uint64_t keep, uint64_t end, uint64_t last_ms)
 {
     const struct leadership *l = j->l;
     struct env *env = l->options.env;
@@ -64,8 +65,8 @@ name_saved_tail(struct join *j, uint64_t keep, uint64_t last_ms)
 
     for (int i = 0; i < 2; i++) {
         snprintf(j->saved.path, sizeof j->saved.path,
-                 "%s/divergent-%" PRIu64 "-%" PRIu64 "%s.log", l->data_dir, keep + 1,
-                 l->local_end, time);
+                 "%s/divergent-%" PRIu64 "-%" PRIu64 "%s.log", l->data_dir, keep + 1, end,
+                 time);
         if (env->stat(env->state, j->saved.path, &(struct env_stat){0}, NULL) ==
             T4_E_NOTFOUND)
             return;
@@ -77,8 +78,8 @@ name_saved_tail(struct join *j, uint64_t keep, uint64_t last_ms)
  * Saves the entries after `keep` to a file, each preceded by its u32 length. `t4 wal
  * export --file` reads it (cli/wal_command.c).
  */
-t4_status
-join_save_tail(struct join *j, uint64_t keep, struct error *error)
+static t4_status
+save_entries(struct join *j, uint64_t keep, uint64_t end, struct error *error)
 {
     struct leadership *l = j->l;
     struct env *env = l->options.env;
@@ -90,12 +91,12 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
     env->unlink(env->state, path, NULL);
     status = env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &f->file, error);
     if (status == T4_OK)
-        status = wal_replay(l->wal, keep, l->local_end, note_tail_entry, f, error);
+        status = wal_replay(l->wal, keep, end, note_tail_entry, f, error);
     if (status == T4_OK)
         status = env->sync(env->state, f->file, error);
     if (f->file != NULL)
         env->close(env->state, f->file);
-    name_saved_tail(j, keep, f->last_ms);
+    name_saved_tail(j, keep, end, f->last_ms);
     if (status == T4_OK)
         status = env->rename(env->state, path, j->saved.path, error);
     if (status != T4_OK)
@@ -105,7 +106,7 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
         status = env->sync_dir(env->state, l->data_dir, error);
     buffer_free(&f->text);
     if (status == T4_OK) {
-        j->saved.entries = l->local_end - keep;
+        j->saved.entries = end - keep;
         j->saved.first_revision = f->first_revision;
         j->saved.last_revision = f->last_revision;
         return T4_OK;
@@ -113,6 +114,12 @@ join_save_tail(struct join *j, uint64_t keep, struct error *error)
     if (status == T4_E_NOSPACE)
         error_hint(error, "make room for a copy of this directory's log");
     return status;
+}
+
+t4_status
+join_save_tail(struct join *j, uint64_t keep, struct error *error)
+{
+    return save_entries(j, keep, j->l->local_end, error);
 }
 
 void
@@ -129,6 +136,24 @@ join_report_tail(struct join *j, const char *message)
     LOG_WARN(message, "entries", count, "saved", t->path, "revisions", revisions, "hint",
              "t4 wal export --file shows them", NULL);
     t->entries = 0;
+}
+
+void
+join_report_given_up(struct join *j)
+{
+    metric_add(j->l->options.metrics, METRIC_ENTRIES_GIVEN_UP, (int64_t)j->saved.entries);
+    join_report_tail(j, "the cluster went on without this server; its divergent tail was "
+                        "cut off, and may hold acknowledged writes");
+}
+
+t4_status
+leadership_save_tail(struct leadership *l, uint64_t keep, struct error *error)
+{
+    struct join j = {.l = l};
+    t4_status status = save_entries(&j, keep, wal_last_index(l->wal), error);
+
+    join_report_given_up(&j);
+    return status;
 }
 
 t4_status

@@ -804,10 +804,7 @@ join_clustered(struct leadership *l, uint64_t term, struct leadership_acquired *
     /* Only a jump of revisions gives up committed entries. */
     if (status == T4_OK && !j.may_be_late)
         join_report_tail(&j, NEVER_ACKNOWLEDGED);
-    metric_add(l->options.metrics, METRIC_ENTRIES_GIVEN_UP, (int64_t)j.saved.entries);
-    join_report_tail(
-        &j, "the cluster went on without this server; its divergent tail was cut "
-            "off, and may hold acknowledged writes");
+    join_report_given_up(&j);
     wal_reader_close(j.local);
     wal_group_free(&j.group);
     out->term = j.term; /* entries of a newer leader may have raised it */

@@ -104,8 +104,10 @@ follower_write(struct cluster *c, const struct cluster_msg *m)
         return false;
     if (i <= c->log.last) {
         CHECK(i > c->commit && i > c->matched && c->term == c->promise); /* (3) */
+        a = step_write(c, ACT_CUT);
+        a->index = i - 1;
+        a->in_doubt = votes_may_have_dropped(c, log_term(&c->log, i));
         log_cut(&c->log, i - 1);
-        step_write(c, ACT_CUT)->index = i - 1;
         c->cut_seq = c->disk_seq;
         c->synced = lower(c->synced, i - 1);
     }

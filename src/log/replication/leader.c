@@ -386,6 +386,10 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
             return;
         *p = (struct cluster_peer){
             .inc = m->inc, .sent = p->sent, .last_sent = p->last_sent};
+        if (c->by_votes && votes_need_election(c)) {
+            step_follow(c, 0, CLUSTER_MAX);
+            return;
+        }
     }
     fitness_on_ack(c, m);
     p->seq = higher(p->seq, m->seq);
@@ -642,6 +646,7 @@ leader_begin(struct cluster *c, bool alone)
     CHECK(c->synced == c->log.last && c->log.last >= c->chain_match); /* (4) */
     a->term = c->term;
     a->alone = alone;
+    a->in_doubt = c->by_votes && c->electors.is_open && c->doubts_disks;
     c->role = CLUSTER_JOINING;
     c->fetching = true;
 }
@@ -761,10 +766,11 @@ leader_tick(struct cluster *c, bool is_busy)
     }
     /*
      * A disk can also hang in a write without entries, and then nothing is proposed.  Only a
-     * server outside any set can have much to fetch.
+     * server outside any set can have much to fetch, and voters wait for a slow store that answers.
      */
-    if (c->role != CLUSTER_JOINING ? c->synced == c->log.last && !is_busy
-                                   : cluster_set_is_empty(&c->set) && c->promise_seq == 0)
+    if (c->role != CLUSTER_JOINING
+            ? c->synced == c->log.last && !is_busy
+            : (cluster_set_is_empty(&c->set) || c->o.awaits_store) && c->promise_seq == 0)
         c->working_at = c->now;
     if (needs_pledges(c) != 0)
         votes_note_stall(c);

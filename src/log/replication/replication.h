@@ -27,6 +27,7 @@
  *      listed processes, or all listed directories. A winner with less jumps its revisions.
  *      Each process of the committing quorum has the entry, or has pledged to vote as if it had.
  *  (8) Only committed entries are uploaded, so the chain is a prefix of every leader's log.
+ *      Old disks can break that, so a winner checks it, unless most of its voters kept running.
  *  (9) While one server may take the lock, no open log can commit. The rule ends only after a
  *      committed closing entry, and a winner whose log is not open swaps the lock first.
  *
@@ -255,8 +256,8 @@ struct cluster_event {
 
 enum cluster_action_kind {
     /* Ordered writes to the local log. Each has a seq, and one sync may cover many. */
-    ACT_PROMISE,    /* term */
-    ACT_CUT,        /* index: the log ends there */
+    ACT_PROMISE, /* term */
+    ACT_CUT, /* index: the log ends there; `in_doubt`: the rest may have been committed */
     ACT_APPEND,     /* first to index, from the current message */
     ACT_WRITE,      /* first to index, term: proposals */
                     /* Requests. An event reports the result of each. */
@@ -265,7 +266,11 @@ enum cluster_action_kind {
     ACT_LOCK_SWAP,  /* id, etag (If-Match), lock: the whole body */
     ACT_CHAIN_TAKE, /* term: the same, but fence it first */
     ACT_BEGIN, /* term: prepare to lead; `alone`: first put a jump of revisions in the chain */
-    ACT_BEGIN_UNFENCED, /* term, alone: the same without the store; then EV_BEGUN */
+    /*
+     * term, alone: the same without the store; then EV_BEGUN.  `in_doubt`: first compare the log
+     * with the chain, if the store answers.  If that has more, send EV_RESIGN and EV_INSTALLED.
+     */
+    ACT_BEGIN_UNFENCED,
     ACT_VOTERS, /* propose an entry with the list `next`; `alone`: and a jump of revisions */
                 /* Notifications. */
     ACT_SEND,     /* msg */
@@ -281,7 +286,7 @@ struct cluster_action {
     enum cluster_action_kind kind;
     uint64_t seq, first, index, term, id, etag;
     enum cluster_role role;
-    bool alone;
+    bool alone, in_doubt;
     union {
         struct cluster_lock lock;
         struct cluster_msg msg;
@@ -311,6 +316,8 @@ struct cluster_options {
     bool needs_fence; /* this too: a handover must read the store before writes resume */
     bool wants_swap;  /* this too: it leads, and has news for the lock */
     bool is_superseded; /* this too: it has heard from a server of a later generation */
+    bool awaits_store;  /* this too: it is comparing its log with the chain */
+    bool lacked_chain;  /* this too: since the last commit, that has shown a loss */
     /* This too: our promise, if it comes from another history than the lock; or 0. */
     uint64_t foreign_promise;
     bool take_over;     /* campaign as soon as that is safe */
@@ -481,6 +488,7 @@ struct cluster {
     bool has_next;
     bool by_votes;              /* this leader's rule */
     bool trusts_disks;          /* it campaigns, or has won, with a jump of revisions */
+    bool doubts_disks;          /* too few of those who elected it kept running */
     struct cluster_set trusted; /* the processes that it then relies on */
     uint64_t needed_until;      /* it has lately refused a candidate with a worse log */
     struct cluster_poll trial, ballot;

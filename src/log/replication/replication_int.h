@@ -136,6 +136,10 @@ bool votes_await_naming(const struct cluster *c);
 void votes_note_stall(struct cluster *c);
 /* Whether that has outlasted `member_wait`, under any number of leaders. */
 bool votes_are_overdue(const struct cluster *c);
+/* Whether most of this leader's voters have restarted since its election, and do not count yet. */
+bool votes_need_election(const struct cluster *c);
+/* Whether voters may have gone on without an entry of that term, although it was committed. */
+bool votes_may_have_dropped(const struct cluster *c, uint64_t term);
 /* Whether this lock shows that the votes of that epoch have ended. */
 bool votes_are_over(const struct cluster_lock *l, uint64_t epoch);
 /* Whether this follower must be elected by votes, and so may not simply take the lock. */

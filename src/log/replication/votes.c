@@ -71,6 +71,41 @@ support_of(const struct cluster *c, const struct cluster_poll *poll)
     return disks == n || 2 * whole > n ? SUPPORT_MOST_DISKS : SUPPORT_NONE;
 }
 
+/* Only a process that kept running is sure to have what it has acknowledged. */
+static bool
+most_kept_running(const struct cluster *c, const struct cluster_poll *poll)
+{
+    uint32_t named = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        named += poll->vote[i].inc != 0 &&
+                 counts_as_process(c, &c->electors, i, poll->vote[i].inc);
+    return 2 * named > cluster_set_count(&c->electors.set);
+}
+
+/* They may have forgotten a later leader, which only the store would show (restarts.pml: STAYS). */
+bool
+votes_need_election(const struct cluster *c)
+{
+    uint32_t restarted = 0;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        uint64_t inc = c->peer[i].inc;
+
+        restarted += cluster_same_directory(c->electors.set.inc[i], inc) &&
+                     !(c->doubts_disks && inc == c->ballot.vote[i].inc) &&
+                     !counts_as_process(c, &c->electors, i, inc);
+    }
+    return 2 * restarted > cluster_set_count(&c->electors.set);
+}
+
+/* Only a winner that trusts the disks can lack it, and that one leaves a gap in the terms. */
+bool
+votes_may_have_dropped(const struct cluster *c, uint64_t term)
+{
+    return c->voters.index != 0 && c->term >= term + TERM_GAP;
+}
+
 /* --- the rule in force -------------------------------------------------------------- */
 
 bool
@@ -264,6 +299,7 @@ void
 votes_won(struct cluster *c)
 {
     c->trusts_disks |= support_of(c, &c->ballot) != SUPPORT_QUORUM;
+    c->doubts_disks = c->trusts_disks || !most_kept_running(c, &c->ballot);
     /* Its jump of revisions pays for counting these processes at once. */
     for (uint32_t i = 0; i < c->o.nodes && c->trusts_disks; i++)
         if (cluster_same_directory(c->electors.set.inc[i], c->ballot.vote[i].inc)) {
@@ -351,6 +387,44 @@ has_waited(const struct cluster *c)
 }
 
 /*
+ * One of our directories may be a copy, whose original still makes a quorum with the silent voters.
+ * So we claim the lock while we wait.  Their leader answers: see watch_for_claims().
+ */
+static void
+claim_lock(struct cluster *c)
+{
+    struct cluster_lock want = c->lock;
+
+    if (c->o.member_wait == CLUSTER_FOREVER || !c->electors.is_open || c->swap.open ||
+        want.epoch != c->electors.epoch || want.claimed)
+        return;
+    want.claimed = true;
+    lock_swap(c, &want);
+}
+
+/* Any change of the lock may be an answer.  Without the store, we never see one. */
+static bool
+may_get_answer(const struct cluster *c)
+{
+    return c->etag != 0 && c->now - c->lock_seen < c->o.member_wait / 3 * 2;
+}
+
+/* A second majority needs a voter that has lost us.  Nothing waits for these reads. */
+static void
+watch_for_claims(struct cluster *c)
+{
+    bool misses_voter = false;
+
+    if (!c->by_votes || !lock_is_ours(c) ||
+        c->now - c->read_at < higher(c->o.member_wait / 4, c->o.retry))
+        return;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        misses_voter |= i != c->o.node && c->set.inc[i] != 0 && !leader_hears(c, i);
+    if (misses_voter)
+        lock_read(c);
+}
+
+/*
  * If a quorum has failed to commit for a whole wait, we fall back on the disks.  We trust those
  * only when the trial `has_ended`, so that the jump names every voter that answers.
  */
@@ -363,10 +437,17 @@ count_trial(struct cluster *c, bool has_ended)
         (!c->electors.is_open && c->swap.open))
         return;
     if (support > SUPPORT_MOST_DISKS && !votes_are_overdue(c)) {
-        campaign(c, support != SUPPORT_QUORUM);
+        /* If the best of all logs lacked a part of the chain, it may lack later writes too. */
+        campaign(c, support != SUPPORT_QUORUM ||
+                        (c->o.lacked_chain && !most_kept_running(c, &c->trial)));
         return;
     }
     keep_waiting(c);
+    if (support == SUPPORT_MOST_DISKS) {
+        claim_lock(c);
+        if (may_get_answer(c))
+            return;
+    }
     if (has_ended && has_waited(c))
         campaign(c, true);
 }
@@ -407,6 +488,7 @@ votes_on_synced(struct cluster *c)
 void
 votes_tick(struct cluster *c)
 {
+    watch_for_claims(c);
     if (!cluster_is_leaderless(c) || !votes_decide(c) || c->now < c->trial_at)
         return;
     if (c->leaving)
