@@ -165,7 +165,7 @@ def check(tap, folder):
         with serve("--from-snapshot=%s/snapshot.db" % place, "--keep-revisions") as server:
             same(tap, server, content(server.start()), then, release + ": the snapshot")
         with serve() as server:
-            status, _, error = t4("import", "--data-dir=" + server.data_dir, "export.ndjson", cwd=place)
+            status, _, error = t4("import", "--keep-revisions", "--data-dir=" + server.data_dir, "export.ndjson", cwd=place)
             assert status == 0, error
             same(tap, server, content(server.start()), then, release + ": the export")
         check_sealed(tap, place, release)
