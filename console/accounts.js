@@ -110,7 +110,7 @@ export function revokeRole({ name }, role) {
 export const addRole = () =>
   ask({
     heading: "New role",
-    text: "The names t4:monitor, t4:backup and t4:deploy each carry a part of root's rights.",
+    text: "The names t4:monitor, t4:backup, t4:deploy and t4:history carry some of root's rights.",
     fields: nameField(),
     action: "Add role",
     submit: ({ name }) => post("/roles", { name }).then(() => done(`Added the role ${plain(name)}`)),

@@ -93,7 +93,7 @@ auth:
   enabled: false
   existingSecret: "" # has each user's password under the user's name, including root
   clientSecretName: "" # the Job's tls.crt and tls.key, for tls.clientCertAuth with tls.secretName
-  roles: {} # shop: [{access: readwrite, prefix: /shop/}]. Also "t4:monitor", "t4:backup" or "t4:deploy": []
+  roles: {} # shop: [{access: readwrite, prefix: /shop/}]. Also "t4:monitor", "t4:backup", "t4:deploy" or "t4:history": []
   users: {} # web: {roles: [shop]}. Add "noPassword: true" for a user with a certificate
   prune: false # delete the users and roles that are not listed here
   podLabels: {} # of the Job's pod, which a sidecar can keep from finishing

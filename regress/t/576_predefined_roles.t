@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""576_predefined_roles.t - what monitors, backups and deployers can do, and what they cannot reach.
+"""576_predefined_roles.t - what the users of each predefined role can do, and what they cannot reach.
 
 All requests go to a follower. 871_rest_access.t tries each role on every REST route.
 
@@ -80,6 +80,43 @@ def backups():
     wait_for("the verification", lambda: rest.get("/operations/" + own["id"])["state"] == "done")
     TAP.equal(([o["id"] for o in rest.items("/operations")], rest.get("/operations/" + roots["id"]).status), ([own["id"]], 404),
               "it sees its own operations, and not root's")
+
+
+def history():
+    app = {"key": b"/app/", "range_end": b"/app0"}
+    add_user(root, "plain", (READWRITE, b"/app/", b"/app0"))
+    plain, historian = log_in(follower, "plain"), user_with("history", (READWRITE, b"/app/", b"/app0"))
+    written = root.put(b"/app/password", b"hunter2").header.revision
+    deleted = root.call("KV/DeleteRange", request("KV/DeleteRange", key=b"/app/password")).header.revision
+    compacted = root.put(b"/app/color", b"blue").header.revision
+    later = root.put(b"/app/color", b"red").header.revision
+    needs_past = {"Read": dict(app, revision=written), "History": {"key": b"/app/password", "revision": written},
+                  "Diff": dict(app, before_revision=written), "Revisions": dict(app, revisions=[deleted], with_changes=True),
+                  "Undo": {"revision": deleted, "dry_run": True}, "Restore": dict(app, revision=written, dry_run=True),
+                  "Undo of a period": dict(app, after_revision=written, dry_run=True)}
+
+    def answers(client):
+        return {name: outcome(client, "Branch/" + name.split()[0], **fields) for name, fields in needs_past.items()}
+
+    def lists(client):
+        return [client.call(method, request(method, **fields)) for method, fields in (
+            ("Branch/History", {"key": b"/app/password"}), ("Branch/Revisions", dict(app, with_changes=True)))]
+
+    TAP.equal(set(answers(plain).values()), {OK}, "before a compaction, the permission for the keys opens their past")
+    root.call("KV/Compact", request("KV/Compact", revision=compacted))
+    for name, answer in answers(plain).items():
+        TAP.ok("t4:history" in answer, "after it, %s is refused, and the refusal names the role" % name, answer)
+    TAP.equal([("hunter2" in str(report), "t4:history" in str(report.warnings)) for report in lists(plain)], [(False, True)] * 2,
+              "a key's history and the log end at the compacted revision, and say so")
+    TAP.equal([t.revision for t in lists(plain)[1].transactions], [later], "the log keeps what came later")
+    TAP.equal([outcome(plain, "Branch/Read", revision=compacted, **app), outcome(plain, "Branch/Undo", revision=later)], [OK, OK],
+              "the compacted revision itself can be read, and the next one undone")
+    rest = Rest(follower, plain.token).get("/keys", prefix="/app/", at=written)
+    TAP.ok(rest.status == 403 and "t4:history" in rest["detail"], "REST refuses it too", rest)
+    status, said = command("plain", "inspect", "history", "/app/password")
+    TAP.ok(status == 0 and "t4:history" in said and "hunter2" not in said, "the command warns of the omission", said)
+    TAP.ok(set(answers(historian).values()) == {OK} and all("hunter2" in str(report) for report in lists(historian)), "t4:history allows all of it")
+    TAP.equal(outcome(historian, "Branch/Read", key=b"/bank/pin", revision=written), DENIED, "but only for the user's own keys")
 
 
 def trigger(prefix):
@@ -200,6 +237,6 @@ with Cluster("--election-timeout=60000", FAST, "--audit-log=audit.log", *PATIENT
     deploy = user_with("deploy", (READWRITE, b"/shop/", b"/shop0"), (CALL, b"shop.", b"shop/"),
                        (READ, b"/read-only/", b"/read-only0"), (WRITE, b"/write-only/", b"/write-only0"))
     USERS = {"monitor": monitor, "backup": backup, "deploy": deploy}
-    for test in (methods, monitoring, backups, deploying, latent_code, leases, escalation, revocation, audit):
+    for test in (methods, monitoring, backups, deploying, latent_code, leases, escalation, revocation, audit, history):
         test()
 TAP.done()

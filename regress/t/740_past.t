@@ -172,7 +172,9 @@ def restore_keys(family, server, then, wanted):
 def permissions(family, server, then):
     root = authtest.enable(server)
     authtest.add_user(root, "ann", (authtest.READ, b"p/", b"p0"))
-    authtest.auth(root, "UserGrantRole", user="ann", role="root")
+    authtest.auth(root, "RoleAdd", name="t4:history")
+    for role in ("root", "t4:history"):
+        authtest.auth(root, "UserGrantRole", user="ann", role=role)
     ann = authtest.log_in(server, "ann")
     future = held(family, server, ann, "Restore", revision=then, key=b"p/5")
     authtest.auth(root, "UserRevokeRole", name="ann", role="root")

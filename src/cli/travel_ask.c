@@ -472,6 +472,19 @@ travel_warn_of_clock(struct travel_link *l, const t4_report *r)
                  (const char *)r->problems[0].data);
 }
 
+/* The only warning of such a list says that the caller may not see its beginning. */
+static void
+warn_of_omission(struct travel_link *l, const struct travel_request *q,
+                 const t4_report *r)
+{
+    if ((q->op != TRAVEL_HISTORY && q->op != TRAVEL_REVISIONS &&
+         q->op != TRAVEL_CONTENTS) ||
+        r->n_warnings == 0 || l->has_warned)
+        return;
+    l->has_warned = true;
+    command_warn(l->v, "%s", r->warnings[0]->text);
+}
+
 t4_status
 travel_send(struct travel_link *l, const struct travel_request *q, t4_report **out,
             struct error *error)
@@ -492,6 +505,7 @@ travel_send(struct travel_link *l, const struct travel_request *q, t4_report **o
         *out = NULL;
     } else if (q->op != TRAVEL_VERIFY) {
         travel_warn_of_clock(l, *out);
+        warn_of_omission(l, q, *out);
     }
     return status;
 }

@@ -10,6 +10,7 @@
 
 #include "data/txn/page.h"
 #include "node/node_int.h"
+#include "node/published.h"
 #include "node/quotas.h"
 #include "node/sample.h"
 
@@ -349,6 +350,12 @@ node_when_proven(struct node *n, struct leadership_wait *w)
         return n->core.confirm(n->core.member, w);
     core_stir(&n->core); /* the keeper times the wait out */
     return n->core.leadership != NULL && leadership_when_proven(n->core.leadership, w);
+}
+
+int64_t
+node_compacted_revision(struct node *n)
+{
+    return publication_now(&n->publication).compacted;
 }
 
 /* --- users and roles ---------------------------------------------------------------- */

@@ -391,7 +391,10 @@ need_for_found(struct inquiry *q, const struct service_travel *t)
     return error;
 }
 
-/* Today's permissions apply to the past.  Another branch has other users, so it needs root. */
+/*
+ * Today's permissions apply to the past.  Another branch has other users, so it needs root.
+ * Only the operation can tell whether it reaches below the compacted revision (travel.c).
+ */
 static enum etcd_error
 need_for_travel(struct inquiry *q, const struct service_travel *t,
                 const struct travel_request *r)
@@ -836,6 +839,18 @@ service_may_access(const struct service_request *r, uint32_t access, struct t4_s
 
     accounts_unref(q.accounts);
     return may;
+}
+
+bool
+service_caller_has_role(struct service *s, const struct caller *c, uint32_t roles)
+{
+    struct inquiry q = {
+        .service = s, .accounts = node_accounts(s->node), .running = true};
+    bool has_role = c == NULL || !accounts_state(q.accounts)->enabled ||
+                    (identify(&q, c) == ETCD_OK && need_role(&q, roles) == ETCD_OK);
+
+    accounts_unref(q.accounts);
+    return has_role;
 }
 
 void

@@ -12,6 +12,7 @@ predefined_role_name(enum predefined_role role)
     case ROLE_MONITOR: return "t4:monitor";
     case ROLE_BACKUP: return "t4:backup";
     case ROLE_DEPLOY: return "t4:deploy";
+    case ROLE_HISTORY: return "t4:history";
     }
     return NULL;
 }

@@ -16,7 +16,8 @@ enum predefined_role {
     ROLE_MONITOR = 1 << 0,
     ROLE_BACKUP = 1 << 1,
     ROLE_DEPLOY = 1 << 2,
-    ROLE_LAST = ROLE_DEPLOY
+    ROLE_HISTORY = 1 << 3,
+    ROLE_LAST = ROLE_HISTORY
 };
 
 /* For audit_check(): a part of root's rights.  The key is the role that allows it. */
@@ -25,5 +26,13 @@ enum predefined_role {
 const char *predefined_role_name(enum predefined_role role);
 /* The set of those that the user has, and that exist.  `user` may be NULL. */
 uint32_t predefined_roles_of(const struct accounts *a, const struct auth_user *user);
+
+struct caller;
+struct service;
+/*
+ * True if the caller has root or one of these roles, or needs none.  Its request has been
+ * permitted, so this audits nothing.
+ */
+bool service_caller_has_role(struct service *s, const struct caller *c, uint32_t roles);
 
 #endif

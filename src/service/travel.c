@@ -7,6 +7,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
@@ -14,6 +16,7 @@
 #include "service/conceal.h"
 #include "service/host.h"
 #include "service/member_health.h"
+#include "service/predefined.h"
 #include "service/service_int.h"
 #include "travel/run.h"
 
@@ -70,6 +73,25 @@ static bool
 may_access(void *arg, uint32_t access, struct t4_slice key, struct t4_slice range_end)
 {
     return service_may_access(arg, access, key, range_end);
+}
+
+/* As in etcd, a compaction ends ordinary access to what lies below it. */
+static t4_status
+refuse_history(void *arg, int64_t compacted, struct error *error)
+{
+    struct service_request *r = arg;
+    const char *role = predefined_role_name(ROLE_HISTORY);
+
+    metric_add(r->service->metrics, METRIC_AUTH_REFUSED, 1);
+    audit_decision(r->service, r, r->node.origin.user, slice_str(""),
+                   ETCD_PERMISSION_DENIED);
+    *error = (struct error){0};
+    error_set(error, T4_E_DENIED,
+              "the history before revision %" PRId64
+              " has been compacted, so it needs the role root or %s",
+              compacted, role);
+    return error_hint(
+        error, "root can allow it with t4 role add %s and t4 user grant-role", role);
 }
 
 static void
@@ -148,6 +170,8 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     c.list_servers = list_servers;
     c.arg = r;
     c.is_limited = &r->travel.is_limited;
+    if (!service_caller_has_role(s, r->caller, ROLE_HISTORY))
+        c.refuse_history = refuse_history;
     c.refusal = &refusal;
     c.limit = &r->node.refusal;
     r->travel.has_begun = false;

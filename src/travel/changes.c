@@ -260,6 +260,8 @@ scan_period(struct finder *f)
             return refuse_incomplete(f->error);
         f->scan.cut = (t4_moment){0};
         status = past_scan(&f->past, s->database, &f->scan, f->error);
+        if (s->is_exhaustive && f->past.floor != NULL && f->past.floor->was_hit)
+            return refuse_incomplete(f->error);
         s->cut = f->scan.cut;
         if (!s->is_exhaustive || s->cut.revision == 0)
             break;

@@ -41,6 +41,7 @@ travel_past(const struct travel_context *c)
                          .cancelled = c->cancelled,
                          .account = travel_account(c),
                          .refusal = c->limit,
+                         .floor = c->floor,
                          .graft = c->outside != NULL ? c->outside->source.graft : NULL,
                          .most_held = c->outside != NULL ? travel_outside_memory(c) : 0};
 }

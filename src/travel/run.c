@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "node/published.h"
 #include "travel/travel_int.h"
 
 static travel_fn *const operations[] = {
@@ -205,6 +206,46 @@ expand_name(const struct travel_context *c, const char **name, t4_report *report
     return status;
 }
 
+/*
+ * Waits for the store, and sets the floor.  A server that has only just caught up may find a
+ * later compaction, and the store must have reached that too.
+ */
+static t4_status
+begin_reading(struct travel_context *c, const struct travel_request *q,
+              struct past_floor *floor, struct error *error)
+{
+    enum travel_right right = travel_operations[q->op].right;
+    bool has_floor = c->refuse_history != NULL &&
+                     (right == OPEN_TO_READERS || right == OPEN_TO_WRITERS);
+    int64_t before = has_floor ? node_compacted_revision(c->node) : 0;
+    bool waits = must_wait_for_store(c, q);
+    t4_status status = waits ? travel_wait_for_store(c, error) : T4_OK;
+
+    if (status != T4_OK || !has_floor)
+        return status;
+    floor->revision = node_compacted_revision(c->node);
+    c->floor = floor;
+    return waits && floor->revision != before ? travel_wait_for_store(c, error) : T4_OK;
+}
+
+/* A list may end at the floor.  A request that needs what lies below it is refused. */
+static t4_status
+explain_floor(const struct travel_context *c, const struct travel_request *q,
+              t4_report *report, t4_status status, struct error *error)
+{
+    bool wanted_only_that =
+        status == T4_OK && q->op == TRAVEL_REVISIONS && report->n_transactions == 0 &&
+        (q->n_revisions > 0 ||
+         (q->at.revision > 0 && q->at.revision <= c->floor->revision));
+
+    if (status == T4_E_COMPACTED || status == T4_E_NOTFOUND || wanted_only_that)
+        return c->refuse_history(c->arg, c->floor->revision, error);
+    if (status == T4_OK)
+        travel_warn_once(report, "the history up to the compacted revision is left out; "
+                                 "reading it needs the role root or t4:history");
+    return status;
+}
+
 static t4_status
 dispatch(struct travel_context *c, const struct travel_request *q, t4_report *report,
          struct error *error)
@@ -213,12 +254,15 @@ dispatch(struct travel_context *c, const struct travel_request *q, t4_report *re
     int64_t most = largest_page(c);
     struct travel_request limited = *q;
     struct travel_outside outside = {0};
+    struct past_floor floor = {0};
     t4_status status;
 
     if (problem != NULL)
         return error_set(error, T4_E_INVALID, "%s", problem);
-    if (must_wait_for_store(c, q) && travel_wait_for_store(c, error) != T4_OK)
+    if (begin_reading(c, q, &floor, error) != T4_OK) {
+        c->floor = NULL;
         return error->status;
+    }
     if (limited.max_bytes > most) /* the server has little memory */
         limited.max_bytes = most;
     status = travel_select(c->node_options->formats, &limited, error);
@@ -237,6 +281,8 @@ dispatch(struct travel_context *c, const struct travel_request *q, t4_report *re
     c->progress->request.before = limited.before;
     if (status == T4_OK)
         status = operations[q->op](c, &limited, report, error);
+    if (floor.was_hit)
+        status = explain_floor(c, &limited, report, status, error);
     /* Once something is written, nothing may fail. */
     if (status == T4_OK && q->with_origins && report->revision == 0)
         status = travel_origins(c, &limited, report, error);
@@ -244,6 +290,7 @@ dispatch(struct travel_context *c, const struct travel_request *q, t4_report *re
         travel_check_times(c, q, report);
     report->selected = travel_selects(q);
     c->outside = NULL;
+    c->floor = NULL;
     branch_source_close(&outside.source);
     selection_free(limited.selection);
     return status;

@@ -13,6 +13,7 @@
 #include "node/node.h"
 #include "plugin/formats/formats.h"
 
+struct past_floor;
 struct travel_host;
 struct travel_outside;
 struct travel_progress;
@@ -68,12 +69,15 @@ struct travel_context {
     void *arg;
     const bool
         *is_limited; /* the caller is not root; admit() updates it.  May be NULL. */
+    /* The caller may not read below the compacted revision.  NULL: it may. */
+    t4_status (*refuse_history)(void *arg, int64_t compacted, struct error *error);
     enum etcd_error *refusal; /* receives the error if `node` refuses something */
     const struct usage_refusal *
         *limit; /* receives the reason if the account has no memory */
 
     /* travel_run() sets these. */
     struct travel_progress *progress;
+    struct past_floor *floor;
     const struct travel_outside *outside; /* NULL unless the request has from_store */
 };
 

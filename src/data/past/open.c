@@ -21,6 +21,14 @@ past_history_options(const struct past *p, const struct past_database *d)
                                     .committed = d->committed};
 }
 
+bool
+past_hides(const struct past *p, int64_t revision)
+{
+    if (p->floor == NULL || p->floor->revision <= 1 || revision >= p->floor->revision)
+        return false;
+    return p->floor->was_hit = true;
+}
+
 int64_t
 past_last_restore(const struct past_database *d, int64_t revision)
 {
@@ -257,6 +265,8 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
     past_bounds(o->system ? SPACE_SYSTEM : SPACE_KEYS, o->key, o->range_end, &v->lo,
                 &v->hi);
     status = find(v, &o->moment, &base, error);
+    if (status == T4_OK && !o->system && past_hides(p, v->moment.revision))
+        status = error_set(error, T4_E_COMPACTED, "that moment has been compacted");
     if (status == T4_OK) {
         int64_t forgotten = objectlog_manifest(v->database.log)->forgetting.revision;
 
@@ -264,6 +274,8 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
         /* Until the runs are folded, they still have the versions that were forgotten. */
         if (o->moment.kept == NULL && v->compacted < forgotten)
             v->compacted = forgotten;
+        if (p->floor != NULL && v->compacted < p->floor->revision)
+            v->compacted = p->floor->revision;
         v->checkpoint = o->moment.kept == NULL ? base.index : 0;
         status = open_runs(v, &base, o->system, error);
     }

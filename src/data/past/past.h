@@ -18,6 +18,15 @@
 #include "include/t4.h"
 #include "plugin/formats/formats.h"
 
+/*
+ * Hides the past as a compaction at this revision would: the states before it, and the log up
+ * to it.  Views and scans then behave as if that part were no longer kept.
+ */
+struct past_floor {
+    int64_t revision; /* 0: nothing is hidden */
+    bool was_hit;     /* something was left out or refused because of it */
+};
+
 /* What the views of one request share.  Set the first members, and zero the rest. */
 struct past {
     struct env *env;
@@ -33,6 +42,7 @@ struct past {
      */
     const struct object_store *graft;
     uint64_t most_held;
+    struct past_floor *floor; /* may be NULL */
 
     uint64_t bytes_read;
     uint64_t held, charged, waited_ns;
@@ -45,6 +55,9 @@ t4_status past_hold(struct past *p, size_t *held, size_t bytes, struct error *er
 t4_status past_check_cancelled(const struct past *p, struct error *error);
 /* Has a task that began at this boot_ns() used up the bytes or the time of one request? */
 bool past_is_spent(const struct past *p, uint64_t began_ns);
+
+/* True if the floor hides the state at this revision, which then counts as a hit. */
+bool past_hides(const struct past *p, int64_t revision);
 
 struct past_database {
     struct object_store *store;

@@ -70,8 +70,10 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
         return past_check_cancelled(n->past, error);
     if (is_sound && !n->looks_back && is_after_start(n->scan, e.revision, e.time_ms) &&
         last_wanted(n->scan, e.revision) == e.revision)
-        n->stopped = !n->scan->entry(n->scan, &e, &r);
-    else if (is_sound && n->scan->context != NULL && e.time_ms >= n->context_ms)
+        n->stopped =
+            !past_hides(n->past, e.revision - 1) && !n->scan->entry(n->scan, &e, &r);
+    else if (is_sound && n->scan->context != NULL && e.time_ms >= n->context_ms &&
+             (n->past->floor == NULL || e.revision > n->past->floor->revision))
         n->stopped = !n->scan->context(n->scan, &e, &r);
     if (r.bad)
         return error_set(error, T4_E_CORRUPT, "log entry %llu cannot be decoded",
@@ -231,6 +233,8 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
         bool has_entries = find_end(s, edge, &end);
 
         if (edge[1].index <= n.forgotten || (!has_entries && !wants_restore(s, &edge[1])))
+            continue;
+        if (past_hides(p, edge[1].revision - 1))
             continue;
         if (is_spent) {
             edge += !s->oldest_first;

@@ -1,0 +1,16 @@
+/*
+ * published.h - facts about the published state that the checks of a request need.
+ *
+ * Threads: any.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef NODE_PUBLISHED_H
+#define NODE_PUBLISHED_H
+
+#include "node/node.h"
+
+/* -1 if it was never compacted. */
+int64_t node_compacted_revision(struct node *n);
+
+#endif
