@@ -57,8 +57,10 @@ def users_and_branches(site):
             wait_for(f"the refusal of {user} in {database}", lambda d=database, t=token: is_refused(d, t), 60)
         for name in (None, *REMOVED):
             wait_for(f"the refusal of the old password in {name}", lambda n=name: login(server, n, "root").status in (401, 403), 60)
+        for name in REMOVED:
+            wait_for("the refusal of the new one in " + name, lambda n=name: login(server, n, "root", "new").status == 403, 60)
         assert "only for recovery" in login(server, "test", "root")["detail"]
-        wait_for("a living child", lambda: read(server, "stem/live", login(server, "stem/live", "root").get("token")).status == 200)
+        wait_for("a living child", lambda: read(server, "stem/live", login(server, "stem/live", "root", "new").get("token")).status == 200)
         assert "its-value" in must(standby, "branch diff main test --json --user=root:new"), standby.said
         assert must(standby, "branch list --user=root:new").count("only for recovery") == len(REMOVED), standby.said
 

@@ -174,6 +174,16 @@ find_or_add(struct tokens *t, struct t4_slice token, const struct token_claims *
     return v;
 }
 
+/* A branch's user may need a higher one than its accounts have (data/accounts/inherit.h). */
+static uint64_t
+revision_for(const struct accounts *a, size_t number)
+{
+    const struct auth_user *user = accounts_user(a, number);
+    uint64_t revision = accounts_state(a)->revision;
+
+    return user != NULL && user->tokens_since > revision ? user->tokens_since : revision;
+}
+
 /* A token without a time counts as old, unless is_revoked() can judge it by its revision. */
 static bool
 predates_revocation(const struct tokens *t, const struct accounts *a,
@@ -182,7 +192,7 @@ predates_revocation(const struct tokens *t, const struct accounts *a,
     uint64_t revoked_ms = accounts_revoked_ms(a, v->name);
 
     if (v->issued_ms == 0 && v->foreign == NULL &&
-        (t->format->is_session || v->revision <= accounts_state(a)->revision))
+        (t->format->is_session || v->revision <= revision_for(a, v->user)))
         return false;
     return revoked_ms != 0 && v->issued_ms <= revoked_ms;
 }
@@ -352,7 +362,8 @@ tokens_issue(struct tokens *t, const struct accounts *a, struct t4_slice user,
              struct buffer *out)
 {
     struct token_scope scope = scope_of(t, a);
-    struct token_claims claims = {.revision = accounts_state(a)->revision,
+    struct token_claims claims = {.revision =
+                                      revision_for(a, accounts_find_user(a, user)),
                                   .expires_ms = scope.now_ms + t->format->ttl_ms};
     enum etcd_error error;
 

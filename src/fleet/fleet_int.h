@@ -37,7 +37,8 @@ struct instance {
     struct service_options service_options;
     struct node *node;
     struct service *service;
-    struct fleet_link *link; /* in a cluster */
+    struct heritage *heritage; /* of a branch with inherited users; or NULL */
+    struct fleet_link *link;   /* in a cluster */
     struct family_host host;
     _Atomic bool is_handing_over;
     _Atomic bool replaces_main;   /* a promoted branch, which is production now */
@@ -174,6 +175,11 @@ void instance_tell_health(void *database);
 const char *instance_refusal(const struct fleet_database *d);
 /* True if the entry that turns its authentication on may still be missing.  Takes no lock. */
 bool instance_may_be_behind(const struct instance *i);
+
+/* --- ancestors.c -------------------------------------------------------------------- */
+
+/* Sets the heritage of an instance that has its store, if it needs one.  It blocks. */
+t4_status ancestors_find(struct fleet_database *d, struct error *error);
 
 /* --- stores.c ----------------------------------------------------------------------- */
 

@@ -18,6 +18,7 @@
 #include "node/settle.h"
 #include "plugin/formats/formats.h"
 #include "plugin/object/seal.h"
+#include "service/heritage.h"
 #include "service/host.h"
 
 #define CHECKPOINT_WAIT_NS (10 * SECOND)
@@ -274,6 +275,8 @@ instance_open(struct fleet_database *d, struct error *error)
     if (status == T4_OK)
         status = look_at_parent(d, error);
     if (status == T4_OK)
+        status = ancestors_find(d, error);
+    if (status == T4_OK)
         status = crashes_check(d, error);
     if (status == T4_OK)
         status = mark_set(d->fleet, d->name, &i->has_new_mark, error);
@@ -306,6 +309,7 @@ instance_open(struct fleet_database *d, struct error *error)
     node_resume_compaction(i->node);
     i->service_options.node = i->node;
     i->service = service_new(&i->service_options);
+    service_inherit(i->service, i->heritage);
     family_host_init(&i->host, d->fleet, d->name);
     service_set_host(i->service, &i->host.travel);
     service_require_auth(i->service, &i->requires_auth);
@@ -438,6 +442,7 @@ void
 instance_free(struct instance *i)
 {
     service_free(i->service);
+    heritage_free(i->heritage);
     if (i->node != NULL)
         node_close(i->node);
     quota_leave(i->options.shared_quota);

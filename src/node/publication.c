@@ -62,6 +62,17 @@ publish_accounts(struct publication *p, uint64_t index)
 }
 
 static void
+announce_accounts(struct publication *p, const struct staged_accounts *replaced)
+{
+    if (replaced == NULL)
+        return;
+    mutex_lock(&p->observer.lock);
+    if (p->observer.fn != NULL)
+        p->observer.fn(p->observer.arg);
+    mutex_unlock(&p->observer.lock);
+}
+
+static void
 release_accounts(struct staged_accounts *list)
 {
     for (struct staged_accounts *next; list != NULL; list = next) {
@@ -83,6 +94,7 @@ publication_stage(struct publication *p, uint64_t index, struct accounts *a)
     p->staged_rows += rows_of(a);
     replaced = publish_accounts(p, p->now.index);
     mutex_unlock(&p->lock);
+    announce_accounts(p, replaced);
     release_accounts(replaced);
 }
 
@@ -117,6 +129,7 @@ publication_init(struct publication *p, struct core *core,
     p->core = core;
     p->engine_work = engine_work;
     mutex_init(&p->lock);
+    mutex_init(&p->observer.lock);
     p->staged_tail = &p->staged;
     p->tail = &p->head;
     p->durable_tail = &p->durable;
@@ -130,6 +143,7 @@ publication_free(struct publication *p)
     accounts_unref(p->accounts);
     mem_free(p->late);
     buffer_free(&p->awaited);
+    mutex_destroy(&p->observer.lock);
     mutex_destroy(&p->lock);
 }
 
@@ -150,6 +164,7 @@ publication_replace(struct publication *p, struct published at, struct accounts 
     p->now = at;
     replaced = publish_accounts(p, UINT64_MAX);
     mutex_unlock(&p->lock);
+    announce_accounts(p, replaced);
     watch_hub_publish(p->core->hub, at.index, at.revision, at.compacted);
     release_accounts(replaced);
 }
@@ -516,6 +531,7 @@ publication_advance(struct publication *p, struct published to)
     if (compacted)
         mvcc_compact(p->core->mvcc, to.compacted);
     core_note_write(p->core);
+    announce_accounts(p, replaced);
     finish_all(p, released);
     release_accounts(replaced);
     if (hurry)

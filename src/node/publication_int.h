@@ -68,6 +68,11 @@ struct publication {
     _Atomic bool auth_enabled;                     /* [written with lock] */
     struct staged_accounts *staged, **staged_tail; /* [lock] in order of index */
     size_t staged_rows; /* [lock] users and roles in all of them */
+    struct {
+        struct mutex lock; /* held during the call; taken before publication.lock */
+        void (*fn)(void *arg);
+        void *arg;
+    } observer; /* see node_on_accounts() */
 };
 
 void publication_init(struct publication *p, struct core *core,

@@ -13,4 +13,10 @@
 /* -1 if it was never compacted. */
 int64_t node_compacted_revision(struct node *n);
 
+/*
+ * fn runs after new accounts were published, and before their change is acknowledged.  It may
+ * call node_accounts(), and must not block.  NULL unregisters it, and waits for a running call.
+ */
+void node_on_accounts(struct node *n, void (*fn)(void *arg), void *arg);
+
 #endif

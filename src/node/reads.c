@@ -366,6 +366,17 @@ node_accounts(struct node *n)
     return publication_accounts(&n->publication);
 }
 
+void
+node_on_accounts(struct node *n, void (*fn)(void *arg), void *arg)
+{
+    struct publication *p = &n->publication;
+
+    mutex_lock(&p->observer.lock);
+    p->observer.fn = fn;
+    p->observer.arg = arg;
+    mutex_unlock(&p->observer.lock);
+}
+
 uint64_t
 node_accounts_serial(const struct node *n)
 {

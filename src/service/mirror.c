@@ -66,7 +66,7 @@ enum etcd_error
 service_mirror_permit(struct service_request *r)
 {
     if (r->caller != NULL && r->op != SERVICE_AUTHENTICATE &&
-        r->permitted_by != node_accounts_serial(r->service->node))
+        r->permitted_by != service_accounts_serial(r->service))
         r->node.error = service_permit(r->service, r);
     return r->node.error;
 }

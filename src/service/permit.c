@@ -593,7 +593,7 @@ describe_account(const struct inquiry *q, struct usage_account *account)
     bool is_privileged = has(q, T4_ACCESS_ADMIN, NOTHING, NOTHING);
 
     mutex_lock(&s->describing);
-    if (serial >= usage_stamp(account) || serial == node_accounts_serial(s->node)) {
+    if (serial >= usage_stamp(account) || serial == service_accounts_serial(s)) {
         usage_set_privileged(account, is_privileged);
         service_apply_quotas(account, q->accounts, q->user);
         usage_set_stamp(account, serial);
@@ -686,7 +686,7 @@ static enum etcd_error
 decide_as_published(struct service *s, struct service_request *r, bool again)
 {
     struct inquiry q = {.service = s,
-                        .accounts = node_accounts(s->node),
+                        .accounts = service_current_accounts(s),
                         .running = again || r->running,
                         .arriving = !again,
                         .rechecks_watch = again && r->op == SERVICE_WATCH};
@@ -725,7 +725,7 @@ service_permit(struct service *s, struct service_request *r)
     r->node.origin.user = NOTHING;
     if (!r->caller->is_gateway)
         r->node.origin.certified = slice_str(r->caller->peer->common_name);
-    r->permitted_by = node_accounts_serial(s->node);
+    r->permitted_by = service_accounts_serial(s);
     if (s->options.is_guest && is_for_host(r)) /* even if authentication is off */
         return ETCD_PERMISSION_DENIED;
     if (service_check_connected(s, r) != ETCD_OK)
@@ -768,7 +768,7 @@ service_permit_after_read(struct service_request *r)
 {
     if (service_check_connected(r->service, r) != ETCD_OK)
         return ETCD_DISCONNECTED;
-    if (r->caller == NULL || r->permitted_by == node_accounts_serial(r->service->node))
+    if (r->caller == NULL || r->permitted_by == service_accounts_serial(r->service))
         return ETCD_OK;
     return decide_as_published(r->service, r, true);
 }
@@ -783,7 +783,7 @@ enum etcd_error
 service_permit_and_hold(struct service_request *r, struct accounts **held)
 {
     struct inquiry q = {.service = r->service,
-                        .accounts = node_accounts(r->service->node),
+                        .accounts = service_current_accounts(r->service),
                         .running = true};
 
     *held = q.accounts;
@@ -792,16 +792,13 @@ service_permit_and_hold(struct service_request *r, struct accounts **held)
     return r->caller != NULL ? decide(&q, r) : ETCD_OK;
 }
 
-enum etcd_error
-service_permit_in_log(struct node_request *node, struct evaluation *e)
+static enum etcd_error
+permit_at(struct service_request *r, struct evaluation *e, struct accounts *accounts)
 {
-    struct service_request *r = container_of(node, struct service_request, node);
-    struct accounts *accounts = node_evaluated_accounts(e);
-
     if (service_check_connected(r->service, r) != ETCD_OK)
         return ETCD_DISCONNECTED;
     if (r->caller == NULL ||
-        (r->permitted_by == accounts_serial(accounts) && !node->admit_reads_leases))
+        (r->permitted_by == accounts_serial(accounts) && !r->node.admit_reads_leases))
         return ETCD_OK;
     return decide(&(struct inquiry){.service = r->service,
                                     .accounts = accounts,
@@ -809,6 +806,23 @@ service_permit_in_log(struct node_request *node, struct evaluation *e)
                                     .running = true,
                                     .outdated = r->outdated},
                   r);
+}
+
+enum etcd_error
+service_permit_in_log(struct node_request *node, struct evaluation *e)
+{
+    struct service_request *r = container_of(node, struct service_request, node);
+    struct accounts *accounts = node_evaluated_accounts(e);
+    enum etcd_error error;
+
+    if (r->service->heritage == NULL)
+        return permit_at(r, e, accounts);
+    accounts = heritage_apply(r->service->heritage, accounts);
+    error = permit_at(r, e, accounts);
+    /* A trigger must see the roles that remain, and they must outlive a parent's change. */
+    accounts_unref(r->service->admitted);
+    r->service->admitted = accounts;
+    return error;
 }
 
 /* --- questions about permission ----------------------------------------------------- */
@@ -821,7 +835,7 @@ service_account_of(struct service *s, const struct caller *c)
 
     if (c == NULL || !node_auth_is_enabled(s->node))
         return account;
-    q.accounts = node_accounts(s->node);
+    q.accounts = service_current_accounts(s);
     if (identify(&q, c) == ETCD_OK && q.user != NULL)
         account = account_of_user(&q, c);
     accounts_unref(q.accounts);
@@ -833,7 +847,7 @@ service_may_access(const struct service_request *r, uint32_t access, struct t4_s
                    struct t4_slice range_end)
 {
     struct inquiry q = {.service = r->service,
-                        .accounts = node_accounts(r->service->node),
+                        .accounts = service_current_accounts(r->service),
                         .running = true};
     bool may = identify(&q, r->caller) == ETCD_OK && has(&q, access, key, range_end);
 
@@ -845,7 +859,7 @@ bool
 service_caller_has_role(struct service *s, const struct caller *c, uint32_t roles)
 {
     struct inquiry q = {
-        .service = s, .accounts = node_accounts(s->node), .running = true};
+        .service = s, .accounts = service_current_accounts(s), .running = true};
     bool has_role = c == NULL || !accounts_state(q.accounts)->enabled ||
                     (identify(&q, c) == ETCD_OK && need_role(&q, roles) == ETCD_OK);
 
@@ -857,7 +871,7 @@ void
 service_identify(struct service_request *r)
 {
     struct inquiry q = {.service = r->service,
-                        .accounts = node_accounts(r->service->node),
+                        .accounts = service_current_accounts(r->service),
                         .running = true};
     bool enabled = accounts_state(q.accounts)->enabled;
     enum etcd_error error = enabled ? decide(&q, r) : ETCD_OK;
@@ -918,8 +932,11 @@ static void
 describe_caller(struct node_request *node, struct evaluation *e, struct t4_caller *out)
 {
     struct service_request *r = container_of(node, struct service_request, node);
-    const struct auth_user *user = user_of(
-        r, e != NULL ? node_evaluated_accounts(e) : r->script.accounts, out->user);
+    const struct accounts *a = e == NULL ? r->script.accounts
+                               : r->service->admitted != NULL
+                                   ? r->service->admitted
+                                   : node_evaluated_accounts(e);
+    const struct auth_user *user = user_of(r, a, out->user);
 
     out->address = slice_str(r->caller->peer->host);
     out->method = slice_str(r->op == SERVICE_SCRIPT ? "Call" : service_op_name(r->op));

@@ -67,7 +67,7 @@ write_limit(struct service *s, const struct quota *q, enum quota_limit which,
 enum etcd_error
 service_quotas_write(struct service_request *r)
 {
-    struct accounts *a = node_accounts(r->service->node);
+    struct accounts *a = service_current_accounts(r->service);
     enum etcd_error error = ETCD_OK;
     struct response_header header;
 

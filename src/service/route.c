@@ -296,7 +296,7 @@ accounts_are_current(struct leadership_wait *w, bool current)
     enum etcd_error refusal = current ? r->node.error : ETCD_NO_LEADER;
 
     if (current && refusal != ETCD_OK &&
-        r->permitted_by != node_accounts_serial(r->service->node))
+        r->permitted_by != service_accounts_serial(r->service))
         refusal = service_permit(r->service, r);
     admit(r->service->router, r, refusal, current);
 }

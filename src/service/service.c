@@ -89,6 +89,7 @@ service_new(const struct service_options *o)
     s->slow = slow_log_new();
     s->traffic = traffic_new();
     start_auth(s);
+    service_heritage_init(s);
     if (o->audit != NULL && !o->is_guest)
         audit_file_report_to(o->audit, s->metrics);
     service_travel_init(s);
@@ -113,6 +114,7 @@ service_free(struct service *s)
     workers_drain(node_workers(s->node)); /* a job may go on after its answer */
     service_travel_free(s);
     password_queue_free(s->passwords);
+    service_heritage_free(s);
     tokens_free(s->tokens);
     trial_free(s->trial);
     route_free(s->router);

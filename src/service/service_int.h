@@ -23,6 +23,7 @@
 #include "base/env/thread.h"
 #include "base/usage/overload.h"
 #include "format/servers.h"
+#include "service/heritage.h"
 #include "service/service.h"
 
 #define USER_HINTS 4096u
@@ -40,6 +41,12 @@ struct service {
     struct password_queue *passwords;
     const _Atomic bool *requires_auth; /* or NULL */
     struct trial *trial;               /* NULL without --auth-trial */
+    struct heritage *heritage;         /* only for a branch that has inherited users */
+    struct accounts *admitted; /* [commit role] with it: those of the last admit() */
+    struct {
+        struct mutex lock;
+        struct heritage *first; /* [lock] those of all guests; only a host has any */
+    } heirs;
 
     struct {
         struct mutex lock;
@@ -110,6 +117,20 @@ enum etcd_error service_pin_rights(struct service_request *r);
 extern const struct node_guard service_guard;
 /* Logs a failure of the auth plugin, and returns the client's error. */
 enum etcd_error service_plugin_failed(const struct error *error);
+
+/* heritage.c */
+void service_heritage_init(struct service *s);
+void service_heritage_free(struct service *s);
+/* Returns a reference to what remains of the branch's own accounts. */
+struct accounts *heritage_apply(struct heritage *h, struct accounts *own);
+uint64_t heritage_serial(struct service *s);
+
+/* Of service_current_accounts(). */
+static inline uint64_t
+service_accounts_serial(struct service *s)
+{
+    return s->heritage == NULL ? node_accounts_serial(s->node) : heritage_serial(s);
+}
 
 /* usage.c.  The accounts stay valid as long as the caller. */
 struct usage_account *service_address_account(const struct service *s,

@@ -320,7 +320,7 @@ absent_may_access(void *arg, uint32_t access, struct t4_slice key,
                   struct t4_slice range_end)
 {
     const struct absent_caller *a = arg;
-    struct accounts *accounts = node_accounts(a->service->node);
+    struct accounts *accounts = service_current_accounts(a->service);
     const struct auth_user *user = absent_user(a, accounts);
     struct auth_permission wanted = {
         access == T4_ACCESS_READ ? PERMISSION_READ : PERMISSION_WRITE, key, range_end};

@@ -98,7 +98,7 @@ queue_password(struct service_request *r,
 static enum etcd_error
 issue_token(struct service_request *r, const struct auth_user *checked)
 {
-    struct accounts *a = node_accounts(r->service->node);
+    struct accounts *a = service_current_accounts(r->service);
     const struct auth_user *user = accounts_user(a, accounts_find_user(a, checked->name));
     enum etcd_error error = ETCD_AUTH_FAILED;
     struct response_header header;
@@ -143,7 +143,7 @@ log_in(struct password_job *job, enum etcd_error error)
     struct service *s = r->service;
 
     if (error == ETCD_OK) {
-        struct accounts *a = node_accounts(s->node);
+        struct accounts *a = service_current_accounts(s);
         const struct auth_user *user =
             accounts_user(a, accounts_find_user(a, r->node.accounts.user));
 
@@ -213,11 +213,30 @@ service_check_accounts(const struct service *s, const struct service_request *r)
                : ETCD_OK;
 }
 
+/* A branch's log still has what its parent has taken away. */
+static void
+answer_without_losses(struct service_request *r)
+{
+    struct accounts *a = service_current_accounts(r->service);
+    struct response_header header;
+
+    chain_free(&r->node.response);
+    service_begin_answer(r, &header);
+    r->node.error = accounts_evaluate(a, &r->node.accounts, node_env(r->service->node),
+                                      &r->node.response, &(struct auth_records){0});
+    if (r->node.error != ETCD_OK)
+        chain_free(&r->node.response);
+    accounts_unref(a);
+}
+
 static void
 logged(struct node_request *node)
 {
     struct service_request *r = container_of(node, struct service_request, node);
 
+    if (r->service->heritage != NULL && node->error == ETCD_OK &&
+        node->accounts.op < ACCOUNTS_QUOTA_LIST)
+        answer_without_losses(r);
     buffer_free(&r->auth.hash);
     service_finish(r);
 }

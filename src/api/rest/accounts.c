@@ -10,6 +10,7 @@
 #include "api/rest/route.h"
 #include "base/memory.h"
 #include "pb/etcd/rpc.pb-c.h"
+#include "service/heritage.h"
 
 #define PERMISSION_NAMES "read|write|readwrite|call"
 
@@ -37,7 +38,7 @@ read_accounts(struct rest_call *c, const char *name, const ProtobufCMessage *req
     c->origin.user = owned_copy(c->memory, c->origin.user);
     accounts_unref(c->identity.accounts);
     c->identity =
-        (struct service_identity){.accounts = node_accounts(service_node(c->service))};
+        (struct service_identity){.accounts = service_current_accounts(c->service)};
     return c->identity.accounts;
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/hash.h"
 #include "base/memory.h"
+#include "data/accounts/inherit.h"
 
 #define ROLE_SET_BUCKETS 256u
 
@@ -21,8 +22,9 @@ struct account {
     struct auth_role role;
     uint64_t revoked_ms;
     struct quota quota;
-    size_t size;     /* of the record's key and value */
-    uint8_t bytes[]; /* both; all slices point into them */
+    struct account *source[2]; /* if it is derived: those that have its bytes; or NULL */
+    size_t size;               /* of the record's key and value */
+    uint8_t bytes[];           /* both; all slices point into them */
 };
 
 struct row {
@@ -60,8 +62,10 @@ static _Atomic uint64_t last_serial;
 static void
 account_unref(struct account *account)
 {
-    if (--account->references > 0)
+    if (account == NULL || --account->references > 0)
         return;
+    account_unref(account->source[0]);
+    account_unref(account->source[1]);
     mem_free(account->user.roles);
     mem_free(account->role.permissions);
     mem_free(account);
@@ -355,6 +359,185 @@ auth_range_is_valid(const struct auth_permission *p)
     return p->key.len > 0 &&
            (p->range_end.len == 0 || slice_equal(p->range_end, slice_of("", 1)) ||
             slice_compare(p->key, p->range_end) < 0);
+}
+
+/* --- inheritance -------------------------------------------------------------------- */
+
+static struct account *
+account_named(const struct table *t, struct t4_slice name)
+{
+    size_t i = table_find(t, name);
+
+    return i != ACCOUNT_NONE ? t->row[i].account : NULL;
+}
+
+/* Usually nothing was taken away, and then the result is `own` itself. */
+static struct accounts *
+edit(struct accounts **result)
+{
+    return *result = make_private(*result);
+}
+
+static struct account *
+derive(struct account *own, struct account *parent)
+{
+    struct account *d = mem_zalloc(sizeof *d);
+
+    d->references = 1;
+    d->name = own->name;
+    d->size = own->size;
+    d->source[0] = own;
+    d->source[1] = parent;
+    own->references++;
+    parent->references++;
+    return d;
+}
+
+/*
+ * Auth revisions of different databases cannot be compared.  So a parent's change counts in the
+ * upper half, which puts it above every token that was issued here before.
+ */
+static uint64_t
+raised_by_parent(uint64_t own, uint64_t parents)
+{
+    return own + (((parents >> 32) + (parents & UINT32_MAX) + 1) << 32);
+}
+
+static void
+inherit_user(struct accounts **result, struct account *own, const struct auth_user *then,
+             struct account *parent)
+{
+    const struct auth_user *now = &parent->user;
+    struct auth_user user = own->user;
+    struct account *derived;
+
+    user.roles = mem_alloc((own->user.n_roles + 1) * sizeof *user.roles);
+    user.n_roles = 0;
+    for (size_t i = 0; i < own->user.n_roles; i++)
+        if (!auth_user_has_role(then, own->user.roles[i]) ||
+            auth_user_has_role(now, own->user.roles[i]))
+            user.roles[user.n_roles++] = own->user.roles[i];
+    if (now->tokens_since != then->tokens_since ||
+        !slice_equal(now->password_hash, then->password_hash)) {
+        user.tokens_since = raised_by_parent(user.tokens_since, now->tokens_since);
+        if (slice_equal(user.password_hash, then->password_hash)) {
+            user.password_hash = now->password_hash;
+            user.no_password = now->no_password;
+        }
+    } else if (user.n_roles == own->user.n_roles) {
+        mem_free(user.roles);
+        return;
+    }
+    derived = derive(own, parent);
+    derived->user = user;
+    table_put(&edit(result)->users, derived);
+}
+
+enum { MAY_READ = 1, MAY_WRITE = 2, MAY_CALL = 4 };
+
+static unsigned
+access_of(const struct auth_permission *p)
+{
+    switch (p->type) {
+    case PERMISSION_READ: return MAY_READ;
+    case PERMISSION_WRITE: return MAY_WRITE;
+    case PERMISSION_READWRITE: return MAY_READ | MAY_WRITE;
+    case PERMISSION_CALL: return MAY_CALL;
+    default: return 0;
+    }
+}
+
+/* What the role allows by permissions with exactly that range. */
+static unsigned
+access_in(const struct auth_role *role, const struct auth_permission *range)
+{
+    size_t low = 0, high = role->n_permissions;
+    unsigned access = 0;
+
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+
+        if (slice_compare(role->permissions[middle].key, range->key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    for (;
+         low < role->n_permissions && slice_equal(role->permissions[low].key, range->key);
+         low++)
+        if (slice_equal(role->permissions[low].range_end, range->range_end))
+            access |= access_of(&role->permissions[low]);
+    return access;
+}
+
+static void
+inherit_role(struct accounts **result, struct account *own, const struct auth_role *then,
+             struct account *parent)
+{
+    struct auth_role role = {.name = own->name};
+    struct account *derived;
+    bool has_lost = false;
+
+    role.permissions =
+        mem_alloc((own->role.n_permissions + 1) * sizeof *role.permissions);
+    for (size_t i = 0; i < own->role.n_permissions; i++) {
+        struct auth_permission p = own->role.permissions[i];
+        unsigned lost =
+            access_of(&p) & access_in(then, &p) & ~access_in(&parent->role, &p);
+        unsigned left = access_of(&p) & ~lost;
+
+        has_lost |= lost != 0;
+        if (lost != 0)
+            p.type = left == MAY_READ ? PERMISSION_READ : PERMISSION_WRITE;
+        if (lost == 0 || left != 0)
+            role.permissions[role.n_permissions++] = p;
+    }
+    if (!has_lost) {
+        mem_free(role.permissions);
+        return;
+    }
+    derived = derive(own, parent);
+    derived->role = role;
+    table_put(&edit(result)->roles, derived);
+}
+
+struct accounts *
+accounts_inherit(struct accounts *own, const struct accounts *at_fork,
+                 const struct accounts *parent)
+{
+    struct accounts *result = accounts_ref(own);
+
+    if (at_fork == NULL)
+        at_fork = own;
+    for (size_t i = 0; i < own->users.n; i++) {
+        struct account *user = own->users.row[i].account;
+        struct account *then = account_named(&at_fork->users, user->name);
+        struct account *now = account_named(&parent->users, user->name);
+
+        if (then != NULL && now == NULL)
+            table_remove(&edit(&result)->users, user->name);
+        else if (then != NULL)
+            inherit_user(&result, user, &then->user, now);
+    }
+    for (size_t i = 0; i < own->roles.n; i++) {
+        struct account *role = own->roles.row[i].account;
+        struct account *then = account_named(&at_fork->roles, role->name);
+        struct account *now = account_named(&parent->roles, role->name);
+
+        if (then != NULL && now == NULL)
+            table_remove(&edit(&result)->roles, role->name);
+        else if (then != NULL)
+            inherit_role(&result, role, &then->role, now);
+    }
+    for (size_t i = 0; i < parent->revocations.n; i++) {
+        struct account *revocation = parent->revocations.row[i].account;
+
+        if (revocation->revoked_ms > accounts_revoked_ms(own, revocation->name)) {
+            revocation->references++;
+            table_put(&edit(&result)->revocations, revocation);
+        }
+    }
+    return result;
 }
 
 /* --- quotas ------------------------------------------------------------------------- */

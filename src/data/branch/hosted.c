@@ -9,7 +9,9 @@
 
 #include "base/assert.h"
 #include "base/hints.h"
+#include "data/accounts/accounts.h"
 #include "data/branch/branch_int.h"
+#include "data/branch/users.h"
 #include "format/removals.h"
 #include "format/servers.h"
 
@@ -254,24 +256,70 @@ branch_read_mark(const struct branch_options *o, struct branch_folder folder,
     return status;
 }
 
-t4_status
-branch_has_auth(const struct branch_options *o, bool *has_auth, struct error *error)
+/* --- users -------------------------------------------------------------------------- */
+
+static t4_status
+read_accounts(const struct branch_options *o, const struct history_moment *when,
+              struct accounts **out, struct error *error)
 {
-    struct moment present = {0};
-    struct auth_state state;
+    struct moment m = {0};
     struct database d;
     t4_status status;
 
+    *out = accounts_new();
     database_at(o, object_folder(o->store), &d);
     status = database_read(&d, error);
-    if (status == T4_OK) {
-        struct history_options source = {.env = o->env, .log = d.log};
+    if (status == T4_OK)
+        status = moment_open(&m, &(struct history_options){.env = o->env, .log = d.log},
+                             when, error);
+    for (size_t i = 0; status == T4_OK && i < m.system.n; i++) {
+        const struct system_record *r = &m.system.at[i];
 
-        status = moment_open(&present, &source, &(struct history_moment){0}, error);
+        if (accounts_is_key(r->key) && !accounts_apply(out, r->key, &r->value))
+            status =
+                error_set(error, T4_E_CORRUPT, "a record of a user or role is damaged");
     }
-    *has_auth =
-        status != T4_OK || (records_auth_state(&present.system, &state) && state.enabled);
-    moment_close(&present);
+    moment_close(&m);
     database_close(&d);
+    if (status != T4_OK) {
+        accounts_unref(*out);
+        *out = NULL;
+    }
+    return status;
+}
+
+t4_status
+branch_read_accounts(const struct branch_options *o, struct accounts **out,
+                     struct error *error)
+{
+    return read_accounts(o, &(struct history_moment){0}, out, error);
+}
+
+t4_status
+branch_read_inherited(const struct branch_options *o, struct accounts **out,
+                      struct error *error)
+{
+    struct checkpoint_name first;
+    t4_status status = branch_base(o, &first, error);
+
+    *out = NULL;
+    if (status == T4_OK)
+        status = read_accounts(o, &(struct history_moment){.kept = &first}, out, error);
+    /* A fork adds one to the auth revision, which is above 1 unless the users were reset. */
+    if (status == T4_OK && accounts_state(*out)->revision == 2) {
+        accounts_apply(out, slice_str(ACCOUNTS_USER_PREFIX "root"), NULL);
+        accounts_apply(out, slice_str(ACCOUNTS_ROLE_PREFIX "root"), NULL);
+    }
+    return status;
+}
+
+t4_status
+branch_has_auth(const struct branch_options *o, bool *has_auth, struct error *error)
+{
+    struct accounts *a;
+    t4_status status = branch_read_accounts(o, &a, error);
+
+    *has_auth = status != T4_OK || accounts_state(a)->enabled;
+    accounts_unref(a);
     return status;
 }

@@ -12,6 +12,17 @@
 /* Makes root the only user, and turns authentication on.  With no hash it has no password. */
 void branch_first_users(struct system_records *s, struct env *env,
                         struct t4_slice root_hash);
+struct accounts;
+struct branch_options;
+/* Reads the newest accounts of o->store.  Release them with accounts_unref(). */
+t4_status branch_read_accounts(const struct branch_options *o, struct accounts **out,
+                               struct error *error);
+/*
+ * The same for those that the branch took from its parent.  After a fork that reset the users,
+ * that is only the state of authentication.
+ */
+t4_status branch_read_inherited(const struct branch_options *o, struct accounts **out,
+                                struct error *error);
 /* Gives every lease its full time, also those that rest in a branch. */
 void branch_run_leases(struct system_records *s);
 

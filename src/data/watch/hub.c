@@ -20,6 +20,7 @@
  */
 #include "base/memory.h"
 #include "base/shortage.h"
+#include "data/watch/recheck.h"
 #include "data/watch/watch_int.h"
 
 #define NEVER UINT64_MAX
@@ -431,6 +432,13 @@ void
 watch_hub_ask_guards(struct watch_hub *h)
 {
     atomic_store(&h->ask_guards, true);
+}
+
+void
+watch_hub_recheck(struct watch_hub *h)
+{
+    watch_hub_ask_guards(h);
+    watch_hub_wake(h);
 }
 
 void
