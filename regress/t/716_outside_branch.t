@@ -158,7 +158,7 @@ def secrets():
         authtest.enable(main)
         main.stop()
         said = must(stores.run("prod", "branch", "fork", "users", "--into=" + stores.url("users")))
-        TAP.ok("keep it away from the parent's client port" in said, "with users, it warns that the job could forge a token", said)
+        TAP.ok("tokens" not in said, "nor has one with users, because the job gets no key that signs tokens", said)
         os.rename(stores.folder / "prod", stores.folder / "moved")
         job = stores.start("ci", f"--parent-store=file://{stores.folder}/moved")
         TAP.equal(everything(job.client), forked, "the new URL of a sealed parent needs no seal+")

@@ -5,7 +5,10 @@
  *
  * The MAC is HMAC-SHA-256 with the token key of the accounts.  It also covers the
  * database's id and the user's password hash, which the token does not contain.  So no
- * list of revoked tokens is needed: a new password or a new key breaks the signature.
+ * list of revoked tokens is needed: a new password or a new key breaks the MAC.
+ *
+ * Every copy of the data has that key.  So from data format 7 on, a token also needs the signature
+ * of a server (server_key.h).
  *
  * SPDX-License-Identifier: Apache-2.0
  */

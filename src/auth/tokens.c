@@ -7,7 +7,8 @@
  * least recently used one, so that nobody can end the sessions of others.
  *
  * A guest that closes leaves its sessions in a second cache of its host, so that they outlast
- * its sleep.  That cache only supplies the expiry of a token that the guest has verified again.
+ * its sleep.  That cache only vouches for the signature, and supplies the expiry.  The guest
+ * checks the MAC again.
  *
  * Lock: tokens.lock is a leaf.  Signatures are checked without it.
  *
@@ -19,6 +20,7 @@
 #include <sys/queue.h>
 #include <time.h>
 
+#include "auth/server_key.h"
 #include "base/env/pages.h"
 #include "base/env/thread.h"
 #include "base/hash_table.h"
@@ -35,8 +37,9 @@ struct verified {
     TAILQ_ENTRY(verified) by_use;
     uint32_t owner; /* in the tally */
     uint64_t revision, expires_ms, issued_ms;
-    bool is_void;    /* by a revocation in the same accounts as `user` */
-    uint64_t serial; /* of the accounts that `user` belongs to */
+    bool is_void;     /* by a revocation in the same accounts as `user` */
+    bool is_unsigned; /* a simple token without a server's signature */
+    uint64_t serial;  /* of the accounts that `user` belongs to */
     size_t user;
     struct foreign_identity *foreign; /* NULL: a local user */
     size_t size;                      /* including the identity */
@@ -50,7 +53,10 @@ struct tokens {
     char *database;
     const char *guest;     /* its name, if the database is one */
     struct tokens *parked; /* [lock to set] the host owns it; its "users" are guests */
-    const struct tokens *host; /* or itself */
+    struct tokens *host;   /* or itself */
+    struct server_key key; /* only the host's is used */
+    bool (*requires_signatures)(void *arg); /* may be NULL */
+    void *arg;
     _Atomic uint64_t salt;
     size_t max_bytes;
     token_clock *now_ms;
@@ -162,6 +168,8 @@ find_or_add(struct tokens *t, struct t4_slice token, const struct token_claims *
         t->format->is_session || foreign != NULL ? UINT64_MAX : claims->revision;
     v->expires_ms = claims->expires_ms;
     v->issued_ms = claims->issued_ms;
+    v->is_unsigned =
+        t->format->is_session && token_without_signature(token).len == token.len;
     v->token = slice_of(v->bytes, token.len);
     v->name = slice_of(v->bytes + token.len, claims->user.len);
     memcpy(v->bytes, token.data, token.len);
@@ -209,15 +217,42 @@ park_session(const struct tokens *t, const struct verified *v)
     buffer_free(&claims.user);
 }
 
-static void
+static bool
 resume_session(struct tokens *parked, struct t4_slice token, struct token_claims *claims)
 {
-    const struct verified *v;
+    const struct verified *v = NULL;
 
     mutex_lock(&parked->lock);
     if (parked->bytes > 0 && (v = find(parked, token)) != NULL)
         claims->expires_ms = v->expires_ms;
     mutex_unlock(&parked->lock);
+    return v != NULL;
+}
+
+static bool
+requires_signatures(const struct tokens *t)
+{
+    return t->format->is_session && t->requires_signatures != NULL &&
+           t->requires_signatures(t->arg);
+}
+
+/*
+ * The MAC comes first, so that a stranger cannot make us check signatures.  A session's signature
+ * is checked only once, because use may extend it beyond the life of that key.
+ */
+static bool
+read_token(struct tokens *t, const struct token_scope *scope, struct t4_slice token,
+           bool is_known, struct token_claims *claims)
+{
+    struct t4_slice text = t->format->is_session ? token_without_signature(token) : token;
+
+    if (!t->format->read(t->format, scope, text, claims))
+        return false;
+    is_known |= t->guest != NULL && resume_session(t->parked, token, claims);
+    if (text.len == token.len)
+        return !requires_signatures(t);
+    return is_known ||
+           server_key_verify(&t->host->key, scope->accounts, token, claims->expires_ms);
 }
 
 /* Returns NULL if the token is not valid.  May release the lock for a while. */
@@ -227,8 +262,9 @@ verify(struct tokens *t, const struct token_scope *scope, struct t4_slice token)
     uint64_t serial = accounts_serial(scope->accounts);
     struct verified *v = find(t, token);
 
-    if (v != NULL && v->foreign != NULL &&
-        !verifiers_still_accept(t->verifiers, v->foreign)) {
+    if (v != NULL &&
+        (v->foreign != NULL ? !verifiers_still_accept(t->verifiers, v->foreign)
+                            : v->is_unsigned && requires_signatures(t))) {
         evict(t, v);
         v = NULL;
     }
@@ -240,9 +276,7 @@ verify(struct tokens *t, const struct token_scope *scope, struct t4_slice token)
         bool good;
 
         mutex_unlock(&t->lock);
-        good = t->format->read(t->format, scope, token, &claims);
-        if (good && t->guest != NULL)
-            resume_session(t->parked, token, &claims);
+        good = read_token(t, scope, token, v != NULL, &claims);
         if (!good && t->verifiers != NULL)
             foreign = verifiers_ask(t->verifiers, token, t->guest);
         if (foreign != NULL) {
@@ -296,6 +330,7 @@ tokens_new(const struct token_format *format, const char *database, token_clock 
     t->max_bytes = CACHE_BYTES;
     env->random(env->state, &t->seed, sizeof t->seed);
     mutex_init(&t->lock);
+    server_key_init(&t->key);
     for (uint32_t i = 0; i < TALLY_OWNERS; i++)
         TAILQ_INIT(&t->by_use[i]);
     return t;
@@ -329,6 +364,22 @@ tokens_set_salt(struct tokens *t, uint64_t salt)
 }
 
 void
+tokens_require_signatures(struct tokens *t, bool (*is_required)(void *arg), void *arg)
+{
+    t->requires_signatures = is_required;
+    t->arg = arg;
+}
+
+bool
+tokens_find_unlisted_signer(struct tokens *t, const struct accounts *a,
+                            struct token_signer *out)
+{
+    return requires_signatures(t) && server_key_public(&t->host->key, out) &&
+           !accounts_find_signer(a, slice_of(out->key, sizeof out->key),
+                                 &(struct token_signer){0});
+}
+
+void
 tokens_free(struct tokens *t)
 {
     if (t->guest == NULL)
@@ -344,6 +395,7 @@ tokens_free(struct tokens *t)
                 park_session(t, v);
             evict(t, v);
         }
+    server_key_destroy(&t->key);
     mutex_destroy(&t->lock);
     hash_table_free(&t->cache, NULL);
     mem_free(t->database);
@@ -365,10 +417,14 @@ tokens_issue(struct tokens *t, const struct accounts *a, struct t4_slice user,
     struct token_claims claims = {.revision =
                                       revision_for(a, accounts_find_user(a, user)),
                                   .expires_ms = scope.now_ms + t->format->ttl_ms};
+    size_t from = out->len;
     enum etcd_error error;
 
     buffer_append_slice(&claims.user, user);
     error = t->format->make(t->format, &scope, &claims, out);
+    if (error == ETCD_OK && requires_signatures(t) &&
+        !server_key_sign(&t->host->key, claims.expires_ms, out, from))
+        error = ETCD_AUTH_UNAVAILABLE;
     buffer_free(&claims.user);
     return error;
 }

@@ -28,6 +28,16 @@ void tokens_accept_foreign(struct tokens *t, const struct auth_layer *stack, siz
 void tokens_make_guest(struct tokens *t, struct tokens *host, const char *name);
 /* Also for its guests; see struct token_scope. */
 void tokens_set_salt(struct tokens *t, uint64_t salt);
+/*
+ * While is_required(arg), simple tokens get the server's signature, and those without one are
+ * refused.  Once true, it must stay so.  Call it once, before the first token.
+ */
+void tokens_require_signatures(struct tokens *t, bool (*is_required)(void *arg),
+                               void *arg);
+/* True if this server signs with a key that the accounts lack.  Then *out is that key. */
+struct token_signer;
+bool tokens_find_unlisted_signer(struct tokens *t, const struct accounts *a,
+                                 struct token_signer *out);
 void tokens_free(struct tokens *t);
 
 /* Appends a token for a user of these accounts. */

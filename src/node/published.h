@@ -10,6 +10,7 @@
 
 #include "node/node.h"
 
+bool node_has_format(const struct node *n, uint32_t data_format); /* or a newer one */
 /* -1 if it was never compacted. */
 int64_t node_compacted_revision(struct node *n);
 

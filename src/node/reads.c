@@ -352,6 +352,12 @@ node_when_proven(struct node *n, struct leadership_wait *w)
     return n->core.leadership != NULL && leadership_when_proven(n->core.leadership, w);
 }
 
+bool
+node_has_format(const struct node *n, uint32_t data_format)
+{
+    return n->core.identity.format >= data_format;
+}
+
 int64_t
 node_compacted_revision(struct node *n)
 {

@@ -20,6 +20,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "data/accounts/signers.h"
 #include "data/mvcc/sweep.h"
 #include "data/script/receipt.h"
 #include "format/merges.h"
@@ -709,7 +710,8 @@ look_for_doubts(void *recovered, uint64_t index, struct t4_slice bytes,
     for (uint32_t i = 0; i < head.mutations && entry_next(&r, &m); i++) {
         if (m.space != SPACE_SYSTEM)
             continue;
-        found->accounts_in_doubt |= accounts_is_key(m.key);
+        found->accounts_in_doubt |= accounts_is_key(m.key) &&
+                                    !slice_equal(m.key, slice_str(ACCOUNTS_SIGNERS_KEY));
         found->history_in_doubt |= slice_equal(m.key, slice_str(COMPACTED_KEY));
     }
     return T4_OK;

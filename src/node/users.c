@@ -6,6 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "data/accounts/signers.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
 
@@ -54,6 +55,9 @@ users_evaluate(struct evaluation *e, struct node_request *r)
     wire_header_field(&r->response, PB_HEADER, &header);
     error = accounts_evaluate(e->accounts, &r->accounts, e->core->options.env,
                               &r->response, &records);
+    if (accounts_request_adds_signer(&r->accounts) &&
+        e->core->identity.format < DATA_FORMAT_SIGNERS)
+        error = ETCD_FORMAT_TOO_OLD;
     if (error == ETCD_OK && records.n > 0 && r->accounts.quota != NULL)
         error = log_quota(e, r->accounts.quota, &records);
     else if (error == ETCD_OK && records.n > 0)

@@ -66,6 +66,7 @@ start_auth(struct service *s)
         tokens_make_guest(s->tokens, o->host->tokens, o->database);
     else
         tokens_accept_foreign(s->tokens, o->auth_stack, o->n_auth_stack);
+    service_signing_init(s);
     s->passwords = password_queue_new((uint32_t)o->auth.threads, seed);
     password_queue_work_for(s->passwords, s->clients);
     s->trial = o->auth.trial ? trial_new(env) : NULL;
@@ -110,6 +111,8 @@ service_free(struct service *s)
 {
     if (s == NULL)
         return;
+    password_queue_stop(s->passwords);
+    service_signing_free(s);
     workers_drain(node_disk_workers(s->node));
     workers_drain(node_workers(s->node)); /* a job may go on after its answer */
     service_travel_free(s);

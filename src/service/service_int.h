@@ -39,6 +39,11 @@ struct service {
     struct tokens *tokens;
     _Atomic uint32_t user_hint[USER_HINTS]; /* by hash of the name; may be wrong */
     struct password_queue *passwords;
+    struct {
+        struct mutex lock; /* a leaf */
+        struct condition ended;
+        uint64_t until_ns; /* [lock] logins wait for the write; 0: none is under way */
+    } signing;
     const _Atomic bool *requires_auth; /* or NULL */
     struct trial *trial;               /* NULL without --auth-trial */
     struct heritage *heritage;         /* only for a branch that has inherited users */
@@ -117,6 +122,12 @@ enum etcd_error service_pin_rights(struct service_request *r);
 extern const struct node_guard service_guard;
 /* Logs a failure of the auth plugin, and returns the client's error. */
 enum etcd_error service_plugin_failed(const struct error *error);
+
+/* signing.c */
+void service_signing_init(struct service *s);
+void service_signing_free(struct service *s);
+/* After a token was issued.  It may block for a few seconds. */
+void service_list_signer(struct service *s);
 
 /* heritage.c */
 void service_heritage_init(struct service *s);

@@ -2,7 +2,7 @@
  * users.c - logins, and requests about users and roles.
  *
  * Anything with a password waits for a worker of the password queue first.  A change then
- * goes through the log with the hash.  A login writes nothing.
+ * goes through the log with the hash.  A login writes only this server's public key, once.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
+#include "data/accounts/signers.h"
 #include "format/wire/fields.h"
 #include "plugin/plugin.h"
 #include "service/host.h"
@@ -150,6 +151,8 @@ log_in(struct password_job *job, enum etcd_error error)
         error = check_password(s, r->node.account, user, r->auth.password);
         if (error == ETCD_OK)
             error = issue_token(r, user);
+        if (error == ETCD_OK)
+            service_list_signer(s);
         audit_decision(s, r, user != NULL ? user->name : slice_str(""), slice_str(""),
                        error);
         if (error != ETCD_OK)
@@ -245,6 +248,8 @@ static void
 submit_with_hash(struct service_request *r)
 {
     r->node.accounts.password_hash = buffer_slice(&r->auth.hash);
+    if (r->caller != NULL && accounts_request_adds_signer(&r->node.accounts))
+        r->node.accounts.password_hash.len = 0; /* then it only names no user */
     service_through_log(r, logged);
 }
 

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/memory.h"
 #include "data/accounts/inherit.h"
+#include "data/accounts/signers.h"
 
 #define ROLE_SET_BUCKETS 256u
 
@@ -50,6 +51,7 @@ struct accounts {
     uint64_t serial;
     struct auth_state state;
     struct table users, roles, revocations, quotas[QUOTA_SUBJECTS];
+    struct table signers;                  /* one row at most */
     const struct t4_auth_ops *_Atomic ops; /* NULL: no rights were opened */
     struct role_set *_Atomic role_sets[ROLE_SET_BUCKETS]; /* the lists only grow */
     _Atomic uint32_t n_role_sets;
@@ -185,6 +187,7 @@ accounts_unref(struct accounts *a)
     table_free(&a->users);
     table_free(&a->roles);
     table_free(&a->revocations);
+    table_free(&a->signers);
     for (unsigned i = 0; i < QUOTA_SUBJECTS; i++)
         table_free(&a->quotas[i]);
     mem_free(a);
@@ -205,6 +208,7 @@ make_private(struct accounts *a)
     copy->users = table_copy(&a->users);
     copy->roles = table_copy(&a->roles);
     copy->revocations = table_copy(&a->revocations);
+    copy->signers = table_copy(&a->signers);
     for (unsigned i = 0; i < QUOTA_SUBJECTS; i++)
         copy->quotas[i] = table_copy(&a->quotas[i]);
     accounts_unref(a);
@@ -221,6 +225,8 @@ decode(const struct accounts *a, const struct table *t, struct account *account,
         return auth_role_decode(account->name, value, &account->role);
     if (t == &a->revocations)
         return auth_revocation_decode(value, &account->revoked_ms);
+    if (t == &a->signers)
+        return signer_record_is_valid(value);
     return quota_decode(key, &value, &account->quota);
 }
 
@@ -269,6 +275,8 @@ accounts_apply(struct accounts **a, struct t4_slice key, const struct t4_slice *
         return apply_account(own, &own->roles, roles.len, key, value);
     if (slice_has_prefix(key, revoked))
         return apply_account(own, &own->revocations, revoked.len, key, value);
+    if (slice_equal(key, slice_str(ACCOUNTS_SIGNERS_KEY)))
+        return apply_account(own, &own->signers, key.len, key, value);
     if (quota_decode(key, NULL, &q))
         return apply_account(own, &own->quotas[q.subject], key.len - q.name.len, key,
                              value);
@@ -342,6 +350,16 @@ accounts_revoked_ms(const struct accounts *a, struct t4_slice name)
     size_t i = table_find(&a->revocations, name);
 
     return i != ACCOUNT_NONE ? a->revocations.row[i].account->revoked_ms : 0;
+}
+
+struct t4_slice
+accounts_signer_record(const struct accounts *a)
+{
+    const struct account *record = a->signers.n > 0 ? a->signers.row[0].account : NULL;
+    size_t key = strlen(ACCOUNTS_SIGNERS_KEY);
+
+    return record != NULL ? slice_of(record->bytes + key, record->size - key)
+                          : slice_str("");
 }
 
 bool

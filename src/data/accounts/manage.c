@@ -7,6 +7,7 @@
  */
 #include "base/memory.h"
 #include "data/accounts/accounts.h"
+#include "data/accounts/signers.h"
 #include "format/wire/encode.h"
 #include "format/wire/fields.h"
 
@@ -512,5 +513,7 @@ accounts_evaluate(const struct accounts *a, const struct accounts_request *reque
         .records = records,
     };
 
+    if (accounts_request_adds_signer(request))
+        return signers_add(a, request->password_hash, records);
     return operations[request->op](&t);
 }

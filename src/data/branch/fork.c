@@ -12,6 +12,7 @@
 #include "base/env/thread.h"
 #include "base/hints.h"
 #include "base/memory.h"
+#include "data/accounts/signers.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/fork.h"
 #include "data/branch/outside.h"
@@ -32,7 +33,8 @@ struct fork {
     const char *warning;
     uint64_t leases;       /* that it inherits */
     uint64_t stored_index; /* the parent's log reaches at least this far */
-    uint32_t data_format;  /* the parent's, so that the same versions can serve both */
+    bool parent_has_auth;
+    uint32_t data_format; /* the parent's, so that the same versions can serve both */
 };
 
 /* --- reading the parent ------------------------------------------------------------- */
@@ -135,10 +137,7 @@ read_moment(struct fork *f, struct error *error)
                                            is_past ? &present.system : &f->moment.system,
                                            false, &f->system, error);
     moment_close(&present);
-    if (f->request->is_outside && records_auth_state(&f->system, &auth) && auth.enabled)
-        f->warning =
-            "can read the key that signs its parent's simple tokens; keep it away "
-            "from the parent's client port, unless the parent uses JWT";
+    f->parent_has_auth = records_auth_state(&f->system, &auth) && auth.enabled;
     if (f->request->root_hash.len > 0)
         records_reset_users(&f->system, f->request->root_hash);
     records_void_tokens(&f->system, f->options->env, 0);
@@ -323,6 +322,12 @@ build(struct fork *f, struct error *error)
         status = check_outside(f, error);
     if (status != T4_OK)
         return status;
+    if (f->request->is_outside && f->parent_has_auth &&
+        f->data_format < DATA_FORMAT_SIGNERS)
+        f->warning =
+            "can read the key that signs its parent's simple tokens; keep it away "
+            "from the parent's client port, until the parent has data format 7 or uses "
+            "JWT";
     f->line.id = f->hold->id;
     f->line.may_be_outside = f->request->is_two_step && !f->request->is_outside &&
                              f->data_format >= DATA_FORMAT_OUTSIDE;

@@ -1,0 +1,138 @@
+#!/usr/bin/env python3
+"""579_token_keys.t - no copy of the data is enough to make a token, and tokens still outlast their server.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import base64
+import contextlib
+import os
+import shutil
+import struct
+import sys
+from pathlib import Path
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+import t4test
+from authtest import BAD_TOKEN, FAST, OK, enable, log_in, outcome, password_of
+from buckettest import Site
+from clustertest import Cluster, wait_for
+from etcdclient import Client
+from standbytest import standby_of
+
+TAP = t4test.Tap()
+AS_ROOT = "--user=root:" + password_of("root")
+
+
+def use(server, token, method="KV/Range"):
+    """The answer to a token.  A server that is not ready yet gives none."""
+    def answer():
+        with contextlib.closing(Client(server.address, [("grpc.use_local_subchannel_pool", 1)], token)) as client:
+            result = outcome(client, method, key=b"k")
+        return result if result in (OK, BAD_TOKEN) else None
+
+    return wait_for("an answer", answer)
+
+
+def token_from_copy(server, bucket):
+    """A server on a copy has all that the copy holds, so its token is the best that a copy can give."""
+    with t4test.T4([FAST, "--data-format=6"] if "--data-format=6" in server.options else [FAST]) as copy:
+        shutil.copytree(bucket, copy.directory + "/bucket")
+        shutil.copytree(server.data_dir, copy.data_dir)
+        copy.options += [f"--object-store=file://{copy.directory}/bucket", "--moved"]
+        return log_in(copy.start(), "root").token
+
+
+def copies():
+    with t4test.T4([FAST, "--data-format=6"]) as server:
+        bucket = server.directory + "/bucket"
+        server.options.append("--object-store=file://" + bucket)
+        own = enable(server.start()).token
+        server.stop()
+        old = token_from_copy(server, bucket)
+        TAP.equal([use(server.start(), old), use(server, own)], [OK, OK], "in data format 6, a copy's token works, as in 0.6.0")
+        server.stop()
+        server.options.remove("--data-format=6")
+        server.start()
+        wait_for("format 7", lambda: use(server, old) == BAD_TOKEN)
+        TAP.equal(use(server, own), BAD_TOKEN, "format 7 refuses all tokens of the old key")
+        own = log_in(server, "root").token
+        server.stop()
+        new = token_from_copy(server, bucket)
+        server.start()
+        text, signature = own.split(".")
+        TAP.equal([use(server, token) for token in (own, new, text, new.split(".")[0] + "." + signature)], [OK, *[BAD_TOKEN] * 3],
+                  "it refuses a copy's token, also without its signature or with a borrowed one")
+        key = base64.b64encode(Ed25519PrivateKey.generate().public_key().public_bytes_raw() + struct.pack("<Q", 2**62))
+        TAP.ok("not found" in outcome(log_in(server, "root"), "Auth/UserChangePassword", hashedPassword=key),
+               "no client can add a key, not even root")
+
+
+def has_secret(content, key_id):
+    """Tries all 32 bytes in a row that could be random as the private key."""
+    windows = {content[i:i + 32] for i in range(len(content) - 31)}
+    return any(Ed25519PrivateKey.from_private_bytes(window).public_key().public_bytes_raw().startswith(key_id)
+               for window in windows if len(set(window)) > 22)
+
+
+def every_copy():
+    with contextlib.closing(Site(False)) as site:
+        site.launch(FAST)
+        server, top = site.servers[0], Path(site.top)
+        site.put()
+        site.written.clear()  # or the standby would be asked for them without a login
+        root = enable(server)
+        token = root.token
+        assert outcome(root, "Branch/Checkpoint") == OK
+        key_id = base64.urlsafe_b64decode(token.split(".")[1] + "==")[:8]
+        for words in ("branch fork inside", f"branch fork outside --into=file://{top}/outside",
+                      f"snapshot save {top}/snapshot"):
+            assert site.t4(*words.split(), "--endpoints=" + server.address, AS_ROOT, "--command-timeout=60s") == 0, site.said
+        assert site.t4("restore", "--from=" + site.url, f"--into=file://{top}/restored") == 0, site.said
+        with standby_of(site) as standby:
+            other = standby.servers[0]
+            wait_for("the standby", lambda: outcome(Client(other.address, token=token), "KV/Range", key=b"k", serializable=True) == OK)
+            theirs = log_in(other, "root")
+            TAP.equal([outcome(theirs, "KV/Range", key=b"k", serializable=True), use(server, theirs.token)], [OK, BAD_TOKEN],
+                      "a standby accepts the primary's tokens and its own, but the primary refuses the standby's")
+            standby.stop()
+            site.stop()
+            places = [top, Path(server.data_dir), Path(standby.top), Path(other.data_dir)]
+            files = {path.read_bytes().rstrip(b"\0") for place in places for path in place.rglob("*") if path.is_file()}
+    content = b"".join(part for file in files for part in file.split(bytes(64)))
+    known = Ed25519PrivateKey.generate()
+    assert has_secret(b"before" + known.private_bytes_raw() + b"after", known.public_key().public_bytes_raw()[:8])
+    TAP.ok(key_id in content and not has_secret(content, key_id),
+           "logs, checkpoints, branches, snapshots, restored copies, standbys and data directories have only the public key")
+
+
+def in_a_cluster():
+    with Cluster(FAST, "--data-format=6") as cluster:
+        servers = cluster.start(3)
+        old = enable(servers[0]).token
+        for server in servers[:0:-1]:
+            server.stop()
+            server.options.remove("--data-format=6")
+            server.start(wait=False)
+            wait_for("its return", server.is_ready)
+        TAP.equal({use(server, old) for server in servers}, {OK}, "during an upgrade, all servers accept the old tokens")
+        servers[0].stop()
+        servers[0].options.remove("--data-format=6")
+        servers[0].start(wait=False)
+        wait_for("format 7", lambda: {use(server, old) for server in servers} == {BAD_TOKEN})
+        tokens = [log_in(server, "root").token for server in servers]
+        TAP.equal({use(server, token, "KV/Put") for server in servers for token in tokens}, {OK}, "afterwards each accepts the others' new ones")
+        for server in servers:
+            server.kill()
+            server.start(wait=False)
+            wait_for("its return", server.is_ready)
+        TAP.equal({use(server, token) for server in servers for token in tokens}, {OK}, "those outlast a crash of each server in turn")
+
+
+for part in (copies, every_copy, in_a_cluster):
+    if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
+        part()
+TAP.done()
