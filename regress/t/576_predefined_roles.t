@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import sys
+import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -66,6 +67,18 @@ def monitoring():
     seen = [Rest(leader, client.token).items("/slowlog") for client in (root, monitor)]
     TAP.equal([next(c["subject"] for c in calls if c["request"] == "Put") for calls in seen], ["/bank/slow", ""],
               "and slow requests without their keys")
+
+
+def store_url():
+    def shown(client):
+        page = urllib.request.Request("http://%s/status" % leader.address, headers={"Authorization": "Bearer " + client.token})
+        with urllib.request.urlopen(page, timeout=60) as response:
+            answers = [response.read(), *(Rest(leader, client.token).get(path) for path in ("/status", "/durability")),
+                       client.call("Server/Describe", request("Server/Describe"))]
+        return [cluster.store.path in str(answer) for answer in answers]
+
+    TAP.equal([shown(client) for client in (root, monitor, deploy)], [[True] * 4, [True] * 4, [False] * 4],
+              "only root and monitors learn the store's URL")
 
 
 def backups():
@@ -237,6 +250,6 @@ with Cluster("--election-timeout=60000", FAST, "--audit-log=audit.log", *PATIENT
     deploy = user_with("deploy", (READWRITE, b"/shop/", b"/shop0"), (CALL, b"shop.", b"shop/"),
                        (READ, b"/read-only/", b"/read-only0"), (WRITE, b"/write-only/", b"/write-only0"))
     USERS = {"monitor": monitor, "backup": backup, "deploy": deploy}
-    for test in (methods, monitoring, backups, deploying, latent_code, leases, escalation, revocation, audit, history):
+    for test in (methods, monitoring, store_url, backups, deploying, latent_code, leases, escalation, revocation, audit, history):
         test()
 TAP.done()

@@ -119,7 +119,10 @@ warn_of_other_database(const struct invocation *v, struct client *client)
 
         while (n > 0 && store[n - 1] == '/')
             n--;
+        /* Main does not tell ordinary users its store. */
         is_same =
+            (about->object_store[0] == '\0' && about->database[0] == '\0' &&
+             strcmp(about->branch, "main") == 0) ||
             memmem(about->object_store, strlen(about->object_store), store, n) != NULL;
     } else { /* only the server's user may look */
         t4_status found = node_directory_look(env_posix(), dir, &directory, &ignored);

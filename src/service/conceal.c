@@ -130,14 +130,22 @@ service_conceal_paths(const struct service *own, struct error *error)
 }
 
 void
-service_conceal_status(const struct service *s, struct node_status *status)
+service_conceal_unless(const struct service *s, bool may_see, char *text)
 {
-    if (!service_limits(s)->is_guest)
-        return;
-    status->leadership.url[0] = '\0';
-    service_conceal(s, status->leadership.why);
-    service_conceal(s, status->checkpoint.why);
-    service_conceal(s, status->hydration.why);
+    if (service_limits(s)->is_guest)
+        conceal(service_limits(s)->host, text, false);
+    else if (!may_see)
+        conceal(s, text, false);
+}
+
+void
+service_conceal_status(const struct service *s, bool may_see, struct node_status *status)
+{
+    if (service_limits(s)->is_guest || !may_see)
+        status->leadership.url[0] = '\0';
+    service_conceal_unless(s, may_see, status->leadership.why);
+    service_conceal_unless(s, may_see, status->checkpoint.why);
+    service_conceal_unless(s, may_see, status->hydration.why);
 }
 
 static char *

@@ -13,8 +13,11 @@
 /* These three do nothing unless the service is a guest's. */
 void service_conceal(const struct service *s, char *text);
 void service_conceal_error(const struct service *s, struct error *error);
-void service_conceal_status(const struct service *s, struct node_status *status);
 void service_conceal_report(const struct service *s, t4_report *report);
+/* These two also conceal for the server's own database, unless the caller `may_see`. */
+void service_conceal_status(const struct service *s, bool may_see,
+                            struct node_status *status);
+void service_conceal_unless(const struct service *s, bool may_see, char *text);
 /* For a text without keys, about a guest that has no service.  `own` is the server's. */
 void service_conceal_paths(const struct service *own, struct error *error);
 /* The same for the warnings of Forgotten, which name stores and servers. */

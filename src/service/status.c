@@ -17,6 +17,7 @@
 #include "service/forward_int.h"
 #include "service/member_health.h"
 #include "service/mirror.h"
+#include "service/predefined.h"
 #include "service/service_int.h"
 
 /* Formats the alarm as Go prints the message. */
@@ -169,11 +170,15 @@ service_describe(struct service_request *r)
     struct response_header header;
     struct cluster_health cluster;
     char id[NODE_DATABASE_ID_BYTES];
+    /* A backup job warns if its copy of a sealed store is not encrypted. */
+    bool shows_stores =
+        !r->service->options.is_guest &&
+        service_caller_has_role(r->service, r->caller, ROLE_MONITOR | ROLE_BACKUP);
 
     service_cluster_health(r->service, &cluster);
     service_begin_answer(r, &header);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_BRANCH, slice_str(place.branch));
-    if (!r->service->options.is_guest)
+    if (shows_stores)
         wire_bytes_field(out, PB_DESCRIBE_RESPONSE_OBJECT_STORE, place.main_url);
     wire_varint_field(out, PB_DESCRIBE_RESPONSE_BUILT_IN_STORE, o->store_is_built_in);
     for (uint32_t i = 0; i < cluster.n; i++)
@@ -188,7 +193,7 @@ service_describe(struct service_request *r)
         wire_bytes_field(out, PB_DESCRIBE_RESPONSE_OUTSIDE_BRANCH,
                          slice_str(place.outside_name));
         wire_bytes_field(out, PB_DESCRIBE_RESPONSE_PARENT_STORE,
-                         slice_str(place.parent_url));
+                         slice_str(shows_stores ? place.parent_url : ""));
     }
     node_database_id(r->service->node, id);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_DATABASE_ID, slice_str(id));

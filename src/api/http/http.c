@@ -30,6 +30,7 @@
 #include "node/cluster.h"
 #include "node/node.h"
 #include "service/mirror.h"
+#include "service/predefined.h"
 
 #define REASON_BYTES 256
 #define MORE_METRICS 8
@@ -335,6 +336,7 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
 {
     char database[FLEET_NAME_BYTES] = "";
     struct doctor_summary found;
+    bool is_monitor;
 
     if (s->has_catalog) {
         struct t4_slice name = fleet_tenant_name(r->use.database);
@@ -342,7 +344,9 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
         snprintf(database, sizeof database, "%.*s", SLICE_ARGS(name));
     }
     ask_doctor(s, r, false, &found);
-    status_render(service_of(s, r), database, &found,
+    is_monitor = service_caller_has_role(service_of(s, r), &r->caller, ROLE_MONITOR);
+    caller_release(&r->caller); /* as in access_check() */
+    status_render(service_of(s, r), is_monitor, database, &found,
                   r->is_guest || s->fleet == NULL ? 0
                                                   : fleet_backup_times(s->fleet).last_ms,
                   has_parameter(r, "format", "text"), out);

@@ -92,7 +92,7 @@ store(struct report *r, const struct node_status *s, const char *rule)
 }
 
 static void
-other_site(struct report *r, struct service *service)
+other_site(struct report *r, struct service *service, bool is_monitor)
 {
     struct node *node = service_node(service);
     struct standby_report v;
@@ -103,7 +103,8 @@ other_site(struct report *r, struct service *service)
     if (!node_standby_look(node, &v))
         return;
     snprintf(seconds, sizeof seconds, "%.1f", (double)v.lag_ms / 1e3);
-    if (!service_limits(service)->is_guest)
+    service_conceal_unless(service, is_monitor, v.problem);
+    if (is_monitor && !service_limits(service)->is_guest)
         report_text(r, "standby_of", "standby of",
                     node_options_of(node)->standby->primary);
     if (v.leader[0] != '\0')
@@ -201,12 +202,13 @@ tasks(struct report *r, struct node *node)
 
 /* Returns the commit rule, or NULL on a follower. */
 static const char *
-cluster(struct report *r, const struct service *service, const struct node_health *h)
+cluster(struct report *r, const struct service *service, bool is_monitor,
+        const struct node_health *h)
 {
     struct node_cluster_view v;
 
     node_cluster_look(service_node(service), &v);
-    service_conceal(service, v.why);
+    service_conceal_unless(service, is_monitor, v.why);
     report_text(r, "state", "state",
                 h->leads         ? "leading"
                 : h->leader != 0 ? "following"
@@ -300,7 +302,7 @@ findings(struct report *r, const struct doctor_summary *found)
 }
 
 void
-status_render(struct service *service, const char *database,
+status_render(struct service *service, bool is_monitor, const char *database,
               const struct doctor_summary *found, uint64_t backup_ms, bool text,
               struct buffer *out)
 {
@@ -314,8 +316,9 @@ status_render(struct service *service, const char *database,
     const char *rule;
 
     node_status(node, &s);
-    service_conceal_status(service, &s);
+    service_conceal_status(service, is_monitor, &s);
     service_health(service, &health);
+    service_conceal_unless(service, is_monitor, health.why);
     rule = s.leadership.rule == RULE_OBJECT ? "object" : "local";
     service_stakes(service, &stakes);
     report_text(&r, "version", "version", T4_VERSION);
@@ -325,14 +328,15 @@ status_render(struct service *service, const char *database,
     report_text(&r, "branch", "branch", place.branch);
     if (place.outside_name != NULL && !service_limits(service)->is_guest) {
         report_text(&r, "outside_branch", "outside branch", place.outside_name);
-        report_text(&r, "parent_store", "parent's store", place.parent_url);
+        if (is_monitor)
+            report_text(&r, "parent_store", "parent's store", place.parent_url);
     }
     node_database_id(node, id);
     report_text(&r, "database_id", NULL, id);
     report_hex(&r, "cluster_id", "cluster", s.cluster_id);
     report_hex(&r, "member_id", "member", s.member_id);
     if (node_is_clustered(node))
-        rule = cluster(&r, service, &health);
+        rule = cluster(&r, service, is_monitor, &health);
     else
         report_text(&r, "state", "state", state_of(&s, &health));
     report_bool(&r, "ready", "ready", health.is_ready && !s.corrupt);
@@ -353,7 +357,7 @@ status_render(struct service *service, const char *database,
         report_bool(&r, "same_disk", NULL, place.shares_disk || s.store_is_built_in);
         store(&r, &s, node_is_standby(node) ? NULL : rule);
     }
-    other_site(&r, service);
+    other_site(&r, service, is_monitor);
     if (backup_ms > 0) {
         char time[WHEN_BYTES];
 

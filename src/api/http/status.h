@@ -13,9 +13,9 @@ struct service;
 
 /*
  * Appends the status as JSON or as text.  `database` is "" outside a fleet.  `backup_ms` is the
- * time of the fleet's last backup, or 0.  Any thread.
+ * time of the fleet's last backup, or 0.  Only a monitor sees the URLs of stores.  Any thread.
  */
-void status_render(struct service *service, const char *database,
+void status_render(struct service *service, bool is_monitor, const char *database,
                    const struct doctor_summary *found, uint64_t backup_ms, bool text,
                    struct buffer *out);
 

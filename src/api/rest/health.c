@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/rest_int.h"
+#include "base/memory.h"
 #include "base/units.h"
 #include "catalog/message.h"
 #include "doctor/doctor.h"
@@ -24,7 +25,7 @@ struct health {
     struct node_cluster_view cluster;
     struct node_health health;
     struct object_place place;
-    bool clustered, uploads;
+    bool clustered, uploads, shows_stores;
     int64_t now_ms;
 };
 
@@ -37,8 +38,10 @@ look(struct rest_call *c, struct health *h)
     node_status(h->node, &h->status);
     node_cluster_look(h->node, &h->cluster);
     h->place = object_place(node_options_of(h->node)->store);
-    service_conceal_status(c->service, &h->status);
-    if (c->use.database != NULL)
+    h->shows_stores = c->use.database == NULL &&
+                      service_caller_has_role(c->service, &c->caller, ROLE_MONITOR);
+    service_conceal_status(c->service, h->shows_stores, &h->status);
+    if (!h->shows_stores)
         h->place.main_url = slice_str("");
     h->clustered = node_is_clustered(h->node);
     service_health(c->service, &h->health);
@@ -58,7 +61,7 @@ add_standby(struct rest_call *c, const struct health *h)
     if (!node_standby_look(h->node, &v))
         return;
     o = rest_object(c->out, "standby");
-    rest_set_text(o, "primary", c->use.database == NULL ? standby->primary : "");
+    rest_set_text(o, "primary", h->shows_stores ? standby->primary : "");
     rest_set_text(o, "copier", v.name);
     rest_set_int(o, "lag_ms", (int64_t)v.lag_ms);
     rest_set_bool(o, "complete", v.is_complete);
@@ -76,6 +79,29 @@ add_members(struct rest_call *c)
     rest_set_int(o, "reachable", cluster.n_reachable);
 }
 
+/* An alarm may quote an error of the store. */
+static json_t *
+alarms_for(struct rest_call *c, const struct health *h)
+{
+    json_t *alarms = doctor_alarms(c->service), *value;
+    const char *name;
+
+    for (size_t i = 0;
+         !h->shows_stores && c->use.database == NULL && i < json_array_size(alarms); i++)
+        json_object_foreach(json_array_get(alarms, i), name, value)
+        {
+            char *text =
+                json_is_string(value) ? mem_strdup(json_string_value(value)) : NULL;
+
+            if (text != NULL) {
+                service_conceal_unless(c->service, false, text);
+                CHECK(json_string_set(value, text) == 0);
+            }
+            mem_free(text);
+        }
+    return alarms;
+}
+
 static void
 get_status(struct rest_call *c)
 {
@@ -89,7 +115,7 @@ get_status(struct rest_call *c)
     rest_set_text(c->out, "branch", h.place.branch);
     if (h.place.outside_name != NULL && c->use.database == NULL) {
         rest_set_text(c->out, "outside_branch", h.place.outside_name);
-        rest_set_text(c->out, "parent_store", h.place.parent_url);
+        rest_set_text(c->out, "parent_store", h.shows_stores ? h.place.parent_url : "");
     }
     rest_set_bool(c->out, "hosted", c->use.database != NULL);
     rest_set_bytes(c->out, "store", h.place.main_url);
@@ -115,7 +141,7 @@ get_status(struct rest_call *c)
     if (s->quota_bytes > 0)
         rest_set_int(c->out, "quota_bytes", s->quota_bytes);
     rest_set_bool(c->out, "hydrated", !s->began_from_checkpoint || s->hydration.complete);
-    rest_set(c->out, "alarms", doctor_alarms(c->service));
+    rest_set(c->out, "alarms", alarms_for(c, &h));
     add_standby(c, &h);
     add_members(c);
 }
@@ -289,7 +315,9 @@ static const struct rest_field status_fields[] = {
     REQUIRED("hosted", BOOL,
              "This is a tenant or a live branch, so it does not show the server's "
              "settings and paths."),
-    REQUIRED("store", TEXT, "The URL of main's object store. Empty if `hosted`."),
+    REQUIRED("store", TEXT,
+             "The URL of main's object store. Empty if `hosted`, or without root or "
+             "`t4:monitor`."),
     REQUIRED("version", TEXT, "The version of t4."),
     REQUIRED("time", TIME, "The server's clock."),
     REQUIRED("state", TEXT, "A waiting server has no leader, or was deposed.",
@@ -323,7 +351,8 @@ static const struct rest_field durability_fields[] = {
     REQUIRED("mirror", BOOL, "The server mirrors an etcd, which commits the writes."),
     OPTIONAL("standby", OBJECT, "Only on a standby.", .of = standby_fields),
     REQUIRED("store", TEXT,
-             "The URL of the object store. Empty for a tenant or a live branch."),
+             "The URL of the object store. Empty for a tenant or a live branch, or "
+             "without root or `t4:monitor`."),
     REQUIRED(
         "same_disk", BOOL,
         "The store is on the data directory's file system, so a lost disk takes both."),
