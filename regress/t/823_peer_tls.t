@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import metrictest
 import pki
 import t4test
-from clustertest import Cluster, frame, retry, wait_for
+from clustertest import Cluster, Member, frame, retry, wait_for
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
@@ -124,6 +124,48 @@ with Cluster(PATIENT, *CA) as cluster:
     b.start()
     tap.ok("accepts listed peer keys" not in b.log() and not Path(b.data_dir, "peer.key").exists(),
            "a key that an earlier change has left behind begins no new one")
+
+
+class AsEtcd(Member):
+    def argv(self):
+        program, _, *flags = t4test.T4.argv(self)
+        url = "https://" + self.peer
+        return [program, "etcd", *flags, "--listen-peer-urls=" + url, "--initial-advertise-peer-urls=" + url,
+                f"--initial-cluster={self.name}={url}"]
+
+
+def is_greeted(server, name):
+    """Listens in the place of a stopped server.  Does the other one go on after it has seen this certificate?"""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*pair(name))
+    host, port = server.peer.split(":")
+    with socket.create_server((host, int(port))) as listener:
+        listener.settimeout(60)
+        try:
+            with context.wrap_socket(listener.accept()[0], server_side=True) as secure:
+                return secure.recv(1) != b""
+        except (ssl.SSLError, ConnectionError):
+            return False
+
+
+BOTH = "-addext extendedKeyUsage=serverAuth,clientAuth "
+for name, extensions in {"here": BOTH + "-addext subjectAltName=IP:127.0.0.1", "named": BOTH + "-addext subjectAltName=DNS:localhost",
+                         "nowhere": BOTH, "elsewhere": BOTH + "-addext subjectAltName=IP:127.0.0.2",
+                         "only-server": "-addext extendedKeyUsage=serverAuth -addext subjectAltName=IP:127.0.0.1"}.items():
+    pki.issue(name, extensions)
+with Cluster(PATIENT, CA[0], "--peer-cert-file=" + pair("here")[0], "--peer-key-file=" + pair("here")[1]) as cluster:
+    a, b = cluster.start(2)
+    greeting = a.hello(b.id())
+    b.stop()
+    a.stop()
+    a.__class__ = AsEtcd
+    a.start()
+    tap.equal([name for name in ("here", "named", "nowhere", "elsewhere", "only-server") if is_answered(a, pair(name), greeting)],
+              ["here", "named", "nowhere"], "t4 etcd, like etcd, admits a client's certificate from the hosts that it names, if any")
+    tap.equal([name for name in ("here", "nowhere", "elsewhere") if is_greeted(b, name)], ["here"], "and a peer that it dials must have that name")
+    a.stop()
+    a.options.append("--peer-skip-client-san-verification")
+    tap.ok(is_answered(a.start(), pair("elsewhere"), greeting), "etcd's flag turns the first check off")
 
 
 def days_left(server):

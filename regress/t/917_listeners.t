@@ -209,7 +209,7 @@ def is_plain(address):
 
 
 def is_documented(address, caller):
-    """ref/t4-etcd.md: at these two addresses, etcd also compares a certificate's hosts with the caller's address."""
+    """etcd compares a certificate's hosts with the caller's address.  For peers, t4 does so only after the handshake (823_peer_tls.t)."""
     return caller == "another host's certificate" and name_of(address) in ("peer", "metrics https")
 
 

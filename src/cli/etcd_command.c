@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "api/tls/peer_names.h"
 #include "base/log.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
@@ -30,7 +31,10 @@ print_translation(const struct invocation *v, const struct given_settings *given
             TEXT_FACT("initial_cluster", e->initial_cluster),
             TEXT_FACT("adopt_store", e->adopt_word),
             TEXT_FACT("reasons", (const char *)e->reasons.data))) {
-        printf("settings: %s\nfirst start: --initial-cluster-state=%s", o.changed,
+        printf("settings: %s%s\nfirst start: --initial-cluster-state=%s", o.changed,
+               e->peer_checks & PEER_CHECK_ADDRESS
+                   ? ""
+                   : " --peer-skip-client-san-verification=true",
                e->is_joining ? "existing" : "new");
         if (e->initial_cluster != NULL)
             printf(" --initial-cluster=%s", e->initial_cluster);

@@ -58,6 +58,7 @@ empty_disk_ask_peers(struct empty_disk *d, struct error *error)
         st = mutual_use_own_key(d->tls, d->data_dir, d->self.fingerprint, error);
     a->network = network_new(&(struct network_options){.self = d->self,
                                                        .tls = d->tls,
+                                                       .checks = d->checks,
                                                        .metrics = &a->metrics,
                                                        .queue_bytes = SERVERS_TEXT_MAX});
     listen_serve_tls(d->listen, ask_caller, a);

@@ -14,6 +14,7 @@ struct empty_disk {
     struct object_store *store;
     struct listen *listen; /* for peers; not begun yet */
     struct mutual_tls *tls;
+    unsigned checks; /* as in struct network_options */
     struct listed_server self;
     uint64_t cluster_id, member_id; /* the result; 0: go on with the store */
 };

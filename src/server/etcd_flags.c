@@ -13,6 +13,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "api/tls/peer_names.h"
 #include "base/flag_names.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -31,7 +32,7 @@ static const struct row {
 } rows[] = {
     {IS_READ_HERE,
      "initial-cluster initial-cluster-state listen-client-http-urls adopt-store "
-     "config-file force-new-cluster auto-tls",
+     "config-file force-new-cluster auto-tls peer-skip-client-san-verification",
      NULL},
 #define SAME(names) {IS_SAME, names, NULL},
 #define IGNORED(names, reason) {IS_IGNORED, names, reason},
@@ -582,6 +583,17 @@ use_etcd_names(const struct translation *t)
     }
 }
 
+/* With a separate certificate for dialing, which we ignore, the other may be only for servers. */
+static void
+choose_peer_checks(struct translation *t)
+{
+    t->out->peer_checks =
+        PEER_CHECK_HOST |
+        (is_off(pair_value(t, "peer-skip-client-san-verification")) ? PEER_CHECK_ADDRESS
+                                                                    : 0) |
+        (pair_value(t, "peer-client-cert-file")[0] == '\0' ? PEER_CHECK_CLIENT : 0);
+}
+
 /* --- the interface ------------------------------------------------------------------ */
 
 static t4_status
@@ -602,6 +614,7 @@ translate_all(struct translation *t)
     if (st != T4_OK)
         return st;
     check_gates(t);
+    choose_peer_checks(t);
     add_defaults(t);
     use_etcd_names(t);
     buffer_append_u8(&t->out->ignored, '\0');

@@ -24,6 +24,7 @@ struct etcd_flags {
     const char *peer_urls;    /* the same with all its other URLs, separated by spaces */
     const char *http_urls;    /* --listen-client-http-urls, also in --listen; or NULL */
     const char *auto_tls_dir; /* for the files of --auto-tls, or NULL */
+    unsigned peer_checks;     /* a set of enum peer_check */
     bool wants_help, wants_version, is_dry_run;
 
     struct buffer ignored;  /* "--flag --flag" */

@@ -466,6 +466,13 @@ open_roster(struct peers *p, struct error *error)
     return st;
 }
 
+/* With etcd's flags, we admit no certificate that etcd would refuse. */
+static unsigned
+checks_of(const struct peers *p)
+{
+    return p->options->etcd != NULL ? p->options->etcd->peer_checks : 0;
+}
+
 static struct network *
 new_network(struct peers *p)
 {
@@ -477,6 +484,7 @@ new_network(struct peers *p)
         .self = p->self,
         .roster = p->roster,
         .tls = p->tls,
+        .checks = checks_of(p),
         .metrics = node_metrics(p->node),
         .queue_bytes = p->parts.queue_bytes,
         .timeout_ms = 3 * (election_ms > 1000 ? election_ms : 1000),
@@ -575,8 +583,8 @@ t4_status
 peers_ask_for_welcome(struct peers *p, struct object_store *store, bool *is_welcome,
                       struct error *error)
 {
-    struct empty_disk d = {p->options->own_dir, store, p->listen, p->tls,
-                           .self = p->self};
+    struct empty_disk d = {p->options->own_dir, store,          p->listen, p->tls,
+                           checks_of(p),        .self = p->self};
     t4_status st = T4_OK;
 
     if (p->welcomed_member == 0 &&

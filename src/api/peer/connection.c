@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "api/peer/network_int.h"
+#include "api/tls/peer_names.h"
 #include "base/bounds.h"
 #include "base/env/lookup.h"
 #include "base/memory.h"
@@ -377,6 +378,7 @@ set_socket_options(const struct peer_connection *c)
 t4_status
 peer_connection_secure(struct peer_connection *c, struct error *error)
 {
+    unsigned checks = c->network->options.checks;
     t4_status st;
 
     set_socket_options(c);
@@ -390,5 +392,9 @@ peer_connection_secure(struct peer_connection *c, struct error *error)
     if (st == T4_E_BUSY || (st == T4_OK && !decrypt(c)))
         return error_set(error, T4_E_UNAVAILABLE, "the TLS handshake did not finish");
     c->is_certified = st == T4_OK && mutual_peer_is_certified(c->session);
-    return st;
+    if (!c->is_certified || checks == 0)
+        return st;
+    return c->dialed
+               ? peer_check_dialed(c->session, checks, c->to.host, error)
+               : peer_check_accepted(c->session, checks, c->fd, &c->cancelled, error);
 }

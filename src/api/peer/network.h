@@ -28,6 +28,7 @@ struct network_options {
     struct listed_server self;
     struct roster *roster;
     struct mutual_tls *tls;
+    unsigned checks; /* a set of enum peer_check, for peers that the CA vouches for */
     struct metrics *metrics;
     size_t queue_bytes;  /* a connection with this much unsent data takes no more */
     uint64_t timeout_ms; /* a peer whose kernel is silent this long is disconnected */

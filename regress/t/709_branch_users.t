@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""714_branch_users.t - what a parent takes away from its users, its hosted branches take away too.
+"""709_branch_users.t - what a parent takes away from its users, its hosted branches take away too.
 
 SPDX-License-Identifier: Apache-2.0
 """
