@@ -224,6 +224,16 @@ fill(struct t4_store *s, struct t4_call *call, const struct t4_put *put, int fd)
 
 /* --- folders ------------------------------------------------------------------------ */
 
+/* A folder that a command of root has made would lock the store's server out. */
+static void
+leave_to_owner(int root, const char *folder)
+{
+    struct stat st;
+
+    if (geteuid() == 0 && fstat(root, &st) == 0 && st.st_uid != 0)
+        (void)!fchownat(root, folder, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW);
+}
+
 /* Creates every folder of the path; returns 0 or errno. */
 static int
 make_folders(int root, const char *path)
@@ -236,7 +246,9 @@ make_folders(int root, const char *path)
         if (part[i] != '/')
             continue;
         part[i] = '\0';
-        if (mkdirat(root, part, 0700) != 0 && errno != EEXIST)
+        if (mkdirat(root, part, 0700) == 0)
+            leave_to_owner(root, part);
+        else if (errno != EEXIST)
             return errno;
         part[i] = '/';
     }

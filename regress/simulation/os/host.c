@@ -87,6 +87,7 @@ SYS(int, getrlimit, int resource, struct rlimit *out)
 /* Every process is root's, and has no terminal. */
 GIVES(geteuid, 0)
 GIVES(getegid, 0)
+GIVES(fchownat, 0)
 GIVES(getpwuid, 0)
 GIVES(isatty, 0)
 GIVES(umask, 0)
