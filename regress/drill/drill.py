@@ -129,8 +129,10 @@ class Drill:
         if world.setup.hosted == "fleet":
             is_saved = self.admin("backup", "save", name := world.url(name), *world.seal_flags)
         elif as_copy or self.rng.random() < 0.2:
+            # With a moment, the copy does not wait ten seconds for the leader's uploads.
+            moment = [] if world.setup.shape == "single" else ["--to=now"]
             is_saved = world.t4("restore", "--from=" + world.primary.store, "--into=" + (name := world.url(name)),
-                                *world.seal_flags).returncode == 0
+                                *moment, *world.seal_flags).returncode == 0
         else:
             is_saved = self.save_snapshot(name)
         if is_saved and (not self.ledger.met_new_database or not self.backups):

@@ -166,10 +166,10 @@ def overlaps():
         seen = len(family.store.requests())
         family.store.control("hold get cluster")
         fork = family.begin("branch", "fork", "b")
-        TAP.ok(until(lambda: sent("get (leader-lock|manifest/latest)") == 3), "a fork reads its parent in parallel")
-        *looks, hold = family.store.requests()[seen:seen + 3]
-        TAP.equal([*sorted(looks), hold], ["get branches/latest OK", "get leader-lock OK", "put branches/latest OK"],
-                  "but only after it has ruled out a standby, and has its hold")
+        TAP.ok(until(lambda: sent("get (leader-lock|manifest/latest)") == 4), "a fork reads its parent in parallel")
+        first, *looks, hold = family.store.requests()[seen:seen + 4]
+        TAP.equal([first, *sorted(looks), hold], ["get leader-lock OK", "get branches/latest OK", "get leader-lock OK", "put branches/latest OK"],
+                  "but only after it has ruled out late uploads and a standby, and has its hold")
         before = set(family.objects("branches/0"))
         family.store.control("hold-answer put branches/0")
         until(lambda: set(family.objects("branches/0")) - before)

@@ -226,22 +226,6 @@ def undone():
                   "the keys are also offered once the undo's history is gone")
 
 
-def not_uploaded():
-    with Branches() as b:
-        call(b.of["main"].client, "Fork", branch="work")
-        work = b.of["work"] = b.start("work", "--wal-sync-upload=false", "--upload-max-age=1h")
-        revision = b.set("work", k="newest")
-        for words in [], ["--dry-run"]:
-            status, said = b.run("branch", "merge", "work", "--into=main", "--endpoints=" + b.of["main"].address, *words)
-            TAP.ok(status == 1 and "may have newer writes" in said, " ".join(["a merge that could miss writes is refused", *words]), said)
-        call(work.client, "Window")
-        b.merge(f"work@{revision}", "main")
-        b.set("work", last="1")
-        work.stop()
-        b.merge("work", "main")
-        TAP.equal(b.get("main"), {"k": "newest", "last": "1"}, "it works with an uploaded revision, and after a stop")
-
-
 def format_3():
     with Branches(frozen="undone") as b:
         before = b.get("main")
@@ -450,7 +434,7 @@ def walks():
 
 if t4test.subject() is None:
     TAP.skip_all("no t4 in " + t4test.BUILD_DIR)
-for part in (twice, at_once, base_is_gone, undone, not_uploaded, format_3, restored_before_fork, leased, through_format_3, walks):
+for part in (twice, at_once, base_is_gone, undone, format_3, restored_before_fork, leased, through_format_3, walks):
     if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -294,7 +294,8 @@ flush_fleet(struct backup_job *j, struct error *error)
     if (ask_fleet(j, "/t4.v1.Database/Flush", &request,
                   &t4__v1__database_flush_response__descriptor, &r, error) != T4_OK)
         return error_wrap(error, "cannot have the servers upload their writes");
-    if (r->warning[0] != '\0')
+    j->options.is_flushed = r->warning[0] == '\0';
+    if (!j->options.is_flushed)
         command_warn(j->v, "%s", r->warning);
     j->served_url = joined(j, r->url, "");
     client_free_answer(r);
@@ -394,6 +395,7 @@ read_store_flags(struct backup_job *j, struct error *error)
         .tmp = j->flags->tmp,
         .number = (uint64_t)j->flags->number,
         .is_full = j->flags->full,
+        .accepts_loss = j->settings.set.lead.accept_loss,
         .above_revision = j->flags->above_revision,
         .progress = show_counts,
         .tell = tell_problem,
@@ -416,7 +418,7 @@ choose_fleet(struct backup_job *j, enum backup_action action, struct error *erro
         flush_fleet(j, error) != T4_OK) {
         if (url == NULL)
             return error->status;
-        command_warn(j->v, "%s; saving what the bucket has", error->message);
+        command_warn(j->v, "%s; asking them through the bucket", error->message);
     }
     if (j->flags->only != NULL && find_fleet(j, error) != T4_OK)
         return error->status;
@@ -486,6 +488,7 @@ run_action(struct invocation *v, struct client_session *s, enum backup_action ac
     if (status == T4_OK && s != NULL)
         status = choose_fleet(&j, action, &error);
     if (status == T4_OK) {
+        j.options.is_flushed = j.options.is_flushed && saves_served(&j);
         if ((status = backup_open(&j.options, &b, &error)) == T4_OK)
             status = perform(&j, b, action, &error);
         backup_close(b, &result);
@@ -543,6 +546,7 @@ restore(struct client_session *s)
 static const struct flag save_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the fleet's store; default: ask its servers"),
     SWITCH(backup_flags, full, "full", "copy everything again, and share nothing with earlier backups"),
+    SHOWN_SETTING("accept-loss", NULL, "save what the bucket has, even if a leader has not uploaded its newest writes"),
     KEYS, OPTIONS, TMP, FLAGS_END};
 static const struct flag list_flags[] = {WHICH("list the databases of this backup"), OPTIONS, FLAGS_END};
 static const struct flag verify_flags[] = {WHICH("this backup; default: the newest"), KEYS, OPTIONS, FLAGS_END};

@@ -324,7 +324,7 @@ open_only_store(struct look *l, struct error *error)
 
     l->only_store = true;
     status = open_store(l, error);
-    if (name_matches("list get count", l->v->command->name))
+    if (name_matches("list get count history", l->v->command->name))
         q = (struct travel_request){.op = TRAVEL_READ,
                                     .at.revision = l->f.revision > 0 ? l->f.revision : 0,
                                     .key = slice_of("", 1),
@@ -543,6 +543,7 @@ search_log(struct look *l, struct t4_slice lo, struct t4_slice hi, struct key_se
            struct error *error)
 {
     struct travel_request q = {.op = TRAVEL_REVISIONS,
+                               .at.revision = l->only_store ? l->current : 0,
                                .key = lo,
                                .range_end = hi.len > 0 ? hi : slice_of("", 1),
                                .object = slice_of_flag(l->f.decode.object),
@@ -862,7 +863,8 @@ uncompacted_versions(struct look *l, struct t4_slice key, struct version_filter 
                      struct error *error)
 {
     /* One more than the limit shows whether there are more. */
-    uint64_t most = l->f.limit == 0 ? 0 : (uint64_t)l->f.limit + 1;
+    uint64_t most =
+        l->f.limit == 0 || f->oldest <= l->current ? 0 : (uint64_t)l->f.limit + 1;
 
     return l->inspection != NULL
                ? inspection_history(l->inspection, key, filter_version, f, error)
@@ -882,8 +884,10 @@ versions(struct look *l, struct t4_slice key, inspect_version_fn *give,
     struct error why = {0};
     t4_status status;
 
+    if (l->f.revision > 0 && l->f.revision < l->current)
+        f.oldest = l->f.revision + 1;
     if (l->only_store) {
-        f.above = q.request.at.revision = 0;
+        f.above = 0;
         return ask_past(l, &q, error);
     }
     status = uncompacted_versions(l, key, &f, error);
@@ -1291,7 +1295,8 @@ SUBCOMMAND(get, "show one key", "[--rev=R] [--FLAG=VALUE]... KEY", 1, 1,
 SUBCOMMAND(count, "count keys", "[--prefix=P] [--rev=R] [--FLAG=VALUE]...", 0, 0,
            "*-rev since until limit origin decode show-secrets brief")
 SUBCOMMAND(history, "show all retained versions of a key",
-           "[--limit=N] [--FLAG=VALUE]... KEY", 1, 1, "prefix *rev at since until brief")
+           "[--rev=R] [--limit=N] [--FLAG=VALUE]... KEY", 1, 1,
+           "prefix *-rev since until brief")
 SUBCOMMAND(diff, "show what changed between two revisions",
            "[--prefix=P] [--from-rev=A] [--to-rev=B] [--FLAG=VALUE]...", 0, 0,
            "rev at origin brief")

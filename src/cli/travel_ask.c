@@ -129,7 +129,8 @@ travel_use_store(struct travel_link *l, const char *data_dir, bool is_built_in)
                                          .timeout_ns = l->node.lead.timeout_ns,
                                          .origin.via = VIA_COMMAND,
                                          .node_options = &l->node,
-                                         .data_dir = data_dir};
+                                         .data_dir = data_dir,
+                                         .say = progress_say};
     if (is_built_in) {
         size_t n = strlen(data_dir) + sizeof "/wal";
         char *wal = pool_alloc(l->v->pool, n);
@@ -255,7 +256,6 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
         status =
             backends_hash_password(&l->options.backends, q->root_password, &hash, error);
     c.root_hash = buffer_slice(&hash);
-    c.say = progress_say;
     *out = travel_report_new();
     if (status == T4_OK)
         status = travel_run(&c, q, *out, error);

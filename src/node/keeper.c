@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "log/leadership/readers.h"
 #include "node/erasure_int.h"
 #include "node/member_int.h"
 #include "node/request_int.h"
@@ -420,6 +421,29 @@ expire_receipts(struct keeper *k, uint64_t now)
     return LOOK_NS;
 }
 
+static void
+upload_done(struct node_request *r)
+{
+    struct keeper *k = container_of(r, struct keeper, upload.request);
+
+    if (r->error == ETCD_OK)
+        leadership_answer_reader(k->core->leadership, k->reader);
+    own_request_over(&k->upload);
+}
+
+/* A barrier also proves that no other leader has acknowledged anything meanwhile. */
+static uint64_t
+upload_for_readers(struct keeper *k, uint64_t)
+{
+    if (k->core->leadership == NULL || own_request_is_under_way(&k->upload) ||
+        (k->reader = leadership_take_reader(k->core->leadership)) == 0)
+        return REST_NS;
+    k->upload.request =
+        (struct node_request){.object_durable = true, .ignores_loss = true};
+    intake_submit_own(k->intake, &k->upload, NODE_BARRIER, upload_done);
+    return REST_NS;
+}
+
 /* --- the table ------------------------------------------------------------------------------ */
 
 /* A single server starts its log only when it leads. */
@@ -430,16 +454,17 @@ static const struct chore {
     uint64_t (*look)(struct keeper *k, uint64_t now);
     enum when when;
 } chores[] = {
-    {watch_disk, ALWAYS},        {end_waits, ALWAYS},
-    {notice_writers, ALWAYS},    {watch_clock, ALWAYS},
-    {pace_filling, ALWAYS},      {compact, ALWAYS},
-    {follow_manifest, ALWAYS},   {trim_memory, ALWAYS},
-    {prepare_segment, WITH_LOG}, {drop_segments, WITH_LOG},
-    {look_at_space, WITH_LOG},   {expire_leases, LEADING},
-    {log_remainders, LEADING},   {notice_outage, ALWAYS},
-    {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
-    {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
-    {raise_format, ALWAYS},      {expire_receipts, LEADING},
+    {watch_disk, ALWAYS},          {end_waits, ALWAYS},
+    {notice_writers, ALWAYS},      {watch_clock, ALWAYS},
+    {pace_filling, ALWAYS},        {compact, ALWAYS},
+    {follow_manifest, ALWAYS},     {trim_memory, ALWAYS},
+    {prepare_segment, WITH_LOG},   {drop_segments, WITH_LOG},
+    {look_at_space, WITH_LOG},     {expire_leases, LEADING},
+    {log_remainders, LEADING},     {notice_outage, ALWAYS},
+    {count_prefixes, LEADING},     {flush_checkpointed, WITH_LOG},
+    {follow_loss, ALWAYS},         {forecast_disk, WITH_LOG},
+    {raise_format, ALWAYS},        {expire_receipts, LEADING},
+    {upload_for_readers, LEADING},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

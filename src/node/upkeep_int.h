@@ -55,6 +55,8 @@ struct keeper {
     node_followers_heard *followers_heard; /* [lock], also held during the call */
     void *followers_arg;                   /* [lock] */
     struct own_request expire, remainders, count, receipts, compact, freeze, defragment;
+    struct own_request upload;
+    uint64_t reader;              /* the number of the request that `upload` is for */
     _Atomic bool expire_failed;   /* the last try found no space */
     _Atomic bool count_failed;    /* the same, or a prefix is still in the checkpoint */
     _Atomic bool receipts_failed; /* the last try was refused */

@@ -12,6 +12,7 @@
 #include "base/memory.h"
 #include "catalog/catalog.h"
 #include "format/segment.h"
+#include "log/objectlog/uploads.h"
 #include "log/replication/replication.h"
 #include "recover/recover_int.h"
 
@@ -637,7 +638,8 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
         if (own->has_lost_end && own->revision > 1) {
             step_word(p, s, "--to-revision=%" PRId64, own->revision);
             step_word(p, s, "--with-users");
-        } else if (own->standing == STANDING_REPLACED) { /* it has no present state */
+        } else if (own->standing == STANDING_REPLACED ||
+                   lock_allows_late_uploads(&own->lock)) { /* it has no present state */
             step_word(p, s, "--to-revision=%" PRId64, own->revision);
         }
         if (own->archived_index != 0 && own->later_revision > 0)

@@ -232,6 +232,7 @@ task_save_backup(struct rest_tasks *table, struct rest_backup *r, struct error *
                                .objects = t->options->backups,
                                .tmp = t->options->own_dir,
                                .is_full = r->is_full,
+                               .is_flushed = r->is_flushed,
                                .progress = ignore_progress,
                                .tell = r->tell,
                                .arg = r->arg};

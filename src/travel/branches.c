@@ -7,7 +7,6 @@
  */
 #include <stdio.h>
 
-#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/branch/fork.h"
 #include "data/branch/outside.h"
@@ -192,8 +191,8 @@ check_endpoints(const struct travel_context *c, const struct travel_request *q,
 
 /* A fork reads only the store, and opening a hosted parent makes it upload its writes. */
 static t4_status
-flush_parent(const struct travel_context *c, const char *name, uint64_t *stored_index,
-             struct error *error)
+flush_parent(const struct travel_context *c, const char *name, t4_moment at,
+             uint64_t *stored_index, struct error *error)
 {
     struct past_database d = {0};
     char *parent = branch_parent_name(name);
@@ -201,11 +200,14 @@ flush_parent(const struct travel_context *c, const char *name, uint64_t *stored_
 
     if (c->host != NULL && strchr(name, '/') != NULL)
         status = travel_open(c, parent, &d, error);
-    else if (c->node != NULL && strchr(name, '/') != NULL)
-        status = travel_open_store(c, parent, &d.store, error);
-    if (status == T4_OK)
-        *stored_index =
-            travel_stored_index(c, parent, d.store != NULL ? d.store : c->store);
+    else
+        status = travel_open_store(c, strchr(name, '/') != NULL ? parent : NULL, &d.store,
+                                   error);
+    if (status == T4_OK && (at.revision | at.time_ms | at.checkpoint) == 0)
+        status = travel_await_uploads(c, &d, error);
+    if (status == T4_OK &&
+        (*stored_index = travel_stored_index(c, parent, d.store)) == 0 && d.wal == NULL)
+        *stored_index = d.committed;
     travel_close(&d);
     mem_free(parent);
     return status;
@@ -277,13 +279,11 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
     if (status == T4_OK)
         status = check_endpoints(c, q, name, error);
     if (status == T4_OK)
-        status = flush_parent(c, name, &stored, error);
+        status = flush_parent(c, name, q->at, &stored, error);
     if (c->node != NULL && (q->at.revision | q->at.time_ms | q->at.checkpoint) == 0)
         node_checkpoint(c->node, COPIED_LOG_MAX, CHECKPOINT_WAIT_NS);
     if (status == T4_OK)
-        status = c->node != NULL
-                     ? branch_fork_served(&o, &fork, stored, add_branch, report, error)
-                     : branch_fork(&o, &fork, add_branch, report, error);
+        status = branch_fork_served(&o, &fork, stored, add_branch, report, error);
     /* Tenants and the users of a branch do not learn the URL of the server's store. */
     if (status == T4_OK && q->is_outside && (c->host == NULL || !c->host->is_hosted))
         travel_branch_of(report->branches[0])->parent_store =
@@ -398,14 +398,9 @@ raise_revision(void *arg, int64_t min_revision, branch_edit_fn *edit, void *edit
 static bool
 keep_waiting(void *arg, const char *news)
 {
-    const struct travel_context *c = ((struct raising *)arg)->context;
+    struct travel_context c = *((struct raising *)arg)->context;
 
-    if (news != NULL && c->say != NULL)
-        c->say(news);
-    else if (news != NULL)
-        task_step(task_current(), news, TASK_UNCOUNTED, 0);
-    return (c->cancelled == NULL || !*c->cancelled) &&
-           (c->is_abandoned == NULL || !c->is_abandoned(c->arg));
+    return travel_keep_waiting(&c, news);
 }
 
 /* A hosted database cannot close while it serves the request that would retire it. */

@@ -6,10 +6,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/task.h"
 #include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/sort/sort.h"
+#include "log/objectlog/uploads.h"
 #include "travel/travel_int.h"
 
 #define TEMPORARY_LOG_BYTES (UINT64_C(1) << 20)
@@ -143,17 +145,112 @@ travel_open(const struct travel_context *c, const char *name, struct past_databa
     return status == T4_OK ? objectlog_check_role(d->log, USE_READ_PAST, error) : status;
 }
 
+/* A server hosts the branches below its own database, and nothing above or beside that. */
+static bool
+is_flushed(const struct travel_context *c, const struct past_database *d)
+{
+    uint64_t own = object_folder(c->store).id;
+    const struct ancestry *a;
+
+    if (c->host == NULL || d->log == NULL || object_is_graft(d->store) ||
+        !lock_is_hosted(objectlog_lock(d->log)))
+        return false;
+    if (c->host->is_hosted || own == 0)
+        return true;
+    if (object_ancestry(d->store, &a, &(struct error){0}) != T4_OK)
+        return false;
+    for (size_t i = 0; i < a->n; i++)
+        if (a->step[i].id == own)
+            return true;
+    return false;
+}
+
+bool
+travel_keep_waiting(void *context, const char *news)
+{
+    const struct travel_context *c = context;
+
+    if (news != NULL && c->say != NULL)
+        c->say(news);
+    else if (news != NULL)
+        task_step(task_current(), news, TASK_UNCOUNTED, 0);
+    return (c->cancelled == NULL || !*c->cancelled) &&
+           (c->is_abandoned == NULL || !c->is_abandoned(c->arg));
+}
+
+/* A log on the disk has what the store lacks, and a server has waited for its own uploads. */
+static bool
+has_local_log(const struct travel_context *c, const struct object_store *store)
+{
+    return (c->node != NULL && travel_is_own(c, store)) ||
+           (c->wal_dir != NULL && has_data_dir(c, store));
+}
+
+t4_status
+travel_await_uploads(const struct travel_context *c, struct past_database *d,
+                     struct error *error)
+{
+    struct travel_context waiter = *c;
+    t4_status status;
+
+    if (has_local_log(c, d->store) || is_flushed(c, d))
+        return T4_OK;
+    if (d->log == NULL) {
+        d->log = objectlog_new(&(struct objectlog_options){
+            .env = c->env, .store = d->store, .timeout_ns = c->timeout_ns});
+        status = objectlog_look_at_lock(d->log, error);
+        if (status != T4_OK) /* the caller's own read explains a lost lock better */
+            return object_is_passing(status) ? status : T4_OK;
+    }
+    status = objectlog_await_uploads(d->log, travel_keep_waiting, &waiter, &d->committed,
+                                     error);
+    if (status == T4_E_PRECONDITION)
+        error_hint(error, "start its servers; or accept the older state by naming a "
+                          "revision that t4 restore list shows");
+    return status;
+}
+
+t4_status
+travel_check_present(const struct travel_context *c, t4_moment at,
+                     struct past_database *d, struct error *error)
+{
+    /* A server follows the roles by itself, and shows a replaced parent as such. */
+    enum store_use use = c->node == NULL ? USE_READ_NEWEST : USE_READ_PAST;
+    t4_status status;
+
+    if ((at.revision | at.time_ms | at.checkpoint) != 0)
+        return T4_OK;
+    status = objectlog_check_role(d->log, use, error);
+    if (status != T4_OK || !lock_allows_late_uploads(objectlog_lock(d->log)) ||
+        has_local_log(c, d->store) || is_flushed(c, d))
+        return status;
+    if ((status = travel_await_uploads(c, d, error)) != T4_OK)
+        return status;
+    objectlog_close(d->log);
+    d->log = NULL;
+    status = travel_open_log(c, d, error);
+    return status == T4_OK ? objectlog_check_role(d->log, use, error) : status;
+}
+
 t4_status
 travel_open_at(const struct travel_context *c, const char *name, t4_moment at,
                struct past_database *d, struct error *error)
 {
-    bool is_newest = (at.revision | at.time_ms | at.checkpoint) == 0;
     t4_status status = travel_open(c, name, d, error);
 
-    /* A server follows the roles by itself, and shows a replaced parent as such. */
-    return status == T4_OK && is_newest && c->node == NULL
-               ? objectlog_check_role(d->log, USE_READ_NEWEST, error)
-               : status;
+    return status == T4_OK ? travel_check_present(c, at, d, error) : status;
+}
+
+t4_status
+travel_open_target(const struct travel_context *c, const struct travel_request *q,
+                   const char *name, struct past_database *d, struct error *error)
+{
+    t4_status status = travel_open(c, name, d, error);
+
+    if (status == T4_OK && q->dry_run &&
+        (status = travel_check_present(c, (t4_moment){0}, d, error)) == T4_E_PRECONDITION)
+        error_hint(error, START_THE_TARGET);
+    return status;
 }
 
 t4_status

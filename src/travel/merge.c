@@ -133,43 +133,9 @@ require_whole_log(const struct travel_context *c, const char *name,
 {
     const struct lock_object *lock = objectlog_lock(d->log);
 
-    if (d->wal == NULL)
+    if (d->wal == NULL && d->committed == 0)
         d->committed = lock->released ? lock->released_index
                                       : travel_stored_index(c, name, d->store);
-}
-
-/*
- * A branch is usually removed after its merge, so that must not miss a write.  We can make only
- * our own nodes upload.  A revision is safe, because reading one that the store lacks fails.
- */
-static t4_status
-require_uploads(const struct merge *m, struct error *error)
-{
-    const struct travel_context *c = m->context;
-    const struct past_database *d = &m->source.database;
-    const struct lock_object *lock = objectlog_lock(d->log);
-    const t4_moment *at = &m->request->at;
-    bool is_graft = object_is_graft(d->store);
-    struct history_options o = travel_history_options(c, d);
-    struct history_point newest;
-
-    if ((object_folder(d->store).id == 0 && !is_graft) || d->wal != NULL ||
-        d->wal_dir != NULL || (c->host != NULL && lock_is_hosted(lock) && !is_graft) ||
-        lock->released || (lock->rule == RULE_OBJECT && lock->n_members == 0) ||
-        (at->revision | at->checkpoint) != 0)
-        return T4_OK;
-    if (history_find(&o, &(struct history_moment){}, &newest, error) != T4_OK)
-        return error->status;
-    if (at->time_ms != 0 && (uint64_t)at->time_ms < newest.time_ms)
-        return T4_OK;
-    error_set(
-        error, T4_E_PRECONDITION,
-        "the store has the source up to revision %" PRId64
-        ", but the source's server uploads in the background, and may have newer writes",
-        newest.revision);
-    return error_hint(
-        error, "run t4 restore list against that server, which uploads them, and "
-               "merge NAME@REVISION with its newest revision; or stop that server first");
 }
 
 /* Takes the keys that this side has out of a sorted list. */
@@ -309,12 +275,12 @@ merge_once(struct merge *m, struct error *error)
 
     set_range(m);
     if (status == T4_OK)
-        status = travel_open(c, q->other, target, error);
+        status = travel_open_target(c, q, q->other, target, error);
     if (status == T4_OK)
         status = find_fork(c, source->store, target->store, &m->fork_database, &m->fork,
                            error);
     if (status == T4_OK)
-        status = require_uploads(m, error);
+        status = travel_check_present(c, q->at, source, error);
     if (status == T4_OK) {
         require_whole_log(c, q->branch, source);
         require_whole_log(c, q->other, target);
@@ -429,7 +395,7 @@ restore_keys(const struct travel_context *c, const struct travel_request *q,
     struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
                                      travel_view_options(q, q->at), steps_add, &steps,
                                      false};
-    t4_status status = travel_open(c, q->branch, &database, error);
+    t4_status status = travel_open_target(c, q, q->branch, &database, error);
 
     what.before.moment.revision = c->progress->present;
     what.before.database = what.after.database = database;
@@ -484,6 +450,8 @@ travel_restore(const struct travel_context *c, const struct travel_request *q,
         diff.other = q->branch;
         diff.before = (t4_moment){0};
         status = travel_diff(c, &diff, report, error);
+        if (status == T4_E_PRECONDITION && c->node == NULL) /* it has no present */
+            error_hint(error, START_THE_TARGET);
         if (status == T4_OK)
             status = check_in_log(c, q, error);
         return status == T4_OK && !q->keep_scripts

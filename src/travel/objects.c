@@ -207,7 +207,7 @@ travel_restore_objects(const struct travel_context *c, const struct travel_reque
                             .report = report,
                             .undeletes =
                                 (q->at.revision | q->at.time_ms | q->at.checkpoint) == 0};
-    t4_status status = travel_open(c, q->branch, &r.database, error);
+    t4_status status = travel_open_target(c, q, q->branch, &r.database, error);
     void *root = owned_new(0, &r.memory);
 
     r.steps = (struct steps){c,

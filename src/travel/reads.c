@@ -185,7 +185,7 @@ travel_history(const struct travel_context *c, const struct travel_request *q,
     struct past_view_options o = travel_view_options(q, q->at);
     struct travel_page page = {q, report, c->budget, 0};
     struct past past = travel_past(c);
-    t4_status status = travel_open(c, q->branch, &o.database, error);
+    t4_status status = travel_open_at(c, q->branch, q->at, &o.database, error);
 
     if (status == T4_OK && o.range_end.len > 0)
         status = find_only_key(&past, &o, report, error);
@@ -262,10 +262,10 @@ travel_diff(const struct travel_context *c, const struct travel_request *q,
                                      travel_view_options(q, q->at), note_unless_routine,
                                      &page, q->count_writes};
     struct past_database *before = &what.before.database, *after = &what.after.database;
-    t4_status status = travel_open(c, q->other, before, error);
+    t4_status status = travel_open_at(c, q->other, q->before, before, error);
 
     if (status == T4_OK)
-        status = travel_open(c, q->branch, after, error);
+        status = travel_open_at(c, q->branch, q->at, after, error);
     if (status == T4_OK && q->count_writes &&
         object_folder(before->store).id != object_folder(after->store).id)
         status = error_set(error, T4_E_INVALID,

@@ -245,6 +245,8 @@ scan(struct reading *g, const char *name, struct buffer *revisions, bool folds)
     struct past_scan *s = &g->scan;
     t4_status status = travel_open(g->context, name, &g->database, g->error);
 
+    if (status == T4_OK && g->request->op == TRAVEL_REVISIONS && revisions->len == 0)
+        status = travel_check_present(g->context, s->until, &g->database, g->error);
     g->past = travel_past(g->context);
     s->revisions = (const void *)revisions->data;
     s->n_revisions = revisions->len / sizeof *s->revisions;

@@ -237,10 +237,26 @@ t4_status travel_open_store(const struct travel_context *c, const char *name,
 /* Opens a database for reading.  Close it even after a failure. */
 t4_status travel_open(const struct travel_context *c, const char *name,
                       struct past_database *d, struct error *error);
-/* The same for a reader of the state at `at`.  An abandoned store has no present one. */
+/*
+ * The same for a reader of the state at `at`.  The present needs a store that is not abandoned,
+ * and that has every acknowledged write.  Whoever names a moment takes what is there.
+ */
 t4_status travel_open_at(const struct travel_context *c, const char *name, t4_moment at,
                          struct past_database *d, struct error *error);
-/* The same if d->store is already open.  It also opens a removed database. */
+/* That check alone, after travel_open().  It may open d->log again. */
+t4_status travel_check_present(const struct travel_context *c, t4_moment at,
+                               struct past_database *d, struct error *error);
+/* Its wait for uploads, which reads only the lock unless d->log is open. */
+t4_status travel_await_uploads(const struct travel_context *c, struct past_database *d,
+                               struct error *error);
+/* An objectlog_waiting_fn for a struct travel_context. */
+bool travel_keep_waiting(void *context, const char *news);
+#define START_THE_TARGET "start its servers, and send them the request with --endpoints"
+/* Opens the database that `q` changes.  A dry run has no node that would show it the present. */
+t4_status travel_open_target(const struct travel_context *c,
+                             const struct travel_request *q, const char *name,
+                             struct past_database *d, struct error *error);
+/* Like travel_open(), if d->store is already open.  It also opens a removed database. */
 t4_status travel_open_log(const struct travel_context *c, struct past_database *d,
                           struct error *error);
 void travel_close(struct past_database *d);

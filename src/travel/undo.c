@@ -502,7 +502,7 @@ travel_undo(const struct travel_context *c, const struct travel_request *q,
                      .revision = q->at.revision,
                      .error = error};
     t4_status status = has_valid_ranges(q)
-                           ? travel_open(c, q->branch, &u.database, error)
+                           ? travel_open_target(c, q, q->branch, &u.database, error)
                            : error_set(error, T4_E_INVALID,
                                        "ranges must be ascending pairs within a period");
 

@@ -23,6 +23,7 @@ struct rest_switchover {
 
 struct rest_backup {
     bool is_full;
+    bool is_flushed; /* every awake database has just uploaded its writes */
     /* Gets a database's failure, or with the status OK a warning.  Any thread, one at a time. */
     void (*tell)(void *arg, const char *database, const struct error *what);
     void *arg;

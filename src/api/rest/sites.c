@@ -127,7 +127,8 @@ save_fleet_backup(struct rest_call *c)
     }
     if ((flushed = ask_flush(c, false)) == NULL)
         return;
-    if (flushed->warning[0] != '\0')
+    b.is_flushed = flushed->warning[0] == '\0';
+    if (!b.is_flushed)
         rest_add_bytes(c->out, "warnings", slice_str(flushed->warning));
     if ((status = tasks->save_backup(tasks, &b, &error)) != T4_OK) {
         fail_task(c, status, &error);

@@ -15,6 +15,7 @@
  * join*.c         the local log and the chain become one: see join_int.h
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
  * store_check.c   does the store still have our lock and manifest?
+ * readers.c       answers those who wait for our uploads
  * state.c         what must hold between two steps
  * leadership.c    the handle: threads, waits, views
  *
@@ -128,6 +129,14 @@ struct store_check {
     unsigned findings;        /* checks in a row that found a fault; any pauses uploads */
 };
 
+struct readers {
+    _Atomic uint64_t wanted, proven; /* numbers of requests, to the node and back; or 0 */
+
+    /* [store thread] */
+    uint64_t own, seen; /* the last request that we have made, and that we have read */
+    uint64_t look_ns, answered_ns, burst_until_ns;
+};
+
 struct leadership {
     struct leadership_options options;
     char *data_dir, *address;
@@ -173,6 +182,7 @@ struct leadership {
     bool probed;       /* [store thread, or before it starts] in this process */
     struct probing probe;
     struct store_check check;
+    struct readers readers;
     _Atomic uint64_t
         founded_ns; /* when this process found the prefix empty; 0: it did not */
     bool
@@ -362,6 +372,13 @@ void store_check_report(struct leadership *l, const char *what);
 
 /* Treats the store as lost until a check finds otherwise. */
 void store_check_declare_loss(struct leadership *l);
+
+/* readers.c.  A look follows each check that has found the store intact. */
+void readers_begin(struct leadership *l);
+void readers_after_check(struct leadership *l, bool is_intact);
+/* Returns when readers_tend() is due. */
+uint64_t readers_at(const struct leadership *l);
+void readers_tend(struct leadership *l);
 
 /* reseed.c: continues in a re-seeded store.  It fails only if the term is over. */
 t4_status reseed_continue(struct leadership *l, struct error *error);

@@ -12,8 +12,9 @@
 #include "base/log.h"
 #include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
+#include "log/objectlog/uploads.h"
 
-#define CHECK_NS (10 * SECOND)
+#define CHECK_NS UPLOADS_LOOK_NS /* readers count on that */
 #define CONFIRM_NS SECOND
 #define LOST_NS (5 * SECOND)  /* between checks during a loss */
 #define FRESH_NS (2 * SECOND) /* such a recent read of the lock saves ours */
@@ -438,6 +439,7 @@ store_check(struct leadership *l, struct error *error)
         strncmp(l->stored.url, object_url(l->options.store), sizeof l->stored.url - 1) !=
             0)
         (void)acquire_note_counters(l, NULL);
+    readers_after_check(l, manifest.verdict == INTACT && lock.verdict == INTACT);
     return judge(l, &lock, &manifest, error);
 }
 

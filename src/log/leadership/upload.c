@@ -40,7 +40,8 @@ enum work {
     WORK_DECIDED = 16, /* the oldest segment in flight has an outcome */
     WORK_CHECK = 32,   /* see store_check.c */
     WORK_REMEMBER = 64,
-    WORK_RAISE = 128
+    WORK_RAISE = 128,
+    WORK_READERS = 256 /* see readers.c */
 };
 
 static bool
@@ -129,6 +130,10 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
         work |= WORK_ERRAND;
     if (check_at <= now)
         work |= WORK_CHECK;
+    if (readers_at(l) <= now)
+        work |= WORK_READERS;
+    else if (readers_at(l) < next)
+        next = readers_at(l);
     if (uploads && l->is_reminded && l->uploaded >= l->synced)
         work |= WORK_REMEMBER;
     if (uploads && objectlog_append_is_decided(l->chain))
@@ -820,6 +825,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
         status = store_check(l, error);
     if (status == T4_OK && (work & WORK_CHECK))
         kept_lock_tend(l);
+    if (status == T4_OK && (work & WORK_READERS) && l->check.findings == 0)
+        readers_tend(l);
     return status;
 }
 
@@ -829,6 +836,7 @@ lead(struct leadership *l, struct error *error)
     t4_status status = settle(l, error);
 
     store_check_begin(l);
+    readers_begin(l);
     l->looked_ns = l->used_ns = l->noted_ns = env_now_ns(l->options.env);
     while (status == T4_OK) {
         unsigned work = wait_for_work(l);

@@ -25,6 +25,8 @@ struct backup_options {
     const char *tmp;
     uint64_t number; /* of the backup to read; 0: the newest */
     bool is_full;    /* save: share nothing with earlier backups */
+    bool is_flushed; /* save: the fleet's servers have just uploaded all that they host */
+    bool accepts_loss; /* save: take what the bucket has, and ask no leader */
     int64_t
         above_revision; /* restore: the user's bound on all revisions that were served */
     /* These run on any thread, one at a time. */
@@ -91,7 +93,7 @@ struct backup_one {
     const char *name; /* with `as`, it may be a branch such as blue/preview */
     const char *as;   /* NULL: it replaces the database; else it is an independent one */
     bool is_dry_run;  /* only read and check what the restore needs */
-    /* Has the fleet adopt the new prefix.  It gets the options' `arg`. */
+    /* Has the fleet adopt the new prefix, or in a dry run check the record.  It gets the options' `arg`. */
     t4_status (*attach)(void *arg, const struct record *r, struct error *error);
 
     /* The rest is the outcome. */

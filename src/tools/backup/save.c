@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/hints.h"
+#include "log/objectlog/uploads.h"
 #include "plugin/object/guest.h"
 #include "tools/backup/backup_int.h"
 
@@ -14,6 +15,12 @@ struct saving {
     struct backup *backup;
     struct backup_index last, unfinished;
     uint64_t noted_ns; /* [backup.lock] */
+};
+
+/* A database or a branch whose lock the listing has shown. */
+struct listed_lock {
+    struct branch_folder folder;
+    uint64_t index; /* its leader has uploaded this entry; or 0 */
 };
 
 static const uint8_t no_stamp[HASH_BYTES];
@@ -29,15 +36,16 @@ ends_with(const struct buffer *key, const char *end)
 /*
  * Hashes the tags of all locks and registries, which takes one request.  A write needs a lock,
  * a fork changes a registry, and both have counters.  So while the locks are released, an equal
- * stamp proves that nothing has changed.  *n_locks shows whether the listing had them all.
+ * stamp proves that nothing has changed.  `locks` gets a struct listed_lock for each.
  * The seal key for the copy counts too, so that a rotation reaches the sleepers.
  */
 static t4_status
 take_stamp(struct backup_pair *p, const char *key, uint8_t stamp[HASH_BYTES],
-           size_t *n_locks, struct error *error)
+           struct buffer *locks, struct error *error)
 {
     struct object_cursor l = {.store = p->live};
     struct buffer tags = {0};
+    bool is_tagged = true;
     t4_status status;
 
     while ((status = copier_list_next(p->backup->requests, &l, error)) == T4_OK &&
@@ -45,15 +53,106 @@ take_stamp(struct backup_pair *p, const char *key, uint8_t stamp[HASH_BYTES],
            slice_compare(buffer_slice(&l.key), slice_str(LOCK_KEY)) <= 0) {
         if (!ends_with(&l.key, LOCK_KEY) && !ends_with(&l.key, REGISTRY_KEY))
             continue;
-        *n_locks += ends_with(&l.key, LOCK_KEY) && l.tag.len > 0;
+        if (ends_with(&l.key, LOCK_KEY)) {
+            struct listed_lock lock = {0};
+
+            branch_folder_parse(buffer_slice(&l.key), &lock.folder);
+            buffer_append(locks, &lock, sizeof lock);
+            is_tagged &= l.tag.len > 0;
+        }
         buffer_append_counted(&tags, buffer_slice(&l.key));
         buffer_append_counted(&tags, l.tag);
     }
     buffer_append_slice(&tags, slice_str(key));
     sha256(buffer_slice(&tags), stamp);
+    if (!is_tagged)
+        memcpy(stamp, no_stamp, HASH_BYTES);
     buffer_free(&tags);
     object_cursor_free(&l);
     return status == T4_E_CORRUPT ? T4_OK : status; /* the round tells if that matters */
+}
+
+struct waiter {
+    struct backup *backup;
+    const char *database;
+};
+
+static bool
+pass_on_news(void *waiter, const char *news)
+{
+    const struct waiter *w = waiter;
+    struct error note = {0};
+
+    if (news != NULL) {
+        error_set(&note, T4_OK, "%s", news);
+        backup_tell(w->backup, w->database, &note);
+    }
+    return true; /* backup_cancel() fails the next request */
+}
+
+/*
+ * If a leader is silent, the database counts as failed.  We still copy it, because the bucket's
+ * state is newer than the last backup's, and one dead branch must not keep main out.
+ */
+static t4_status
+await_uploads(struct backup_pair *p, const struct backup_entry *e, struct buffer *locks,
+              struct error *error)
+{
+    struct backup *b = p->backup;
+    struct listed_lock *lock = (void *)locks->data;
+    struct error silence = {0};
+    t4_status status = T4_OK;
+
+    if (b->options.accepts_loss || e->is_dropped)
+        return T4_OK;
+    for (size_t i = 0; i < locks->len / sizeof *lock && status == T4_OK; i++) {
+        struct object_store *store = object_view(p->live, lock[i].folder);
+        struct objectlog *log = objectlog_new(
+            &(struct objectlog_options){.env = b->env,
+                                        .store = store,
+                                        .timeout_ns = b->options.set->lead.timeout_ns});
+        bool is_catalog = e->id == 0 && lock[i].folder.id == 0;
+
+        status = objectlog_look_at_lock(log, error);
+        if (status == T4_OK && !(b->options.is_flushed &&
+                                 (is_catalog || lock_is_hosted(objectlog_lock(log)))))
+            status = objectlog_await_uploads(
+                log, pass_on_news, &(struct waiter){b, e->name}, &lock[i].index, error);
+        if (status == T4_E_PRECONDITION)
+            silence = *error;
+        /* A branch may just have been removed.  The round reports a lost lock. */
+        if (status == T4_E_PRECONDITION || status == T4_E_NOTFOUND ||
+            status == T4_E_CORRUPT) {
+            *error = (struct error){0};
+            status = T4_OK;
+        }
+        objectlog_close(log);
+        object_close(store);
+    }
+    if (status == T4_OK && silence.status != T4_OK) {
+        error_hint(&silence,
+                   "the backup gets the older state; start its servers and save "
+                   "again, or add --accept-loss");
+        backup_tell(b, e->name, &silence);
+    }
+    return status;
+}
+
+/* The last segment leaves no gap if it is missing. */
+static t4_status
+check_ends(const struct backup_pair *p, const struct buffer *locks, struct error *error)
+{
+    const struct listed_lock *lock = (const void *)locks->data;
+
+    for (size_t i = 0; i < locks->len / sizeof *lock; i++) {
+        const struct database_image *d = image_find(&p->image, lock[i].folder.id);
+
+        if (d != NULL && d->lock.move != MOVE_REMOVED &&
+            d->end.last_index < lock[i].index)
+            return error_set(error, T4_E_CORRUPT,
+                             "the end of the log is missing in the store");
+    }
+    return T4_OK;
 }
 
 static void
@@ -131,15 +230,14 @@ extend_copy(struct backup_pair *p, struct backup_entry *e, const char *key,
     return status;
 }
 
-/* *e has what the last backup, or an interrupted run of this one, knew. */
 static t4_status
-save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
+save_changes(struct backup_pair *p, struct backup_entry *e, struct buffer *locks,
+             struct error *error)
 {
     struct backup *b = p->backup;
     uint64_t number = b->index.number;
     bool continues = e->saved_in == number || (e->saved_in > 0 && !b->options.is_full);
     uint8_t stamp[HASH_BYTES];
-    size_t n_locks = 0;
     struct object_store *with_keys = e->seal_key[0] != '\0' ? p->live : b->indexes;
     char key[SEAL_ID_BYTES] = "";
     t4_status status = seal_covers(object_url(with_keys))
@@ -147,17 +245,20 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
                            : T4_OK;
 
     if (status == T4_OK)
-        status = take_stamp(p, key, stamp, &n_locks, error);
+        status = take_stamp(p, key, stamp, locks, error);
     if (status != T4_OK)
         return status;
     e->saved_in = number;
-    if (continues && e->id != 0 && memcmp(stamp, e->stamp, HASH_BYTES) == 0) {
+    if (continues && e->id != 0 && memcmp(stamp, no_stamp, HASH_BYTES) != 0 &&
+        memcmp(stamp, e->stamp, HASH_BYTES) == 0) {
         mutex_lock(&b->lock);
         b->result.counts.unchanged++;
         mutex_unlock(&b->lock);
         return T4_OK;
     }
     memcpy(e->stamp, stamp, HASH_BYTES);
+    if ((status = await_uploads(p, e, locks, error)) != T4_OK)
+        return status;
     for (int tries = 1;; tries++, continues = false) {
         if (!continues)
             e->copy = e->copy < number ? number : e->copy + 1;
@@ -169,9 +270,22 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
         backup_tell(b, e->name, error);
     }
     if (status == T4_OK)
-        describe(e, &p->image, n_locks);
+        status = check_ends(p, locks, error);
+    if (status == T4_OK)
+        describe(e, &p->image, locks->len / sizeof(struct listed_lock));
     if (status == T4_E_CORRUPT && error->hint[0] == '\0')
         error_hint(error, "try again; if this lasts, " RECOVER_HINT);
+    return status;
+}
+
+/* *e has what the last backup, or an interrupted run of this one, knew. */
+static t4_status
+save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
+{
+    struct buffer locks = {0};
+    t4_status status = save_changes(p, e, &locks, error);
+
+    buffer_free(&locks);
     return status;
 }
 
