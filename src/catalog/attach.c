@@ -133,6 +133,23 @@ id_in(const char *url)
                : 0;
 }
 
+/*
+ * A move checks its target while the database is still served elsewhere.  So a dry run goes on
+ * after a refusal that only a stop would end, and returns the first one as its warning.
+ */
+static t4_status
+refuse_for_now(struct work *w)
+{
+    if (!w->in.attach->dry_run)
+        return w->error.status;
+    if (json_object_get(w->out, "warning") == NULL)
+        member_set(w->out, "warning",
+                   json_sprintf("%s%s%s", w->error.message,
+                                w->error.hint[0] != '\0' ? "; " : "", w->error.hint));
+    w->error = (struct error){0};
+    return T4_OK;
+}
+
 /* Refuses a lock that no server of this fleet could ever take.  The record has its id. */
 static t4_status
 check_lock(struct work *w, const struct record *r, const struct family *f,
@@ -163,17 +180,18 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
             &w->error,
             "finish the fleet's upgrade first; t4 doctor says what holds its format");
     }
-    if (w->in.attach->dry_run || !w->in.attach->force || lock->released ||
-        lock->move != MOVE_NONE || (is_ours && lock_is_hosted(lock)) ||
+    if (!w->in.attach->force || lock->released || lock->move != MOVE_NONE ||
+        (is_ours && lock_is_hosted(lock)) ||
         (lock->rule != RULE_LOCAL && lock->n_members == 0))
         return T4_OK;
     error_set(&w->error, T4_E_PRECONDITION,
               "its newest writes may be only on the disks of its last servers (%s)",
               lock->address);
-    return error_hint(
+    error_hint(
         &w->error,
         "start them%s, and stop them cleanly; if their disks are lost, " RECOVER_HINT,
         lock_has_votes(lock) ? " with --elections=lock" : "");
+    return refuse_for_now(w);
 }
 
 /* A hosted database reads no other store, because its owner could name any. */
@@ -196,7 +214,7 @@ check_no_parent(struct work *w, const struct family *f)
 static t4_status
 check_database(struct work *w, const struct record *r, struct family *f, t4_status *claim)
 {
-    bool is_lenient = w->in.attach->dry_run || w->in.attach->force;
+    bool force = w->in.attach->force;
     t4_status status = place_open(w->catalog, r, &f->place, &w->error);
 
     if (status == T4_OK)
@@ -214,12 +232,18 @@ check_database(struct work *w, const struct record *r, struct family *f, t4_stat
     /* After a promotion, its branches are still worth serving. */
     if (objectlog_check_role(f->at[0].log, USE_HAND_OFF, &w->error) != T4_OK)
         return w->error.status = T4_E_PRECONDITION;
-    if (!is_lenient && family_check_idle(f, &w->error) != T4_OK)
-        return error_hint(&w->error,
-                          "stop that server first; if it was killed, add --force");
+    if (!force && family_check_idle(f, &w->error) != T4_OK) {
+        error_hint(&w->error, "stop that server first; if it was killed, add --force");
+        if ((status = refuse_for_now(w)) != T4_OK)
+            return status;
+    }
     *claim = place_check_claim(&f->place, &w->error);
-    if (*claim == T4_E_PRECONDITION || *claim == T4_E_CORRUPT)
-        return is_lenient ? T4_OK : place_refuse_claim(&w->error);
+    if (*claim == T4_E_PRECONDITION || *claim == T4_E_CORRUPT) {
+        if (force)
+            return T4_OK;
+        w->error.status = place_refuse_claim(&w->error);
+        return refuse_for_now(w);
+    }
     return *claim == T4_E_NOTFOUND ? T4_OK : *claim;
 }
 
@@ -356,6 +380,25 @@ adopt_again(struct work *w, const struct record *r)
     return status;
 }
 
+/* The dry run of a restore has no data that it could show us, but has the settings. */
+static t4_status
+check_settings(struct work *w, struct record *r)
+{
+    struct record there = {0};
+    t4_status status = keys_get(w->catalog, LIVE_PREFIX, r->name, &there, &w->error);
+
+    if (status == T4_OK && w->in.attach->replace && there.state == RECORD_READY)
+        create_inherit(r, &there);
+    else if (status == T4_OK)
+        status = error_set(&w->error, T4_E_EXISTS, "database %s already exists", r->name);
+    if (status == T4_OK || status == T4_E_NOTFOUND)
+        status = record_check(r, w->catalog->set, &w->error);
+    if (status == T4_OK)
+        status = reach_check(w, r, &(int64_t){0});
+    record_free(&there);
+    return status;
+}
+
 t4_status
 attach_database(struct work *w)
 {
@@ -373,6 +416,11 @@ attach_database(struct work *w)
         status = error_hint(
             &w->error,
             "finish t4 store move --online, or restart without --next-object-store");
+    }
+    if (status == T4_OK && w->in.attach->dry_run && url[0] == '\0') {
+        status = check_settings(w, &r);
+        record_free(&r);
+        return status;
     }
     if (status == T4_OK) {
         member_set_text(r.json, "url", url);

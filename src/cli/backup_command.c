@@ -347,13 +347,14 @@ attach_restored(void *job, const struct record *r, struct error *error)
 
     request.database =
         message_from_json(&t4__v1__database_info__descriptor, r->json, memory);
-    request.url = catalog_url_of(j->served_url, r);
+    request.dry_run = j->one.is_dry_run;
+    request.url = request.dry_run ? mem_strdup("") : catalog_url_of(j->served_url, r);
     request.replace = j->flags->as == NULL;
     status = ask_fleet(j, "/t4.v1.Database/Attach", &request,
                        &t4__v1__database_response__descriptor, &response, error);
     if (status == T4_OK) {
-        j->new_id =
-            joined(j, response->database != NULL ? response->database->id : "", "");
+        if (response->database != NULL)
+            j->new_id = joined(j, response->database->id, "");
         client_free_answer(response);
     }
     mem_free(request.url);

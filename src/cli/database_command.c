@@ -63,7 +63,15 @@ call(struct client_session *s, const char *action, json_t *request, struct t4_sl
         tree = message_to_json(response);
         client_free_answer(response);
     }
-    if (json_object_get(tree, "warning") != NULL)
+    /* A dry run's warning is the refusal that the request itself would meet. */
+    if (json_object_get(tree, "warning") != NULL && member_bool(request, "dry_run")) {
+        struct error refusal = {0};
+
+        error_set(&refusal, T4_E_PRECONDITION, "%s", member_text(tree, "warning"));
+        s->status = complain(s->v, &refusal, EXIT_FAILED);
+        json_decref(tree);
+        tree = NULL;
+    } else if (json_object_get(tree, "warning") != NULL)
         command_warn(s->v, "%s", member_text(tree, "warning"));
     owned_free(root);
     json_decref(request);
@@ -420,6 +428,10 @@ attach(struct client_session *s)
     json_t *request = begin_change(s);
 
     set_text(request, "url", s->v->word[1]);
+    if (s->v->word[1][0] == '\0') {
+        json_decref(request);
+        return misused(s->v, "give the URL of the database's store", "the URL is empty");
+    }
     return finish(s, "Attach", request, read_settings(s->v, request),
                   f->dry_run ? "can be attached" : "attached");
 }
@@ -538,7 +550,7 @@ static const struct flag set_flags[] = {
     SETTINGS, ID, JSON, FLAGS_END};
 static const struct flag attach_flags[] = {
     SWITCH(database_flags, force, "force", "attach it even if its last server was killed, or its fleet is gone"),
-    SWITCH(database_flags, dry_run, "dry-run", "only check that this fleet can read it"),
+    SWITCH(database_flags, dry_run, "dry-run", "make the same checks, and attach nothing"),
     SEAL_KEY, SETTINGS, JSON, FLAGS_END};
 static const struct flag list_flags[] = {
     FLAG(database_flags, labels, "label", LIST, "SELECTOR",

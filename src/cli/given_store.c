@@ -5,7 +5,9 @@
  */
 #include "cli/given_store.h"
 
+#include <libgen.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/memory.h"
 #include "cli/endpoints.h"
@@ -337,4 +339,22 @@ warn_of_catalog_copy(const struct invocation *v, const char *source)
         command_warn(
             v, "a copy of a fleet's catalog has the names and settings of its databases, "
                "but none of their data; t4 backup save copies the whole fleet");
+}
+
+bool
+given_place_is_new(const char *place)
+{
+    const char *scheme = strstr(place, "file://");
+    char *path;
+    bool is_new;
+
+    if (scheme == NULL && strstr(place, "://") != NULL)
+        return false;
+    path = mem_strdup(scheme != NULL ? scheme + strlen("file://") : place);
+    if (scheme != NULL)
+        path[strcspn(path, "?")] = '\0';
+    /* Without a folder above it that we may write to, opening it only fails. */
+    is_new = access(path, F_OK) != 0 && access(dirname(path), W_OK) == 0;
+    mem_free(path);
+    return is_new;
 }

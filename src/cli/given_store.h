@@ -75,4 +75,7 @@ t4_status given_check_copy(const struct invocation *v, const struct run_options 
     SHOWN_SETTING("standby-unsealed", NULL,                                              \
                   "allow a copy of a sealed store in plain text")
 
+/* True if opening this URL or data directory would create a folder, which a dry run must not. */
+bool given_place_is_new(const char *place);
+
 #endif

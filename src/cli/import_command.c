@@ -85,28 +85,52 @@ not_empty(const char *target, struct error *error)
 }
 
 static t4_status
-hold_directory(struct import *m, struct error *error)
+hold_directory(struct import *m, bool dry_run, struct error *error)
 {
     const char *dir = m->options.set.place.data_dir;
     t4_status status =
         data_dir_is_unused(dir) ? owner_check(dir, error) : not_empty(dir, error);
 
+    if (dry_run) /* the lock is a new file */
+        return status;
     if (status == T4_OK)
         status = node_directory_hold(env_posix(), dir, &m->directory, error);
     m->holds_directory = status == T4_OK;
     return status;
 }
 
+static bool
+has_target(const struct import *m)
+{
+    return m->options.data_dir_given || m->options.backends.place.object_store != NULL;
+}
+
+/* Such a target is empty. */
+static bool
+would_create_target(struct import *m)
+{
+    const char *url = m->options.backends.place.object_store;
+    const char *dir = m->options.set.place.data_dir;
+
+    return url != NULL ? given_place_is_new(url)
+                       : given_place_is_new(dir) ||
+                             given_place_is_new(job_join(&m->job, dir, "/store"));
+}
+
 static t4_status
-reserve_target(struct import *m, struct error *error)
+reserve_target(struct import *m, bool dry_run, struct error *error)
 {
     struct store_claim claim = {
         .options = {.env = env_posix(),
                     .address = "",
-                    .timeout_ns = m->job.transfer.options.timeout_ns}};
-    t4_status status =
-        m->options.backends.place.object_store == NULL ? hold_directory(m, error) : T4_OK;
+                    .timeout_ns = m->job.transfer.options.timeout_ns},
+        .only_looks = dry_run};
+    t4_status status = m->options.backends.place.object_store == NULL
+                           ? hold_directory(m, dry_run, error)
+                           : T4_OK;
 
+    if (dry_run && would_create_target(m))
+        return status;
     if (status == T4_OK)
         status = backends_open_store(&m->target, &m->options.backends, error);
     if (status != T4_OK)
@@ -117,7 +141,11 @@ reserve_target(struct import *m, struct error *error)
     status =
         strcmp(m->job.target, m->source) == 0 ? T4_E_EXISTS : store_claim(&claim, error);
     objectlog_close(claim.log);
-    return status == T4_E_EXISTS ? not_empty(m->job.target, error) : status;
+    if (status == T4_E_EXISTS)
+        status = not_empty(m->job.target, error);
+    if (dry_run) /* the report would say that the keys are there */
+        m->job.target = NULL;
+    return status;
 }
 
 static void
@@ -204,7 +232,7 @@ warn_of_source(const struct import *m, const struct import_flags *f)
     if (m->job.transfer.bucket == NULL && unused != NULL)
         command_warn(m->job.v, "--%s has no effect, because the source is not a bucket",
                      unused);
-    else if (f->key_file != NULL && !f->dry_run)
+    else if (f->key_file != NULL && has_target(m))
         warn_of_clear_copy(m->job.v, "seal://", m->options.backends.place.object_store);
 }
 
@@ -219,8 +247,8 @@ run_import(struct import *m, const struct import_flags *f, struct error *error)
         status = open_source(m, error);
     if (status == T4_OK)
         warn_of_source(m, f);
-    if (status == T4_OK && !f->dry_run)
-        status = reserve_target(m, error);
+    if (status == T4_OK && has_target(m))
+        status = reserve_target(m, f->dry_run, error);
     if (status == T4_OK)
         status = convert(m, f->dry_run, error);
     job_end(&m->job, status != T4_OK);
@@ -247,11 +275,9 @@ import(struct invocation *v)
 
     if (given_settings(v, url, &m.options, &error) != T4_OK)
         status = complain(v, &error, EXIT_USAGE);
-    else if (!f->dry_run && !m.options.data_dir_given &&
-             m.options.backends.place.object_store == NULL)
+    else if (!f->dry_run && !has_target(&m))
         status = misused(
-            v,
-            "add --object-store=URL or --data-dir=DIR; --dry-run only checks the source",
+            v, "add --object-store=URL or --data-dir=DIR; only --dry-run needs none",
             "the target is missing");
     else if (run_import(&m, f, &error) != T4_OK)
         status = complain(v, &error, EXIT_FAILED);
@@ -264,7 +290,7 @@ static const struct flag import_flags[] = {
     SHOWN_SETTING("data-dir", "DIR",
                   "the target without --object-store: an empty directory"),
     SWITCH(import_flags, dry_run, "dry-run",
-           "check the source and print the report; needs no target"),
+           "check the source, and the target if one is given, and print the report"),
     SWITCH(import_flags, keep_revisions, "keep-revisions",
            "keep the source's revision and history; only for the last state of a stopped "
            "source",

@@ -547,15 +547,7 @@ in_place(struct invocation *v, struct travel_request *q)
     return status;
 }
 
-/* Opening such a store would create it. */
-static bool
-is_missing_directory(const char *url)
-{
-    const char *path = strstr(url, "file://");
-
-    return path != NULL && stat(path + strlen("file://"), &(struct stat){}) != 0;
-}
-
+/* In a dry run, `url` may be NULL. */
 static t4_status
 copy_to_url(struct travel_link *l, const struct travel_request *q, const char *url,
             t4_report *r, struct error *error)
@@ -563,7 +555,7 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
     const struct restore_flags *f = l->v->flags;
     struct object_options options = backends_object_options(&l->options.backends);
     struct object_store *target = NULL;
-    t4_status status = q->dry_run && is_missing_directory(url)
+    t4_status status = url == NULL || (q->dry_run && given_place_is_new(url))
                            ? T4_OK
                            : object_open(url, &options, &target, error);
 
@@ -597,7 +589,9 @@ copy_to_directory(struct travel_link *l, const struct travel_request *q, const c
     if (status == T4_OK)
         status = built_in_store_url(path, &url, error);
     if (status == T4_OK)
-        status = copy_to_url(l, q, (const char *)url.data, r, error);
+        status = copy_to_url(
+            l, q, q->dry_run && given_place_is_new(path) ? NULL : (const char *)url.data,
+            r, error);
     buffer_free(&url);
     return status;
 }

@@ -440,7 +440,7 @@ static const struct flag move_flags[] = {
     SWITCH(move_flags, online, "online",
            "move the store of running servers, which need --next-object-store"),
     SWITCH(move_flags, dry_run, "dry-run",
-           "show what would be copied, and write nothing"),
+           "make the same checks, show what would be copied, and change nothing"),
     SWITCH(move_flags, abort, "abort", "undo an unfinished move"),
     FLAG(move_flags, to_option, "to-plugin-option", LIST, "PLUGIN.NAME=VALUE",
          "a plugin setting for the target, replacing all shared settings of that plugin; "

@@ -244,7 +244,8 @@ const struct rest_route rest_database_routes[] = {
     ROUTE(POST, "/databases/{name}:wake", wake_database, "Open a database", FLEET,
           .params = named, .response = result_fields),
     ROUTE(POST, "/databases/{name}:attach", attach_database, "Adopt a database where it is", FLEET,
-          .doc = "It is safe to repeat. A dry run also works while another server has the database.",
+          .doc = "It is safe to repeat. While another server or fleet has the database, a dry run "
+                 "makes the other checks too, and returns that refusal as `warning`.",
           .dry_run = true, .params = FIELDS(NAME),
           .body = FIELDS(
               REQUIRED("url", TEXT, "Its place, in the fleet's own bucket."), INCLUDE(setting_fields),

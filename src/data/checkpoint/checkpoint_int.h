@@ -589,9 +589,13 @@ void window_explain(struct checkpointer *c, const struct window *w, t4_status st
  */
 void publish_retirement_of_damaged(struct checkpointer *c);
 
-/* The same for t4 gc, as far as the retention allows, and even in a store that refuses all writes. */
+/*
+ * The same for t4 gc, as far as the retention allows, and even in a store that refuses all writes.
+ * A dry run only fills *planned.
+ */
 [[nodiscard]] t4_status publish_retirement_by_hand(struct collector *g,
                                                    const struct gc_options *o,
+                                                   struct manifest_object *planned,
                                                    struct error *error);
 
 /* --- repairs ------------------------------------------------------------------------ */

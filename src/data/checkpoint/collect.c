@@ -754,8 +754,7 @@ show_retirements(const struct gc_options *o, const struct manifest_object *m)
         now_ms = m->newest.time_ms;
     if (o->retiring == NULL || m->n_checkpoints == 0)
         return;
-    while (list_retire(&next, now_ms, o->retention_ns / MILLISECOND) && o->retires)
-        continue;
+    list_retire(&next, now_ms, o->retention_ns / MILLISECOND);
     for (uint32_t i = next.n_checkpoints; i < m->n_checkpoints; i++)
         o->retiring(o->arg, &m->checkpoint[i]);
 }
@@ -784,6 +783,7 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                                         .timeout_ns = o->timeout_ns,
                                         .use = USE_MAINTAIN};
     struct collector g = {.dry_run = o->dry_run, .arg = o->arg, .removing = o->removing};
+    struct manifest_object planned;
     enum objectlog_found found;
     t4_status status = objectlog_open(&options, &g.log, &found, error);
 
@@ -801,10 +801,12 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
         g.spares_any_fold =
             lock->term < g.term ||
             (!lock->released && lock->data_format >= DATA_FORMAT_LONG_FOLDS);
-        if (o->dry_run)
+        if (o->retires)
+            status = publish_retirement_by_hand(&g, o, &planned, error);
+        else if (o->dry_run)
             show_retirements(o, objectlog_manifest(g.log));
-        else if (o->retires)
-            status = publish_retirement_by_hand(&g, o, error);
+        if (o->retires && o->dry_run)
+            g.assumed = &planned;
         if (status == T4_OK)
             status = collect_beside_server(&g, error);
         *result = g.result;

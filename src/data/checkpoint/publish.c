@@ -436,7 +436,7 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
 
 t4_status
 publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
-                           struct error *error)
+                           struct manifest_object *planned, struct error *error)
 {
     struct checkpointer *c = checkpointer_new(&(struct checkpointer_options){
         .env = o->env, .term = g->term, .set.retention_ns = o->retention_ns});
@@ -449,7 +449,9 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     c->log = g->log;
     if (status == T4_OK)
         status = window_measure(c, &w, error);
-    if (status == T4_OK && g->result.paused == GC_RUNS)
+    if (status == T4_E_DENIED && o->dry_run) /* it could only not store the ages */
+        status = T4_OK;
+    if (status == T4_OK && g->result.paused == GC_RUNS && !o->dry_run)
         status = window_archive(c, &w, true, error);
     before = next = *objectlog_manifest(g->log);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
@@ -466,7 +468,8 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     for (uint32_t i = next.n_checkpoints; status == T4_OK && i < before.n_checkpoints;
          i++)
         o->retiring(o->arg, &before.checkpoint[i]);
-    if (status == T4_OK && changed)
+    *planned = next;
+    if (status == T4_OK && changed && !o->dry_run)
         status = publish_in_full_store(c, g, &next, error);
     c->log = NULL;
     checkpointer_free(c);

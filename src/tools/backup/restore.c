@@ -20,7 +20,7 @@
 struct restoration {
     struct backup *backup;
     const char *name; /* that the database gets; NULL: the whole fleet */
-    bool is_independent;
+    bool is_independent, is_dry_run;
     struct jump
         jump; /* known: by the backups; above: by earlier restores, the fleet or a flag */
     struct restoring_object mark;
@@ -84,6 +84,8 @@ reserve_revisions(struct restoration *z, struct error *error)
         (status = stored_reserve_revision(z->jump, &reserved, error)) != T4_OK)
         return status;
     z->mark.holder = (uint64_t)reserved;
+    if (z->is_dry_run)
+        return T4_OK;
     snprintf(key, sizeof key, RESTORES_PREFIX "%020" PRId64 "%s%s", reserved,
              z->name != NULL ? "." : "", z->name != NULL ? z->name : "");
     if (copier_create(b->requests, slice_str(key), slice_str("\n"), false, error) ==
@@ -470,6 +472,23 @@ attach_prefix(struct restoration *z, struct backup_one *one, struct backup_pair 
     return status;
 }
 
+/* What is left of a restore without its writes.  The servers check the record as for the real one. */
+static t4_status
+rehearse(struct restoration *z, struct backup_one *one, struct backup_pair *saved,
+         struct record *r, struct error *error)
+{
+    struct backup *b = z->backup;
+    t4_status status;
+
+    forget_place(r);
+    z->mark.time_ms = b->env->wall_ns(b->env->state) / MILLISECOND;
+    pair_set_direction(saved, saved->copy, NULL);
+    status = reserve_revisions(z, error);
+    if (status == T4_OK)
+        status = copier_repeat(saved->copier, &saved->image, error);
+    return status == T4_OK ? one->attach(b->options.arg, r, error) : status;
+}
+
 static t4_status
 restore_instead(struct restoration *z, struct backup_one *one,
                 const struct backup_entry *e, const struct stored_records *now,
@@ -483,11 +502,12 @@ restore_instead(struct restoration *z, struct backup_one *one,
     one->dropped.id = live != NULL ? live->tenant.id : 0;
     if (status != T4_OK)
         return status;
-    if (one->is_dry_run)
-        status = pair_replay(&p, e, error);
-    else if ((status = reserve_new_prefix(z, &p, now, r, error)) == T4_OK &&
-             (status = fill_prefix(z, &p, e, error)) == T4_OK &&
-             (status = attach_prefix(z, one, &p, r, error)) == T4_OK)
+    if (one->is_dry_run) {
+        if ((status = pair_load(&p, e, error)) == T4_OK)
+            status = rehearse(z, one, &p, r, error);
+    } else if ((status = reserve_new_prefix(z, &p, now, r, error)) == T4_OK &&
+               (status = fill_prefix(z, &p, e, error)) == T4_OK &&
+               (status = attach_prefix(z, one, &p, r, error)) == T4_OK)
         note_dropped(z->backup, one, now->revision);
     pair_close(&p);
     return status;
@@ -589,12 +609,9 @@ restore_beside(struct restoration *z, struct backup_one *one,
         warn_of_branches(z->backup, one, e);
         status = note_namesakes(z, now, r, error);
     }
-    if (status == T4_OK && one->is_dry_run) {
-        pair_set_direction(&saved, saved.copy, NULL);
-        status = copier_repeat(saved.copier, &saved.image, error);
-    } else if (status == T4_OK) {
-        status = write_beside(z, one, &saved, d, now, r, error);
-    }
+    if (status == T4_OK)
+        status = one->is_dry_run ? rehearse(z, one, &saved, r, error)
+                                 : write_beside(z, one, &saved, d, now, r, error);
     pair_close(&saved);
     return status;
 }
@@ -605,6 +622,7 @@ backup_restore_one(struct backup *b, struct backup_one *one, struct error *error
     struct restoration z = {.backup = b,
                             .name = one->as != NULL ? one->as : one->name,
                             .is_independent = one->as != NULL,
+                            .is_dry_run = one->is_dry_run,
                             .jump.above = b->options.above_revision};
     const struct backup_entry *e;
     struct stored_records now = {0};

@@ -600,9 +600,10 @@ finish(struct move *m, struct error *error)
                       m->location);
             return error_hint(error, "restore the moved store there");
         }
-        status = copy_special(m, CLUSTER_KEY, error);
+        status = m->is_plan ? T4_OK : copy_special(m, CLUSTER_KEY, error);
     }
-    return status == T4_OK ? remove_moving(m, error) : status;
+    m->result->was_done |= m->is_plan;
+    return status == T4_OK && !m->is_plan ? remove_moving(m, error) : status;
 }
 
 /*
@@ -658,6 +659,8 @@ prepare(struct move *m, bool *again, struct error *error)
     if (status != T4_OK || ours)
         return status;
     status = object_probe(m->options.target, slice_str(PROBE_PREFIX), error);
+    if (m->is_plan)
+        return status;
     if (status == T4_OK && !was_marked) {
         status = mark(m, error);
         *again = status == T4_E_PRECONDITION;
@@ -699,7 +702,7 @@ advance(struct move *m, struct error *error)
         if (status == T4_E_INVALID)
             again = is_overtaken(m);
     }
-    if (status != T4_OK)
+    if (status != T4_OK || m->is_plan)
         return status;
     memcpy(m->put_id, lock_of(m)->put_id, PUT_ID_BYTES);
     status = copy_and_decide(m, error);
@@ -739,50 +742,43 @@ run(struct move *m, struct error *error)
 {
     t4_status status = move_open_source(m, error);
 
-    if (status == T4_OK && lock_has_votes(lock_of(m)) && lock_of(m)->move == MOVE_NONE)
+    /* A plan cannot ask the voters to stop, so it finds the store in use. */
+    if (status == T4_OK && !m->is_plan && lock_has_votes(lock_of(m)) &&
+        lock_of(m)->move == MOVE_NONE)
         status = await_voters(m, error);
     if (status == T4_OK)
         status = advance(m, error);
     if (status == T4_OK)
         status = move_check_mark(m, error);
-    return status == T4_OK ? finish(m, error) : status;
+    if (status != T4_OK || (m->is_plan && lock_of(m)->move != MOVE_DONE))
+        return status;
+    return finish(m, error);
 }
 
-t4_status
-move_store(const struct move_options *options, struct move_result *out,
-           struct error *error)
+static t4_status
+carry_out(const struct move_options *options, bool is_plan, struct move_result *out,
+          struct error *error)
 {
     struct move m;
     t4_status status;
 
     move_init(&m, options, out);
+    m.is_plan = is_plan;
     status = run(&m, error);
     move_destroy(&m);
     return status;
 }
 
 t4_status
+move_store(const struct move_options *options, struct move_result *out,
+           struct error *error)
+{
+    return carry_out(options, false, out, error);
+}
+
+t4_status
 move_plan(const struct move_options *options, struct move_result *out,
           struct error *error)
 {
-    struct move m;
-    bool ours = false;
-    t4_status status;
-
-    move_init(&m, options, out);
-    status = move_open_source(&m, error);
-    if (status == T4_OK)
-        status = move_check_mark(&m, error);
-    if (status == T4_OK && lock_of(&m)->move == MOVE_DONE) {
-        out->was_done = true;
-    } else if (status == T4_OK) {
-        if (lock_of(&m)->move == MOVE_NONE)
-            status = check_at_rest(&m, error);
-        if (status == T4_OK)
-            status = look_at_target(&m, &ours, error);
-        if (status == T4_OK)
-            status = count_all(&m, ours, error);
-    }
-    move_destroy(&m);
-    return status;
+    return carry_out(options, true, out, error);
 }

@@ -21,6 +21,7 @@
 struct move {
     struct move_options options;
     struct move_result *result;
+    bool is_plan;            /* stop before the first write, other than the probe's */
     struct objectlog *chain; /* of the source */
     const char *location;    /* of the target, as the lock names it */
     /* From the source's lock when it was marked: identifies the move. */
