@@ -776,4 +776,17 @@ def plan_for_one_restarted_server(d):
     yield serves(d, machine, "blue"), "which then goes on with all writes"
 
 
+@case("majority")
+def old_voters_without_manifest(d):
+    east = d.world.primary
+    east.kill()
+    Path(path_of(east.store), "manifest+/latest").unlink()
+    for machine in east.machines[:2]:
+        roll_back(d, machine)
+        machine.start()
+    d.must("their decision", lambda: any(re.search("disks have lost|without comparing", m.last_log()) for m in east.machines[:2]))
+    yield not any(d.ledger.write(machine, "", seconds=1) for machine in east.machines[:2]), "they do not go on without an uploaded write"
+    yield advice_keeps(d, ""), "the advice keeps it"
+
+
 run_cases()

@@ -7,6 +7,7 @@
 
 #include "log/leadership/join_int.h"
 #include "log/leadership/voter.h"
+#include "log/objectlog/damage.h"
 
 #define PATIENCE_NS (3 * SECOND) /* with a store that is silent, or keeps failing */
 #define RETRY_NS (SECOND / 4)
@@ -127,6 +128,21 @@ check_lock(const struct leadership *l, uint64_t term, uint64_t epoch, struct err
                      LOCK_KEY);
 }
 
+/* Without its lock or its manifest, the store's segments still show that our log is too short. */
+static t4_status
+compare_segments(struct join *j, const struct objectlog_options *options,
+                 struct error *error)
+{
+    struct objectlog *chain = objectlog_new(options);
+    struct chain_end end;
+
+    /* What it has found before a failure counts too. */
+    (void)objectlog_survey_end(chain, UINT64_MAX, &end, &(struct error){0});
+    objectlog_close(chain);
+    j->is_behind = end.known_index > j->l->local_end;
+    return j->is_behind ? not_in_log(end.known_index, error) : T4_E_CORRUPT;
+}
+
 static t4_status
 compare_once(struct join *j, uint64_t epoch, struct patience *p, struct error *error)
 {
@@ -142,6 +158,8 @@ compare_once(struct join *j, uint64_t epoch, struct patience *p, struct error *e
     t4_status status = objectlog_open(&options, &chain, &l->found, error);
 
     replace_chain(l, chain);
+    if (status == T4_E_CORRUPT)
+        return compare_segments(j, &options, error);
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
