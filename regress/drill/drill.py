@@ -129,8 +129,10 @@ class Drill:
         if world.setup.hosted == "fleet":
             is_saved = self.admin("backup", "save", name := world.url(name), *world.seal_flags)
         elif as_copy or self.rng.random() < 0.2:
-            # With a moment, the copy does not wait ten seconds for the leader's uploads.
-            moment = [] if world.setup.shape == "single" else ["--to=now"]
+            # With a revision, the copy does not wait ten seconds for the leader's uploads.
+            listed = world.t4("restore", "list", "--json", "--from=" + world.primary.store, *world.seal_flags)
+            kept = json.loads(listed.stdout) if listed.returncode == 0 and world.setup.shape != "single" else []
+            moment = [f"--to={line['last']['revision']}" for line in kept if line["kind"] == "window"][:1]
             is_saved = world.t4("restore", "--from=" + world.primary.store, "--into=" + (name := world.url(name)),
                                 *moment, *world.seal_flags).returncode == 0
         else:

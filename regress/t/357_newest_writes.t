@@ -38,6 +38,7 @@ def readers(url, folder):
     at = "--object-store=" + url
     return {"a copy": ("restore", "--from=" + url, "--into=file://" + folder + "/copy"),
             "a fork": ("branch", "fork", "new", at),
+            "a fork at a time": ("branch", "fork", "timed", "--at=now", at),
             "a diff": ("branch", "diff", "old", "main", at),
             "a merge": ("branch", "merge", "main", "--into=old", at),
             "t4 inspect get": ("inspect", "get", "k", at),
@@ -52,7 +53,7 @@ def cluster():
         url = c.store.plain_url
         must(ask(leader, "branch", "fork", "old"))
         after = {"a copy": ("--object-store=file://" + c.store.folder + "/copy",), "a fork": ("--object-store=" + url, "--branch=new"),
-                 "a merge": ("--object-store=" + url, "--branch=old")}
+                 "a fork at a time": ("--object-store=" + url, "--branch=timed"), "a merge": ("--object-store=" + url, "--branch=old")}
         for name, words in readers(url, c.store.folder).items():
             value = name.replace(" ", "-")
             revision = leader.client.put(b"k", value.encode()).header.revision
@@ -63,7 +64,8 @@ def cluster():
 
         leader.client.put(b"k", b"lost")
         t4test.kill_together(c.servers)
-        must(t4("branch", "unfork", "new", "--object-store=" + url))
+        for name in "new", "timed":
+            must(t4("branch", "unfork", name, "--object-store=" + url))
         os.mkdir(folder := c.store.folder + "/later")
         started = {name: begin(*words, IMPATIENT) for name, words in readers(url, folder).items()}
         for name, (status, said) in zip(started, map(end, started.values()), strict=True):

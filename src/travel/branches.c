@@ -203,8 +203,8 @@ flush_parent(const struct travel_context *c, const char *name, t4_moment at,
     else
         status = travel_open_store(c, strchr(name, '/') != NULL ? parent : NULL, &d.store,
                                    error);
-    if (status == T4_OK && (at.revision | at.time_ms | at.checkpoint) == 0)
-        status = travel_await_uploads(c, &d, error);
+    if (status == T4_OK && (at.revision | at.checkpoint) == 0)
+        status = travel_await_uploads(c, at, &d, error);
     if (status == T4_OK &&
         (*stored_index = travel_stored_index(c, parent, d.store)) == 0 && d.wal == NULL)
         *stored_index = d.committed;

@@ -186,9 +186,29 @@ has_local_log(const struct travel_context *c, const struct object_store *store)
            (c->wal_dir != NULL && has_data_dir(c, store));
 }
 
+/* A time after the store's newest entry may include writes that are not uploaded. */
+static bool
+is_stored(const struct travel_context *c, t4_moment at, struct object_store *store)
+{
+    struct past_database d = {.store = store};
+    struct history_point newest = {.time_ms = UINT64_MAX};
+    struct history_options o;
+    struct error why = {0}; /* the caller's own read reports it, if it matters */
+
+    if (at.time_ms == 0)
+        return (at.revision | at.checkpoint) != 0;
+    if (travel_open_log(c, &d, &why) == T4_OK) {
+        o = travel_history_options(c, &d);
+        if (history_find(&o, &(struct history_moment){}, &newest, &why) != T4_OK)
+            newest.time_ms = UINT64_MAX;
+    }
+    objectlog_close(d.log);
+    return (uint64_t)at.time_ms < newest.time_ms;
+}
+
 t4_status
-travel_await_uploads(const struct travel_context *c, struct past_database *d,
-                     struct error *error)
+travel_await_uploads(const struct travel_context *c, t4_moment at,
+                     struct past_database *d, struct error *error)
 {
     struct travel_context waiter = *c;
     t4_status status;
@@ -202,6 +222,8 @@ travel_await_uploads(const struct travel_context *c, struct past_database *d,
         if (status != T4_OK) /* the caller's own read explains a lost lock better */
             return object_is_passing(status) ? status : T4_OK;
     }
+    if (!lock_allows_late_uploads(objectlog_lock(d->log)) || is_stored(c, at, d->store))
+        return T4_OK;
     status = objectlog_await_uploads(d->log, travel_keep_waiting, &waiter, &d->committed,
                                      error);
     if (status == T4_E_PRECONDITION)
@@ -218,13 +240,15 @@ travel_check_present(const struct travel_context *c, t4_moment at,
     enum store_use use = c->node == NULL ? USE_READ_NEWEST : USE_READ_PAST;
     t4_status status;
 
-    if ((at.revision | at.time_ms | at.checkpoint) != 0)
+    if ((at.revision | at.checkpoint) != 0)
         return T4_OK;
+    if (at.time_ms != 0)
+        use = USE_READ_PAST;
     status = objectlog_check_role(d->log, use, error);
     if (status != T4_OK || !lock_allows_late_uploads(objectlog_lock(d->log)) ||
         has_local_log(c, d->store) || is_flushed(c, d))
         return status;
-    if ((status = travel_await_uploads(c, d, error)) != T4_OK)
+    if ((status = travel_await_uploads(c, at, d, error)) != T4_OK)
         return status;
     objectlog_close(d->log);
     d->log = NULL;

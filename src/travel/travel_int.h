@@ -247,8 +247,8 @@ t4_status travel_open_at(const struct travel_context *c, const char *name, t4_mo
 t4_status travel_check_present(const struct travel_context *c, t4_moment at,
                                struct past_database *d, struct error *error);
 /* Its wait for uploads, which reads only the lock unless d->log is open. */
-t4_status travel_await_uploads(const struct travel_context *c, struct past_database *d,
-                               struct error *error);
+t4_status travel_await_uploads(const struct travel_context *c, t4_moment at,
+                               struct past_database *d, struct error *error);
 /* An objectlog_waiting_fn for a struct travel_context. */
 bool travel_keep_waiting(void *context, const char *news);
 #define START_THE_TARGET "start its servers, and send them the request with --endpoints"
