@@ -86,11 +86,23 @@ remove_if_dead(int root, int folder, const char *name)
     return number;
 }
 
+/* What a command of root has made would lock the store's server out. */
+static void
+leave_to_owner(int root, const char *path)
+{
+    struct stat st;
+
+    if (geteuid() == 0 && fstat(root, &st) == 0 && st.st_uid != 0)
+        (void)!fchownat(root, path, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW);
+}
+
 t4_status
 dir_clean(struct t4_store *s, struct t4_call *call)
 {
-    if (mkdirat(s->fd, TEMPORARY, 0700) != 0 && errno != EEXIST && errno != EROFS &&
-        errno != EACCES) /* a read-only store is allowed */
+    if (mkdirat(s->fd, TEMPORARY, 0700) == 0)
+        leave_to_owner(s->fd, TEMPORARY);
+    else if (errno != EEXIST && errno != EROFS &&
+             errno != EACCES) /* a read-only store is allowed */
         return dir_fail(s, call, errno, T4_E_IO, "create the folder " TEMPORARY, no_key);
     return dir_sweep(s, call);
 }
@@ -156,10 +168,13 @@ open_temporary(struct t4_store *s, const char *path, char name[TEMPORARY_BYTES])
         snprintf(name + n, TEMPORARY_BYTES - n, "/%.*s", folders_length(path), path);
         replace_all(name + n, '/', SLASH);
         fd = openat(s->fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-        if (fd < 0 && errno == ENOENT && mkdirat(s->fd, TEMPORARY, 0700) == 0)
+        if (fd < 0 && errno == ENOENT && mkdirat(s->fd, TEMPORARY, 0700) == 0) {
+            leave_to_owner(s->fd, TEMPORARY);
             continue; /* the folder had been removed */
+        }
         if (fd < 0)
             return -1;
+        leave_to_owner(s->fd, name);
         /*
          * dir_sweep() of another thread may have removed the file before it was locked.
          */
@@ -223,16 +238,6 @@ fill(struct t4_store *s, struct t4_call *call, const struct t4_put *put, int fd)
 }
 
 /* --- folders ------------------------------------------------------------------------ */
-
-/* A folder that a command of root has made would lock the store's server out. */
-static void
-leave_to_owner(int root, const char *folder)
-{
-    struct stat st;
-
-    if (geteuid() == 0 && fstat(root, &st) == 0 && st.st_uid != 0)
-        (void)!fchownat(root, folder, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW);
-}
 
 /* Creates every folder of the path; returns 0 or errno. */
 static int
