@@ -127,7 +127,7 @@ def replaced_etcd():
     TAP.ok(t4.reaches("disconnected") and refuses_everything(t4), "without etcd, writes and linearizable reads fail")
     ours = content(new, serializable=True)
     done = t4.command("mirror", "promote")
-    TAP.ok(done.returncode == 1 and "--force continues from revision %d" % ours[0] in done.stdout,
+    TAP.ok(done.returncode == 1 and "--force takes over the keys of revision %d" % ours[0] in done.stdout,
            "promote names the revision from which it could continue", done.stdout)
 
     etcd.start()

@@ -298,7 +298,7 @@ def restores_that_go_wrong(cluster):
     for server in servers:
         restore(server)
     a.has_bucket = False
-    says(a.refusal(), "without a store, one message has all steps", "each restored member", "new, empty")
+    says(a.refusal(), "without a store, one message has all steps", "a database of its own", "new, empty")
     a.has_bucket = True
     change_prefix(servers, "-2")
     a.store.control("hold put manifest/")

@@ -139,7 +139,8 @@ catch_up(struct client_session *s, struct error *error)
 
     if (code == 0)
         client_free_answer(answer);
-    if (code != GRPC_STATUS_UNAVAILABLE && code != CLIENT_TIMEOUT) {
+    if (code != GRPC_STATUS_UNAVAILABLE && code != GRPC_STATUS_RESOURCE_EXHAUSTED &&
+        code != CLIENT_TIMEOUT) {
         error_clear(error); /* the download reports what else is wrong */
         return T4_OK;
     }
