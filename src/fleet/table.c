@@ -1243,9 +1243,17 @@ fleet_add_transport(struct fleet *f, const struct fleet_transport *t)
 }
 
 static void
-wake_marked(void *fleet, const char *name)
+wake_marked_tenant(void *fleet, const char *name)
 {
-    table_wake(fleet, name);
+    if (name_branch(fleet, name) == NULL)
+        table_wake(fleet, name);
+}
+
+static void
+wake_marked_branch(void *fleet, const char *name)
+{
+    if (name_branch(fleet, name) != NULL)
+        table_wake(fleet, name);
 }
 
 void
@@ -1257,7 +1265,9 @@ fleet_start(struct fleet *f)
     branches_start(f);
     sleepers_start(f->sleepers);
     expirer_start(f->expirer);
-    marks_list(f, wake_marked, f);
+    /* A waking branch holds a thread until its tenant is awake (ancestors.c). */
+    marks_list(f, wake_marked_tenant, f);
+    marks_list(f, wake_marked_branch, f);
 }
 
 /* Releases the lock. */
