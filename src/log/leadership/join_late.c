@@ -85,6 +85,7 @@ struct patience {
     struct env *env;
     struct object_store *view;
     uint64_t failing_since_ns; /* 0: it answers */
+    bool forgives_timeout; /* one stalled request does not show that the store is down */
 };
 
 /* Each request is tried several times, so timeouts alone would add up. */
@@ -94,6 +95,10 @@ on_failure(void *arg, const struct error *why)
     struct patience *p = arg;
     uint64_t now = env_now_ns(p->env);
 
+    if (why != NULL && why->status == T4_E_TIMEOUT && p->forgives_timeout) {
+        p->forgives_timeout = false;
+        return;
+    }
     if (why == NULL)
         p->failing_since_ns = 0;
     else if (p->failing_since_ns == 0)
@@ -160,6 +165,7 @@ compare_once(struct join *j, uint64_t epoch, struct patience *p, struct error *e
     replace_chain(l, chain);
     if (status == T4_E_CORRUPT)
         return compare_segments(j, &options, error);
+    p->forgives_timeout = status == T4_OK;
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
