@@ -12,7 +12,7 @@
 #include "service/catalog.h"
 
 #define WAITING_MAX 8u
-/* Less than --member-wait, after which a forgotten server would lead there alone. */
+/* Less than --member-wait, after which forgotten servers may go on there without the others. */
 #define WATCH_NS (5 * SECOND)
 #define HOSTED_PER_WATCH 8u
 

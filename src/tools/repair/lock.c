@@ -264,12 +264,11 @@ explain_lock(struct repair *r, const struct lock_object *l)
                     "lost, run t4 recover",
                     l->n_members);
     else if (l->n_members > 0)
-        repair_tell(
-            r, REPAIR_NOTE,
-            "the %u servers will compare their logs, and revisions jump unless all "
-            "answer; writes that only a replaced disk has are lost; if all their disks "
-            "are lost, add --accept-loss",
-            l->n_members);
+        repair_tell(r, REPAIR_NOTE,
+                    "start most of the %u servers, or run t4 recover --alone; revisions "
+                    "jump unless all answer; writes that only a replaced disk has are "
+                    "lost; if all their disks are lost, add --accept-loss",
+                    l->n_members);
     else if (l->lease_ms > 0)
         repair_tell(
             r, REPAIR_NOTE,
