@@ -89,7 +89,7 @@ func Start(args []string, spawn func(s *Server, variables []string) (int, error)
 		Log:     must(os.Create(fmt.Sprintf("%s/%03d.log", State, len(servers)))),
 	}
 	s.Store = s.chooseStore(args)
-	variables := []string{"T4_OBJECT_STORE=file://" + s.Store}
+	variables := []string{"T4_OBJECT_STORE=file://" + s.Store, "T4TEST_NEW_PREFIX=1"}
 	if s.dataDir == "" { // tests that run at once would share the default directory
 		s.dataDir = must(os.MkdirTemp(State, "data"))
 		variables = append(variables, "T4_DATA_DIR="+s.dataDir)

@@ -94,6 +94,8 @@ os.environ.update(AWS_ENDPOINT_URL="http://" + CLOSED_PORT, AWS_EC2_METADATA_DIS
                   AZURE_POD_IDENTITY_AUTHORITY_HOST="http://" + CLOSED_PORT)
 # Nor the developer's contexts or settings file. This name survives where a test removes T4_*.
 os.environ["T4CONTEXTS"] = os.devnull
+# A new cluster waits for older servers to mark its prefix, and a test's new prefix has none.
+os.environ["T4TEST_NEW_PREFIX"] = "1"
 for _name in ("T4_CONTEXT", "T4_CONFIG"):
     os.environ.pop(_name, None)
 

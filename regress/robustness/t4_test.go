@@ -180,7 +180,7 @@ func newCluster(t *testing.T, lg *zap.Logger) *cluster {
 	config := e2e.NewConfig(e2e.WithWatchProcessNotifyInterval(100 * time.Millisecond))
 	config.Logger = lg
 	config.EnvVars = map[string]string{
-		"T4_ELECTIONS": *elections, "T4_SEGMENT_SIZE": "1MiB",
+		"T4_ELECTIONS": *elections, "T4_SEGMENT_SIZE": "1MiB", "T4TEST_NEW_PREFIX": "1",
 		"T4_CHECKPOINT_INTERVAL": "3s", // so that faults meet checkpoints, and empty disks start from one
 		// Going on without a silent member makes the revisions jump, which etcd's model does not allow.
 		"T4_MEMBER_WAIT": "forever",

@@ -92,7 +92,7 @@ func (x *node) addr() string { return x.ip + ":" + clientPort }
 func (x *node) ns() string   { return fmt.Sprintf("%s-%d", *inside, x.i) }
 
 func (r *round) env(who string) []string {
-	e := []string{"PATH=" + os.Getenv("PATH"), "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH"), "HOME=" + r.dir, "TMPDIR=" + r.dir,
+	e := []string{"PATH=" + os.Getenv("PATH"), "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH"), "HOME=" + r.dir, "TMPDIR=" + r.dir, "T4TEST_NEW_PREFIX=1",
 		"T4_S3_ENDPOINT=http://" + hubIP + ":" + s3Port, "T4_S3_REGION=us-east-1", "T4_S3_ACCESS_KEY_ID=" + who, "T4_S3_SECRET_ACCESS_KEY=soak", "AWS_EC2_METADATA_DISABLED=true",
 		"AZURE_STORAGE_SERVICE_ENDPOINT=" + azureEndpoint, "AZURE_STORAGE_KEY=" + encode([]byte(azureKey))}
 	if r.sealed {

@@ -182,6 +182,34 @@ def replaced_server(cluster, role):
     assert not path(cluster, LOCK).exists()
 
 
+def patient_cluster(cluster, others):
+    """a new cluster member waits for the mark of servers that do not know it"""
+    old = []
+    if others == "a leader":
+        old = cluster.start(1)
+    elif others == "a voter without a majority":
+        for _ in range(3):
+            cluster.add("--elections=majority").start(wait=False)
+        wait_for("the voters", lambda: all(server.status().get("voters") == 3 for server in cluster.running()))
+        old = [wait_for("a follower", lambda: next((server for server in cluster.running() if not server.leads()), None))]
+        kill_together([server for server in cluster.running() if server not in old])
+        wait_for("the loss of its leader", lambda: not old[0].is_ready())
+    new = cluster.add()
+    new.environment["T4TEST_NEW_PREFIX"] = "0"
+    if not old:
+        new.start(wait=False)
+        wait_for("the wait", lambda: "waiting before creating" in new.log())
+        new.kill()
+        assert retry(new.start().client.put, b"a") and new.log().count("waiting before creating") == 2
+        return
+    with old[0].frozen():
+        empty(cluster)
+        new.start(wait=False)
+        wait_for("its look at the store", lambda: "store is empty" in new.log() or "store was empty" in new.log())
+    assert not path(cluster, LOCK).exists() and new.wait(60) == 1 and "t4 recover" in new.log()
+    assert not path(cluster, LOCK).exists()
+
+
 def idle(cluster):
     """an idle server notices"""
     server, _ = in_second_term(cluster, ASYNC)
@@ -310,7 +338,8 @@ def outage(cluster):
     write.result()
 
 
-CASES = [(restored_prefix, "running"), (restored_prefix, "stopped"), (unfinished_repair,), (member_awaits_repair,),
+CASES = [*((patient_cluster, others) for others in ("a leader", "a voter without a majority", "nobody")),
+         (restored_prefix, "running"), (restored_prefix, "stopped"), (unfinished_repair,), (member_awaits_repair,),
          *((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),
          (old_lock,), (prefix_set_back,), (follower_of_set_back_prefix,),

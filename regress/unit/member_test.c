@@ -9,6 +9,7 @@
 
 #include "data/watch/watch_int.h"
 #include "format/segment.h"
+#include "log/leadership/prefix_guard.h"
 #include "node/settle.h"
 
 #define PEER 42u
@@ -99,6 +100,7 @@ static void
 prepare_member(void)
 {
     prepare(RULE_OBJECT);
+    prefix_mark_ns = 0;
     here.options.clustered = true;
     here.options.vacant = count_vacancy;
     here.options.leading = count_election;

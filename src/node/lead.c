@@ -18,6 +18,7 @@
 #include "base/usage/guests.h"
 #include "data/branch/branch.h"
 #include "data/hydrate/engine_copy.h"
+#include "log/leadership/prefix_guard.h"
 #include "node/disk_int.h"
 #include "node/erasure_int.h"
 #include "node/intake_int.h"
@@ -860,6 +861,9 @@ lead_identify(struct lead *l, struct error *error)
         struct leadership_ids there;
 
         status = leadership_identify(l->core->leadership, &there, error);
+        /* Before the directory has an identity, or a restart would not wait again. */
+        if (status == T4_OK && !there.found && o->clustered)
+            status = prefix_await_mark(l->core->leadership, &there, error);
         if (status == T4_OK && !there.found && o->clustered)
             status = create_store(l, &ids, &there, error);
         else if (status == T4_OK && o->clustered &&

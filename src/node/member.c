@@ -17,7 +17,8 @@
 #include "node/node_int.h"
 
 #define TICK_NS (SECOND / 20)
-#define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
+#define WATCH_PREFIX_NS (5 * SECOND) /* well below prefix_mark_ns */
+#define COMPLAIN_NS (3 * SECOND)     /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
 #define UNMET_NS (15 * SECOND)
 #define NAMED_MAX                                                                        \
@@ -475,6 +476,23 @@ exchange_watch_rates(struct member *m)
     watch_rate_set(&m->limits->peer_watchers, rate, now);
 }
 
+/* [lock] The leader looks for an emptied prefix.  Voters that cannot elect one must do it. */
+static void
+watch_prefix(struct member *m)
+{
+    struct lock_worker *w = &m->reader;
+    uint64_t now = core_now(m->core);
+
+    if (atomic_load(&m->leader) != 0 || w->watched_ns == 0) {
+        w->watched_ns = now;
+    } else if (now - w->watched_ns >= WATCH_PREFIX_NS && !m->core->awaits_copy &&
+               m->core->options.hand_over == NULL) {
+        w->watched_ns = now;
+        w->must_mark = true;
+        lazy_wake(&w->thread);
+    }
+}
+
 /* [lock] */
 static void
 tick(struct member *m, bool cannot_fetch)
@@ -503,6 +521,7 @@ tick(struct member *m, bool cannot_fetch)
     look_at_old_log(m);
     update_wishes(m);
     attach_to_store(m);
+    watch_prefix(m);
     member_examine(m, cannot_fetch, &event);
     member_step(m, event, NULL);
     member_log_drops(m);

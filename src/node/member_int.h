@@ -79,6 +79,7 @@ struct lock_worker {
     uint64_t id;         /* [lock] */
     bool is_due;         /* [lock] */
     uint64_t refused_ns; /* [lock] see node_peer_refused() */
+    uint64_t watched_ns; /* [lock] see watch_prefix() */
     bool must_mark;      /* [lock] see mark_prefix() */
     uint32_t n_misses;   /* [thread] reads in a row that found no usable lock */
     uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */

@@ -60,6 +60,7 @@
 #include "base/units.h"
 #include "doctor/doctor.h"
 #include "fleet/fleet.h"
+#include "log/leadership/prefix_guard.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
 #include "node/fitness.h"
@@ -306,9 +307,9 @@ set_of_stop_signals(sigset_t *set)
 }
 
 static bool
-test_hold_enabled(void)
+is_test_switch_on(const char *name)
 {
-    const char *value = getenv("T4_TEST_HOLD_SYNC");
+    const char *value = getenv(name);
 
     return value != NULL && strcmp(value, "1") == 0;
 }
@@ -334,7 +335,7 @@ prepare_signals(void)
     signal(SIGABRT, say_abort);
     set_of_stop_signals(&set);
     sigaddset(&set, SIGNAL_VACANT);
-    if (test_hold_enabled()) {
+    if (is_test_switch_on("T4_TEST_HOLD_SYNC")) {
         sigaddset(&set, SIGUSR1);
         sigaddset(&set, SIGUSR2);
     } else {
@@ -421,7 +422,7 @@ next_signal(struct server *s, const sigset_t *set, siginfo_t *info)
 static bool
 wait_for_stop(struct server *s)
 {
-    bool hold = test_hold_enabled();
+    bool hold = is_test_switch_on("T4_TEST_HOLD_SYNC");
     siginfo_t info;
     sigset_t set;
     int number;
@@ -946,6 +947,8 @@ open_node(struct server *s, struct error *error)
               "recovering the log and joining it with the object store");
     crash_guard(set->place.data_dir, options.data_dir);
     s->node_options = options;
+    if (is_test_switch_on("T4TEST_NEW_PREFIX")) /* the tests start hundreds of clusters */
+        prefix_mark_ns = 0;
     st = node_open(&options, &s->node, error);
     if (s->options.etcd != NULL)
         first_start_finish(&s->options);
@@ -1186,7 +1189,7 @@ stop_serving(struct server *s)
     standby_stop(s->standby);
     if (s->api != NULL)
         stop_grpc(s);
-    if (s->node != NULL && test_hold_enabled())
+    if (s->node != NULL && is_test_switch_on("T4_TEST_HOLD_SYNC"))
         node_hold_sync(s->node, false);
     catalog_stop(s->catalog);
     fleet_stop(s->fleet);

@@ -267,7 +267,7 @@ bool spare_start(struct spare *s, const char *dir, const char *store, const char
 /* Starts a server with an empty disk there, and stops it.  True: it has become ready. */
 bool spare_serves_empty(const char *store);
 /* Such a server must not start there. */
-void spare_expect_refusal(const char *store);
+void spare_expect_refusal(const char *store, bool is_member);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
 void copies_check(void);

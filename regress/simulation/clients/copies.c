@@ -66,12 +66,14 @@ spare_start(struct spare *s, const char *dir, const char *store, const char *fla
     return false;
 }
 
-bool
-spare_serves_empty(const char *store)
+static bool
+stray_serves(const char *store, bool is_member)
 {
     static struct spare stray = {.is_for_guest = true, .may_be_refused = true};
     struct machine *m = spare_machine(&stray, "stray");
-    bool has_served = spare_start(&stray, "stray", store, NULL);
+    bool has_served =
+        spare_start(&stray, "stray", store,
+                    is_member ? text_of("--peer-listen=%s:%d", m->ip, PEER_PORT) : NULL);
 
     if (has_served)
         server_end(stray.server, SIGTERM);
@@ -79,10 +81,16 @@ spare_serves_empty(const char *store)
     return has_served;
 }
 
-void
-spare_expect_refusal(const char *store)
+bool
+spare_serves_empty(const char *store)
 {
-    if (spare_serves_empty(store))
+    return stray_serves(store, false);
+}
+
+void
+spare_expect_refusal(const char *store, bool is_member)
+{
+    if (stray_serves(store, is_member))
         sim_fail("served-when-gone", "a server with an empty disk serves %s", store);
 }
 
@@ -288,7 +296,7 @@ copies_promote_fork(void)
     command_insist(workstation(),
                    WORDS("branch", "promote", name, world.store_flag, "--force"));
     store_await_late_writes(workstation());
-    spare_expect_refusal(world.store_url);
+    spare_expect_refusal(world.store_url, false);
     command_run_roughly(workstation(), WORDS("gc", world.store_flag));
     verify_deeply(flag);
     revision = serve_and_compare("promoted", world.store_url, flag, fork_kept.revision);

@@ -217,7 +217,7 @@ strike_again(void)
     nap(0, SIM_PICK(uint64_t, 0, 3000, 20000));
     if (!server_take(s))
         return;
-    /* Until the others have marked an emptied prefix, an empty disk founds a database there. */
+    /* Other faults may keep every server with the data from marking an emptied prefix. */
     if (s != world.keeper &&
         store_written_at(text_of("%s/" CLUSTER_KEY, world.store_url)) != 0 &&
         sim_percent(70)) {
@@ -320,13 +320,18 @@ heal(struct loss *l)
     faults_pause(l->is_alone);
     if (l->meets_new_server)
         meet_new_server(l);
+    /* A new cluster must wait for the mark, even if no running server knows of it. */
+    if (l->is_alone && l->place != NULL && !l->is_rollback && sim_percent(70)) {
+        spare_expect_refusal(l->database, true);
+        sim_count("new clusters on an emptied prefix");
+    }
     if (!l->stops_elections && sim_percent(30))
         delay_repair(l);
     if (l->is_alone && !l->is_rollback &&
         (is_about(l, LOCK_KEY) || is_about(l, MANIFEST_KEY)))
         expect_notice(l);
     if (l->is_alone && l->place != NULL && !l->is_rollback)
-        spare_expect_refusal(l->database);
+        spare_expect_refusal(l->database, false);
     if (!l->is_rollback && !l->keeps_disks && sim_percent(50))
         strike_again();
     if (!l->is_rollback &&

@@ -88,7 +88,7 @@ move_store_away(void)
     trouble_end(TROUBLE_BUCKET);
     servers_release();
     if (has_moved && old != NULL)
-        spare_expect_refusal(old);
+        spare_expect_refusal(old, false);
     bad_disk_release(NULL);
     return has_moved;
 }

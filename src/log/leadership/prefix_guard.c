@@ -1,20 +1,24 @@
 /*
  * prefix_guard.c - keeps a second database out of a prefix that was emptied.
  *
- * The servers with the data put `cluster` back, which no start passes.  If a new server was
- * faster, they leave a copy of it as their protest, and that server gives way.  The protest
- * goes through the store, because anybody can dial a server.
+ * The servers with the data put `cluster` back, which no start passes.  A new cluster gives them
+ * time for that.  If a new server was faster, they leave a copy of it as their protest, and that
+ * server gives way.  The protest goes through the store, because anybody can dial a server.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "log/leadership/prefix_guard.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/hints.h"
+#include "base/log.h"
 #include "log/leadership/leadership_int.h"
 
 #define PROTEST_KEY PROBE_PREFIX "older-database"
 #define TIMEOUT_NS (2 * SECOND)
+#define LOOK_AGAIN_NS SECOND
 /* A forgotten server must not end a database that has long been in use. */
 #define YOUNG_NS (10 * MINUTE)
 
@@ -52,6 +56,31 @@ is_guarded(const struct leadership *l)
 {
     return l->options.hand_over == NULL && !l->options.built_in &&
            object_folder(l->options.store).id == 0;
+}
+
+t4_status
+prefix_await_mark(struct leadership *l, struct leadership_ids *ids, struct error *error)
+{
+    uint64_t now = env_now_ns(l->options.env), until = now + prefix_mark_ns;
+    t4_status status = T4_OK;
+    char wait[24];
+
+    ASSERT(!ids->found);
+    if (!is_guarded(l) || now == until)
+        return T4_OK;
+    snprintf(wait, sizeof wait, "%" PRIu64 "s", prefix_mark_ns / SECOND);
+    LOG_INFO("the store is empty; waiting before creating a database, in case running "
+             "servers still use this prefix",
+             "store", object_url(l->options.store), "wait", wait, NULL);
+    /* Only a look that begins after the wait shows that nobody has marked it. */
+    while (status == T4_OK && !ids->found && now < until) {
+        status = leadership_pause(
+            l, until - now < LOOK_AGAIN_NS ? until - now : LOOK_AGAIN_NS, error);
+        now = env_now_ns(l->options.env);
+        if (status == T4_OK)
+            status = leadership_identify(l, ids, error);
+    }
+    return status;
 }
 
 /* The name has the new database's id, so a protest that is left over stops no later one. */

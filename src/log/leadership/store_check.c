@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
+#include "log/leadership/prefix_guard.h"
 #include "log/objectlog/uploads.h"
 
 #define CHECK_NS UPLOADS_LOOK_NS /* readers count on that */
@@ -21,6 +22,9 @@
 #define FINDINGS 3u
 /* Uploads wait for a check, so start low and double after each failure. */
 #define FIRST_TIMEOUT_NS (2 * SECOND)
+
+/* A check may leave out the lock, and the mark then comes with the one that confirms it. */
+uint64_t prefix_mark_ns = CHECK_NS + CONFIRM_NS + FIRST_TIMEOUT_NS;
 
 enum verdict {
     INTACT,
