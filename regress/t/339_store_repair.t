@@ -127,15 +127,46 @@ def long_gap(cluster):
     stored(server, b"a", b"b", b"c", b"d", b"e")
     server.kill()
     lost = objects(cluster, "wal")[-4:-2]
-    for path in lost:
-        path.unlink()
+    away = [path.rename(Path(cluster.store.folder, path.name)) for path in lost]
     logged(server.start(), "to cover a gap")
     wait_for("the report", lambda: "wal/" in server.page("/readyz")[1])
     server.stop()
     fresh = single(cluster)
     TAP.equal(len(contents(fresh)), 5, "a checkpoint covers a long gap at once")
-    logged(fresh, "gave up the log")
-    check_store(cluster, fresh, "a gap that lasts")
+    logged(fresh, "set aside the log")
+    last = check_store(cluster, fresh, "a gap that lasts")
+    TAP.equal(command(cluster, "gc").returncode, 0, "t4 gc works beside the history that is set aside")
+    for path, origin in zip(away, lost, strict=True):
+        path.rename(origin)
+    wait_for("the history", lambda: first_kept_slot(cluster) == 0, 30)
+    check_store(cluster, last, "segments that return after their history was set aside")
+
+
+def without_server(cluster):
+    """The command cannot rebuild a segment, because it has no local log."""
+    server = single(cluster)
+    checkpointed(server, b"a", b"b", b"c")
+    server.stop()
+    lost = objects(cluster, "wal")[-2]
+    away = lost.rename(Path(cluster.store.folder, "away"))
+
+    for words in ([], ["--force"]):
+        run = command(cluster, "store", "repair", *words)
+        TAP.ok(run.returncode == 0 and "is set aside" in run.stdout and first_kept_slot(cluster) > 0 and
+               command(cluster, "gc").returncode == 0 and command(cluster, "verify", "--deep").returncode == 0,
+               "t4 store repair %s leaves a store without a gap" % words, run.stdout, run.stderr)
+        away.rename(lost)
+        run = command(cluster, "store", "repair")
+        TAP.ok("can be restored again" in run.stdout and first_kept_slot(cluster) == 0 and
+               command(cluster, "verify", "--deep").returncode == 0, "and brings the history back with the object", run.stdout, run.stderr)
+        command(cluster, "gc")
+        lost = objects(cluster, "log")[0]
+        lost.rename(away)
+    run = command(cluster, "store", "repair", "--accept-loss")
+    command(cluster, "gc")
+    away.rename(lost)
+    TAP.ok(run.returncode == 0 and command(cluster, "store", "repair").returncode == 0 and first_kept_slot(cluster) > 0,
+           "with --accept-loss it is gone", run.stdout, run.stderr)
 
 
 def segment_returns(cluster):
@@ -149,7 +180,7 @@ def segment_returns(cluster):
     away = lost.rename(Path(cluster.store.folder, "away"))
     behind.start()
     TAP.equal(contents(behind), expected, "a server whose log ends before the gap leads from the checkpoint")
-    logged(behind, "will be given up")
+    logged(behind, "will be set aside")
     TAP.ok(not lost.exists(), "its fence leaves the slot free")
     away.rename(lost)
     check_store(cluster, behind, "a segment that returns")
@@ -173,7 +204,7 @@ def run_indexes(cluster):
     for path in objects(cluster, "run"):
         path.unlink()
     check_store(cluster, server.start(), "all run indexes")
-    TAP.ok("gave up" not in server.log(), "with every checkpoint", server.log())
+    TAP.ok("WARN set aside" not in server.log(), "with every checkpoint", server.log())
 
 
 def checkpoint_objects(cluster):
@@ -187,9 +218,9 @@ def checkpoint_objects(cluster):
     flip(newest)
     assert not newest.read_bytes().startswith(good)
     server.start()
-    logged(server, "will be given up")
+    logged(server, "will be set aside")
     TAP.ok(newest.read_bytes().startswith(good), "the newest checkpoint object is written again")
-    wait_for("a round of removal", lambda: not older.exists())
+    logged(server, "set aside an older checkpoint", 2)
     check_store(cluster, server, "lost checkpoint objects")
 
 
@@ -277,7 +308,7 @@ def run_part(part, *options):
             part(servers)
 
 
-PARTS = ((long_gap,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
+PARTS = ((long_gap,), (without_server,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
          (old_files, "--history-retention=0"), (failover, RARELY, "--election-timeout=2000"), (killed, RARELY),
          (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,),
          (lost_last_segment, RARELY, "--election-timeout=500"), (futile_elections, RARELY, "--election-timeout=500"))

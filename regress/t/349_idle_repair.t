@@ -77,11 +77,11 @@ def archive(cluster):
     for harm, kind in ((flip, "log"), (Path.unlink, "wal")):
         harm(objects(cluster.store.path, kind)[0])
         becomes_whole(url(cluster))
-    assert "gave up" not in server.log()
+    assert "WARN set aside" not in server.log()
     server.stop()
     remove(objects(cluster.store.path, "log", "wal"))
     survives(cluster, server.start())
-    assert "gave up the log" in server.log()
+    assert "set aside the log" in server.log()
 
 
 def built_in(_):
@@ -108,7 +108,7 @@ def branch(cluster):
     remove(objects(cluster.store.path, "sst"))
     becomes_whole(url(cluster))
     remove(objects(cluster.store.path, "run"))
-    wait_for("the repair", lambda: "gave up" in child.log())
+    wait_for("the repair", lambda: "WARN set aside" in child.log())
     survives(cluster, child, "--branch=b")
 
 

@@ -681,6 +681,18 @@ repair(unsigned flags)
     return told.changes + told.losses > 0;
 }
 
+/* Every run says that history is set aside, as long as it is. */
+static bool
+has_other_note(void)
+{
+    static const char aside[] = "note history that needs a lost object is set aside";
+
+    for (const char *at = SAID; (at = strstr(at, "note")) != NULL; at++)
+        if (strncmp(at, aside, strlen(aside)) != 0)
+            return true;
+    return false;
+}
+
 /* A dry run announces the repair.  After a complete one, a second finds nothing. */
 static void
 check_repair(unsigned flags, const char *facts, int failing)
@@ -694,7 +706,7 @@ check_repair(unsigned flags, const char *facts, int failing)
     is_repeated = failing >= 0 && told.losses > 0 && (repair(flags), true);
     assert_said(facts);
     if (told.losses == 0 && !(flags & DRY) && !is_repeated)
-        EXPECT(!repair(flags & ~FORCE) && strstr(SAID, "note") == NULL &&
+        EXPECT(!repair(flags & ~FORCE) && !has_other_note() &&
                strstr(SAID, "waits") == NULL);
     countdown = left;
 }
@@ -1001,7 +1013,7 @@ static const struct row {
     {"", ROOTS "-log/#0 -@6", 0, ALL "log 5 floor 7"},
     {"", ROOTS "-log/#1 -@5", 0, "list 9 8 7; log 7 floor 7"},
     {"", ROOTS "~@7", 0, "list 9 8; log 8 floor 8"},
-    {"", "-@8", FORCE, ALL "log 9 floor 9"},
+    {"", "-@8", FORCE, ALL "log 9 floor 9|is set aside"},
     {"", "-@8 -checkpoint/#3", FORCE, "BAD|^made anew"},
     {"", "-log/#1 -@5", FORCE, ALL "log 7 floor 7|^no longer needed"},
     {"", ROOTS "-checkpoint/ -log/#0 -@1", 0, "BAD too little is left|^lock of"},
@@ -1047,7 +1059,7 @@ static const struct row {
     {"new:" PAST "s", "-sst/", 0, "rebuilt|" ALL "log 0"},
     
     {"", "-checkpoint/#3", 0, ALL "log 0"},
-    {"", "-run/#0", 0, ALL "log 0"},
+    {"", "-run/#0", 0, ALL "log 0|^is set aside"},
     {"", "!run/#1", 0, ALL "log 0"},
     {"", "-run/#2", 0, ALL "log 0"},
     {"", "~run/#3", 0, ALL "log 0"},
@@ -1057,7 +1069,8 @@ static const struct row {
     {"", ">@2", 0, ALL "log 0|fence 2 of 0 term 3"},
     {"", ">@7", 0, ALL "log 8"},
     {"", "-checkpoint/#0", 0, "list 9 8 7; log 0"},
-    {"", "-log/#1 -@6", 0, ALL "log 7 floor 7"},
+    {"", "-log/#1 -@6", 0, ALL "log 7 floor 7|is set aside"},
+    {"", "-log/#1 -@6", ACCEPT, ALL "log 7 floor 7|set-aside: deleted|^is set aside"},
     {"", "-log/#0 -@4 -checkpoint/#0", 0, "list 9 8 7; log 7"},
     {"", "-sst/", DRY, "BAD sst/|would try|^holds the lock"},
     {"", "-sst/ -log/ -@7", 0, "BAD sst/|^note|^repair sst"},

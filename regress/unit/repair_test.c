@@ -18,7 +18,9 @@
 
 #include "base/log.h"
 #include "checkpoint_bed.h"
+#include "data/checkpoint/aside.h"
 #include "data/scrub/scrub.h"
+#include "log/objectlog/damage.h"
 #include "log/wal/wal.h"
 #include "spy_store.h"
 
@@ -569,6 +571,14 @@ test_a_failed_request_is_no_reason_for_a_new_base(void **state)
     site_close(&s);
 }
 
+/* A round deletes what the one before has given up. */
+static void
+collect_twice(struct site *s)
+{
+    lead_do(&s->lead, WORK_COLLECT);
+    lead_do(&s->lead, WORK_COLLECT);
+}
+
 /* Without a local log, these cannot be rebuilt. */
 static const struct hopeless {
     const char *prefix;
@@ -626,6 +636,22 @@ give_up(const struct hopeless *h, enum harm how)
     assert_int_equal(view.archived, h->first_slot > 7 ? h->first_slot : 7);
     assert_awaited(&s, NULL);
     assert_string_equal(scrub_all(&s).what, "");
+
+    /* The next leader deletes nothing of that history, and lists it once the object is back. */
+    if (how == UNREADABLE && !begins(key, "log/")) /* as t4 store repair would */
+        succeeds(objectlog_remove(s.lead.chain, (struct t4_slice[]){slice_str(key)}, 1,
+                                  &error));
+    collect_twice(&s);
+    take_term(&s);
+    collect_twice(&s);
+    assert_int_equal(manifest(&s)->archive.next_slot, h->first_slot);
+    assert_int_equal(manifest(&s)->n_checkpoints, h->checkpoints);
+    put(&s, key, &body);
+    collect_twice(&s);
+    assert_int_equal(manifest(&s)->archive.next_slot, 0);
+    assert_int_equal(manifest(&s)->n_checkpoints, 4);
+    assert_int_equal(count_objects(s.lead.store, ASIDE_KEY), 0);
+    assert_repaired(&s);
     buffer_free(&body);
     site_close(&s);
 }
@@ -637,6 +663,128 @@ test_only_a_lasting_loss_costs_history(void **state)
     for (size_t i = 0; i < sizeof hopeless / sizeof hopeless[0]; i++)
         give_up(&hopeless[i], (enum harm)(i % (UNREADABLE + 1)));
     give_up(&hopeless[0], UNREADABLE);
+}
+
+static void
+repair_until_done(struct site *s)
+{
+    scrub_all(s);
+    for (unsigned looks = 0; repair_is_planned(s); looks++) {
+        assert_in_range(looks, 0, 10);
+        succeeds(repair(s));
+    }
+    collect_twice(s);
+}
+
+/* Loses an archive, a segment, and then a file that the four older checkpoints need. */
+static void
+lose_three(struct site *s, char key[3][SCRUB_KEY_BYTES], struct buffer body[3])
+{
+    struct run_index run;
+
+    site_open(s, 0);
+    succeeds(run_fetch(s->lead.chain, &manifest(s)->newest.run[3], &run, &error));
+    assert_true(nth_key(s, "log/", 0, key[0]));
+    strcpy(key[1], SLOT("09"));
+    sst_key(key[2], run.sst[0].info.sha256, run.sst[0].term, run.sst[0].index);
+    run_index_free(&run);
+    lead_do(&s->lead, WORK_FOLD);
+    write_segments(s, 1, WORK_CHECKPOINT);
+    for (unsigned i = 0; i < 3; i++) {
+        harm(s, key[i], FLIPPED, &body[i]);
+        repair_until_done(s);
+    }
+    assert_int_equal(manifest(s)->archive.next_slot, 11);
+    assert_int_equal(manifest(s)->n_checkpoints, 1);
+}
+
+static void
+test_history_returns_in_parts(void **state)
+{
+    static const struct {
+        unsigned object, first_slot, checkpoints;
+    } steps[] = {{2, 11, 5}, {1, 5, 5}, {0, 0, 5}};
+    char key[3][SCRUB_KEY_BYTES];
+    struct buffer body[3] = {};
+    struct site s;
+
+    (void)state;
+    lose_three(&s, key, body);
+    for (unsigned i = 0; i < 3; i++) {
+        take_term(&s);
+        put(&s, key[steps[i].object], &body[steps[i].object]);
+        buffer_free(&body[steps[i].object]);
+        collect_twice(&s);
+        assert_int_equal(manifest(&s)->archive.next_slot, steps[i].first_slot);
+        assert_int_equal(manifest(&s)->n_checkpoints, steps[i].checkpoints);
+    }
+    assert_repaired(&s);
+    site_close(&s);
+}
+
+static void
+test_what_is_set_aside_does_not_stay(void **state)
+{
+    enum { RETENTION, DISK_LIMIT, FORGET };
+
+    (void)state;
+    for (unsigned cause = RETENTION; cause <= FORGET; cause++) {
+        char key[3][SCRUB_KEY_BYTES];
+        struct buffer body[3] = {};
+        struct manifest_object next;
+        struct checkpointer *c;
+        struct site s;
+
+        lose_three(&s, key, body);
+        c = s.lead.checkpointer;
+        next = *manifest(&s);
+        assert_int_equal(count_objects(s.lead.store, "checkpoint/"), 5);
+        assert_int_equal(count_objects(s.lead.store, "log/"), 2);
+        if (cause == RETENTION) { /* it ends for one checkpoint after another */
+            c->options.trusts_entry_times = true;
+            c->options.set.retention_ns =
+                (next.newest.time_ms -
+                 c->collector.aside->history.checkpoint[1].time_ms) *
+                MILLISECOND;
+            collect_twice(&s);
+            assert_int_equal(count_objects(s.lead.store, "checkpoint/"), 3);
+            assert_int_equal(count_objects(s.lead.store, "log/"), 0);
+            assert_int_equal(count_objects(s.lead.store, ASIDE_KEY), 1);
+            write_segments(&s, 1, WORK_CHECKPOINT);
+            c->options.set.retention_ns = MILLISECOND;
+        } else if (cause == DISK_LIMIT) {
+            c->space.history_bytes = 0;
+        } else {
+            next.forgetting =
+                (struct forgetting){.number = 1, .index = 1, .compacted_by = 2};
+            succeeds(publish_manifest(c, &next, &error));
+        }
+        collect_twice(&s);
+        assert_int_equal(count_objects(s.lead.store, "checkpoint/"),
+                         manifest(&s)->n_checkpoints);
+        assert_int_equal(count_objects(s.lead.store, "log/0000000000000000000"), 0);
+        assert_int_equal(count_objects(s.lead.store, key[2]), 0);
+        assert_int_equal(count_objects(s.lead.store, ASIDE_KEY), 0);
+        assert_int_equal(store_get(s.lead.store, SLOT("10")).len, FENCE_OBJECT_BYTES);
+        for (unsigned i = 0; i < 3; i++)
+            buffer_free(&body[i]);
+        site_close(&s);
+    }
+}
+
+/* Writes are refused, so no later checkpoint would push the others off the list. */
+static void
+test_a_full_disk_keeps_one_checkpoint(void **state)
+{
+    struct site s;
+
+    (void)state;
+    site_open(&s, 0);
+    s.lead.checkpointer->space = (struct checkpoint_space){.due_bytes = 1, .room = 1};
+    collect_twice(&s);
+    assert_int_equal(count_objects(s.lead.store, "checkpoint/"), 1);
+    assert_store_is_whole(&s.lead);
+    site_close(&s);
 }
 
 /* This leader has no engine to make a checkpoint from, like the command. */
@@ -835,6 +983,9 @@ main(void)
         cmocka_unit_test(test_a_suspicion_is_enough),
         cmocka_unit_test(test_a_failed_request_is_no_reason_for_a_new_base),
         cmocka_unit_test(test_only_a_lasting_loss_costs_history),
+        cmocka_unit_test(test_history_returns_in_parts),
+        cmocka_unit_test(test_what_is_set_aside_does_not_stay),
+        cmocka_unit_test(test_a_full_disk_keeps_one_checkpoint),
         cmocka_unit_test(test_the_present_is_never_given_up),
         cmocka_unit_test(test_a_deposed_leader_repairs_nothing),
         cmocka_unit_test(test_a_failed_request_only_delays_a_repair),

@@ -169,7 +169,8 @@ static const struct flag repair_flags[] = {
            "make every lock, manifest and registry anew, even if it looks intact"),
     SHOWN_SETTING(
         "accept-loss", NULL,
-        "let any server take a repaired lock, giving up writes that only disks hold"),
+        "let any server take a repaired lock, giving up writes that only disks hold, "
+        "and history that is set aside"),
     SHOWN_SETTING("leadership-lease", "DURATION",
                   "the servers' setting, if they have a longer one"),
     SHOWN_SETTING("data-format", "N", "give a new lock at least this data format"),

@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/scale.h"
+#include "data/checkpoint/aside.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "plugin/object/guest.h"
 
@@ -191,6 +192,28 @@ look_at_space(const struct checkpointer *c)
     return space;
 }
 
+bool
+checkpointer_fills_disk(const struct checkpointer *c)
+{
+    return c->space.room != UINT64_MAX && c->space.due_bytes == 1;
+}
+
+/* Work that could wait is due once the disk runs low or fills up, even if nothing is written. */
+static void
+update_space(struct checkpointer *c)
+{
+    bool was_low = c->space.room != UINT64_MAX, was_full = checkpointer_fills_disk(c);
+
+    c->space = look_at_space(c);
+    if (c->space.room == UINT64_MAX ||
+        (was_low && (was_full || !checkpointer_fills_disk(c))))
+        return;
+    c->dirty = true;
+    mutex_lock(&c->lock);
+    c->purge_ns = 0;
+    mutex_unlock(&c->lock);
+}
+
 static bool
 is_store_full(const struct checkpointer *c)
 {
@@ -337,7 +360,7 @@ find_work(struct checkpointer *c, uint64_t *sleep_ns)
     bool is_held = c->options.held != NULL && c->options.held(c->options.arg);
     unsigned work;
 
-    c->space = look_at_space(c);
+    update_space(c);
     c->store_is_full = is_store_full(c);
     mutex_lock(&c->lock);
     work = c->has_ended ? WORK_STOP : due(c, checkpointer_now(c), is_held, sleep_ns);
@@ -638,6 +661,7 @@ plan_next_round(struct checkpointer *c, const struct window *w)
     uint64_t wait_ms = window_wait_ms(c, w), now = checkpointer_now(c);
 
     c->renew_ns = 0;
+    c->dirty |= c->collector.aside != NULL; /* the lost object may return at any time */
     if (wait_ms >= DAY_NS / MILLISECOND)
         return;
     if (window_needs_checkpoint(c))
@@ -662,6 +686,8 @@ collect_round(struct checkpointer *c, struct error *error)
         status = publish_retirement(c, &w, error);
     else if (status == T4_E_CORRUPT)
         publish_retirement_of_damaged(c);
+    if (status == T4_OK && c->collector.result.paused == GC_RUNS && !c->store_is_full)
+        status = repair_take_back(c, false, error);
     if (status == T4_OK && c->collector.result.paused == GC_RUNS)
         plan_next_round(c, &w);
     window_explain(c, &w, status);
@@ -732,6 +758,20 @@ checkpointer_repair(const struct checkpointer_options *options, struct error *er
             publish_without_damaged(c, error) == T4_OK)
             status = repair_step(c, true, error);
     }
+    checkpointer_free(c);
+    return status;
+}
+
+t4_status
+checkpointer_take_back(const struct checkpointer_options *options, struct error *error)
+{
+    struct checkpointer *c = checkpointer_new(options);
+    t4_status status = open_log(c, error);
+
+    if (status == T4_OK)
+        status = aside_read(&c->collector, objectlog_manifest(c->log), error);
+    if (status == T4_OK)
+        status = repair_take_back(c, true, error);
     checkpointer_free(c);
     return status;
 }

@@ -234,6 +234,11 @@ void list_begin_at(struct manifest_object *m, uint32_t i,
 bool list_retire(struct manifest_object *m, uint64_t now_ms, uint64_t retention_ms);
 /* Takes off up to n of the oldest, whatever their age.  Returns true if any went. */
 bool list_trim(struct manifest_object *m, uint32_t n);
+/* The same, down to the newest one. */
+bool list_trim_all(struct manifest_object *m);
+bool list_has(const struct manifest_object *m, const struct checkpoint_name *name);
+/* Adds an older one in its place, unless the list has one of that index. */
+void list_insert(struct manifest_object *m, const struct checkpoint_name *name);
 /* A full list cannot drop restored checkpoints, so they must not fill it. */
 #define RESTORES_MAX 100u
 uint32_t list_count_restores(const struct manifest_object *m);
@@ -273,6 +278,20 @@ struct known_pin {
     struct known_pin *next;
 };
 
+#define REPORTED_SLOTS_MAX 32u
+#define ASIDE_FILES_MAX 128u
+
+/* History that is set aside (aside.h). */
+struct aside {
+    /* Its checkpoints, and where its log begins.  Of the rest, only what aside.c stores is set. */
+    struct manifest_object history;
+    uint64_t until_term, until_index, until_slot; /* of a checkpoint after all of that */
+    /* What was lost. */
+    uint64_t slot[REPORTED_SLOTS_MAX];
+    uint8_t file[ASIDE_FILES_MAX][SHA256_BYTES];
+    uint32_t n_slots, n_files;
+};
+
 struct collector {
     struct objectlog *log;
     uint64_t term; /* only act on a manifest of this term */
@@ -295,6 +314,10 @@ struct collector {
     bool passes_lost_pins;
     uint64_t lost_pin_index;
     uint64_t spared_term; /* the runs and files up to this term stay; 0: none */
+
+    /* As of aside_read().  A record that is stored may be void, and `aside` is NULL then. */
+    enum { ASIDE_UNREAD, ASIDE_ABSENT, ASIDE_STORED } aside_state;
+    struct aside *aside;
 
     struct known_run *known;
     struct known_pin *pins;
@@ -361,8 +384,6 @@ struct checkpoint_lag {
 struct lasting_loss {
     uint64_t id, since_ns;
 };
-
-#define REPORTED_SLOTS_MAX 32u
 
 /* What the next pass of repairs must look at. */
 struct repair_reports {
@@ -469,6 +490,8 @@ enum work {
 /* Does the most urgent of the given work.  Only on the thread. */
 t4_status checkpointer_do(struct checkpointer *c, unsigned work, struct error *error);
 uint64_t checkpoint_bytes(const struct checkpoint_object *o); /* of its runs' files */
+bool
+checkpointer_fills_disk(const struct checkpointer *c); /* its store is on a full one */
 uint64_t checkpointer_now(const struct checkpointer *c);
 struct checkpoint_mark checkpointer_newest_mark(struct checkpointer *c);
 /* Makes a checkpoint at the newest mark, whether or not it is due.  `base`: see publish(). */
@@ -558,7 +581,7 @@ struct window {
     uint64_t
         end_ms; /* now, or earlier, so that it covers all whose measured age is too low */
     uint64_t length_ms;
-    struct age age[MANIFEST_CHECKPOINTS_MAX];
+    struct age age[2 * MANIFEST_CHECKPOINTS_MAX]; /* with those that are set aside */
     uint32_t n_ages;
 };
 uint64_t window_step_ms(const struct checkpointer *c);
@@ -598,15 +621,30 @@ void publish_retirement_of_damaged(struct checkpointer *c);
                                                    struct manifest_object *planned,
                                                    struct error *error);
 
+/* aside.c.  Sets g->aside.  `m` must have been read before. */
+t4_status aside_read(struct collector *g, const struct manifest_object *m,
+                     struct error *error);
+/* True if it has some that `m` lacks. */
+bool aside_has_checkpoints(const struct aside *a, const struct manifest_object *m);
+bool aside_has_history(const struct aside *a, const struct manifest_object *m);
+bool aside_names_file(const struct aside *a, const uint8_t hash[SHA256_BYTES]);
+bool aside_may_return(const struct aside *a, const struct manifest_object *m);
+/* Stores the collector's record, or deletes it if the manifest has all of it. */
+[[nodiscard]] t4_status aside_save(struct checkpointer *c, struct error *error);
+/* Drops what has left the window, or everything if the disk needs the room. */
+[[nodiscard]] t4_status aside_retire(struct checkpointer *c, const struct window *w,
+                                     bool needs_room, struct error *error);
+
 /* --- repairs ------------------------------------------------------------------------ */
 
 struct repair_pass {
     struct checkpointer *c;
     struct repair_reports reports;
     uint64_t began_ns;
-    bool is_manual; /* read everything, and wait for nothing */
-    bool is_final;  /* a wait has ended, so this pass may give something up */
-    bool yields;    /* it has stopped early, to let other work run */
+    bool is_manual;      /* read everything, and wait for nothing */
+    bool is_final;       /* a wait has ended, so this pass may give something up */
+    bool yields;         /* it has stopped early, to let other work run */
+    struct aside *aside; /* not NULL: it only looks for what can return from there */
     struct buffer object;
 
     struct file_set listed;        /* the files in the store */
@@ -627,6 +665,8 @@ struct repair_pass {
 /* repair.c.  This kind of work has met damage. */
 void repair_suspect(struct checkpointer *c, unsigned work);
 t4_status repair_step(struct checkpointer *c, bool is_manual, struct error *error);
+/* Lists again what was set aside and is complete now. */
+t4_status repair_take_back(struct checkpointer *c, bool is_manual, struct error *error);
 /* Waits until the chain has this entry.  An idle database logs an empty one for it. */
 t4_status repair_await_entry(struct checkpointer *c, uint64_t index, struct error *error);
 void repair_state_free(struct repair_state *r);
@@ -637,10 +677,15 @@ t4_status repair_fetch(struct checkpointer *c, const char *key, size_t limit,
 bool repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why);
 /* repair_log.c.  Sets repair.gap, and describes that in *why. */
 t4_status repair_log(struct repair_pass *p, struct error *why, struct error *error);
+/* Makes the archives reach back to `begin`.  NOTFOUND: a gap remains, and *end follows it. */
+t4_status repair_archives(struct repair_pass *p, struct chain_floor begin,
+                          struct chain_floor *end, struct error *error);
 /* repair_runs.c.  CORRUPT: the checkpoint stays incomplete. */
 t4_status repair_newest_checkpoint(struct repair_pass *p, struct error *error);
 /* Call it second.  Takes those that are given up off p->next. */
 t4_status repair_older_checkpoints(struct repair_pass *p, struct error *error);
+/* Moves the complete ones from p->aside to p->next. */
+t4_status repair_aside_checkpoints(struct repair_pass *p, struct error *error);
 
 /* archive.c */
 void archive_note_floor(struct checkpointer *c);

@@ -5,7 +5,8 @@
  * lists the store, and only then deletes.  An object goes if neither of the two reaches
  * it, and if it is as old as the newest checkpoint or has a lower term.  A later manifest
  * only names objects that the replaced one reaches, or newer ones.  So a removal may come
- * late without harm.  Folds are the exception: see is_spared().
+ * late without harm.  Folds are the exception: see is_spared().  History that is set aside
+ * counts as listed.
  *
  * Raw segments go when an archive holds them.  This process knows those of archives that
  * it has made.  To find others, and late PUTs of former leaders, it lists wal/ from the
@@ -36,7 +37,7 @@ struct doomed {
     struct buffer keys; /* each ends with a NUL */
     uint64_t *bytes;
     size_t n, capacity;
-    uint64_t generation; /* of the manifest that does not reach them; 0: any */
+    const struct manifest_object *basis; /* does not reach them; NULL: no manifest will */
 };
 
 static void
@@ -83,11 +84,16 @@ remove_all(struct collector *g, struct objectlog *log, const struct doomed *d,
          */
         if (!g->dry_run && g->log != NULL)
             status = objectlog_check_term(g->log, g->term, error);
-        /* A reset and then a detach may lie between our reads (outside.pml). */
-        if (status == T4_OK && d->generation != 0 &&
-            d->generation != objectlog_manifest(g->log)->generation) {
-            error_set(error, T4_E_PRECONDITION,
-                      "the database was restored or reset during the collection");
+        /*
+         * A reset and then a detach may lie between our reads (outside.pml).  So may the return of
+         * history that was set aside.
+         */
+        if (status == T4_OK && d->basis != NULL &&
+            (d->basis->generation != objectlog_manifest(g->log)->generation ||
+             list_has_more_history(objectlog_manifest(g->log), d->basis))) {
+            error_set(
+                error, T4_E_PRECONDITION,
+                "the database was restored, reset or repaired during the collection");
             status = error_hint(error, "run t4 gc again");
         }
         if (status == T4_OK && g->may_remove != NULL)
@@ -218,6 +224,18 @@ need_pin(struct collector *g, const struct checkpoint_name *name, struct error *
     return status;
 }
 
+/* If one of them cannot tell what it needs, everything up to its index stays. */
+static t4_status
+need_aside(struct collector *g, const struct manifest_object *aside, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    for (uint32_t i = 0; status == T4_OK && i < aside->n_checkpoints; i++)
+        if ((status = need_checkpoint(g, &aside->checkpoint[i], error)) == T4_E_CORRUPT)
+            g->lost_pin_index = aside->checkpoint[i].index;
+    return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
 /* Frees the pins that this round did not need, and resets the others. */
 static void
 forget_pins(struct collector *g)
@@ -258,6 +276,8 @@ find_needed(struct collector *g, const struct manifest_object *m,
     for (uint32_t i = 0; status == T4_OK && i < m->n_checkpoints; i++)
         status = need_checkpoint(g, &m->checkpoint[i], error);
     g->lost_pin_index = 0;
+    if (status == T4_OK && g->aside != NULL)
+        status = need_aside(g, &g->aside->history, error);
     for (size_t i = 0; status == T4_OK && i < registry->n; i++) {
         const struct checkpoint_name *pin = &registry->line[i].checkpoint;
 
@@ -352,7 +372,17 @@ is_pinned(const struct collector *g, uint64_t term, uint64_t index)
     for (const struct known_pin *pin = g->pins; pin != NULL; pin = pin->next)
         if (pin->checkpoint.term == term && pin->checkpoint.index == index)
             return true;
-    return index <= g->lost_pin_index;
+    return index <= g->lost_pin_index ||
+           (g->aside != NULL && manifest_lists(&g->aside->history, term, index));
+}
+
+/* The first slot of the log that stays, with what is set aside. */
+static uint64_t
+first_kept_slot(const struct collector *g, const struct manifest_object *m)
+{
+    uint64_t aside = g->aside != NULL ? g->aside->history.archive.next_slot : UINT64_MAX;
+
+    return aside < m->archive.next_slot ? aside : m->archive.next_slot;
 }
 
 static t4_status
@@ -374,7 +404,9 @@ look_at(void *arg, struct t4_slice key, const struct t4_object_info *info)
         goes = is_old(s->m, term, index) && !is_spared(s->g, s->m, term, index) &&
                !file_set_has(&s->needed->files, hash, term, index);
     else if (archive_key_parse(key, &term, &index)) /* term and index hold slots here */
-        goes = index < s->m->archive.next_slot;
+        /* One that cannot be listed is not set aside, because it fails other listings too. */
+        goes = index <
+               (info->length > 0 ? first_kept_slot(s->g, s->m) : s->m->archive.next_slot);
     if (goes) {
         doom(&s->doomed, key, info->length);
     } else {
@@ -628,7 +660,7 @@ remove_slots(struct collector *g, const struct manifest_object *m, bool all,
              struct error *error)
 {
     const struct manifest_object *stored = objectlog_manifest(g->log);
-    struct slots s = {.floor = stored->floor.next_slot, .begins = m->archive.next_slot};
+    struct slots s = {.floor = stored->floor.next_slot, .begins = first_kept_slot(g, m)};
     struct doomed d = {0};
     t4_status status = T4_OK;
 
@@ -695,11 +727,14 @@ collect(struct collector *g, bool all_slots, struct error *error)
     if (status != T4_OK)
         return status;
     m = *(g->assumed != NULL ? g->assumed : objectlog_manifest(g->log));
-    s.doomed.generation = g->assumed == NULL ? m.generation : 0;
+    s.doomed.basis = g->assumed == NULL ? &m : NULL;
     status = pins_read(g, all_slots, &registry, error); /* after the manifest: fork.pml */
     if (status != T4_OK || g->result.paused != GC_RUNS)
         return status;
-    status = find_needed(g, &m, registry, &needed, error);
+    if (!g->is_standby) /* it keeps everything for a while anyway */
+        status = aside_read(g, &m, error);
+    if (status == T4_OK)
+        status = find_needed(g, &m, registry, &needed, error);
     if (status == T4_OK)
         status = remove_slots(g, &m, all_slots, error);
     if (status == T4_OK)
@@ -721,7 +756,7 @@ bool
 collector_has_finished(const struct collector *g, const struct manifest_object *m)
 {
     return g->result.paused == GC_RUNS &&
-           (g->fences_due_at == 0 || g->fences_due_at > m->archive.next_slot);
+           (g->fences_due_at == 0 || g->fences_due_at > first_kept_slot(g, m));
 }
 
 void
@@ -736,6 +771,7 @@ collector_free(struct collector *g)
     }
     forget_pins(g);
     mem_free(g->slot);
+    mem_free(g->aside);
     *g = (struct collector){0};
 }
 

@@ -134,6 +134,8 @@ retire(struct visit *v, struct error *error)
     uint64_t counter = 0, wait_ms;
     t4_status status = pins_read(&c->collector, false, &registry, error);
 
+    if (status == T4_OK)
+        status = aside_read(&c->collector, m, error);
     if (status == T4_OK && v->options.only_looks)
         status = window_measure(c, &v->window, error);
     while (status == T4_OK && !v->options.only_looks &&
@@ -151,6 +153,10 @@ retire(struct visit *v, struct error *error)
     }
     if (v->options.only_looks && c->collector.result.objects > 0)
         need_leader_in(v, 0);
+    if (c->collector.aside != NULL) {
+        return_in(v, window_step_ms(c));
+        v->result->needs_leader |= v->options.only_looks;
+    }
     if ((wait_ms = window_wait_ms(c, &v->window)) == UINT64_MAX)
         return T4_OK;
     if (v->options.only_looks || window_needs_checkpoint(c))

@@ -330,28 +330,37 @@ cut_log(struct checkpointer *c, struct manifest_object *next, bool *changed,
     return T4_OK;
 }
 
-/*
- * Returns how many checkpoints must go for the history to fit its share of the disk.  This
- * assumes that they are of equal size; the next round measures again.
- */
-static uint32_t
-checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m)
+/* What the last round has kept beside the present state. */
+static uint64_t
+history_bytes(struct checkpointer *c, const struct manifest_object *m)
 {
-    uint64_t kept = c->collector.result.kept_bytes, limit = c->space.history_bytes;
+    uint64_t kept = c->collector.result.kept_bytes;
     uint64_t present = checkpoint_bytes(&m->newest) + folding_unnamed_bytes(c);
-    uint64_t history = kept > present ? kept - present : 0;
 
-    if (history <= limit || m->n_checkpoints < 2)
-        return 0;
-    return m->n_checkpoints - (uint32_t)(m->n_checkpoints * limit / history);
+    return kept > present ? kept - present : 0;
+}
+
+/*
+ * Takes off enough checkpoints for the history to fit its share of the disk.  This assumes that they
+ * are of equal size; the next round measures again.
+ */
+static bool
+trim_to_limit(struct checkpointer *c, struct manifest_object *m, uint32_t n,
+              uint64_t bytes)
+{
+    /* No write may come to push the one before the newest off the list. */
+    if (checkpointer_fills_disk(c))
+        return list_trim_all(m);
+    return list_trim(m, n - (uint32_t)(n * c->space.history_bytes / bytes));
 }
 
 t4_status
 publish_retirement(struct checkpointer *c, struct window *w, struct error *error)
 {
     struct manifest_object next;
-    uint32_t excess;
-    bool changed;
+    uint64_t bytes = history_bytes(c, objectlog_manifest(c->log));
+    bool is_over_limit = bytes > c->space.history_bytes, changed;
+    bool had_aside = c->collector.aside != NULL;
     t4_status status;
 
     if (c->options.filling != NULL && c->options.filling(c->options.arg)) {
@@ -361,13 +370,17 @@ publish_retirement(struct checkpointer *c, struct window *w, struct error *error
     status = window_measure(c, w, error);
     if (status == T4_OK)
         status = window_archive(c, w, false, error);
+    if (status == T4_OK)
+        status = aside_retire(c, w, is_over_limit, error);
     if (status != T4_OK)
         return status;
     next = *objectlog_manifest(c->log);
-    excess = checkpoints_over_limit(c, &next);
+    is_over_limit &= !had_aside && next.n_checkpoints > 0; /* that goes first */
     changed = list_retire(&next, w->end_ms, w->length_ms);
-    changed |= list_trim(&next, excess);
-    if (excess > 0 || list_oldest_serves(&next, w->end_ms, w->length_ms))
+    if (is_over_limit)
+        changed |=
+            trim_to_limit(c, &next, objectlog_manifest(c->log)->n_checkpoints, bytes);
+    if (is_over_limit || list_oldest_serves(&next, w->end_ms, w->length_ms))
         status = cut_log(c, &next, &changed, error);
     if (status == T4_E_CORRUPT && changed)
         status = T4_OK; /* the damaged checkpoint will come off the list in its turn */
@@ -446,13 +459,17 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     bool changed = false, again = true;
     t4_status status = pins_read(g, false, &registry, error);
 
-    c->log = g->log;
+    c->log = c->collector.log = g->log;
+    if (status == T4_OK)
+        status = aside_read(&c->collector, objectlog_manifest(g->log), error);
     if (status == T4_OK)
         status = window_measure(c, &w, error);
     if (status == T4_E_DENIED && o->dry_run) /* it could only not store the ages */
         status = T4_OK;
     if (status == T4_OK && g->result.paused == GC_RUNS && !o->dry_run)
         status = window_archive(c, &w, true, error);
+    if (status == T4_OK && g->result.paused == GC_RUNS)
+        status = aside_retire(c, &w, false, error);
     before = next = *objectlog_manifest(g->log);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
         again = list_retire(&next, w.end_ms, w.length_ms);

@@ -5,7 +5,7 @@
  * state, a new checkpoint does: from the local log, or with a base from the engine.  None of
  * this harms a store that only seemed to miss an object.  Giving up history would, so that
  * waits until the loss has lasted (I8).  It is a swap of the manifest, which fails if another
- * server leads.
+ * server leads.  The intact objects of that history are only set aside (aside.h).
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -15,6 +15,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "data/checkpoint/aside.h"
 #include "data/checkpoint/checkpoint_int.h"
 
 #define WAIT_INTERVALS 20u /* of least_interval_ns: 20 minutes by default */
@@ -22,6 +23,8 @@
 #define LOOKS_PER_WAIT 5u
 #define SUSPECTS_MAX 1024u /* files; the scrub reports the others again */
 #define UPLOAD_NS (60 * SECOND)
+#define RETURN_HINT                                                                      \
+    "restore the object within --history-retention to get that history back"
 
 /* --- reports ------------------------------------------------------------------------ */
 
@@ -244,6 +247,10 @@ give_up(struct repair_pass *p, struct error *error)
     if (p->log_begins != 0 && c->options.remembered != NULL &&
         c->options.remembered(c->options.arg) < p->next.archive.last_index)
         status = repair_await_entry(c, checkpointer_newest_mark(c).index + 1, error);
+    c->collector.aside_state = ASIDE_UNREAD;
+    if (status == T4_OK)
+        status = aside_add(c->log, &before, &p->next, c->repair.gap.next_slot,
+                           &c->repair.hopeless, error);
     if (status == T4_OK)
         status = publish_manifest(c, &p->next, error);
     if (status != T4_OK)
@@ -255,15 +262,102 @@ give_up(struct repair_pass *p, struct error *error)
 
         snprintf(revision, sizeof revision, "%" PRId64, name->revision);
         if (!manifest_lists(&p->next, name->term, name->index))
-            LOG_WARN("gave up an older checkpoint, because an object is lost", "revision",
-                     revision, NULL);
+            LOG_WARN("set aside an older checkpoint, because an object is lost",
+                     "revision", revision, "hint", RETURN_HINT, NULL);
     }
     snprintf(revision, sizeof revision, "%" PRId64, p->log_begins);
     if (p->log_begins != 0)
-        LOG_WARN("gave up the log before a checkpoint, because an object is lost; of "
+        LOG_WARN("set aside the log before a checkpoint, because an object is lost; of "
                  "earlier moments, only checkpoints can be restored",
-                 "revision", revision, NULL);
+                 "revision", revision, "hint", RETURN_HINT, NULL);
     return T4_OK;
+}
+
+/* --- taking back -------------------------------------------------------------------- */
+
+/* Lets p->next begin with as much of the log that was set aside as has no gap. */
+static t4_status
+extend_log(struct repair_pass *p, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(p->c->log);
+    struct manifest_object *next = &p->next;
+    struct chain_floor end;
+    t4_status status = T4_OK;
+
+    p->reports.n_slots = p->aside->n_slots;
+    memcpy(p->reports.slot, p->aside->slot, sizeof p->reports.slot);
+    next->archive = p->aside->history.archive;
+    if (p->drops_restore)
+        status = cut_log_after(p, 0, error);
+    if (status == T4_OK && next->archive.next_slot < m->archive.next_slot &&
+        (status = repair_archives(p, next->archive, &end, error)) == T4_E_NOTFOUND) {
+        status = cut_log_after(p, end.next_slot, error);
+        if (next->archive.next_slot < end.next_slot)
+            next->archive = m->archive;
+    }
+    if (next->archive.next_slot >= m->archive.next_slot)
+        next->archive = m->archive;
+    next->floor = m->floor;
+    return status;
+}
+
+static t4_status
+take_back(struct repair_pass *p, struct error *error)
+{
+    struct checkpointer *c = p->c;
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    t4_status status = T4_OK;
+
+    if (!aside_has_history(p->aside, m)) /* another repair has listed it */
+        return aside_save(c, error);
+    p->next = *m;
+    if (aside_has_checkpoints(p->aside, m))
+        status = repair_aside_checkpoints(p, error);
+    if (status == T4_OK && p->aside->history.archive.next_slot < m->archive.next_slot)
+        status = extend_log(p, error);
+    /* Nothing depends on this, so an object that stays unreadable must not fail the round. */
+    if (status != T4_OK)
+        return p->is_manual || status == T4_E_PRECONDITION ? status : T4_OK;
+    if (m->counter != p->next.counter || !list_has_more_history(&p->next, m))
+        return T4_OK;
+    if ((status = publish_manifest(c, &p->next, error)) != T4_OK)
+        return status;
+    LOG_INFO("history that was set aside can be restored again", NULL);
+    *c->collector.aside = *p->aside;
+    return aside_save(c, error);
+}
+
+static void
+free_pass(struct repair_pass *p)
+{
+    file_set_free(&p->listed);
+    file_set_free(&p->whole);
+    file_set_free(&p->broken);
+    buffer_free(&p->object);
+    mem_free(p->aside);
+    mem_free(p);
+}
+
+t4_status
+repair_take_back(struct checkpointer *c, bool is_manual, struct error *error)
+{
+    const struct aside *aside = c->collector.aside;
+    struct repair_pass *p;
+    t4_status status;
+
+    /* A new loss comes first, and the scrub may not know all of it yet. */
+    if (aside == NULL || c->repair.n_losses > 0 ||
+        !aside_may_return(aside, objectlog_manifest(c->log)))
+        return T4_OK;
+    p = mem_zalloc(sizeof *p);
+    p->c = c;
+    p->is_manual = is_manual;
+    p->aside = mem_alloc(sizeof *aside);
+    *p->aside = *aside;
+    status = take_back(p, error);
+    free_pass(p);
+    return status == T4_E_CORRUPT ? T4_OK
+                                  : status; /* the newest checkpoint is incomplete */
 }
 
 /* --- a pass ------------------------------------------------------------------------- */
@@ -348,7 +442,7 @@ end_pass(struct repair_pass *p)
     bool waits = p->pending.status != T4_OK;
 
     if (waits && r->n_losses == 0)
-        LOG_WARN("a part of the history cannot be rebuilt, and will be given up",
+        LOG_WARN("a part of the history cannot be rebuilt, and will be set aside",
                  "reason", p->pending.message, "hint",
                  "restore the object to keep all history", NULL);
     mem_free(r->loss);
@@ -383,11 +477,7 @@ repair_step(struct checkpointer *c, bool is_manual, struct error *error)
         repeat_pass(p);
     if (p->yields)
         status = T4_OK;
-    file_set_free(&p->listed);
-    file_set_free(&p->whole);
-    file_set_free(&p->broken);
-    buffer_free(&p->object);
-    mem_free(p);
+    free_pass(p);
     return status;
 }
 

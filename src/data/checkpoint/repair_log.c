@@ -316,6 +316,7 @@ refill(struct repair_pass *p, struct chain_floor begin, struct chain_floor *end,
 
 struct archives {
     struct repair_pass *p;
+    struct chain_floor begin; /* of the log */
     struct archive_name {
         uint64_t first, last;
     } * name; /* those that a reader may need, ascending */
@@ -334,7 +335,7 @@ note_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
 
     (void)info;
     if (archive_key_parse(key, &name.first, &name.last) &&
-        name.last >= m->archive.next_slot && name.first < m->floor.next_slot) {
+        name.last >= a->begin.next_slot && name.first < m->floor.next_slot) {
         a->name = mem_realloc(a->name, (a->n + 1) * sizeof name);
         a->name[a->n++] = name;
     }
@@ -389,6 +390,42 @@ repair_fences(struct archives *a, struct error *error)
                             buffer_slice(&a->object), error);
 }
 
+/*
+ * A log that was cut may begin after a fence, but no archive can end with one.  So the fences
+ * before *end join archive `next`, whose segments return to their slots for that.  NOTFOUND: there
+ * was no such archive, but a leader has made one for the next pass.
+ */
+static t4_status
+pass_fences(struct archives *a, struct chain_floor *end, size_t next, struct error *error)
+{
+    struct checkpointer *c = a->p->c;
+    t4_status status;
+
+    if (next == a->n) {
+        status = c->options.advance != NULL
+                     ? repair_await_entry(c, objectlog_manifest(c->log)->newest.index + 1,
+                                          error)
+                     : T4_E_NOTFOUND;
+        if (status == T4_OK)
+            status = archive_up_to(c, UINT64_MAX, error);
+        return status == T4_OK ? T4_E_NOTFOUND : status;
+    }
+    status = read_archive(a, next, error);
+    for (size_t i = 0; status == T4_OK && i < a->index.n; i++) {
+        const struct archive_slot *s = &a->index.slot[i];
+        char key[SLOT_KEY_BYTES];
+
+        slot_key(key, s->slot);
+        if (!s->skipped)
+            status =
+                objectlog_refill(c->log, c->options.term, key,
+                                 slice_of(a->object.data + s->offset, s->length), error);
+    }
+    if (status == T4_OK)
+        *end = a->index.end;
+    return status;
+}
+
 /* Makes the archives between two places from raw slots.  They replace names `from` to `to`. */
 static t4_status
 archive_again(struct archives *a, struct chain_floor begin, struct chain_floor end,
@@ -401,6 +438,9 @@ archive_again(struct archives *a, struct chain_floor begin, struct chain_floor e
     while (status == T4_OK && begin.next_slot < end.next_slot) {
         struct archive made;
 
+        if (a->p->aside != NULL && memcmp(begin.hash, end.hash, HASH_BYTES) == 0 &&
+            (status = pass_fences(a, &end, to, error)) != T4_OK)
+            break;
         status =
             objectlog_archive_again(c->log, c->options.term, &begin, &end, &made, error);
         if (status != T4_OK)
@@ -440,7 +480,7 @@ static t4_status
 close_gap(struct archives *a, size_t *at, struct chain_floor *end, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(a->p->c->log);
-    struct chain_floor begin = m->archive;
+    struct chain_floor begin = a->begin;
     size_t to = *at;
     t4_status status = T4_E_CORRUPT;
 
@@ -461,16 +501,16 @@ close_gap(struct archives *a, size_t *at, struct chain_floor *end, struct error 
     return status;
 }
 
-/* Errors as for refill(). */
-static t4_status
-repair_archives(struct repair_pass *p, struct chain_floor *end, struct error *error)
+t4_status
+repair_archives(struct repair_pass *p, struct chain_floor begin, struct chain_floor *end,
+                struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(p->c->log);
-    struct archives a = {.p = p};
+    struct archives a = {.p = p, .begin = begin};
     t4_status status = objectlog_walk_archives(p->c->log, note_archive, &a, error);
 
     *end = m->floor;
-    for (size_t i = a.n; status == T4_OK && end->next_slot > m->archive.next_slot;) {
+    for (size_t i = a.n; status == T4_OK && end->next_slot > begin.next_slot;) {
         if (i == 0 || a.name[i - 1].last + 1 < end->next_slot)
             status = T4_E_CORRUPT;
         else if (is_reported(p, a.name[i - 1]) &&
@@ -508,7 +548,7 @@ repair_log(struct repair_pass *p, struct error *why, struct error *error)
     if (end.next_slot > m->floor.next_slot)
         status = refill(p, m->floor, &end, error);
     if (status == T4_OK)
-        status = repair_archives(p, &end, error);
+        status = repair_archives(p, m->archive, &end, error);
     if (status != T4_OK && status != T4_E_NOTFOUND)
         return status;
     *gap = (struct chain_floor){0};

@@ -65,6 +65,7 @@ is_suspect(struct repair_pass *p, const struct run_sst *f)
     mutex_lock(&p->c->lock);
     is_reported = file_set_has(&r->suspects, f->info.sha256, f->term, f->index);
     mutex_unlock(&p->c->lock);
+    is_reported |= p->aside != NULL && aside_names_file(p->aside, f->info.sha256);
     return is_reported || p->is_manual || (!p->in_history && p->reports.newest_files) ||
            (f->term > p->inherited && !is_listed(p, f));
 }
@@ -92,7 +93,7 @@ repair_file(struct repair_pass *p, const struct run_index *run, size_t which,
     t4_status status = read_file(p, f, error);
     struct error why = {0};
 
-    if (status != T4_E_CORRUPT ||
+    if (status != T4_E_CORRUPT || p->aside != NULL ||
         file_set_has(&c->repair.hopeless, f->info.sha256, f->term, f->index))
         return status;
     if (!rebuild_from_copy(c->log, c->options.copy, run, which, &p->object) &&
@@ -183,7 +184,7 @@ repair_index(struct repair_pass *p, const struct checkpoint_object *o, uint32_t 
 
     run_key(key, run->sha256, run->term, run->index);
     status = read_hashed(p, key, RUN_OBJECT_MAX, run->sha256, error);
-    if (status != T4_E_CORRUPT || run->term <= p->inherited ||
+    if (status != T4_E_CORRUPT || run->term <= p->inherited || p->aside != NULL ||
         file_set_has(hopeless, run->sha256, run->term, run->index))
         return status;
     for (int as_fold = 0; as_fold < 2 && status == T4_E_CORRUPT; as_fold++) {
@@ -356,4 +357,34 @@ repair_older_checkpoints(struct repair_pass *p, struct error *error)
         list_take_off(m, i);
     }
     return repair_pins(p, error);
+}
+
+t4_status
+repair_aside_checkpoints(struct repair_pass *p, struct error *error)
+{
+    struct manifest_object *aside = &p->aside->history;
+    t4_status status = repair_newest_checkpoint(p, error);
+
+    p->in_history = true;
+    for (uint32_t i = 0;
+         status == T4_OK && !p->drops_restore && i < aside->n_checkpoints;) {
+        const struct checkpoint_name name = aside->checkpoint[i];
+
+        if (name.index >= p->next.newest.index && !list_has(&p->next, &name))
+            status = T4_E_CORRUPT; /* the list has gone back since */
+        else if (!list_has(&p->next, &name))
+            status = repair_checkpoint(p, name, error);
+        if (status == T4_OK)
+            list_insert(&p->next, &name);
+        /* A restore stays in the record, to guard what is older. */
+        if (status == T4_OK && !checkpoint_is_restored(&name))
+            list_take_off(aside, i);
+        else
+            i++;
+        if (status == T4_E_CORRUPT) {
+            p->drops_restore = checkpoint_is_restored(&name);
+            status = T4_OK;
+        }
+    }
+    return status;
 }

@@ -3,8 +3,8 @@
  * which to remove.
  * Pure.
  *
- * A checkpoint never returns to the list.  From then on, objects that only it reached may
- * be deleted (pin.pml: mark = not listed).
+ * A checkpoint never returns to the list, unless it was set aside (aside.h).  From then on,
+ * objects that only it reached may be deleted (pin.pml: mark = not listed).
  *
  * A restored checkpoint stays as long as anything from before it does.  Otherwise a reader
  * could replay the log across it, and bring the abandoned state back (history.pml).
@@ -75,6 +75,38 @@ list_add(struct manifest_object *m, const struct checkpoint_object *newest,
     memcpy(name->sha256, sha256, SHA256_BYTES);
 }
 
+bool
+list_has(const struct manifest_object *m, const struct checkpoint_name *name)
+{
+    return manifest_lists(m, name->term, name->index);
+}
+
+void
+list_insert(struct manifest_object *m, const struct checkpoint_name *name)
+{
+    uint32_t i;
+
+    for (i = 0; i < m->n_checkpoints; i++)
+        if (m->checkpoint[i].index == name->index)
+            return;
+    if (m->n_checkpoints == MANIFEST_CHECKPOINTS_MAX)
+        make_room(m);
+    for (i = m->n_checkpoints++; i > 0 && m->checkpoint[i - 1].index < name->index; i--)
+        m->checkpoint[i] = m->checkpoint[i - 1];
+    m->checkpoint[i] = *name;
+}
+
+bool
+list_has_more_history(const struct manifest_object *now,
+                      const struct manifest_object *old)
+{
+    for (const struct checkpoint_name *c = now->checkpoint;
+         c < now->checkpoint + now->n_checkpoints; c++)
+        if (c->index <= old->newest.index && !list_has(old, c))
+            return true;
+    return now->archive.next_slot < old->archive.next_slot;
+}
+
 uint32_t
 list_count_restores(const struct manifest_object *m)
 {
@@ -102,6 +134,16 @@ list_trim(struct manifest_object *m, uint32_t n)
     uint32_t before = m->n_checkpoints;
 
     while (n-- > 0 && oldest_may_go(m, KEPT_LEAST))
+        list_take_off(m, m->n_checkpoints - 1);
+    return m->n_checkpoints < before;
+}
+
+bool
+list_trim_all(struct manifest_object *m)
+{
+    uint32_t before = m->n_checkpoints;
+
+    while (oldest_may_go(m, 1))
         list_take_off(m, m->n_checkpoints - 1);
     return m->n_checkpoints < before;
 }

@@ -85,18 +85,26 @@ t4_status
 window_measure(struct checkpointer *c, struct window *w, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct aside *aside = c->collector.aside;
+    const struct checkpoint_name *name[2 * MANIFEST_CHECKPOINTS_MAX];
     t4_status status = find_last_change(c, error);
 
     *w = (struct window){.end_ms = window_now_ms(c),
                          .length_ms = c->options.set.retention_ns / MILLISECOND};
     if (status != T4_OK || w->length_ms == 0 || c->options.trusts_entry_times ||
-        (m->n_checkpoints == 1 && list_next_to_expire(m, c->changed) == NULL))
+        (m->n_checkpoints == 1 && list_next_to_expire(m, c->changed) == NULL &&
+         aside == NULL))
         return status;
-    for (; w->n_ages < m->n_checkpoints; w->n_ages++)
-        w->age[w->n_ages].id = get_u64be(m->checkpoint[w->n_ages].sha256);
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        name[w->n_ages++] = &m->checkpoint[i];
+    for (uint32_t i = 0; aside != NULL && i < aside->history.n_checkpoints; i++)
+        if (!list_has(m, &aside->history.checkpoint[i]))
+            name[w->n_ages++] = &aside->history.checkpoint[i];
+    for (uint32_t i = 0; i < w->n_ages; i++)
+        w->age[i].id = get_u64be(name[i]->sha256);
     status = ages_measure(c->log, AGES_OF_CHECKPOINTS, w->age, w->n_ages, error);
     for (uint32_t i = 0; i < w->n_ages; i++) {
-        uint64_t leaves_ms = m->checkpoint[i].time_ms + w->length_ms;
+        uint64_t leaves_ms = name[i]->time_ms + w->length_ms;
 
         if (w->age[i].ms < w->length_ms && leaves_ms <= w->end_ms)
             w->end_ms = leaves_ms - 1;

@@ -5,6 +5,7 @@
  * enough.  So whatever the source deletes or gives up stays here for that long, and can repair it.
  * Only t4 forget cuts that time short.
  * A manifest never names an old object that an earlier one had dropped, so a late deletion is harmless.
+ * The exception is a repair that brings history back.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,6 +15,7 @@
 #include "base/log.h"
 #include "data/checkpoint/checkpoint.h"
 #include "data/checkpoint/forget.h"
+#include "data/checkpoint/list.h"
 #include "data/copier/follower_int.h"
 #include "format/removals.h"
 #include "log/objectlog/ages.h"
@@ -100,17 +102,6 @@ save_manifest(struct objectlog *log, struct age_list *saved, struct error *error
                : status;
 }
 
-/* The exception to the rule above: a repair of the source has brought history back. */
-static bool
-has_more_history(const struct manifest_object *now, const struct manifest_object *old)
-{
-    for (const struct checkpoint_name *c = now->checkpoint;
-         c < now->checkpoint + now->n_checkpoints; c++)
-        if (c->index <= old->newest.index && !manifest_lists(old, c->term, c->index))
-            return true;
-    return now->archive.next_slot < old->archive.next_slot;
-}
-
 /* Leaves *old empty if it is of no use.  Only the slots that archives hold are deleted then. */
 static void
 read_saved(struct objectlog *log, uint64_t counter, bool is_removed,
@@ -122,7 +113,7 @@ read_saved(struct objectlog *log, uint64_t counter, bool is_removed,
     if (objectlog_fetch(log, saved_key(key, counter), OBJECT_TEXT_MAX, &text,
                         &(struct error){0}) != T4_OK ||
         manifest_decode(buffer_slice(&text), old) != T4_OK ||
-        has_more_history(objectlog_manifest(log), old))
+        list_has_more_history(objectlog_manifest(log), old))
         memset(old, 0, sizeof *old);
     /* Checkpoints of the terms in between may have been on their way. */
     if (!is_removed)

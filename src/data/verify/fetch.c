@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 #include "format/servers.h"
+#include "format/set_aside.h"
 #include "format/site.h"
 
 #define FIRST_PAUSE_NS UINT64_C(100000000)
@@ -183,6 +184,7 @@ take_unknown(struct pages *p, struct t4_slice key)
         p->v->has_branches = true;
         return;
     }
+    p->v->has_aside |= slice_equal(key, slice_str(ASIDE_KEY));
     if (slice_equal(key, slice_str("cluster")) ||
         slice_equal(key, slice_str("leader-lock")) ||
         slice_equal(key, slice_str(MANIFEST_KEY)) ||

@@ -338,10 +338,18 @@ take_orphan(void *arg, struct fetched *f, struct error *error)
     /* The leader removed it meanwhile. */
     if (f->status == T4_OK || f->status == T4_E_NOTFOUND)
         return T4_OK;
+    if (v->has_aside && !v->has_branches && v->options->unused == NULL &&
+        f->status == T4_E_CORRUPT) {
+        verify_note(v, "%s %s (only history that is set aside can need it)", f->key,
+                    f->error.message);
+        return T4_OK;
+    }
     verify_bad(v, f->key, "%s (%s)", f->error.message,
-               v->has_branches ? "only a branch can need it: restore it from a backup, "
-                                 "or unfork that branch and run t4 gc"
-                               : "no kept checkpoint needs it");
+               !v->has_branches ? "no kept checkpoint needs it"
+               : v->has_aside   ? "only a branch can need it, or history that is set "
+                                  "aside: restore it from a backup"
+                                : "only a branch can need it: restore it from a backup, "
+                                  "or unfork that branch and run t4 gc");
     if (v->options->unused != NULL && !v->has_branches && f->status == T4_E_CORRUPT)
         v->options->unused(v->options->arg, f->key);
     return T4_OK;

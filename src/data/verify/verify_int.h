@@ -121,6 +121,7 @@ struct verify {
     struct lock_object leader;
     struct listing listing;
     bool has_branches; /* or is one */
+    bool has_aside;    /* history that a lost object has cut off */
     bool is_empty;     /* the store has no object at all */
 
     struct kept *kept; /* as in manifest.checkpoint */

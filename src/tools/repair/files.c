@@ -3,7 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "data/checkpoint/checkpoint.h"
+#include "data/checkpoint/aside.h"
+#include "data/checkpoint/list.h"
 #include "data/verify/verify.h"
 #include "format/archive.h"
 #include "log/objectlog/damage.h"
@@ -136,18 +137,82 @@ note_replaced_archive(struct repair *r, struct fault *f, struct error *error)
     return status;
 }
 
+static struct checkpointer_options
+checkpointer_options_of(const struct repair *r)
+{
+    return (struct checkpointer_options){.env = r->options->env,
+                                         .store = r->store,
+                                         .address = REPAIR_ADDRESS,
+                                         .timeout_ns = r->options->set->lead.timeout_ns,
+                                         .term = r->manifest.term};
+}
+
+static t4_status
+has_aside(struct repair *r, bool *has, struct error *error)
+{
+    struct stored at;
+    t4_status status = repair_read(r, ASIDE_KEY, OBJECT_TEXT_MAX, &at, error);
+
+    *has = status == T4_OK && at.state == STORED_INTACT;
+    return status;
+}
+
+/* The lost object may have been restored since an earlier repair. */
+static t4_status
+take_back(struct repair *r, struct error *error)
+{
+    struct manifest_object before;
+    struct checkpointer_options options;
+    bool has;
+    t4_status status = has_aside(r, &has, error);
+
+    if (!has || (status = repair_read_roots(r, error)) != T4_OK || may_have_leader(r))
+        return status;
+    before = r->manifest;
+    options = checkpointer_options_of(r);
+    status = checkpointer_take_back(&options, error);
+    if (status == T4_OK)
+        status = repair_read_roots(r, error);
+    if (status == T4_OK && list_has_more_history(&r->manifest, &before))
+        repair_tell(r, REPAIR_CHANGE,
+                    MANIFEST_KEY ": history that was set aside can be restored again");
+    return status;
+}
+
+static t4_status
+settle_aside(struct repair *r, struct error *error)
+{
+    bool has;
+    t4_status status = has_aside(r, &has, error);
+
+    if (has && r->options->set->lead.accept_loss) {
+        if (!r->options->dry_run)
+            status = objectlog_remove(r->log, (struct t4_slice[]){slice_str(ASIDE_KEY)},
+                                      1, error);
+        if (status == T4_OK)
+            repair_tell(r, REPAIR_CHANGE,
+                        ASIDE_KEY
+                        ": deleted, which gives up the history that was set aside");
+    } else if (has) {
+        struct fault *f;
+
+        EACH (f, r->faults) /* the leader deletes it with the rest of that history */
+            f->is_mended |= f->is_unused && may_have_leader(r);
+        repair_tell(r, REPAIR_NOTE,
+                    "history that needs a lost object is set aside until its retention "
+                    "ends; to get it back, restore that object and %s",
+                    may_have_leader(r) ? "wait a few minutes" : "run this command again");
+    }
+    return status;
+}
+
 static t4_status
 rebuild(struct repair *r, struct error *error)
 {
+    const struct checkpointer_options options = checkpointer_options_of(r);
     struct buffer before = r->faults;
     struct fault *f;
-    t4_status status = checkpointer_repair(
-        &(struct checkpointer_options){.env = r->options->env,
-                                       .store = r->store,
-                                       .address = REPAIR_ADDRESS,
-                                       .timeout_ns = r->options->set->lead.timeout_ns,
-                                       .term = r->manifest.term},
-        error);
+    t4_status status = checkpointer_repair(&options, error);
 
     r->faults = (struct buffer){0};
     if (status == T4_OK || status == T4_E_CORRUPT)
@@ -171,14 +236,18 @@ rebuild(struct repair *r, struct error *error)
 t4_status
 repair_files(struct repair *r, struct error *error)
 {
-    t4_status status = repair_find_faults(r, error);
+    t4_status status = r->options->dry_run ? T4_OK : take_back(r, error);
     const struct fault *f;
 
+    if (status == T4_OK)
+        status = repair_find_faults(r, error);
     if (status == T4_OK && r->faults.len > 0)
         status = repair_chain(r, error);
     if (status == T4_OK && r->faults.len > 0 && !may_have_leader(r) &&
         !r->options->dry_run)
         status = rebuild(r, error);
+    if (status == T4_OK)
+        status = settle_aside(r, error);
     if (status != T4_OK)
         return status;
     EACH (f, r->faults)
@@ -192,7 +261,8 @@ repair_files(struct repair *r, struct error *error)
             r->lock.address);
     else if (r->has_losses && r->options->dry_run)
         repair_tell(r, REPAIR_NOTE,
-                    "a repair would try to rebuild these objects, and give up any "
-                    "history that it cannot");
+                    "a repair would try to rebuild these objects, and %s any history "
+                    "that it cannot",
+                    r->options->set->lead.accept_loss ? "give up" : "set aside");
     return T4_OK;
 }

@@ -8,8 +8,11 @@
  */
 #include "base/hints.h"
 #include "base/units.h"
+#include "data/checkpoint/aside.h"
+#include "data/checkpoint/list.h"
 #include "data/checkpoint/moment.h"
 #include "data/history/history.h"
+#include "format/epoch.h"
 #include "format/voters.h"
 #include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
@@ -444,6 +447,26 @@ has_lost_end(const struct survey *s, const struct lock_object *l)
            (l->released_index > s->end.last_index && l->released_revision >= s->revision);
 }
 
+/* A new manifest begins after the log's last gap. */
+static t4_status
+set_history_aside(struct repair *r, const struct survey *s,
+                  const struct manifest_object *next, struct error *error)
+{
+    struct manifest_object before = r->manifest;
+
+    /* After a re-seed, the old manifest describes another log. */
+    if (r->options->dry_run || r->manifest_at.state != STORED_INTACT ||
+        before.archive.next_slot >= next->archive.next_slot ||
+        epoch_of(before.archive.next_slot) != epoch_of(next->archive.next_slot))
+        return T4_OK;
+    /* The log may have gone on from another state than theirs. */
+    for (uint32_t i = before.n_checkpoints; i-- > 0;)
+        if (!checkpoint_is_restored(&before.checkpoint[i]) &&
+            before.checkpoint[i].index > next->archive.last_index)
+            list_take_off(&before, i);
+    return aside_add(r->log, &before, next, s->kept_from, NULL, error);
+}
+
 t4_status
 repair_take_term(struct repair *r, const struct survey *s, struct manifest_object *next,
                  const char *how, bool force, struct error *error)
@@ -457,6 +480,8 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
 
     if (status == T4_OK)
         status = write_cluster(r, error);
+    if (status == T4_OK)
+        status = set_history_aside(r, s, next, error);
     if (status != T4_OK)
         return status;
     /* Even an older lock is a witness of how far the log has come. */
