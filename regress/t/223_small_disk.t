@@ -113,6 +113,26 @@ def room_for_checkpoint():
                "an object store needs none", server.log_tail())
 
 
+def garbage_without_writes():
+    """The disk runs low after the last checkpoint, whose base still has the deleted values."""
+    with t4test.T4(["--checkpoint-interval=100ms", "--upload-max-age=10ms", "--segment-size=1MiB"]) as server:
+        disk = Disk(server)
+
+        def checkpointed(revision):
+            assert until(lambda: metric(server, "t4_checkpoint_revision") >= revision)
+
+        with contextlib.closing(etcdclient.Client(server.start().address)) as client:
+            for i in range(5 * MB // VALUE):
+                revision = client.put(b"key-%d" % i, os.urandom(VALUE)).header.revision
+            checkpointed(revision)
+            client.compact(client.delete(b"key", b"kez").header.revision)
+            checkpointed(client.put(b"last").header.revision)
+            assert metric(server, "t4_checkpoint_bytes") > 4 * MB
+            disk.says("free %d" % (6 * MB))  # it keeps looking at its disk for seconds after a checkpoint
+            TAP.ok(until(lambda: metric(server, "t4_checkpoint_bytes") < MB, 30), "a low disk folds deleted values away without further writes",
+                   server.log_tail())
+
+
 @contextlib.contextmanager
 def stopped_server():
     """Yields a server without a bucket, its disk, and a function that tries to move it to one."""
@@ -198,6 +218,7 @@ def starts_on_full_disk():
 stops_on_full_disk()
 starts_on_full_disk()
 room_for_checkpoint()
+garbage_without_writes()
 small_volume("built-in store", 80 * MB, [])
 with DirStore() as STORE:
     small_volume("object store", 24 * MB, STORE.options())

@@ -215,15 +215,24 @@ folding_await_room(void *arg, struct run_list *list, uint32_t *available,
 
 /* --- what is due -------------------------------------------------------------------- */
 
+/* With limited room: about how much a fold of all runs writes. */
+static uint64_t
+folded_bytes(const struct checkpointer *c, const struct checkpoint_object *newest)
+{
+    uint64_t before = checkpoint_bytes(newest);
+
+    return newest->compacted >= c->space.compacted && c->space.live_bytes < before
+               ? c->space.live_bytes
+               : before;
+}
+
 /* With limited room a fold must fit, and is also due if it halves the checkpoint. */
 static bool
 is_due_with_little_room(const struct checkpointer *c,
                         const struct checkpoint_object *newest)
 {
-    uint64_t before = checkpoint_bytes(newest), after = before;
+    uint64_t before = checkpoint_bytes(newest), after = folded_bytes(c, newest);
 
-    if (newest->compacted >= c->space.compacted && c->space.live_bytes < before)
-        after = c->space.live_bytes;
     return c->folds == NULL && after <= c->space.room &&
            (fold_is_due(newest->run, newest->n_runs, (uint32_t)c->options.fold_runs) ||
             (newest->n_runs >= 2 && after < before / 2));
@@ -247,21 +256,33 @@ due_span(const struct checkpointer *c)
                : 0;
 }
 
-/* Naming the result may take an empty entry.  With little room, the rule above decides. */
+/* Naming the result may take an empty entry. */
 static bool
 may_have_garbage(const struct checkpointer *c)
 {
-    return c->log != NULL && c->options.advance != NULL && c->space.room == UINT64_MAX &&
+    return c->log != NULL && c->options.advance != NULL &&
            (objectlog_manifest(c->log)->newest.compacted > c->purged ||
             (c->receipt_runs > 0 &&
              objectlog_manifest(c->log)->newest.n_runs > c->receipt_runs));
+}
+
+/* With little room, the fold must fit, and free a quarter. */
+static bool
+is_purge_affordable(const struct checkpointer *c)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
+    uint64_t after = folded_bytes(c, newest);
+
+    return c->space.room == UINT64_MAX ||
+           (after <= c->space.room && after < checkpoint_bytes(newest) / 4 * 3);
 }
 
 uint64_t
 folding_purge_at(const struct checkpointer *c)
 {
     ASSERT(mutex_is_held(&c->lock));
-    return c->folds == NULL && may_have_garbage(c) ? c->purge_ns : UINT64_MAX;
+    return c->folds == NULL && may_have_garbage(c) && is_purge_affordable(c) ? c->purge_ns
+                                                                             : UINT64_MAX;
 }
 
 bool
@@ -338,7 +359,10 @@ folding_find_garbage(struct checkpointer *c, bool is_hurried, uint32_t *span,
     return T4_OK;
 }
 
-/* Before a sleep it does not wait for a small one, which would cost a wake. */
+/*
+ * Before a sleep it does not wait for a small one, which would cost a wake.  With little room it
+ * never waits, because writes may be refused until then.
+ */
 static t4_status
 plan_purge(struct checkpointer *c, uint32_t *span, struct error *error)
 {
@@ -361,7 +385,7 @@ plan_purge(struct checkpointer *c, uint32_t *span, struct error *error)
     status = folding_find_garbage(c, is_settling, span, &wait_ms, error);
     if (status == T4_OK && *span == 0) {
         c->purged = objectlog_manifest(c->log)->newest.compacted;
-    } else if (status == T4_OK && wait_ms > 0) {
+    } else if (status == T4_OK && wait_ms > 0 && c->space.room == UINT64_MAX) {
         *span = 0;
         mutex_lock(&c->lock);
         if (c->is_settling == is_settling)
@@ -467,7 +491,7 @@ folding_step(struct checkpointer *c, struct error *error)
          * Without a pending checkpoint, naming this fold forces one.  In a small database
          * that makes the next fold due, so the two would alternate without a pause.
          */
-        if (span > 0 && c->first_ns == 0)
+        if (span > 0 && c->first_ns == 0 && c->space.room == UINT64_MAX)
             c->purge_ns = checkpointer_now(c) + c->options.least_interval_ns;
         mutex_unlock(&c->lock);
         if (span == 0)
