@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """kinds.t - t4 decodes every kind as a real API server returns it.  Run make check-kubernetes.
 
-It needs kubectl and kube-controller-manager beside kube-apiserver. With --record it also rewrites
+It needs Kubernetes 1.38, with kubectl and kube-controller-manager beside kube-apiserver. With --record it also rewrites
 the values that lib/kubevalues.py gives to other tests.
 
 SPDX-License-Identifier: Apache-2.0
@@ -28,11 +28,9 @@ from etcdclient import Client, prefix_end
 from storetest import until
 
 TAP = t4test.Tap()
-ALL_APIS = ["--runtime-config=api/all=true", "--feature-gates=" + ",".join(gate + "=true" for gate in (
-    "ClusterTrustBundle", "CoordinatedLeaderElection", "DRADeviceTaints", "MutatingAdmissionPolicy",
-    "PodCertificateRequest", "StorageVersionAPI", "StorageVersionMigrator"))]
+ALL_APIS = ["--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true,CBORServingAndStorage=false"]
 # Records that are not served, and Leases that the API server renews while they are read.
-NOT_COMPARED = (b"/registry/ranges/", b"/registry/masterleases/", b"/registry/leases/kube-system/")
+NOT_COMPARED = (b"/registry/ranges/", b"/registry/masterleases/", b"/registry/peerserverleases/", b"/registry/leases/kube-system/")
 PROVIDERS = {"secrets": "aescbc", "configmaps": "aesgcm", "podtemplates": "secretbox", "limitranges": "kms"}
 
 
@@ -41,16 +39,15 @@ def encode(data):
 
 
 def samples(directory):
-    def openssl(words, text=b""):
-        return subprocess.run(["openssl", *words.split()], input=text, cwd=directory, check=True, capture_output=True).stdout
+    def openssl(words):
+        return subprocess.run(["openssl", *words.split()], cwd=directory, check=True, capture_output=True).stdout
 
     openssl("ecparam -name prime256v1 -genkey -out sample.key")
     with open(os.path.join(os.path.dirname(kubevalues.PATH), "samples.yaml")) as file:
         text = file.read()
     for word, value in {"$REQUEST": encode(openssl("req -new -key sample.key -subj /CN=sample")),
                         "$CERTIFICATE": openssl("req -x509 -key sample.key -subj /CN=sample").decode(),
-                        "$PUBLIC_KEY": encode(openssl("pkey -in sample.key -pubout -outform DER")),
-                        "$SIGNATURE": encode(openssl("dgst -sha256 -sign sample.key", b"pod"))}.items():
+                        "$STUB": encode(openssl("req -new -key sample.key -subj /CN=sample -outform DER"))}.items():
         text = text.replace(word, json.dumps(value))
     return yaml.safe_load(text)
 
@@ -219,7 +216,7 @@ def other_encodings(wanted):
                 for resource, provider in PROVIDERS.items()]}, out)
         with kubetest.ApiServer(server.start().address, options=[
                 "--feature-gates=CBORServingAndStorage=true", "--storage-media-type=application/json",
-                "--encryption-provider-config=" + out.name, "--endpoint-reconciler-type=lease"]) as kube:
+                "--encryption-provider-config=" + out.name, "--endpoint-reconciler-type=lease", "--advertise-address=192.0.2.1"]) as kube:
             client = Client(server.address)
             create_all(kube, of_kinds("Namespace", "ServiceAccount", "Pod", "Deployment", "CustomResourceDefinition", "Gadget"), "json")
             create_all(kube, of_kinds("Namespace", "Secret", "ConfigMap", "PodTemplate", "LimitRange"), "vault")

@@ -82,11 +82,11 @@
     metrics: [{type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 500m}}}]
 - {apiVersion: policy/v1, kind: PodDisruptionBudget, spec: {minAvailable: 50%, selector: {}}, status: {disruptedPods: {a: "2026-01-01T00:00:00Z"}}}
 - {apiVersion: certificates.k8s.io/v1, kind: CertificateSigningRequest, spec: {request: $REQUEST, signerName: example.com/sample, usages: [client auth]}}
-- {apiVersion: certificates.k8s.io/v1beta1, kind: ClusterTrustBundle, spec: {trustBundle: $CERTIFICATE}}
-- apiVersion: certificates.k8s.io/v1alpha1
+- {apiVersion: certificates.k8s.io/v1, kind: ClusterTrustBundle, spec: {trustBundle: $CERTIFICATE}}
+- apiVersion: certificates.k8s.io/v1
   kind: PodCertificateRequest
   spec: {signerName: example.com/sample, podName: sample, podUID: pod, serviceAccountName: sample, serviceAccountUID: account,
-         nodeName: sample, nodeUID: node, pkixPublicKey: $PUBLIC_KEY, proofOfPossession: $SIGNATURE}
+         nodeName: sample, nodeUID: node, stubPKCS10Request: $STUB}
 - {apiVersion: coordination.k8s.io/v1, kind: Lease, spec: {holderIdentity: "", leaseTransitions: 0, renewTime: "2026-01-01T00:00:00.000120Z"}}
 - {apiVersion: coordination.k8s.io/v1beta1, kind: LeaseCandidate, spec: {leaseName: other, binaryVersion: 1.34.0, strategy: example.com/none}}
 - {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4}
@@ -129,11 +129,17 @@
     nodeSelector: *nodes
     pool: {name: sample, generation: 0, resourceSliceCount: 1}
     devices: [{name: one, attributes: {fast: {bool: false}, slots: {int: 0}}, capacity: {memory: {value: 1Gi}}}]
-- {apiVersion: resource.k8s.io/v1alpha3, kind: DeviceTaintRule, spec: {taint: {key: example.com/a, effect: NoSchedule}}}
+- {apiVersion: resource.k8s.io/v1, kind: DeviceTaintRule, spec: {taint: {key: example.com/a, effect: NoSchedule}}}
+- {apiVersion: resource.k8s.io/v1alpha3, kind: ResourcePoolStatusRequest, spec: {driver: example.com}}
+- {apiVersion: scheduling.k8s.io/v1beta1, kind: Workload, spec: {podGroupTemplates: [{name: all, schedulingPolicy: {gang: {minCount: 2}}}]}}
+- {apiVersion: scheduling.k8s.io/v1beta1, kind: PodGroup, spec: &group {workloadRef: {workloadName: sample, templateName: all}, schedulingPolicy: {basic: {}}}}
+- {apiVersion: scheduling.k8s.io/v1beta1, kind: CompositePodGroup, spec: *group}
+- {apiVersion: lifecycle.k8s.io/v1alpha1, kind: Eviction, spec: {target: &target {pod: {name: other, uid: 00000000-0000-4000-8000-000000000001}}}}
+- {apiVersion: lifecycle.k8s.io/v1alpha1, kind: EvictionRequest, spec: {target: *target, requester: example.com/drain, intent: Eviction}}
 - {apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, spec: {type: Limited, limited: {limitResponse: {type: Reject}}}}
 - {apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: FlowSchema, spec: {priorityLevelConfiguration: {name: sample}}}
 - {apiVersion: internal.apiserver.k8s.io/v1alpha1, kind: StorageVersion, metadata: {name: example.com.sample, labels: {sample: ""}}, spec: {}}
-- {apiVersion: storagemigration.k8s.io/v1alpha1, kind: StorageVersionMigration, spec: {resource: {version: v1, resource: limitranges}}}
+- {apiVersion: storagemigration.k8s.io/v1, kind: StorageVersionMigration, spec: {resource: {resource: limitranges}}}
 - {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.none.example.com, labels: {sample: ""}},
    spec: {group: none.example.com, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
 # The rules below match no request, so nothing calls these webhooks.
@@ -148,14 +154,14 @@
 - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, webhooks: *webhooks}
 - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: "true"}]}}
 - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, spec: {policyName: sample, validationActions: [Deny]}}
-- apiVersion: admissionregistration.k8s.io/v1beta1
+- apiVersion: admissionregistration.k8s.io/v1
   kind: MutatingAdmissionPolicy
   spec:
     matchConstraints: {resourceRules: *rules}
     matchConditions: [{name: never, expression: "false"}]
     reinvocationPolicy: Never
     mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[JSONPatch{op: "remove", path: "/spec"}]'}}]
-- {apiVersion: admissionregistration.k8s.io/v1beta1, kind: MutatingAdmissionPolicyBinding, spec: {policyName: sample}}
+- {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, spec: {policyName: sample}}
 - apiVersion: apiextensions.k8s.io/v1
   kind: CustomResourceDefinition
   metadata: {name: gadgets.example.com, labels: {sample: ""}}
