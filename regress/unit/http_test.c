@@ -242,7 +242,18 @@ service_conceal(const struct service *s, char *text)
 }
 
 void
-service_conceal_status(const struct service *s, struct node_status *status)
+service_conceal_unless(const struct service *s, bool may_see, char *text)
+{
+}
+
+bool
+service_caller_has_role(struct service *s, const struct caller *c, uint32_t roles)
+{
+    return true;
+}
+
+void
+service_conceal_status(const struct service *s, bool may_see, struct node_status *status)
 {
 }
 
