@@ -125,9 +125,33 @@ def backups():
         yield listed(backup.plain_url, 1)["blue"] == revision, "a job that has only the bucket saves the last write"
         fleet.act("blue", "sleep")
         fleet.wait_state("blue", "asleep")
+        awake = [f"t{i}" for i in range(17)]  # more than a backup copies at once
+        for name in awake:
+            fleet.create(name, no_auth=True)
+        must(fleet.t4("branch", "fork", "work", "--database=t0"))
+        awake.append("t0/work")
+        for name in awake:
+            fleet.rest(name).put("/keys/k", b"1")
         fleet.kill()
-        status, said = t4(*save, IMPATIENT)
-        yield status == 1 and SILENT in said and "--accept-loss" in said, "it fails after a crash", said
+        clock = clocktest.Clock()
+        with storetest.Store(fleet.store.plain_url) as job:
+            def count(verb):
+                return sum(line.startswith(verb) and "probe/uploads" in line for line in job.requests())
+
+            def time_out(reads):
+                wait_for("the backup to wait", lambda: count("get") >= reads)
+                asked = count("put")
+                clock.advance(100)
+                return asked, count("get")
+
+            saver = begin(*save[:3], *job.options(), environment=clock.environment)
+            _, reads = time_out(2)  # the catalog comes first
+            asked, reads = time_out(reads + len(awake) + 8)  # more than it takes to ask them
+            status, said = end(saver)
+            late = count("get") - reads
+        yield asked == 1 + len(awake), "it asks all leaders before it waits for one", asked
+        yield late <= 2 * len(awake), "and all have the same deadline", late
+        yield status == 1 and said.count(SILENT) == 18 and "--accept-loss" in said, "it fails after a crash, for the catalog and each awake tenant", said
         yield t4(*save, "--accept-loss")[0] == 0, "unless it accepts the loss"
 
 

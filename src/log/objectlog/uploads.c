@@ -77,9 +77,8 @@ lock_allows_late_uploads(const struct lock_object *l)
 
 struct asking {
     struct objectlog *log;
-    uint64_t
-        number; /* of the first request that is newer than we are; 0: not known yet */
-    bool is_read_only;
+    struct uploads_request request;
+    bool is_made;         /* only the answer is missing */
     struct error failure; /* of the last attempt */
 };
 
@@ -105,21 +104,23 @@ ask(struct asking *a, uint64_t *index)
     if (status != T4_OK)
         return false;
     a->failure = (struct error){0};
-    if (a->number == 0 && (r.found == UPLOADS_INTACT ||
-                           (r.found == UPLOADS_MISSING && is_unlisted(a->log))))
-        a->number = r.asked + 1;
-    if (a->number != 0 && r.answered >= a->number) {
+    if (a->request.number == 0 && (r.found == UPLOADS_INTACT ||
+                                   (r.found == UPLOADS_MISSING && is_unlisted(a->log))))
+        a->request.number = r.asked + 1;
+    if (a->request.number != 0 && r.answered >= a->request.number) {
         *index = r.index;
         return true;
     }
-    if (a->is_read_only || (a->number != 0 && r.asked >= a->number))
+    a->is_made = a->request.number != 0 && r.asked >= a->request.number;
+    if (a->is_made || a->request.is_read_only)
         return false;
-    r.asked = a->number != 0 ? a->number : 1;
+    r.asked = a->request.number != 0 ? a->request.number : 1;
     status = uploads_write(o->store, o->timeout_ns, &r, &a->failure);
     if (status == T4_OK)
-        a->number = r.asked;
-    a->is_read_only = status == T4_E_DENIED;
-    if (status == T4_E_PRECONDITION || a->is_read_only)
+        a->request.number = r.asked;
+    a->request.is_read_only = status == T4_E_DENIED;
+    a->is_made = status == T4_OK || a->request.is_read_only;
+    if (status == T4_E_PRECONDITION || a->request.is_read_only)
         a->failure = (struct error){0};
     return false;
 }
@@ -131,7 +132,7 @@ patience_ns(const struct asking *a)
         lock_is_hosted(&a->log->leader) ? UPLOADS_IDLE_LOOK_NS : UPLOADS_LOOK_NS;
 
     return look_ns + look_ns / 4 + a->log->options.timeout_ns +
-           (a->is_read_only ? UPLOADS_UNASKED_NS + look_ns : 0);
+           (a->request.is_read_only ? UPLOADS_UNASKED_NS + look_ns : 0);
 }
 
 static t4_status
@@ -147,35 +148,58 @@ refuse_silence(const struct asking *a, struct error *error)
                      has_failed ? a->failure.message : "");
 }
 
+void
+objectlog_request_uploads(struct objectlog *c, struct uploads_request *request)
+{
+    struct asking a = {.log = c};
+
+    for (unsigned tries = 1; !ask(&a, &(uint64_t){0}) && !a.is_made && tries < TRIES;
+         tries++)
+        if (objectlog_pause(c, tries, &a.failure) != T4_OK)
+            break;
+    *request = a.request;
+}
+
 t4_status
-objectlog_await_uploads(struct objectlog *c, objectlog_waiting_fn *waiting, void *arg,
+objectlog_await_request(struct objectlog *c, struct uploads_request request,
+                        uint64_t since_ns, objectlog_waiting_fn *waiting, void *arg,
                         uint64_t *index, struct error *error)
 {
-    uint64_t began = env_now_ns(c->options.env);
-    struct asking a = {.log = c};
+    struct asking a = {.log = c, .request = request};
+    bool has_told = false;
     t4_status status;
 
     *index = 0;
-    while (lock_allows_late_uploads(&c->leader)) {
-        bool could_write = !a.is_read_only;
-
+    for (unsigned tries = 1; lock_allows_late_uploads(&c->leader); tries++) {
         if (ask(&a, index))
             return T4_OK;
-        if (env_now_ns(c->options.env) - began >= patience_ns(&a))
+        /* The time may be over before our first read, and one failed read proves nothing. */
+        if (env_now_ns(c->options.env) - since_ns >= patience_ns(&a) &&
+            (a.failure.status == T4_OK || tries >= TRIES))
             return refuse_silence(&a, error);
         if (!waiting(arg,
-                     could_write && a.is_read_only
+                     !has_told && a.request.is_read_only
                          ? "waiting up to five minutes for the leader to confirm its "
                            "uploads; with the right to write " UPLOADS_KEY
                            ", this takes seconds"
                          : NULL))
             return error_set(error, T4_E_CANCELLED, "stopped while waiting for uploads");
-        status =
-            objectlog_pause(c, a.is_read_only ? READ_ONLY_PAUSE_STEP : PAUSE_STEP, error);
+        has_told = a.request.is_read_only;
+        status = objectlog_pause(
+            c, a.request.is_read_only ? READ_ONLY_PAUSE_STEP : PAUSE_STEP, error);
         if (status == T4_OK) /* a leader that stops releases it instead of answering */
             status = objectlog_look_at_lock(c, error);
         if (status != T4_OK)
             return status;
     }
     return T4_OK;
+}
+
+t4_status
+objectlog_await_uploads(struct objectlog *c, objectlog_waiting_fn *waiting, void *arg,
+                        uint64_t *index, struct error *error)
+{
+    return objectlog_await_request(c, (struct uploads_request){0},
+                                   env_now_ns(c->options.env), waiting, arg, index,
+                                   error);
 }

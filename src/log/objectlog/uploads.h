@@ -51,4 +51,16 @@ bool lock_allows_late_uploads(const struct lock_object *l);
 t4_status objectlog_await_uploads(struct objectlog *c, objectlog_waiting_fn *waiting,
                                   void *arg, uint64_t *index, struct error *error);
 
+/* The same in two steps, so that the waits for many leaders overlap.  Start with zeros. */
+struct uploads_request {
+    uint64_t number; /* of the first request that is newer than we are; 0: unknown */
+    bool is_read_only;
+};
+/* Makes the request.  If it cannot, the second step tries again and reports the failure. */
+void objectlog_request_uploads(struct objectlog *c, struct uploads_request *request);
+/* The leader's time to answer counts from `since_ns`.  It looks for the answer even after that. */
+t4_status objectlog_await_request(struct objectlog *c, struct uploads_request request,
+                                  uint64_t since_ns, objectlog_waiting_fn *waiting,
+                                  void *arg, uint64_t *index, struct error *error);
+
 #endif

@@ -20,12 +20,19 @@
 
 #define RESTORE_ADDRESS "t4 backup restore" /* in the locks that it writes */
 
+/* What a save knows of a database's locks. */
+struct backup_locks {
+    struct buffer listed;
+    bool is_put_off; /* their leaders are asked, and the second pass will save it */
+};
+
 struct backup {
     struct backup_options options;
     struct env *env;
     struct object_store *indexes, *catalog; /* the other stores are their guests */
     struct copier *requests;                /* its target is `indexes` */
     struct backup_index index;              /* [lock] while it is being saved */
+    struct backup_locks *locks;             /* for each entry, during a save; else NULL */
     struct stored_records records;
     struct mutex lock;
     struct backup_result result; /* [lock] */
@@ -64,9 +71,13 @@ t4_status backup_get_state(struct backup *b, struct object_store *s,
                            const uint8_t hash[HASH_BYTES], struct buffer *out,
                            struct error *error);
 
-/* each.c.  Runs fn on several threads for the index's entries, except the catalog. */
+/*
+ * each.c.  Runs fn on several threads for the index's entries, except the catalog.  An entry that
+ * it puts off does not count as done.
+ */
 typedef t4_status backup_entry_fn(void *arg, struct backup_entry *e, struct error *error);
 void backup_each(struct backup *b, backup_entry_fn *fn, void *arg);
+void backup_each_put_off(struct backup *b, backup_entry_fn *fn, void *arg);
 void backup_tell(struct backup *b, const char *database, const struct error *what);
 
 /* index.c.  Number 0 is the unfinished backup. */

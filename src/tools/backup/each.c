@@ -12,6 +12,7 @@ struct team {
     backup_entry_fn *fn;
     void *arg;
     _Atomic size_t next;
+    bool is_second;
 };
 
 void
@@ -32,21 +33,24 @@ take_entries(void *team)
     for (size_t i; (i = t->next++) < b->index.n;) {
         struct error error = {0};
 
+        if (t->is_second && !b->locks[i].is_put_off)
+            continue;
         error.status = t->fn(t->arg, &b->index.at[i], &error);
         if (error.status != T4_OK)
             backup_tell(b, b->index.at[i].name, &error);
         mutex_lock(&b->lock);
-        b->result.counts.done++;
+        b->result.counts.done +=
+            t->is_second || b->locks == NULL || !b->locks[i].is_put_off;
         b->options.progress(b->options.arg, &b->result.counts);
         mutex_unlock(&b->lock);
     }
     return NULL;
 }
 
-void
-backup_each(struct backup *b, backup_entry_fn *fn, void *arg)
+static void
+run_team(struct backup *b, backup_entry_fn *fn, void *arg, bool is_second)
 {
-    struct team t = {b, fn, arg, 1};
+    struct team t = {b, fn, arg, 1, is_second};
     struct thread thread[THREADS];
 
     b->result.counts.all = b->index.n - 1;
@@ -54,6 +58,18 @@ backup_each(struct backup *b, backup_entry_fn *fn, void *arg)
         thread_start_or_run(&thread[i], "t4-backup", take_entries, &t);
     for (size_t i = 0; i < THREADS; i++)
         thread_join(&thread[i]);
+}
+
+void
+backup_each(struct backup *b, backup_entry_fn *fn, void *arg)
+{
+    run_team(b, fn, arg, false);
+}
+
+void
+backup_each_put_off(struct backup *b, backup_entry_fn *fn, void *arg)
+{
+    run_team(b, fn, arg, true);
 }
 
 static t4_status

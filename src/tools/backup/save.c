@@ -1,6 +1,9 @@
 /*
  * save.c - copies the catalog, then the databases that it lists, and writes the index last.
  *
+ * The first pass saves the databases that need no leader's answer, such as sleepers.  It asks the
+ * leaders of the others, and puts those off.  The second pass waits for all answers at once.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/hints.h"
@@ -15,11 +18,14 @@ struct saving {
     struct backup *backup;
     struct backup_index last, unfinished;
     uint64_t noted_ns; /* [backup.lock] */
+    uint64_t asked_ns; /* when the first pass ended */
 };
 
 /* A database or a branch whose lock the listing has shown. */
 struct listed_lock {
     struct branch_folder folder;
+    bool is_asked;
+    struct uploads_request request;
     uint64_t index; /* its leader has uploaded this entry; or 0 */
 };
 
@@ -91,21 +97,27 @@ pass_on_news(void *waiter, const char *news)
 }
 
 /*
+ * The first call asks the leaders, and puts the entry off if there are any.  The second waits.
+ *
  * If a leader is silent, the database counts as failed.  We still copy it, because the bucket's
  * state is newer than the last backup's, and one dead branch must not keep main out.
  */
 static t4_status
-await_uploads(struct backup_pair *p, const struct backup_entry *e, struct buffer *locks,
-              struct error *error)
+await_uploads(struct backup_pair *p, const struct backup_entry *e,
+              struct backup_locks *locks, uint64_t asked_ns, struct error *error)
 {
     struct backup *b = p->backup;
-    struct listed_lock *lock = (void *)locks->data;
+    struct listed_lock *lock = (void *)locks->listed.data;
     struct error silence = {0};
+    bool is_second = locks->is_put_off;
     t4_status status = T4_OK;
 
     if (b->options.accepts_loss || e->is_dropped)
         return T4_OK;
-    for (size_t i = 0; i < locks->len / sizeof *lock && status == T4_OK; i++) {
+    locks->is_put_off = false;
+    for (size_t i = 0; i < locks->listed.len / sizeof *lock && status == T4_OK; i++) {
+        if (is_second && !lock[i].is_asked)
+            continue;
         struct object_store *store = object_view(p->live, lock[i].folder);
         struct objectlog *log = objectlog_new(
             &(struct objectlog_options){.env = b->env,
@@ -114,10 +126,16 @@ await_uploads(struct backup_pair *p, const struct backup_entry *e, struct buffer
         bool is_catalog = e->id == 0 && lock[i].folder.id == 0;
 
         status = objectlog_look_at_lock(log, error);
-        if (status == T4_OK && !(b->options.is_flushed &&
-                                 (is_catalog || lock_is_hosted(objectlog_lock(log)))))
-            status = objectlog_await_uploads(
-                log, pass_on_news, &(struct waiter){b, e->name}, &lock[i].index, error);
+        if (status == T4_OK && is_second) {
+            status = objectlog_await_request(log, lock[i].request, asked_ns, pass_on_news,
+                                             &(struct waiter){b, e->name}, &lock[i].index,
+                                             error);
+        } else if (status == T4_OK && lock_allows_late_uploads(objectlog_lock(log)) &&
+                   !(b->options.is_flushed &&
+                     (is_catalog || lock_is_hosted(objectlog_lock(log))))) {
+            objectlog_request_uploads(log, &lock[i].request);
+            locks->is_put_off = lock[i].is_asked = true;
+        }
         if (status == T4_E_PRECONDITION)
             silence = *error;
         /* A branch may just have been removed.  The round reports a lost lock. */
@@ -129,6 +147,7 @@ await_uploads(struct backup_pair *p, const struct backup_entry *e, struct buffer
         objectlog_close(log);
         object_close(store);
     }
+    locks->is_put_off &= status == T4_OK;
     if (status == T4_OK && silence.status != T4_OK) {
         error_hint(&silence,
                    "the backup gets the older state; start its servers and save "
@@ -230,35 +249,38 @@ extend_copy(struct backup_pair *p, struct backup_entry *e, const char *key,
     return status;
 }
 
+/* *e has what the last backup, or an interrupted run of this one, knew. */
 static t4_status
-save_changes(struct backup_pair *p, struct backup_entry *e, struct buffer *locks,
-             struct error *error)
+save_pair(struct backup_pair *p, struct backup_entry *e, struct backup_locks *locks,
+          uint64_t asked_ns, struct error *error)
 {
     struct backup *b = p->backup;
     uint64_t number = b->index.number;
     bool continues = e->saved_in == number || (e->saved_in > 0 && !b->options.is_full);
-    uint8_t stamp[HASH_BYTES];
+    uint8_t stamp[HASH_BYTES] = {0}; /* one that was put off was awake */
     struct object_store *with_keys = e->seal_key[0] != '\0' ? p->live : b->indexes;
     char key[SEAL_ID_BYTES] = "";
     t4_status status = seal_covers(object_url(with_keys))
                            ? seal_key_of(with_keys, "", key, error)
                            : T4_OK;
 
-    if (status == T4_OK)
-        status = take_stamp(p, key, stamp, locks, error);
+    if (status == T4_OK && !locks->is_put_off)
+        status = take_stamp(p, key, stamp, &locks->listed, error);
     if (status != T4_OK)
         return status;
-    e->saved_in = number;
     if (continues && e->id != 0 && memcmp(stamp, no_stamp, HASH_BYTES) != 0 &&
         memcmp(stamp, e->stamp, HASH_BYTES) == 0) {
+        e->saved_in = number;
         mutex_lock(&b->lock);
         b->result.counts.unchanged++;
         mutex_unlock(&b->lock);
         return T4_OK;
     }
-    memcpy(e->stamp, stamp, HASH_BYTES);
-    if ((status = await_uploads(p, e, locks, error)) != T4_OK)
+    if ((status = await_uploads(p, e, locks, asked_ns, error)) != T4_OK ||
+        locks->is_put_off)
         return status;
+    e->saved_in = number;
+    memcpy(e->stamp, stamp, HASH_BYTES);
     for (int tries = 1;; tries++, continues = false) {
         if (!continues)
             e->copy = e->copy < number ? number : e->copy + 1;
@@ -270,22 +292,11 @@ save_changes(struct backup_pair *p, struct backup_entry *e, struct buffer *locks
         backup_tell(b, e->name, error);
     }
     if (status == T4_OK)
-        status = check_ends(p, locks, error);
+        status = check_ends(p, &locks->listed, error);
     if (status == T4_OK)
-        describe(e, &p->image, locks->len / sizeof(struct listed_lock));
+        describe(e, &p->image, locks->listed.len / sizeof(struct listed_lock));
     if (status == T4_E_CORRUPT && error->hint[0] == '\0')
         error_hint(error, "try again; if this lasts, " RECOVER_HINT);
-    return status;
-}
-
-/* *e has what the last backup, or an interrupted run of this one, knew. */
-static t4_status
-save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
-{
-    struct buffer locks = {0};
-    t4_status status = save_changes(p, e, &locks, error);
-
-    buffer_free(&locks);
     return status;
 }
 
@@ -313,11 +324,14 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
     const struct record *r = stored_records_find(&b->records, entry->id);
     struct backup_pair p = {.backup = b};
     struct backup_entry e = *entry;
+    struct backup_locks *locks = &b->locks[entry - b->index.at];
     t4_status status = pair_open_live(&p, r, error);
     bool is_due;
 
     if (status == T4_OK)
-        status = save_pair(&p, &e, error);
+        status = save_pair(&p, &e, locks, s->asked_ns, error);
+    if (status != T4_OK || !locks->is_put_off)
+        buffer_free(&locks->listed);
     if (status == T4_OK)
         warn_of_outside_data(&p, e.name);
     pair_close(&p);
@@ -420,8 +434,12 @@ save_catalog(struct saving *s, struct error *error)
     struct backup *b = s->backup;
     struct backup_entry e = known_entry(s, 0, FLEET_CATALOG);
     struct backup_pair p = {.backup = b, .live = b->catalog};
-    t4_status status = save_pair(&p, &e, error);
+    struct backup_locks locks = {0};
+    t4_status status = save_pair(&p, &e, &locks, 0, error);
 
+    if (status == T4_OK && locks.is_put_off)
+        status = save_pair(&p, &e, &locks, env_now_ns(b->env), error);
+    buffer_free(&locks.listed);
     if (status == T4_OK)
         status = stored_records_read(b->options.set, p.copy, b->options.tmp,
                                      p.image.at[0]->end.last_index, &b->records, error);
@@ -457,7 +475,12 @@ backup_save(struct backup *b, struct error *error)
     if (status == T4_OK)
         status = save_catalog(&s, error);
     if (status == T4_OK) {
+        b->locks = mem_zalloc(x->n * sizeof *b->locks);
         backup_each(b, save_entry, &s);
+        s.asked_ns = env_now_ns(b->env);
+        backup_each_put_off(b, save_entry, &s);
+        mem_free(b->locks);
+        b->locks = NULL;
         status = backup_write_index(b, x->number, error);
     }
     backup_index_free(&s.last);
