@@ -25,6 +25,7 @@
 #define CALM_PINGS_US                                                                    \
     1000000u /* at most between two pings, while the leader is not in doubt */
 #define SLOW_FACTOR 4u
+#define TAKE_OVER_FACTOR_MAX 12u
 
 /* The time in slow writes that makes a slow server.  A handover costs more than a drop. */
 #define FOLLOWER_DEBT_US 600000u
@@ -185,13 +186,27 @@ fitness_is_proven(const struct cluster *c, uint32_t i)
            !is_slow_time(c, i, pending_for(c, i));
 }
 
+/*
+ * A take-over can be slow on every server, as when it must read past a lost segment.  They would
+ * then take the lock from each other for ever, so each term without an entry adds time.
+ */
+static uint64_t
+patience(const struct cluster *c)
+{
+    uint64_t terms = c->term - lower(c->term, log_term(&c->log, c->log.last));
+
+    return c->role == CLUSTER_JOINING && !c->by_votes
+               ? c->o.stuck * lower(higher(terms, 1), TAKE_OVER_FACTOR_MAX)
+               : c->o.stuck;
+}
+
 /* One write may need several syncs, so on slow disks it can take long without hanging. */
 bool
 fitness_is_stuck(const struct cluster *c)
 {
     uint64_t fastest = UINT64_MAX;
 
-    if (c->now - c->working_at < c->o.stuck)
+    if (c->now - c->working_at < patience(c))
         return false;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (leader_hears(c, i) && !c->peer[i].abstains)
