@@ -161,7 +161,9 @@ repair_database(struct family *f, struct repair *r)
                     "it cannot be checked without its object " INHERITS_KEY);
         return;
     }
-    for (unsigned i = 0; i < ATTEMPTS && status == T4_E_PRECONDITION; i++) {
+    /* A store that takes one write a second to a name shows another writer by throttling us. */
+    for (unsigned i = 0;
+         i < ATTEMPTS && (status == T4_E_PRECONDITION || status == T4_E_BUSY); i++) {
         /* A leader that goes on writing manifests has found nothing older. */
         r->force = r->options->force && i + 1 < ATTEMPTS;
         if (r->force != r->options->force)
