@@ -207,7 +207,7 @@ SERVER_MUTANTS = {
     "sleep-does-nothing": [("src/catalog/requests.c", '"Sleep", change_sleep', '"Sleep", show_database')],
     "wake-does-nothing": [("src/catalog/requests.c", '"Wake", change_wake', '"Wake", show_database')],
     "tenant-sleeps-with-lease": [
-        ("src/fleet/instance.c", "if (node_has_running_lease(n) || !is_stored(n))", "if (!is_stored(n))"),
+        ("src/fleet/instance.c", "if (node_has_running_lease(n) || !is_stored(n) ||", "if (!is_stored(n) ||"),
         ("src/fleet/instance.c", "!node_has_running_lease(n) &&", "")],
     "flipped-bit-hides-system-record": [
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
