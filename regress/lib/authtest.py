@@ -65,6 +65,12 @@ def add_user(client, name, *permissions):
         grant(client, name, *permission)
 
 
+def open_history(client, name):
+    """Lets that user read below the compacted revision."""
+    auth(client, "RoleAdd", name="t4:history")
+    auth(client, "UserGrantRole", user=name, role="t4:history")
+
+
 def enable(server):
     """Adds root, turns authentication on, and returns root's client."""
     client = Client(server.address)

@@ -24,9 +24,11 @@ def frame(kind, flags=0, stream=0, payload=b""):
 
 
 def headers(fields):
-    """Encodes literal, unindexed fields.  Each text must be shorter than 127 bytes."""
-    return b"".join(b"\x00" + bytes([len(name)]) + name + bytes([len(value)]) + value
-                    for name, value in fields)
+    """Encodes literal, unindexed fields."""
+    def string(text):
+        return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + varint(len(text) - 127)) + text
+
+    return b"".join(b"\x00" + string(name) + string(value) for name, value in fields)
 
 
 def request(path, more=()):

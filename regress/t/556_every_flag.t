@@ -70,7 +70,7 @@ ARGUMENTS = {
     "backup restore": "file:///dev/null/missing --object-store=file:///dev/null/fleet",
     **{"standby " + word: "--object-store=file://{dir}/store" for word in ("status", "switchover", "promote", "rejoin")},
     **{"context " + word: "a" for word in ("add", "use", "remove")},
-    "export": "out", "import": "{files}/export --data-dir=new",
+    "export": "out", "import": "{files}/export --data-dir=new --keep-revisions",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
 # Values to try, by the name that the help gives them. Any other name gets WORDS.
@@ -93,6 +93,7 @@ ELSEWHERE = {
     **{"backup " + words: "989_fleet_backup.t" for words in (
         "save --full", "save --database-key-dir", "list --number", "verify --number", "verify --database-key-dir",
         "restore --as", "restore --dry-run", "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
+    "backup save --accept-loss": "357_newest_writes.t", "import --keep-revisions": "911_export.t",
     "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog
     "doctor --limit": "943_doctor.t", "doctor --ignore": "943_doctor.t",
     **{"database list --" + word: "563_forms.t" for word in ("label", "sort-by", "reverse")},

@@ -418,6 +418,7 @@ def check_mistakes(server):
 def check_rights(server, step):
     folder = b"/registry/deployments/shop/"
     authtest.add_user(server.client, "ann", (authtest.READ, folder, prefix_end(folder)))
+    authtest.open_history(server.client, "ann")
     authtest.enable(server)
     ann = ["--endpoints=" + server.address, "--user=ann:" + authtest.password_of("ann"), "--decode"]
     for command in (["get", "--rev=%d" % step["event"]], ["get", "--at=%d" % step["event"]],

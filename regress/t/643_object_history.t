@@ -319,6 +319,7 @@ def run():
         root = authtest.enable(main)
         authtest.add_user(root, "ann", (authtest.READWRITE, b"a/", b"a0"),
                           (authtest.READ, b"/registry/deployments/shop/", b"/registry/deployments/shop0"))
+        authtest.open_history(root, "ann")
         ann = authtest.log_in(main, "ann")
         any_key(root, ann)
         rights(root, ann, done)

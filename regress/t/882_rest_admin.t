@@ -201,8 +201,7 @@ def run():
         leader, follower = cluster.start(2)
         client = authtest.enable(leader)
         authtest.add_user(client, "ann", (authtest.READWRITE, b"a/", b"a0"))
-        authtest.auth(client, "RoleAdd", name="t4:history")
-        authtest.auth(client, "UserGrantRole", user="ann", role="t4:history")
+        authtest.open_history(client, "ann")
         root, ann = (Rest(follower).log_in(name, authtest.password_of(name)) for name in ("root", "ann"))
         history(root, ann, client)
         if HAS_LUA:
