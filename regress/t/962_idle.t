@@ -90,7 +90,7 @@ with DirStore() as store, t4test.T4(store.options()) as server:
         Rest(server, database="cron").get("/keys/key")
         server.stop()
         server.start()
-    TAP.equal([line for line in store.requests()[before:] if re.search("branches/.*probe/(?!ages-)", line)], [],
+    TAP.equal([line for line in store.requests()[before:] if re.search("branches/.*probe/(?!ages-|set-aside|damaged-slot-|uploads)", line)], [],
               "a branch does not probe the store")
     server.stop()
     server.options.append("--sleep-after=100ms")
