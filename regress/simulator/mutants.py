@@ -169,7 +169,8 @@ MUTANTS = {
 
 LEADER = "src/log/replication/leader.c"
 VOUCHES = "|| names_us(c, &c->set))"
-NO_SWEEP = ("src/node/engine_sweep.c", "engine_check_ns == 0", "engine_check_ns != 1")
+NO_SWEEP = [("src/node/engine_sweep.c", "engine_check_ns == 0 || " + rest, "engine_check_ns != 1 || " + rest)
+            for rest in ("core_engine_stats", "atomic_load")]
 SELF_TEST = "src/node/self_test.c"
 
 # Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
@@ -212,12 +213,12 @@ SERVER_MUTANTS = {
     "flipped-bit-hides-system-record": [
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
         ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "(!keys_ascend(c->table, p) && p->kind == PAGE_BRANCH)"),
-        ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), NO_SWEEP],
-    "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| c->skips_records)", "|| true)"), NO_SWEEP],
+        ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), *NO_SWEEP],
+    "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| c->skips_records)", "|| true)"), *NO_SWEEP],
     "damaged-index-page": [
         ("plugins/lmdb/tree.c", "first < n && !encloses(", "false && !encloses("),
-        ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "false"), NO_SWEEP],
-    "damaged-journal": [("plugins/lmdb/pending.c", "&& checksum == s->journal.checksum", ""), NO_SWEEP],
+        ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "false"), *NO_SWEEP],
+    "damaged-journal": [("plugins/lmdb/pending.c", "&& checksum == s->journal.checksum", ""), *NO_SWEEP],
     "damaged-counter-raises-nospace": [
         ("plugins/lmdb/view.c", "rc == 0 && pages != v->pages", "false"),
         ("plugins/lmdb/view.c", "view_used_pages(&v) > environment->mapped_pages", "false"),
