@@ -22,6 +22,7 @@ from buckettest import Site
 from clustertest import Cluster, wait_for
 from etcdclient import Client
 from standbytest import standby_of
+from storetest import metric
 
 TAP = t4test.Tap()
 AS_ROOT = "--user=root:" + password_of("root")
@@ -119,12 +120,22 @@ def in_a_cluster():
             server.start(wait=False)
             wait_for("its return", server.is_ready)
         TAP.equal({use(server, old) for server in servers}, {OK}, "during an upgrade, all servers accept the old tokens")
+        # The next term begins with members, and the format rises in the middle of it.
+        wait_for("the sync set", lambda: metric(servers[0], "t4_cluster_sync_members") == 3)
         servers[0].stop()
+        assert use(servers[1], old, "KV/Put") == OK
         servers[0].options.remove("--data-format=6")
         servers[0].start(wait=False)
         wait_for("format 7", lambda: {use(server, old) for server in servers} == {BAD_TOKEN})
         tokens = [log_in(server, "root").token for server in servers]
         TAP.equal({use(server, token, "KV/Put") for server in servers for token in tokens}, {OK}, "afterwards each accepts the others' new ones")
+        leader = next(server for server in servers if server.leads())
+        followers = [server for server in servers if server is not leader]
+        t4test.kill_together(followers)
+        TAP.equal(use(leader, tokens[0], "KV/Put"), OK, "the leader that has raised the format can upload what needs it")
+        for server in followers:
+            server.start(wait=False)
+        wait_for("their return", lambda: all(server.is_ready() for server in servers))
         for server in servers:
             server.kill()
             server.start(wait=False)

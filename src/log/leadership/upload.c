@@ -308,6 +308,17 @@ raise_format(struct leadership *l, struct error *error)
 
     if (required > l->ids.data_format)
         l->ids.data_format = required;
+    /* In a cluster the protocol raises the lock, so our copy of it may be out of date. */
+    while (l->is_clustered &&
+           l->ids.data_format > objectlog_lock(l->chain)->data_format) {
+        t4_status status = objectlog_look_at_lock(l->chain, error);
+
+        if (status == T4_OK)
+            break;
+        if (status == T4_E_PRECONDITION ||
+            (status = leadership_pause(l, SECOND, error)) != T4_OK)
+            return status;
+    }
     return objectlog_raise_format(l->chain, l->ids.data_format, error);
 }
 
