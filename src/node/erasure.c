@@ -410,7 +410,7 @@ add_name(struct listing *l, const char *name)
     l->n++;
     if (at + n + 1 >= l->size)
         return;
-    for (size_t i = 0; i < n; i++) /* that is no longer its name, so it is not deleted */
+    for (size_t i = 0; i < n; i++) /* the altered name is only shown, never deleted */
         l->names[at + i] = name[i] > ' ' && name[i] <= '~' ? name[i] : '?';
     memcpy(l->names + at + n, " ", 2);
 }

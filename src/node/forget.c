@@ -2,7 +2,7 @@
  * forget.c - removes old values from the present state, for t4 forget and by time.
  *
  * Besides the versions that a compaction removes, two kinds of records have such values: stored
- * responses, and the versions of modules that are no longer current.
+ * responses, and replaced versions of modules.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -414,8 +414,8 @@ check_unlisted(void *id, struct registry *r, struct error *error)
         return error_set(error, T4_E_NOTFOUND, "its parent has no registry of branches");
     if (line == nullptr || line->name[0] == '\0')
         return T4_OK;
-    error_set(error, T4_E_PRECONDITION,
-              "that branch is no longer missing, and is called %s", line->name);
+    error_set(error, T4_E_PRECONDITION, "that branch has come back under the name %s",
+              line->name);
     return error_hint(error, "to delete it, unfork it under that name");
 }
 

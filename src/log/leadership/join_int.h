@@ -45,7 +45,7 @@ struct join {
     bool is_ahead_of_store; /* ... or for a leader that the store no longer shows */
     /* A member's first applied entry that the chain contradicts, or 0. */
     uint64_t contradicted;
-    bool is_behind;          /* join_late.c: the chain has more, but is no fork */
+    bool is_behind;          /* join_late.c: the chain extends our log */
     bool may_be_late;        /* the chain has a jump of revisions that the log lacked */
     struct saved_tail saved; /* a member's, until we know what to say about it */
 };
