@@ -111,6 +111,7 @@ run(struct world *w, uint64_t ms, uint64_t speed)
             if (w->sent_ns[i] != 0)
                 continue;
             w->sent_ns[i] = w->now;
+            w->request[i].paced_until_ns = 0;
             if (!pacing_hold(&w->pacing, &w->request[i], rate, w->now))
                 pass(w, &w->request[i]);
         }
@@ -191,6 +192,24 @@ test_only_writes_of_clients_wait(void **unused)
 }
 
 static void
+test_a_write_that_comes_back_is_not_held_again(void **unused)
+{
+    struct pacing_rate slow = {.bytes = 1};
+    struct node_request first = {.op = NODE_PUT}, second = {.op = NODE_PUT};
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    assert_false(pacing_hold(&w.pacing, &first, slow, w.now));
+    assert_true(pacing_hold(&w.pacing, &second, slow, w.now));
+    w.now += PACING_MAX_NS;
+    assert_ptr_equal(pacing_next(&w.pacing, slow, w.now), &second);
+    assert_false(pacing_hold(&w.pacing, &first, slow, w.now));
+    assert_false(pacing_hold(&w.pacing, &second, slow, w.now));
+    end(&w);
+}
+
+static void
 test_the_lower_of_two_rates_holds(void **unused)
 {
     struct world w;
@@ -261,6 +280,7 @@ main(void)
         cmocka_unit_test(test_no_write_waits_long),
         cmocka_unit_test(test_only_slowness_paces),
         cmocka_unit_test(test_only_writes_of_clients_wait),
+        cmocka_unit_test(test_a_write_that_comes_back_is_not_held_again),
         cmocka_unit_test(test_the_lower_of_two_rates_holds),
         cmocka_unit_test(test_overload_refuses_only_the_excess),
     };

@@ -674,6 +674,7 @@ intake_submit(struct intake *in, struct node_request *r)
         in->keepalives_coming += r->op == NODE_LEASE_KEEPALIVE;
         r->arrived_ns = core_lease_now(in->core);
     }
+    r->paced_until_ns = 0;
     submit(in, r);
 }
 

@@ -52,6 +52,10 @@ pacing_hold(struct pacing *p, struct node_request *r, struct pacing_rate rate,
 {
     if ((int)r->op >= NODE_INTERNAL || !(request_changes_data(r) || r->op == NODE_MIRROR))
         return false;
+    /* A write that comes back, as after loading its keys, has paid already. */
+    if (r->paced_until_ns != 0)
+        return false;
+    r->paced_until_ns = now + (rate.writes != 0 ? PACING_WATCH_MAX_NS : PACING_MAX_NS);
     if (p->held.length == 0) {
         if (!is_limited(rate) || p->paid_ns <= now) {
             pay(p, r, rate, now);
@@ -59,7 +63,6 @@ pacing_hold(struct pacing *p, struct node_request *r, struct pacing_rate rate,
         }
         p->due_ns = p->paid_ns;
     }
-    r->paced_until_ns = now + (rate.writes != 0 ? PACING_WATCH_MAX_NS : PACING_MAX_NS);
     fair_push(&p->held, &r->queued, r->account, false);
     return true;
 }

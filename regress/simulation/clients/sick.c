@@ -18,6 +18,7 @@
 
 #define WINDOW_NS (15 * SECOND) /* to step aside, and then to show that this lasts */
 #define FAST_NS (100 * MILLISECOND)
+#define PACED_NS (150 * MILLISECOND) /* the manual's limit for a write that is slowed */
 #define MTU_BYTES 1200
 
 /* Those before HUNG only delay things, so they may also hit all servers. */
@@ -213,6 +214,10 @@ judge(const char *what, const struct window *usual, bool has_stayed)
             most += sickness == MTU
                         ? world.election_ns /* small messages let it rejoin */
                         : 4 * (sickness == LOSSY || sickness == CPU ? SECOND : delay_ns);
+        /* Checkpoints fall behind a small --checkpoint-max-lag, which slows writes on purpose. */
+        if (sickness == BUCKET && p != READ &&
+            metric_of(patient, "t4_writes_paced_total") > 0)
+            most += PACED_NS;
         /* A link may lose nothing for a while, and its server is then tried again. */
         if (sickness == LOSSY && window.n_slow <= window.n_probes / 20)
             most += world.election_ns;
