@@ -1,5 +1,5 @@
 /*
- * move.pml - a move of the store races with a fork (src/tools/move/move.c).
+ * move.pml - a move of the store races with a fork (src/sites/move/move.c).
  *
  * The move marks the lock and then reads the registry.  The fork registers and then reads
  * the lock.  A hold may lapse at any time, and a refused move tries again.

@@ -25,8 +25,8 @@ AREAS = {
     "elects": """src/log/replication/vot*.c src/log/replication/lock.c src/log/replication/compare.c src/log/replication/members.c
         src/log/replication/terms.c src/log/objectlog/take.c src/log/leadership/acquire.c src/log/leadership/turn.c
         src/log/leadership/join*.c src/node/member_lock.c""",
-    "copies": """src/reseed/*.c src/switchover/*.c src/data/copier/*.c src/standby/*.c src/format/copies.c src/node/catchup*.c
-        src/tools/backup/*.c src/tools/move/*.c""",
+    "copies": """src/reseed/*.c src/switchover/*.c src/data/copier/*.c src/sites/standby/*.c src/format/copies.c src/node/catchup*.c
+        src/tools/backup/*.c src/sites/move/*.c""",
 }
 NOT_CODE = re.compile(r"""/\*.*?\*/ | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | ^\#(?:\\\n|[^\n])*""", re.S | re.M | re.X)
 # Leaks and missing locks are for the sanitizers to find, and texts decide nothing.

@@ -17,7 +17,7 @@
 #include "format/servers.h"
 #include "holdings.h"
 #include "plugin/object/redirect.h"
-#include "tools/move/move.h"
+#include "sites/move/move.h"
 #include "verify_bed.h"
 
 enum event { FULL_DISK, DENIAL, OTHER_RUN, ABORT, OTHER_LOCK, OTHER_CLAIM, GROWTH };

@@ -6,7 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "site_bed.h"
-#include "standby/standby_int.h"
+#include "sites/standby/standby_int.h"
 
 static struct settings set[2];
 static unsigned opens, warnings, recoveries;

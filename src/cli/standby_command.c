@@ -22,7 +22,7 @@
 #include "server/role.h"
 #include "server/run.h"
 #include "server/site_tenants.h"
-#include "standby/standby.h"
+#include "sites/standby/standby.h"
 
 struct standby_flags {
     bool json, abort, force, no_fence, accept_loss;

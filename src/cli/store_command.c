@@ -2,7 +2,7 @@
  * store_command.c - t4 store move.
  *
  * This file parses the arguments, opens both stores, locks the data directory of a
- * built-in store and reports progress. tools/move does the move.
+ * built-in store and reports progress. sites/move does the move.
  *
  * Both stores may use the same plugin with different credentials. If --to-plugin-option
  * names a plugin, the target gets only those settings for it. The source's credentials
@@ -33,7 +33,7 @@
 #include "reseed/reseed.h"
 #include "server/progress.h"
 #include "server/run.h"
-#include "tools/move/move.h"
+#include "sites/move/move.h"
 
 struct move_flags {
     const char *to;

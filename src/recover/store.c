@@ -25,7 +25,7 @@
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
 #include "recover/recover_int.h"
-#include "standby/standby.h"
+#include "sites/standby/standby.h"
 #include "tools/backup/backup.h"
 #include "tools/repair/repair.h"
 

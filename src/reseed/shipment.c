@@ -12,7 +12,7 @@
 #include "log/objectlog/ages.h"
 #include "log/objectlog/hosted.h"
 #include "reseed/online_int.h"
-#include "tools/move/move.h"
+#include "sites/move/move.h"
 
 #define PAUSE_MS 1400u /* leaves the servers time to resume within 2 s */
 #define UPLOAD_PAUSE_MS 10000u

@@ -12,7 +12,7 @@
 #include "node/blocking.h"
 #include "server/adopt.h"
 #include "server/from_snapshot.h"
-#include "tools/move/move.h"
+#include "sites/move/move.h"
 
 /* All zero for a directory that no server has used. */
 static struct leadership_recollection

@@ -25,7 +25,7 @@
 #include "plugin/object/seal.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
-#include "standby/standby.h"
+#include "sites/standby/standby.h"
 
 #define HURRIED_LOOK_NS (200 * MILLISECOND) /* during a switchover */
 #define GLANCE_NS (2 * SECOND)              /* how long a silent store delays a restart */

@@ -87,7 +87,7 @@
 #include "server/systemd.h"
 #include "server/tasks.h"
 #include "service/service.h"
-#include "standby/standby.h"
+#include "sites/standby/standby.h"
 
 /* We close a connection that has not revealed its protocol by then. */
 #define GREETING_NS (10 * SECOND)

@@ -2,7 +2,7 @@
  * store_role.h - decides what may be done with a store or a data directory, given its role.
  *
  * Whoever opens one passes what it has read, and says what it wants to do.  The steps that
- * change a role are not here: they are in switchover, tools/move and data/branch.
+ * change a role are not here: they are in switchover, sites/move and data/branch.
  * sql-like-docs/internals/object-log.md, "Roles", has the table.  Pure functions, any thread.
  *
  * SPDX-License-Identifier: Apache-2.0

@@ -11,7 +11,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "data/copier/follower.h"
-#include "standby/standby.h"
+#include "sites/standby/standby.h"
 
 struct standby {
     struct standby_options options; /* [const] with a view and a URL of its own */

@@ -16,7 +16,7 @@
 #include "data/copier/sync.h"
 #include "format/objects.h"
 #include "log/objectlog/objectlog.h"
-#include "tools/move/move.h"
+#include "sites/move/move.h"
 
 struct move {
     struct move_options options;

@@ -7,7 +7,7 @@
 
 #include "base/hash.h"
 #include "format/site.h"
-#include "standby/standby_int.h"
+#include "sites/standby/standby_int.h"
 
 #define TEST_NS (3 * SECOND) /* a stop waits for it */
 #define WAIT_NS (500 * MILLISECOND)

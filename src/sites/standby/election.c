@@ -8,7 +8,7 @@
  */
 #include <stdio.h>
 
-#include "standby/standby_int.h"
+#include "sites/standby/standby_int.h"
 
 #define RENEW_NS (2 * SECOND)
 #define LOOK_NS SECOND

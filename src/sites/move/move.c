@@ -19,7 +19,7 @@
 #include "format/entry.h"
 #include "log/objectlog/hosted.h"
 #include "plugin/object/seal.h"
-#include "tools/move/move_int.h"
+#include "sites/move/move_int.h"
 
 #define MARK_TRIES 5 /* another process may write the lock at the same moment */
 

@@ -13,7 +13,7 @@
 #include "base/memory.h"
 #include "format/branches.h"
 #include "format/servers.h"
-#include "tools/move/move_int.h"
+#include "sites/move/move_int.h"
 
 #define MARK_TRIES 5
 #define BATCH 100u

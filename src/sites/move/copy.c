@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "tools/move/move_int.h"
+#include "sites/move/move_int.h"
 
 static void
 count_copied(void *move, uint64_t bytes)

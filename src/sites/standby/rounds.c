@@ -10,7 +10,7 @@
 #include "log/objectlog/site.h"
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
-#include "standby/standby_int.h"
+#include "sites/standby/standby_int.h"
 
 #define SWITCHING_NS                                                                     \
     (50 * MILLISECOND)          /* between rounds, while a switchover waits for them */

@@ -12,7 +12,7 @@
 #include "base/memory.h"
 #include "format/branches.h"
 #include "format/servers.h"
-#include "tools/move/move_int.h"
+#include "sites/move/move_int.h"
 
 t4_status
 move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
