@@ -119,7 +119,7 @@ class Machine:
         if setup.shape == "asynchronous":
             words.append("--wal-sync-upload=false")
         if setup.hosted == "fleet":
-            words.append("--fleet")
+            words += ["--fleet", "--initial-access=open"]
         self.standby_of = self.site.standby_of if names_other_site and self.site.standby_of != self.store else None
         if self.standby_of:
             words += ["--standby-of=" + self.standby_of, "--standby-interval=300ms"]

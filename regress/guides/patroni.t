@@ -26,7 +26,7 @@ def start(name, address):
                            "authentication": {"superuser": {"username": "postgres"},
                                               "replication": {"username": "replicator", "password": "unused"}}}}
     (guide.root / (name + ".yaml")).write_text(guide.local(
-        guide.block("Patroni", 3) + "".join("%s: %s\n" % (key, json.dumps(node[key])) for key in node)))
+        guide.block("Patroni", 2) + "".join("%s: %s\n" % (key, json.dumps(node[key])) for key in node)))
     return guide.start(name, "patroni %s.yaml" % name, user="nobody")
 
 
@@ -42,7 +42,6 @@ with Guide(TAP, "integrations", "patroni", "initdb", "pg_controldata", "psql", s
     TAP.diag(guide.run("patroni --version"))
     guide.run(guide.block("Patroni"))
     guide.start_t4(ADDRESSES)
-    guide.run(guide.block("Patroni", 2))
     guide.run("install -D -m 644 /etc/t4/ca.pem /etc/patroni/ca.pem; install -d -o nobody /var/lib/postgresql")
     a, b = ADDRESSES[:2]
     first = start("a", a)

@@ -11,7 +11,7 @@ from clustertest import wait_for
 # All that a test machine may cause: its servers share one disk with the bucket, and other tests keep it busy.
 OF_THE_MACHINE = {"same_disk", "disk_slow"}
 LOGGED_FOR_THE_MACHINE = "syncs of the log are slow|the disk does not respond|stores writes far more slowly"
-# True findings and warnings, which guide/fleet.md announces for a fleet without logins.
+# True findings and warnings, for a fleet without logins.
 OPEN_FLEET = ("catalog_open", "database_unprotected", "the catalog has authentication off")
 
 

@@ -356,6 +356,9 @@ class Server:
                        if not name.startswith(("T4_", "ETCD"))}
         if isinstance(self, T4) and self.directory.startswith("/dev/shm/") and os.path.exists(SPARSE_RESERVE):
             environment.setdefault("LD_PRELOAD", SPARSE_RESERVE)
+        # A test that is not about logins would pay for a password check in each command. The last release lacks the setting.
+        if isinstance(self, T4) and self.opens_new_fleet and "--fleet" in self.argv() and self.binary == T4.binary:
+            environment["T4_INITIAL_ACCESS"] = "open"
         environment.update(self.environment)
         # Linux shares the CPU between sessions first. In a session of its own, as under systemd,
         # the server's low-priority threads do not starve beside other tests.
@@ -488,6 +491,7 @@ class T4(Server):
 
     name = "t4"
     binary = os.path.join(BUILD_DIR, "t4")
+    opens_new_fleet = True
 
     def __init__(self, options=(), environment=None):
         super().__init__(options, environment)

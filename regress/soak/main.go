@@ -222,7 +222,7 @@ func (r *round) chooseSettings(g *rand.Rand) {
 	}
 	if *fleet == "yes" || (*fleet == "" && *oldBin == "" && !*plain && r.seed%4 == 0) {
 		r.database = "soak"
-		r.flags = append([]string{"--fleet", "--serve-branches", "--database-domain=" + domain, "--sleep-after=" + pick(g, "200ms", "500ms", "1s")}, r.flags...)
+		r.flags = append([]string{"--fleet", "--initial-access=open", "--serve-branches", "--database-domain=" + domain, "--sleep-after=" + pick(g, "200ms", "500ms", "1s")}, r.flags...)
 	}
 }
 

@@ -346,7 +346,7 @@ QUIET = {
     "move-from-etcd.md": {"t4 get greeting --rev=2": [""], "t4 mirror status | head": [""], '"only in t4"': [""]},
 }
 # What a page's own commands ask for, and the page explains.
-ANNOUNCED = {"fleet.md": quiettest.OPEN_FLEET,
+ANNOUNCED = {"fleet.md": ("database_unprotected",),
              "move-from-etcd.md": ("promoted: this server has taken over",)}
 
 

@@ -50,6 +50,7 @@ ARGUMENTS = {
     "role grant-permission": "r read k", "role revoke-permission": "r k",
     "quota set": "user ann --leases=5", "quota remove": "user ann",
     "auth apply": "{files}/users.json",
+    "auth initial-password": "--data-dir=none",
     "auth reset-root": "--data-dir=none --new-user-password-file={files}/password",
     "script load": "counter", "script show": "counter", "script diff": "{files}/m.lua", "script log": "counter",
     "script rollback": "counter 1", "script remove": "counter", "script call": "m.f", "script kill": "m",

@@ -136,6 +136,8 @@ def no_server(data_dir):
     styles("status " + here, "newest entry, time +" + TIME, r"newest entry, unix ms \d{13}\n")
     styles("verify " + here, r"size read +[\d.]+ KiB", r"bytes read +\d+\n")
     styles("gc --dry-run " + here, r"left \d+ objects, [\d.]+ .?i?B", r"left \d+ objects, \d+ bytes")
+    pathlib.Path(data_dir, "initial-password").write_text("generated\n")
+    walk("""auth initial-password => "password": "generated"; auth initial-password --delete => "deleted": true""", here)
     outside = "file://%s/outside" % os.getcwd()
     walk(f"""branch fork d --into={outside} {here} => "state": "outside"
         branch detach --object-store={outside} => "lost_files": 0""")

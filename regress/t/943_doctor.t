@@ -163,7 +163,7 @@ def fleet():
             server.wait_state(name, "asleep")
         wakes = metrictest.total(server, "t4_fleet_wake_seconds_count")
         found = findings(server, "--limit=1")
-        TAP.equal(list(found), ["database_full full", "unsafe_store", "catalog_open", "database_nearly_full tight", "same_disk",
+        TAP.equal(list(found), ["open_access", "database_full full", "unsafe_store", "database_nearly_full tight", "same_disk",
                                 "database_unprotected broken", "database_unprotected"], "a fleet's list covers its sleepers")
         TAP.ok("2 more" in found["database_unprotected"]["text"], "those beyond the limit are counted")
         TAP.equal(metrictest.total(server, "t4_fleet_wake_seconds_count"), wakes, "none has woken")

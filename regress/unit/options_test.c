@@ -409,6 +409,7 @@ static const struct {
     {"audit-log", "/var/log/audit", {""}},
     {"audit-reads", "false", {"", "x"}},
     {"audit-failure-stops-writes", "true", {"", "x"}},
+    {"initial-access", "closed", {"", "x"}},
     {"initial-users", "/etc/t4/users.json", {""}},
     {"auth-trial", "true", {"", "x"}},
     {"auth-plugin", "ldap", {""}},

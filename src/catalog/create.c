@@ -15,7 +15,6 @@
 #include "data/snapshot/restore.h"
 #include "node/health.h"
 
-#define PASSWORD_RANDOM_BYTES 18
 #define WAIT_NS (15 * SECOND) /* for another attempt */
 
 static const char *const source_members[] = {"template", "template_revision",
@@ -269,16 +268,12 @@ generates_password(const struct work *w, const struct record *r)
 static t4_status
 choose_password(struct work *w, struct record *r)
 {
-    struct catalog *c = w->catalog;
     struct buffer password = {0};
-    uint8_t random[PASSWORD_RANDOM_BYTES];
     t4_status status = T4_OK;
 
     buffer_append_slice(&password, slice_str(w->in.create->root_password));
     if (generates_password(w, r)) {
-        c->env->random(c->env->state, random, sizeof random);
-        for (size_t i = 0; i < sizeof random; i++) /* safe in shells and URLs */
-            buffer_printf(&password, "%02x", random[i]);
+        auth_generate_password(w->catalog->env, &password);
         member_set(w->out, "root_password",
                    json_stringn_nocheck((const char *)password.data, password.len));
     }

@@ -268,8 +268,7 @@ catalog_start(struct catalog *c, struct error *error)
         LOG_WARN("the catalog has authentication off, so every client that reaches this "
                  "server can create, take over and drop every database",
                  "remedy",
-                 "start with --initial-users, or run t4 auth enable "
-                 "--database=catalog",
+                 "run t4 user add root and t4 auth enable, with --database=catalog",
                  NULL);
     return status;
 }

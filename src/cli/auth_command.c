@@ -179,5 +179,5 @@ const struct command auth_command = {
                             "let every client do everything", .unused = "write-out"),
             AUTH_SUBCOMMAND(status, "status", "[--FLAG=VALUE]...", 0, 0,
                             "show whether authentication is on"),
-            &auth_apply_command, &reset_root_command, NULL},
+            &auth_apply_command, &initial_password_command, &reset_root_command, NULL},
 };

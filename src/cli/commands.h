@@ -9,13 +9,13 @@
 #include "cli/command.h"
 
 extern const struct command alarm_command, auth_command, branch_command,
-    reset_root_command, cert_command, compact_command, completion_command, defrag_command,
-    del_command, endpoint_command, gc_command, get_command, inspect_command,
-    lease_command, mirror_command, plugin_command, put_command, quota_command,
-    recover_command, role_command, script_command, snapshot_command, standby_command,
-    snapshot_status_command, status_command, store_command, store_keys_command,
-    store_repair_command, txn_command, user_command, verify_command, wal_command,
-    watch_command;
+    initial_password_command, reset_root_command, cert_command, compact_command,
+    completion_command, defrag_command, del_command, endpoint_command, gc_command,
+    get_command, inspect_command, lease_command, mirror_command, plugin_command,
+    put_command, quota_command, recover_command, role_command, script_command,
+    snapshot_command, standby_command, snapshot_status_command, status_command,
+    store_command, store_keys_command, store_repair_command, txn_command, user_command,
+    verify_command, wal_command, watch_command;
 
 extern const struct command run_command, help_command, context_command;
 extern const struct command etcd_command, move_leader_command;

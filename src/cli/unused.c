@@ -229,7 +229,7 @@ static const char guarded[] =
                    "mirror database-domain peer-listen object-store-encryption-* "
                    "client-tls-dir *-tls-cert *-tls-ca "
                    "client-cert-* client-crl-file host-whitelist initial-users audit-log "
-                   "history-retention "
+                   "initial-access history-retention "
                    "drop-retention standby-keep-deleted";
 
 static bool

@@ -36,6 +36,7 @@ struct exam {
     struct t4_slice store; /* the URL for commands, without secrets */
     struct node_status status;
     json_t *findings;
+    bool has_protected_tenants; /* set by examine_fleet() */
 };
 
 /* --- findings.c --------------------------------------------------------------------- */

@@ -56,7 +56,11 @@ examine_access(struct exam *e, const struct doctor_options *o)
     }
     if (node_auth_is_enabled(service_node(e->service)))
         return;
-    if (is_own && fleet_has_catalog(o->fleet))
+    if (e->has_protected_tenants)
+        f = finding_add(e, FOUND_OPEN_ACCESS, "",
+                        "The catalog has authentication off, so any client can copy and "
+                        "drop the databases that require a login or a certificate.");
+    else if (is_own && fleet_has_catalog(o->fleet))
         f = finding_add(e, is_exposed ? FOUND_OPEN_ACCESS : FOUND_CATALOG_OPEN, "",
                         "The catalog has authentication off, so any client can create, "
                         "take over and drop every database.");

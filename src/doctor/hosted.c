@@ -30,7 +30,7 @@ struct suspect {
 struct suspects {
     struct fleet *fleet;
     struct buffer list; /* struct suspect */
-    bool has_catalog;
+    bool has_catalog, has_protected;
 };
 
 static const char *const problem_texts[N_HEALTH_CHECKS] = {
@@ -74,6 +74,8 @@ examine_tenant(void *all, const char *name, const struct tenant_health *h)
         add_suspect(all, FOUND_DATABASE_NEARLY_FULL, name, h);
     if (h->is_unprotected)
         add_suspect(all, FOUND_DATABASE_UNPROTECTED, name, NULL);
+    else
+        ((struct suspects *)all)->has_protected = true;
 }
 
 static void
@@ -219,6 +221,7 @@ examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
     CHECK(!service_limits(e->service)->is_guest);
     examine_room(e, fleet_lacks_room_for_branches(fleet));
     fleet_list_health(fleet, examine_tenant, &all);
+    e->has_protected_tenants = all.has_protected;
     fleet_list(fleet, examine_open, &all);
     fleet_list_failed_branches(fleet, add_failed_branch, &all);
     list = (struct suspect *)(void *)all.list.data;

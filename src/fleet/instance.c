@@ -138,7 +138,7 @@ inherit(struct fleet_database *d)
         o->commit_rule = RULE_OBJECT;
     o->store_is_built_in = false;
     *s = *service_limits(own->own);
-    s->auth.initial_users = NULL;
+    s->awaits_users = false;
     s->client_urls = endpoints_member_urls;
     s->client_urls_arg = d;
     share_open(d);

@@ -1,5 +1,6 @@
 /*
- * initial_users.h - --initial-users: turns authentication on before the first client connects.
+ * initial_users.h - turns authentication on before the first client connects, for
+ * --initial-users and --initial-access.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -8,6 +9,10 @@
 
 #include "base/buffer.h"
 #include "base/error.h"
+#include "server/options.h"
+
+/* In the data directory of the one server that has generated root's password. */
+#define INITIAL_PASSWORD_FILE "initial-password"
 
 struct service;
 struct ProtobufCMessage;
@@ -27,8 +32,12 @@ t4_status server_call(struct service *service, const char *method,
 typedef t4_status users_applier(struct service *service, const char *path,
                                 struct error *error);
 
-/* Returns OK once this server enforces authentication.  BUSY: call it again. */
+/* Call it before the node opens, which makes the data directory look used. */
+t4_status initial_users_prepare(const struct run_options *o, struct error *error);
+/* True if this start may still turn authentication on. */
+bool initial_users_are_due(const struct run_options *o);
+/* Returns OK once this server may accept clients.  BUSY: call it again. */
 t4_status initial_users_step(struct service *service, users_applier *apply,
-                             const char *path, struct error *error);
+                             const struct run_options *o, struct error *error);
 
 #endif

@@ -73,6 +73,7 @@
 #include "server/descriptors.h"
 #include "server/emptied.h"
 #include "server/etcd_flags.h"
+#include "server/exposure.h"
 #include "server/first_start.h"
 #include "server/fleet_start.h"
 #include "server/from_snapshot.h"
@@ -529,55 +530,6 @@ set_state(struct server *s, enum http_state state, const char *reason)
     }
 }
 
-static enum exposure
-exposure_of(const struct run_options *o, size_t address)
-{
-    if (o->listen[address].is_private ||
-        (o->listen[address].http_only && !o->set.clients.gateway))
-        return EXPOSED_TO_NOBODY;
-    if (!o->listen[address].https || o->listen[address].http)
-        return EXPOSED_WITHOUT_TLS;
-    return o->set.tls.ca_file != NULL || o->set.tls.client_certificates
-               ? EXPOSED_TO_NOBODY
-               : EXPOSED_WITH_TLS;
-}
-
-/* Warns about each address that gives full access to anyone who can reach it. */
-static void
-warn_of_exposure(const struct run_options *o, bool has_users)
-{
-    char text[ADDRESS_TEXT_BYTES];
-
-    for (size_t i = 0; i < o->n_listen; i++) {
-        if (exposure_of(o, i) == EXPOSED_TO_NOBODY)
-            continue;
-        address_format(&o->listen[i], text, sizeof text);
-        if (exposure_of(o, i) == EXPOSED_WITH_TLS) {
-            if (!has_users)
-                LOG_WARN("TLS is on, but anyone who can reach this address can read, "
-                         "change and delete everything",
-                         "address", text, "remedy",
-                         "require client certificates with --client-tls-ca, or run t4 "
-                         "auth enable",
-                         NULL);
-            continue;
-        }
-        LOG_WARN(
-            has_users
-                ? "listening beyond this machine without TLS"
-                : "listening beyond this machine without TLS and without authentication",
-            "address", text, "risk",
-            has_users ? "passwords, tokens and data are not encrypted"
-                      : "anyone who can reach this address can read, change and delete "
-                        "everything, "
-                        "and the traffic is not encrypted",
-            "remedy",
-            "make certificates with t4 cert and give their folder to "
-            "--client-tls-dir; or listen on 127.0.0.1 or unix:/path",
-            NULL);
-    }
-}
-
 /* On the accepting thread.  Unlike t4 run, etcd asks probes for a client's certificate. */
 static enum tls_for
 purpose_of(const struct server *s, enum listen_for which, int fd)
@@ -972,6 +924,7 @@ open_service(struct server *s, struct error *error)
     options.tracer = s->tracer;
     options.set = s->options.set.requests;
     options.auth = s->options.set.auth;
+    options.awaits_users = initial_users_are_due(&s->options);
     options.jwt = s->jwt;
     if (s->options.etcd != NULL)
         options.peer_url = s->options.etcd->peer_urls;
@@ -990,8 +943,8 @@ open_service(struct server *s, struct error *error)
         mirror_serve(s->mirror, s->service);
     http_set_service(s->http, s->service);
     if (!s->returns)
-        warn_of_exposure(&s->options, node_auth_is_enabled(s->node) ||
-                                          options.auth.initial_users != NULL);
+        warn_of_exposure(&s->options,
+                         node_auth_is_enabled(s->node) || options.awaits_users);
     atomic_store(&s->has_service, s->peers == NULL); /* a member's is not complete yet */
     return server_scripts_start(s->service, &s->options.set.script, error);
 }
@@ -1025,9 +978,7 @@ start_doctor(struct server *s)
                                      .render_metrics = http_render_process,
                                      .arg = s->http};
 
-    for (size_t i = 0; i < o->n_listen; i++)
-        if (exposure_of(o, i) > options.exposure)
-            options.exposure = exposure_of(o, i);
+    options.exposure = exposure_of(o);
     options.keys = s->keys = key_watch_new(&o->set, s->fleet, s->node);
     s->doctor = doctor_start(&options);
 }
@@ -1093,11 +1044,10 @@ static t4_status
 apply_initial_users(struct server *s, struct error *error)
 {
     const struct timespec pause = {.tv_nsec = 100000000};
-    const char *path = s->options.set.auth.initial_users;
     t4_status st = T4_OK;
 
-    while (path != NULL && s->standby == NULL && !s->has_applied_users &&
-           (st = initial_users_step(s->service, s->apply_users, path, error)) ==
+    while (s->standby == NULL && !s->has_applied_users &&
+           (st = initial_users_step(s->service, s->apply_users, &s->options, error)) ==
                T4_E_BUSY &&
            !stop_is_pending()) {
         set_state(s, HTTP_STARTING, error->message);
@@ -1312,6 +1262,8 @@ start_serving(struct server *s, struct error *error)
         st = prepare_data(s, error);
     if (st == T4_OK && s->lacks_branch)
         st = role_await_branch(o, &s->site, &s->backends.store, show_wait, s, error);
+    if (st == T4_OK && s->standby == NULL)
+        st = initial_users_prepare(o, error);
     if (st == T4_OK)
         st = open_node(s, error);
     /* Clients are about to be served, so from here a signal must stop us gracefully. */

@@ -61,6 +61,7 @@ struct service_options {
     char *(*client_urls)(void *arg, const char *urls);
     void *client_urls_arg;
     const char *peer_url; /* that a single t4 etcd advertises; or NULL */
+    bool awaits_users;    /* the start may still turn authentication on */
 
     /* A tenant or a branch: its root is not the server's administrator. */
     bool is_guest;

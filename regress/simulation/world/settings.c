@@ -162,6 +162,7 @@ choose_guests(void)
         return;
     world.drop_retention_ns = SIM_PICK(uint64_t, 2, 8, 30) * SECOND;
     add(&clustered, "--fleet");
+    add(&clustered, "--initial-access=open");
     add(&clustered, "--drop-retention=%" PRIu64 "s", world.drop_retention_ns / SECOND);
 }
 

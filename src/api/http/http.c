@@ -497,7 +497,7 @@ knows_users(const struct http_server *s, struct service *service)
     if (!view.may_serve)
         return view.is_diverged; /* it has a history, and its operator needs the page */
     return s->state != HTTP_STARTING || node_auth_is_enabled(service_node(service)) ||
-           service_limits(service)->auth.initial_users == NULL;
+           !service_limits(service)->awaits_users;
 }
 
 static void

@@ -731,3 +731,13 @@ accounts_rights_of_roles(struct accounts *a, const struct auth_user *identity,
         continue;
     return set->rights;
 }
+
+void
+auth_generate_password(struct env *env, struct buffer *password)
+{
+    uint8_t random[18];
+
+    env->random(env->state, random, sizeof random);
+    for (size_t i = 0; i < sizeof random; i++)
+        buffer_printf(password, "%02x", random[i]);
+}

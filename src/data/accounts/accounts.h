@@ -62,6 +62,9 @@ const struct quota *accounts_find_quota(const struct accounts *a,
  */
 struct quota accounts_quota_of(const struct accounts *a, const struct auth_user *user);
 
+/* Appends a random password that is safe in shells and URLs. */
+void auth_generate_password(struct env *env, struct buffer *password);
+
 bool auth_user_has_role(const struct auth_user *user, struct t4_slice role);
 bool auth_users_have_same_roles(const struct auth_user *a, const struct auth_user *b);
 bool auth_range_is_valid(const struct auth_permission *p);
