@@ -223,6 +223,7 @@ leader_send(struct cluster *c, uint32_t to)
 }
 
 /*
+ * Tells the peers that no append will tell, such as one that waits for a slower member.
  * A notice gets no answer, so it does not count as a heartbeat. It may overtake entries, so a
  * voter that the majority has outrun gets it after its acknowledgement.
  */
@@ -234,7 +235,7 @@ announce_commit(struct cluster *c)
             continue;
         if (c->peer[i].match == c->log.last)
             send_append(c, i)->is_notice = true;
-        else if (!c->by_votes)
+        else if (!c->by_votes && c->commit == c->log.last)
             leader_send(c, i);
     }
 }
@@ -540,8 +541,7 @@ leader_progress(struct cluster *c)
         step_commit(c, index);
         if (index >= c->long_index)
             c->allowed_until = 0;
-        if (index == c->log.last) /* no append is coming that would tell them */
-            announce_commit(c);
+        announce_commit(c);
     }
     answer_reads(c);
     voters_progress(c);
