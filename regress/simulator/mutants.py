@@ -245,7 +245,7 @@ SERVER_MUTANTS = {
     "recover-does-not-resume": [("src/log/leadership/recovery.c", "recovery_is_unfinished(&out->lock)", "false")],
     "promotion-reuses-revisions": [("src/travel/branches.c", ".min_revision = min_revision,", "")],
     "moved-store-stays-open": [("src/sites/move/move.c", "return status == T4_OK && !m->is_plan ? remove_moving(m, error) : status;",
-                                "return status == T4_OK && !m->is_plan ? unmark(m, NULL), remove_moving(m, error) : status;")],
+                                "return status == T4_OK && !m->is_plan ? (void)move_unmark(m, NULL), remove_moving(m, error) : status;")],
     "rest-ignores-idempotency-key": [("src/api/rest/arguments.c", 'c->idempotency_key = rest_bytes(c->in, "Idempotency-Key");', "")],
     "empty-server-founds-second-database": [("src/log/leadership/prefix_guard.c",
         "objectlog_mark_prefix(l->options.store, own.cluster_id, own.lineage, TIMEOUT_NS);", ";")],

@@ -18,6 +18,7 @@
 #include "holdings.h"
 #include "plugin/object/redirect.h"
 #include "sites/move/move.h"
+#include "sites/move/online_int.h"
 #include "verify_bed.h"
 
 enum event { FULL_DISK, DENIAL, OTHER_RUN, ABORT, OTHER_LOCK, OTHER_CLAIM, GROWTH };
@@ -415,6 +416,35 @@ a_changed_copy_stops_it_and_an_abort_removes_only_known_objects(void **state)
     assert_int_equal(prune(&target, "", "~"), 2);
 }
 
+/* An unmarked lock may belong to a server that knows nothing of the move. */
+static void
+an_online_move_copies_locks_without_its_mark_and_notices_open_ones(void **state)
+{
+    enum { OPEN, DAMAGED, MARKED, RETIRED };
+
+    (void)state;
+    for (int kind = OPEN; kind <= RETIRED; kind++) {
+        struct lock_object l = {6, 7, 9, 1, .rule = RULE_OBJECT, .released = true};
+        struct shipment *s = shipment_new(NULL);
+        struct buffer body = {0}, wanted = {0};
+
+        if (kind == RETIRED) {
+            l.move = MOVE_PROMOTED;
+            strcpy(l.moved, "x");
+        }
+        lock_encode(&wanted, &l);
+        wanted.len -= kind == DAMAGED;
+        buffer_append_slice(&body, buffer_slice(&wanted));
+        assert_true(kind != MARKED || transit_mark(&body, MOVE_BEGUN, "file:///new"));
+        s->sync.edit(s->sync.arg, slice_str(LOCK_KEY), &body);
+        assert_true(slice_equal(buffer_slice(&body), buffer_slice(&wanted)));
+        assert_int_equal(s->has_open_lock, kind < MARKED);
+        buffer_free(&body);
+        buffer_free(&wanted);
+        shipment_free(s);
+    }
+}
+
 int
 main(int argc, char **argv)
 {
@@ -423,6 +453,8 @@ main(int argc, char **argv)
         cmocka_unit_test(a_decided_move_completes_only_its_own_target),
         cmocka_unit_test(branches_and_attached_databases_stay),
         cmocka_unit_test(a_changed_copy_stops_it_and_an_abort_removes_only_known_objects),
+        cmocka_unit_test(
+            an_online_move_copies_locks_without_its_mark_and_notices_open_ones),
         cmocka_unit_test(it_ends_whole_or_can_be_undone_whatever_happens)};
 
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);

@@ -21,7 +21,7 @@
 #include "format/text.h"
 #include "holdings.h"
 #include "include/t4.h"
-#include "reseed/online_int.h"
+#include "reseed/donor_int.h"
 #include "verify_bed.h"
 
 #define PATH_BYTES (SCRATCH_ROOM + 64)
@@ -535,35 +535,6 @@ a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
     }
 }
 
-/* An unmarked lock may belong to a server that knows nothing of the move. */
-static void
-an_online_move_copies_locks_without_its_mark_and_notices_open_ones(void **state)
-{
-    enum { OPEN, DAMAGED, MARKED, RETIRED };
-
-    (void)state;
-    for (int kind = OPEN; kind <= RETIRED; kind++) {
-        struct lock_object l = {6, 7, 9, 1, .rule = RULE_OBJECT, .released = true};
-        struct shipment *s = shipment_new(NULL);
-        struct buffer body = {0}, wanted = {0};
-
-        if (kind == RETIRED) {
-            l.move = MOVE_PROMOTED;
-            strcpy(l.moved, "x");
-        }
-        lock_encode(&wanted, &l);
-        wanted.len -= kind == DAMAGED;
-        buffer_append_slice(&body, buffer_slice(&wanted));
-        assert_true(kind != MARKED || transit_mark(&body, MOVE_BEGUN, "file:///new"));
-        s->sync.edit(s->sync.arg, slice_str(LOCK_KEY), &body);
-        assert_true(slice_equal(buffer_slice(&body), buffer_slice(&wanted)));
-        assert_int_equal(s->has_open_lock, kind < MARKED);
-        buffer_free(&body);
-        buffer_free(&wanted);
-        shipment_free(s);
-    }
-}
-
 /* A standby would take a lower counter for damage. */
 static void
 assert_registry_is_in_epoch(void)
@@ -755,8 +726,6 @@ main(int argc, char **argv)
         CASE(each_trace_of_later_writes_is_reported, NULL),
         CASE(a_description_names_its_servers_and_branches, NULL),
         CASE(a_copy_is_told_whether_a_reseeded_store_has_its_writes, NULL),
-        cmocka_unit_test(
-            an_online_move_copies_locks_without_its_mark_and_notices_open_ones),
         CASE(a_log_of_several_segments_arrives_whole, newest),
         CASE(the_previous_store_is_fenced_unless_another_uses_it, NULL),
         CASE(a_branch_keeps_its_line_and_retires_only_a_lost_parent, NULL)};

@@ -48,17 +48,6 @@ donor_set_store(struct donor *d, struct object_store **slot, struct object_store
     object_close(old);
 }
 
-struct object_store *
-donor_set_view(struct donor *d, enum donor_view slot, struct object_store *store)
-{
-    if (store != NULL) {
-        store = object_view(store, object_folder(store));
-        object_cancel_alone(store);
-    }
-    donor_set_store(d, &d->view[slot], store);
-    return store;
-}
-
 /* --- the target --------------------------------------------------------------------- */
 
 /* Otherwise reseed_lies_in() misjudges it, or the file store-moved cannot hold it. */
@@ -604,7 +593,6 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
     d->plugins = backends_object_options(o->stores);
     d->env = d->plugins.env;
     mutex_init(&d->lock);
-    condition_init(&d->stopped);
     d->own_dir = env_path(o->data_dir, FLEET_CATALOG);
     d->is_fleet = o->fleet != NULL ? o->set->fleet.enabled
                                    : node_directory_look(d->env, d->own_dir, &view,
@@ -637,9 +625,6 @@ donor_close(struct donor *d)
     if (d->lock_file != NULL)
         d->env->close(d->env->state, d->lock_file);
     object_close(d->target);
-    for (size_t i = 0; i < DONOR_VIEWS; i++)
-        object_close(d->view[i]);
-    condition_destroy(&d->stopped);
     mutex_destroy(&d->lock);
     buffer_free(&d->lent);
     mem_free(d->own_dir);

@@ -22,16 +22,6 @@
                                    .busy_pause_ns = GLANCE_NS / 25})
 #define EPOCH_MAX (1u << 28)
 
-enum donor_view {
-    VIEW_WATCH,
-    VIEW_OWN,
-    VIEW_ROOT_SOURCE,
-    VIEW_ROOT_TARGET,
-    VIEW_TENANT_SOURCE,
-    VIEW_TENANT_TARGET,
-    DONOR_VIEWS
-};
-
 struct donor {
     struct donor_options options;
     struct object_options plugins;
@@ -50,13 +40,6 @@ struct donor {
     struct object_store *target; /* [lock to set] of main, or of the catalog */
     struct object_store *tenant; /* [lock to set] during a step */
     _Atomic bool is_stopping;
-
-    /* An online move */
-    struct condition stopped;
-    struct object_store *view[DONOR_VIEWS]; /* [lock to set] */
-    _Atomic uint32_t n_aborts;              /* that wait for their turn */
-    uint64_t answered;                      /* [online_watch()] */
-    bool has_settled;                       /* [online_watch()] */
 };
 
 /* The database of one step. */
@@ -199,14 +182,5 @@ t4_status describe_directory(struct donor *d, struct buffer *out, struct error *
 /* donor.c: replaces one of the stores that a stop cancels. */
 void donor_set_store(struct donor *d, struct object_store **slot,
                      struct object_store *store);
-/* The same with a new view of `store`, which it returns.  NULL only closes the old one. */
-struct object_store *donor_set_view(struct donor *d, enum donor_view slot,
-                                    struct object_store *store);
-
-/* online.c */
-t4_status online_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
-                      struct error *error);
-/* A turn of the thread that answers a move, on each server with a next store. */
-uint64_t online_watch(void *donor);
 
 #endif

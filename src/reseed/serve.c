@@ -10,18 +10,21 @@
 #include "base/usage/workers.h"
 #include "reseed/donor_int.h"
 #include "service/catalog.h"
+#include "sites/move/online.h"
 
 #define WAITING_MAX 8u
 /* Less than --member-wait, after which forgotten servers may go on there without the others. */
 #define WATCH_NS (5 * SECOND)
 #define HOSTED_PER_WATCH 8u
+#define OUTSIDE_BYTES_MAX (256u << 10) /* for the names of branches in a response */
 
 struct reseeder {
     struct donor *donor;
+    struct mover *mover;
     struct service_catalog hook;
     struct workers *worker; /* [donor.lock] NULL until the first request */
     _Atomic uint32_t n_requests;
-    struct lazy_thread watch, online;
+    struct lazy_thread watch;
     struct object_store *old, *old_tenant, *new_tenant; /* [donor.lock to set] */
     T4__V1__ReseedResponse *hosted; /* the watch's list of databases, or NULL */
     size_t next_hosted;
@@ -42,22 +45,30 @@ forget_hosted(struct reseeder *r)
     r->next_hosted = 0;
 }
 
+/* Borrows main, or the catalog.  Call fleet_leave() if own->node is set. */
+static t4_status
+borrow_own(struct donor *d, struct subject *own, struct error *error)
+{
+    *own = (struct subject){
+        .donor = d, .store = d->options.backends->store, .dir = d->own_dir};
+    own->node = fleet_borrow_node(d->options.fleet, "", &own->use);
+    return own->node != NULL
+               ? node_directory_look(d->env, own->dir, &own->identity, error)
+               : error_set(error, T4_E_UNAVAILABLE, "the server is stopping");
+}
+
 static void
 list_hosted(struct reseeder *r)
 {
-    struct donor *d = r->donor;
-    struct subject own = {
-        .donor = d, .store = d->options.backends->store, .dir = d->own_dir};
     struct error ignored = {0};
     struct buffer list = {0};
+    struct subject own;
 
-    own.node = fleet_borrow_node(d->options.fleet, "", &own.use);
-    if (own.node == NULL)
-        return;
-    if (node_directory_look(d->env, own.dir, &own.identity, &ignored) == T4_OK &&
+    if (borrow_own(r->donor, &own, &ignored) == T4_OK &&
         list_databases(&own, &list, &ignored) == T4_OK && list.len > 0)
         r->hosted = t4__v1__reseed_response__unpack(NULL, list.len, list.data);
-    fleet_leave(&own.use);
+    if (own.node != NULL)
+        fleet_leave(&own.use);
     buffer_free(&list);
 }
 
@@ -151,6 +162,76 @@ watch_previous(void *arg)
     return WATCH_NS;
 }
 
+/* --- an online move, whose requests share the method and the thread ----------------- */
+
+static t4_status
+remember_move(void *donor, struct error *error)
+{
+    return moved_record_online(donor, error);
+}
+
+static t4_status
+list_own_records(void *donor, list_record_fn *fn, void *arg, struct error *error)
+{
+    struct subject own;
+    t4_status status = borrow_own(donor, &own, error);
+
+    if (status == T4_OK)
+        status = list_records(&own, fn, arg, error);
+    if (own.node != NULL)
+        fleet_leave(&own.use);
+    return status;
+}
+
+static void
+append_outside_branch(void *response, const char *database, const char *name)
+{
+    T4__V1__ReseedDatabase branch = T4__V1__RESEED_DATABASE__INIT, *one = &branch;
+    T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
+    struct buffer *out = response;
+
+    branch.name = (char *)(uintptr_t)database;
+    branch.branch = (char *)(uintptr_t)name;
+    r.n_databases = 1;
+    r.databases = &one;
+    if (out->len < OUTSIDE_BYTES_MAX)
+        append_response(out, &r);
+}
+
+static t4_status
+move_step(struct reseeder *r, const T4__V1__ReseedRequest *q, struct buffer *out,
+          struct error *error)
+{
+    T4__V1__ReseedResponse response = T4__V1__RESEED_RESPONSE__INIT;
+    struct online_report report = {append_outside_branch, .arg = out};
+    const struct donor *d = r->donor;
+    const char *next = d->options.stores->next_store;
+    char to[LOCATION_BYTES], given[LOCATION_BYTES];
+    t4_status status;
+
+    url_address(q->to, false, to);
+    url_address(next != NULL ? next : object_url(d->options.backends->store),
+                next == NULL && d->is_fleet, given);
+    if (strcmp(to, given) != 0) {
+        error_set(error, T4_E_PRECONDITION, "this server's --next-object-store is %s",
+                  next != NULL ? given : "not set");
+        return error_hint(
+            error, "restart the servers one at a time with --next-object-store=%s", to);
+    }
+    status = q->step == STEP(ABORT_MOVE) ? mover_abort(r->mover, error)
+                                         : mover_run(r->mover, &report, error);
+    response.target = to;
+    response.is_stored = next == NULL;
+    response.detached = report.detached;
+    if (status == T4_OK)
+        append_response(out, &response);
+    else
+        buffer_clear(out);
+    return status;
+}
+
+/* --- requests ----------------------------------------------------------------------- */
+
 static void
 run_step(struct job *job)
 {
@@ -169,14 +250,15 @@ run_step(struct job *job)
         result = ETCD_STOPPED;
     task_begin(&task, node_tasks(service_node(request->service)),
                is_move ? "Move" : "Reseed");
-    if (result == ETCD_OK &&
-        (is_move ? online_step : donor_step)(r->donor, q, &out, &error) != T4_OK)
+    if (result == ETCD_OK && (is_move ? move_step(r, q, &out, &error)
+                                      : donor_step(r->donor, q, &out, &error)) != T4_OK)
         result = failure_from_error(request->node.failure, failure_code_of(error.status),
                                     &error);
     task_end(&task);
     if (q->step == STEP(SWITCH) && q->name[0] == '\0')
         lazy_wake(&r->watch);
-    r->donor->n_aborts -= q->step == STEP(ABORT_MOVE);
+    if (q->step == STEP(ABORT_MOVE))
+        mover_count_waiting_aborts(r->mover, -1);
     r->n_requests--;
     service_catalog_answer(request, result, buffer_slice(&out));
     accounts_unref(accounts);
@@ -199,7 +281,8 @@ submit(void *arg, struct service_request *request)
         struct queued_step *s = mem_alloc(sizeof *s);
 
         *s = (struct queued_step){{.run = run_step}, r, request};
-        r->donor->n_aborts += q->step == STEP(ABORT_MOVE);
+        if (q->step == STEP(ABORT_MOVE))
+            mover_count_waiting_aborts(r->mover, 1);
         r->n_requests++;
         if (r->worker == NULL)
             r->worker = workers_new("t4-reseed", 1);
@@ -217,6 +300,16 @@ reseeder_start(const struct donor_options *o)
     char from[LOCATION_BYTES], to[LOCATION_BYTES];
 
     donor_open(o, &r->donor, NULL);
+    r->mover = mover_start(&(struct mover_options){.env = r->donor->env,
+                                                   .set = o->set,
+                                                   .fleet = o->fleet,
+                                                   .catalog = o->catalog,
+                                                   .store = o->backends->store,
+                                                   .own_dir = r->donor->own_dir,
+                                                   .next_store = o->stores->next_store,
+                                                   .arg = r->donor,
+                                                   .remember = remember_move,
+                                                   .list_records = list_own_records});
     r->hook = (struct service_catalog){submit, r};
     service_attach_reseeder(fleet_own_service(o->fleet), &r->hook);
     lazy_init(&r->watch);
@@ -224,10 +317,6 @@ reseeder_start(const struct donor_options *o)
     url_address(object_url(o->backends->store), r->donor->is_fleet, to);
     if (moved_from(r->donor, to, from))
         lazy_wake(&r->watch);
-    lazy_init(&r->online);
-    lazy_start(&r->online, "t4-next-store", online_watch, r->donor);
-    if (o->stores->next_store != NULL)
-        lazy_wake(&r->online);
     return r;
 }
 
@@ -250,12 +339,9 @@ reseeder_stop(struct reseeder *r)
     cancel(r->old);
     cancel(r->old_tenant);
     cancel(r->new_tenant);
-    for (size_t i = 0; i < DONOR_VIEWS; i++)
-        cancel(r->donor->view[i]);
-    condition_broadcast(&r->donor->stopped);
     mutex_unlock(&r->donor->lock);
+    mover_stop(r->mover);
     lazy_stop(&r->watch);
-    lazy_stop(&r->online);
 }
 
 void
@@ -266,7 +352,7 @@ reseeder_free(struct reseeder *r)
     if (r->worker != NULL)
         workers_free(r->worker);
     lazy_destroy(&r->watch);
-    lazy_destroy(&r->online);
+    mover_free(r->mover);
     forget_hosted(r);
     object_close(r->old);
     donor_close(r->donor);

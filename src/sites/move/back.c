@@ -15,7 +15,6 @@
 #include "format/servers.h"
 #include "sites/move/move_int.h"
 
-#define MARK_TRIES 5
 #define BATCH 100u
 
 static t4_status
@@ -24,14 +23,14 @@ take_mark(struct move *m, struct error *error)
     t4_status status = T4_OK;
 
     for (int tries = 0; tries < MARK_TRIES; tries++) {
-        struct lock_object next = *objectlog_lock(m->chain);
+        const struct lock_object *lock = objectlog_lock(m->chain);
 
-        if (next.move == MOVE_NONE)
+        if (lock->move == MOVE_NONE)
             return T4_OK;
         status = move_check_mark(m, error);
         if (status != T4_OK)
             return status;
-        if (next.move == MOVE_DONE) {
+        if (lock->move == MOVE_DONE) {
             error_set(error, T4_E_INVALID,
                       "the store %s has already been moved to %s: that cannot be undone",
                       object_url(m->options.source), m->location);
@@ -42,10 +41,8 @@ take_mark(struct move *m, struct error *error)
                 m->location);
         }
         /* The new lock gets another put id, but is_ours() needs the one of the move. */
-        memcpy(m->put_id, next.put_id, PUT_ID_BYTES);
-        next.move = MOVE_NONE;
-        memset(next.moved, 0, sizeof next.moved);
-        status = objectlog_write_lock(m->chain, &next, error);
+        memcpy(m->put_id, lock->put_id, PUT_ID_BYTES);
+        status = move_unmark(m, error);
         m->result->unmarked = status == T4_OK;
         /* Another process was faster: look at its lock. */
         if (status != T4_E_PRECONDITION)
@@ -64,32 +61,23 @@ take_mark(struct move *m, struct error *error)
 static t4_status
 is_ours(struct move *m, bool *ours, struct error *error)
 {
-    const struct lock_object *source = objectlog_lock(m->chain);
-    struct moving_object moving;
-    struct lock_object lock;
     struct buffer text = {0};
-    t4_status status = copier_get(m->copier, m->options.target, slice_str(CLUSTER_KEY),
-                                  OBJECT_TEXT_MAX, &text, error);
-    bool is_store = status == T4_OK;
+    struct lock_object lock;
+    struct target t;
+    t4_status status = move_read_target(m, &t, error);
 
-    *ours = false;
-    if (status == T4_OK || status == T4_E_NOTFOUND)
-        status = move_get_moving(m, &moving, error);
-    if (status == T4_OK) {
-        *ours = !is_store && moving.cluster_id == source->cluster_id &&
-                moving.lineage == source->lineage &&
-                (m->result->unmarked
-                     ? memcmp(moving.put_id, m->put_id, PUT_ID_BYTES) == 0
-                     : strcmp(moving.source, object_url(m->options.source)) == 0);
-        /*
-         * If there is a lock, it may belong to a server that creates its own store there.
-         */
-        status = copier_get(m->copier, m->options.target, slice_str(LOCK_KEY),
-                            OBJECT_TEXT_MAX, &text, error);
-        if (status == T4_OK)
-            *ours = *ours && lock_decode(buffer_slice(&text), &lock) == T4_OK &&
-                    memcmp(lock.put_id, moving.put_id, PUT_ID_BYTES) == 0;
-    }
+    *ours = status == T4_OK && !t.is_store && move_has_claimed(m, &t) &&
+            (m->result->unmarked
+                 ? memcmp(t.claim.put_id, m->put_id, PUT_ID_BYTES) == 0
+                 : strcmp(t.claim.source, object_url(m->options.source)) == 0);
+    if (!*ours)
+        return status;
+    /* A lock may belong to a server that creates its own store there. */
+    status = copier_get(m->copier, m->options.target, slice_str(LOCK_KEY),
+                        OBJECT_TEXT_MAX, &text, error);
+    if (status == T4_OK)
+        *ours = lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+                memcmp(lock.put_id, t.claim.put_id, PUT_ID_BYTES) == 0;
     buffer_free(&text);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }

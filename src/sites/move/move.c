@@ -21,8 +21,6 @@
 #include "plugin/object/seal.h"
 #include "sites/move/move_int.h"
 
-#define MARK_TRIES 5 /* another process may write the lock at the same moment */
-
 static const struct lock_object *
 lock_of(const struct move *m)
 {
@@ -203,49 +201,32 @@ check_no_branches(const struct move *m, struct error *error)
 
 /* --- the target --------------------------------------------------------------------- */
 
-static t4_status
-read_cluster(struct move *m, struct object_store *s, struct buffer *text,
-             struct cluster_object *out, struct error *error)
-{
-    t4_status status =
-        copier_get(m->copier, s, slice_str(CLUSTER_KEY), OBJECT_TEXT_MAX, text, error);
-
-    if (status == T4_OK && cluster_decode(buffer_slice(text), out) != T4_OK) {
-        error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", CLUSTER_KEY,
-                  object_url(s));
-        return error_hint(error, RECOVER_HINT);
-    }
-    return status;
-}
-
+/* `moving` comes first, because another run puts `cluster` before it removes that. */
 t4_status
-move_get_moving(struct move *m, struct moving_object *out, struct error *error)
+move_read_target(struct move *m, struct target *out, struct error *error)
 {
     struct buffer text = {0};
     t4_status status = copier_get(m->copier, m->options.target, slice_str(MOVING_KEY),
                                   OBJECT_TEXT_MAX, &text, error);
 
-    if (status == T4_OK) {
-        status = moving_decode(buffer_slice(&text), out);
-        if (status != T4_OK) {
-            error_set(error, status, "the object %s of %s is damaged, or from a newer t4",
-                      MOVING_KEY, object_url(m->options.target));
-            error_hint(error, "move to an empty prefix");
-        }
+    *out = (struct target){.is_claimed = status == T4_OK};
+    if (out->is_claimed &&
+        (status = moving_decode(buffer_slice(&text), &out->claim)) != T4_OK) {
+        error_set(error, status, "the object %s of %s is damaged, or from a newer t4",
+                  MOVING_KEY, m->location);
+        error_hint(error, "move to an empty prefix");
+    } else if (status == T4_OK || status == T4_E_NOTFOUND) {
+        status = copier_get(m->copier, m->options.target, slice_str(CLUSTER_KEY),
+                            OBJECT_TEXT_MAX, &text, error);
+        out->is_store = status == T4_OK;
+    }
+    if (out->is_store && cluster_decode(buffer_slice(&text), &out->cluster) != T4_OK) {
+        error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", CLUSTER_KEY,
+                  m->location);
+        status = error_hint(error, RECOVER_HINT);
     }
     buffer_free(&text);
-    return status;
-}
-
-/* NOTFOUND: the target is not a store (yet). */
-static t4_status
-target_cluster(struct move *m, struct cluster_object *out, struct error *error)
-{
-    struct buffer text = {0};
-    t4_status status = read_cluster(m, m->options.target, &text, out, error);
-
-    buffer_free(&text);
-    return status;
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 static bool
@@ -254,19 +235,10 @@ is_of_source(const struct move *m, uint64_t cluster_id, uint64_t lineage)
     return cluster_id == lock_of(m)->cluster_id && lineage == lock_of(m)->lineage;
 }
 
-static t4_status
-refuse_moving(const struct move *m, const struct moving_object *moving,
-              struct error *error)
+bool
+move_has_claimed(const struct move *m, const struct target *t)
 {
-    if (is_of_source(m, moving->cluster_id, moving->lineage)) {
-        error_set(error, T4_E_INVALID,
-                  "%s holds the remains of a move of %s that was undone", m->location,
-                  moving->source);
-        return error_hint(error, "remove them with --abort, then move again");
-    }
-    error_set(error, T4_E_INVALID, "the move of the store %s to %s is not finished",
-              moving->source, m->location);
-    return error_hint(error, "move to an empty prefix");
+    return t->is_claimed && is_of_source(m, t->claim.cluster_id, t->claim.lineage);
 }
 
 /*
@@ -276,24 +248,29 @@ refuse_moving(const struct move *m, const struct moving_object *moving,
 static t4_status
 look_at_target(struct move *m, bool *ours, struct error *error)
 {
-    struct cluster_object cluster;
-    struct moving_object moving;
-    t4_status status = target_cluster(m, &cluster, error);
+    struct target t;
+    t4_status status = move_read_target(m, &t, error);
 
     *ours = false;
-    if (status == T4_OK) {
+    if (status != T4_OK || !(t.is_store || t.is_claimed))
+        return status;
+    if (t.is_store) {
         error_set(error, T4_E_INVALID, "%s is already a store (cluster %016" PRIx64 ")",
-                  m->location, cluster.cluster_id);
+                  m->location, t.cluster.cluster_id);
         return error_hint(error, "move to an empty prefix");
     }
-    if (status == T4_E_NOTFOUND)
-        status = move_get_moving(m, &moving, error);
-    if (status != T4_OK)
-        return status == T4_E_NOTFOUND ? T4_OK : status;
+    if (!move_has_claimed(m, &t)) {
+        error_set(error, T4_E_INVALID, "the move of the store %s to %s is not finished",
+                  t.claim.source, m->location);
+        return error_hint(error, "move to an empty prefix");
+    }
     *ours = lock_of(m)->move == MOVE_BEGUN &&
-            memcmp(moving.put_id, lock_of(m)->put_id, PUT_ID_BYTES) == 0 &&
-            is_of_source(m, moving.cluster_id, moving.lineage);
-    return *ours ? T4_OK : refuse_moving(m, &moving, error);
+            memcmp(t.claim.put_id, lock_of(m)->put_id, PUT_ID_BYTES) == 0;
+    if (*ours)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "%s holds the remains of a move of %s that was undone",
+              m->location, t.claim.source);
+    return error_hint(error, "remove them with --abort, then move again");
 }
 
 struct count {
@@ -310,12 +287,11 @@ count(void *arg, const struct pair *p, struct error *error)
     if (p->at_source && move_check_object(c->m, p->key, error) != T4_OK)
         return error->status;
     if (p->at_target && !(c->ours && (p->at_source || move_is_special(p->key)))) {
-        error_set(error, T4_E_INVALID, "%s is not empty: it has an object %.*s",
-                  c->m->location, (int)p->key.len, (const char *)p->key.data);
-        return error_hint(error, "%s",
-                          c->ours ? "the source has no such object: undo the move with "
-                                    "--abort, then move again"
-                                  : "move to an empty prefix");
+        move_refuse_occupied(T4_E_INVALID, c->m->location, p->key, error);
+        if (c->ours)
+            error_hint(error, "the source has no such object: undo the move with "
+                              "--abort, then move again");
+        return T4_E_INVALID;
     }
     if (!p->at_source || move_is_special(p->key))
         return T4_OK;
@@ -451,30 +427,14 @@ mark(struct move *m, struct error *error)
     return status == T4_OK ? objectlog_write_lock(m->chain, &next, error) : status;
 }
 
-static t4_status
-unmark(struct move *m, struct error *error)
+t4_status
+move_unmark(struct move *m, struct error *error)
 {
     struct lock_object next = *lock_of(m);
 
     next.move = MOVE_NONE;
     memset(next.moved, 0, sizeof next.moved);
     return objectlog_write_lock(m->chain, &next, error);
-}
-
-static t4_status
-put_moving(struct move *m, struct error *error)
-{
-    struct moving_object moving = {.cluster_id = lock_of(m)->cluster_id,
-                                   .lineage = lock_of(m)->lineage};
-    struct buffer text = {0};
-    t4_status status;
-
-    memcpy(moving.put_id, lock_of(m)->put_id, PUT_ID_BYTES);
-    snprintf(moving.source, sizeof moving.source, "%s", source_url(m));
-    moving_encode(&text, &moving);
-    status = move_create(m, MOVING_KEY, &text, error);
-    buffer_free(&text);
-    return status;
 }
 
 static t4_status
@@ -493,8 +453,13 @@ remove_moving(struct move *m, struct error *error)
 static t4_status
 claim(struct move *m, struct error *error)
 {
-    t4_status status = put_moving(m, error);
+    struct moving_object moving = {.cluster_id = lock_of(m)->cluster_id,
+                                   .lineage = lock_of(m)->lineage};
+    t4_status status;
 
+    memcpy(moving.put_id, lock_of(m)->put_id, PUT_ID_BYTES);
+    status = move_put_claim(m->copier, slice_str(MOVING_KEY), moving, source_url(m),
+                            false, error);
     if (status == T4_E_PRECONDITION) {
         error_set(error, status, "another move to %s has begun", m->location);
         return error_hint(error, "move to an empty prefix");
@@ -512,7 +477,7 @@ give_way(struct move *m, t4_status why)
     if (why != T4_E_INVALID && why != T4_E_PRECONDITION && why != T4_E_DENIED &&
         why != T4_E_NOSPACE)
         return; /* the store did not answer: the next run continues here */
-    if (unmark(m, NULL) == T4_OK && why != T4_E_PRECONDITION)
+    if (move_unmark(m, NULL) == T4_OK && why != T4_E_PRECONDITION)
         remove_moving(m, NULL);
 }
 
@@ -578,38 +543,29 @@ decide(struct move *m, struct error *error)
 static t4_status
 finish(struct move *m, struct error *error)
 {
-    struct cluster_object cluster;
-    struct moving_object moving;
-    /* Read first: another run puts `cluster` before it removes `moving`. */
-    t4_status claimed = move_get_moving(m, &moving, error), status;
+    struct target t;
+    t4_status status = move_read_target(m, &t, error);
 
-    if (claimed != T4_OK && claimed != T4_E_NOTFOUND)
-        return claimed;
-    status = target_cluster(m, &cluster, error);
-    m->result->was_done = status == T4_OK;
-    if (status == T4_OK && !is_of_source(m, cluster.cluster_id, cluster.lineage)) {
+    if (status != T4_OK)
+        return status;
+    if (t.is_store && !is_of_source(m, t.cluster.cluster_id, t.cluster.lineage)) {
         error_set(error, T4_E_INVALID,
                   "%s was moved to %s, but another cluster is there now (%016" PRIx64 ")",
-                  source_url(m), m->location, cluster.cluster_id);
+                  source_url(m), m->location, t.cluster.cluster_id);
         return error_hint(error, "restore the moved store there");
     }
-    if (status == T4_E_NOTFOUND) {
-        if (claimed != T4_OK || !is_of_source(m, moving.cluster_id, moving.lineage)) {
-            error_set(error, T4_E_CORRUPT,
-                      "%s was moved to %s, but the store is not there", source_url(m),
-                      m->location);
-            return error_hint(error, "restore the moved store there");
-        }
-        status = m->is_plan ? T4_OK : copy_special(m, CLUSTER_KEY, error);
+    if (!t.is_store && !move_has_claimed(m, &t)) {
+        error_set(error, T4_E_CORRUPT, "%s was moved to %s, but the store is not there",
+                  source_url(m), m->location);
+        return error_hint(error, "restore the moved store there");
     }
-    m->result->was_done |= m->is_plan;
+    m->result->was_done = t.is_store || m->is_plan;
+    if (!m->result->was_done)
+        status = copy_special(m, CLUSTER_KEY, error);
     return status == T4_OK && !m->is_plan ? remove_moving(m, error) : status;
 }
 
-/*
- * --- the whole move
- * ----------------------------------------------------------------------
- */
+/* --- the whole move ----------------------------------------------------------------- */
 
 /* Another run may have undone the move, or finished it. */
 static t4_status

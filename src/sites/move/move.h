@@ -1,5 +1,5 @@
 /*
- * move.h - moves a store to another place: copies every object, `cluster` last.
+ * move.h - moves the store of a stopped database: copies every object, `cluster` last.
  *
  * These are the steps.  Each may be interrupted; the same call continues there:
  *   1 CAS of the source's lock: it is marked as moving to the target, and no server
@@ -87,8 +87,5 @@ t4_status move_store(const struct move_options *options, struct move_result *out
  */
 t4_status move_take_back(const struct move_options *options, struct move_result *out,
                          struct error *error);
-/* INVALID: the key belongs to a database below the source's prefix. */
-t4_status move_refuse_nested(const struct object_store *source, struct t4_slice key,
-                             struct error *error);
 
 #endif

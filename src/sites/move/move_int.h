@@ -1,10 +1,5 @@
 /*
- * move_int.h - shared by the files of this folder.
- *
- * move.c      the steps, their order, and where an interrupted move continues
- * back.c      undoes a move
- * copy.c      passes the objects to the copier
- * walk.c      merges both listings
+ * move_int.h - what the files of this folder share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,6 +13,9 @@
 #include "log/objectlog/objectlog.h"
 #include "sites/move/move.h"
 
+#define MARK_TRIES 5 /* another process may write the lock at the same moment */
+
+/* One run of a move without servers. */
 struct move {
     struct move_options options;
     struct move_result *result;
@@ -39,10 +37,29 @@ t4_status move_open_source(struct move *m, struct error *error);
 /* INVALID: the lock's mark names another place than ours. */
 t4_status move_check_mark(const struct move *m, struct error *error);
 
-/* Reads `moving` at the target; NOTFOUND: there is none. */
-t4_status move_get_moving(struct move *m, struct moving_object *out, struct error *error);
+/* Removes the mark from the source's lock. */
+[[nodiscard]] t4_status move_unmark(struct move *m, struct error *error);
 
-/* --- walk.c ------------------------------------------------------------------------- */
+struct target {
+    bool is_claimed, is_store;
+    struct moving_object claim;
+    struct cluster_object cluster;
+};
+t4_status move_read_target(struct move *m, struct target *out, struct error *error);
+/* True if the target has a claim of this source, from this move or an earlier one. */
+bool move_has_claimed(const struct move *m, const struct target *t);
+
+/* --- objects.c ---------------------------------------------------------------------- */
+
+/* INVALID: the key belongs to a database below the source's prefix. */
+t4_status move_refuse_nested(const struct object_store *source, struct t4_slice key,
+                             struct error *error);
+t4_status move_refuse_occupied(t4_status status, const char *to, struct t4_slice key,
+                               struct error *error);
+/* Reserves the target, as copier_create() would.  PRECONDITION: another move has it. */
+[[nodiscard]] t4_status move_put_claim(struct copier *c, struct t4_slice key,
+                                       struct moving_object claim, const char *source,
+                                       bool is_there, struct error *error);
 
 struct pair {
     struct t4_slice key;
@@ -59,8 +76,6 @@ t4_status move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *e
 t4_status move_check_object(struct move *m, struct t4_slice key, struct error *error);
 /* Lock, manifest, `cluster` and `moving` are not copied like the other objects. */
 bool move_is_special(struct t4_slice key);
-
-/* --- copy.c ------------------------------------------------------------------------- */
 
 struct copier *move_new_copier(struct move *m);
 /* As copier_create(), with a hint. */

@@ -9,17 +9,17 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "format/branch_limits.h"
+#include "format/branches.h"
 #include "log/objectlog/ages.h"
 #include "log/objectlog/hosted.h"
-#include "reseed/online_int.h"
-#include "sites/move/move.h"
+#include "plugin/object/redirect.h"
+#include "sites/move/online_int.h"
 
 #define PAUSE_MS 1400u /* leaves the servers time to resume within 2 s */
 #define UPLOAD_PAUSE_MS 10000u
 #define PASSES_MAX 8u
 #define FEW_CHANGES 8u
 #define TRIES 30u
-#define OUTSIDE_BYTES_MAX (256u << 10) /* for their names in the response */
 #define RETRY_NS (100 * MILLISECOND)
 /* `moving` would stop the creation of a tenant. */
 #define TENANT_CLAIM_KEY TRANSIT_KEY "-source"
@@ -33,21 +33,39 @@ is_root_shipment(const struct shipment *s)
 static uint64_t
 request_ns(const struct shipment *s)
 {
-    return s->online->donor->options.set->lead.timeout_ns;
+    return s->online->mover->options.set->lead.timeout_ns;
+}
+
+struct object_store *
+mover_set_view(struct mover *m, enum mover_view slot, struct object_store *store)
+{
+    struct object_store *old = m->view[slot];
+
+    if (store != NULL) {
+        store = object_view(store, object_folder(store));
+        object_cancel_alone(store);
+    }
+    mutex_lock(&m->lock);
+    m->view[slot] = store;
+    if (m->is_stopping && store != NULL)
+        object_cancel(store);
+    mutex_unlock(&m->lock);
+    object_close(old);
+    return store;
 }
 
 t4_status
 online_pause(const struct online *o, uint64_t ns, struct error *error)
 {
-    struct donor *d = o->donor;
+    struct mover *m = o->mover;
 
-    mutex_lock(&d->lock);
-    if (ns > 0 && !d->is_stopping)
-        condition_wait_for(&d->stopped, &d->lock, ns);
-    mutex_unlock(&d->lock);
-    if (d->is_stopping || (d->n_aborts > 0 && o->run != 0))
+    mutex_lock(&m->lock);
+    if (ns > 0 && !m->is_stopping)
+        condition_wait_for(&m->stopped, &m->lock, ns);
+    mutex_unlock(&m->lock);
+    if (m->is_stopping || (m->n_aborts > 0 && o->run != 0))
         return error_set(error, T4_E_CANCELLED, "%s",
-                         d->is_stopping ? "the server is stopping"
+                         m->is_stopping ? "the server is stopping"
                                         : "the move was aborted");
     return T4_OK;
 }
@@ -141,9 +159,7 @@ check_target_is_empty(struct shipment *s, struct error *error)
             (slice_has_prefix(key, slice_str(PROBE_PREFIX)) &&
              !slice_equal(key, slice_str(TRANSIT_KEY))))
             continue;
-        error_set(error, T4_E_PRECONDITION, "%s is not empty: it has an object %.*s",
-                  s->to, SLICE_ARGS(key));
-        status = error_hint(error, "move to an empty prefix");
+        status = move_refuse_occupied(T4_E_PRECONDITION, s->to, key, error);
         break;
     }
     object_cursor_free(&l);
@@ -154,22 +170,16 @@ check_target_is_empty(struct shipment *s, struct error *error)
 static t4_status
 claim_target(struct shipment *s, struct error *error)
 {
-    const struct node_directory_view *id = &s->online->own.identity;
+    const struct node_directory_view *id = &s->online->identity;
     struct moving_object claim = {.cluster_id = id->cluster_id, .lineage = id->lineage};
     struct t4_slice key = claim_key(s);
-    struct buffer text = {0};
-    t4_status status;
+    const char *source = object_url_inner(object_url(s->source));
+    t4_status status = move_put_claim(s->copier, key, claim, source, true, error);
 
-    snprintf(claim.source, sizeof claim.source, "%s",
-             object_url_inner(object_url(s->source)));
-    moving_encode(&text, &claim);
-    status = copier_create(s->copier, key, buffer_slice(&text), true, error);
     if (status == T4_E_NOTFOUND && (status = check_target_is_empty(s, error)) == T4_OK &&
-        (status = copier_create(s->copier, key, buffer_slice(&text), false, error)) ==
-            T4_OK &&
+        (status = move_put_claim(s->copier, key, claim, source, false, error)) == T4_OK &&
         (status = check_target_is_empty(s, error)) != T4_OK)
         (void)copier_remove(s->copier, &key, 1, &(struct error){0});
-    buffer_free(&text);
     return status;
 }
 
@@ -234,7 +244,7 @@ check_holder(struct shipment *s, struct t4_slice key, struct t4_slice text,
     s->commits_in_store |= !l.released && l.n_members == 0 && l.rule == RULE_OBJECT;
     branch_folder_parse(key, &folder);
     if (l.released || l.move != MOVE_NONE || lock_is_hosted(&l) ||
-        (is_root_shipment(s) && folder.id == object_folder(s->online->own.store).id))
+        (is_root_shipment(s) && folder.id == object_folder(s->online->store).id))
         return T4_OK;
     if (folder.id != 0)
         return refuse_branch_server(s, folder, &l, error);
@@ -262,29 +272,21 @@ mark_one_lock(struct shipment *s, struct t4_slice key, enum move_state mark,
     return status == T4_E_NOTFOUND ? (error->status = T4_E_BUSY) : status;
 }
 
-/* Nothing tells outside branches of the move, so the operator must.  Failures do not matter. */
+/* The move is decided, so failures do not matter. */
 static void
 name_outside_branches(struct shipment *s, struct t4_slice key)
 {
-    struct buffer text = {0}, *out = &s->online->outside;
+    const struct online_report *report = s->online->report;
+    struct buffer text = {0};
     struct registry r = {0};
 
     if (copier_get(s->copier, s->source, key, BRANCH_OBJECT_MAX, &text,
                    &(struct error){0}) != T4_OK ||
         registry_decode(buffer_slice(&text), &r) != T4_OK)
         registry_free(&r);
-    for (size_t i = 0; i < r.n && out->len < OUTSIDE_BYTES_MAX; i++) {
-        T4__V1__ReseedDatabase branch = T4__V1__RESEED_DATABASE__INIT, *one = &branch;
-        T4__V1__ReseedResponse response = T4__V1__RESEED_RESPONSE__INIT;
-
-        if (!r.line[i].is_outside || !branch_is_ready(&r.line[i]))
-            continue;
-        branch.name = s->place.name;
-        branch.branch = r.line[i].name;
-        response.n_databases = 1;
-        response.databases = &one;
-        append_response(out, &response);
-    }
+    for (size_t i = 0; i < r.n; i++)
+        if (r.line[i].is_outside && branch_is_ready(&r.line[i]))
+            report->outside_branch(report->arg, s->place.name, r.line[i].name);
     registry_free(&r);
     buffer_free(&text);
 }
@@ -483,19 +485,19 @@ shipment_new(struct online *o)
 t4_status
 shipment_open(struct shipment *s, struct error *error)
 {
-    struct donor *d = s->online->donor;
-    enum donor_view first = is_root_shipment(s) ? VIEW_ROOT_SOURCE : VIEW_TENANT_SOURCE;
+    struct mover *m = s->online->mover;
+    enum mover_view first = is_root_shipment(s) ? VIEW_ROOT_SOURCE : VIEW_TENANT_SOURCE;
     struct route_view route;
 
     if (!is_root_shipment(s) &&
-        fleet_open_store(d->options.fleet, s->place.url, s->place.seal_key, &s->store,
+        fleet_open_store(m->options.fleet, s->place.url, s->place.seal_key, &s->store,
                          error) != T4_OK)
         return error_wrap(error, "cannot move the database %s", s->place.name);
-    if (!route_look(s->store != NULL ? s->store : s->online->own.store, &route))
+    if (!route_look(s->store != NULL ? s->store : s->online->store, &route))
         return refuse_superseded(error);
     s->to = route.to;
-    s->source = donor_set_view(d, first, route.source);
-    s->target = donor_set_view(d, first + 1, route.target);
+    s->source = mover_set_view(m, first, route.source);
+    s->target = mover_set_view(m, first + 1, route.target);
     s->copier = copier_new(&(struct copier_options){.source = s->source,
                                                     .target = s->target,
                                                     .timeout_ns = request_ns(s),
@@ -508,11 +510,11 @@ shipment_open(struct shipment *s, struct error *error)
 void
 shipment_close(struct shipment *s)
 {
-    enum donor_view first = is_root_shipment(s) ? VIEW_ROOT_SOURCE : VIEW_TENANT_SOURCE;
+    enum mover_view first = is_root_shipment(s) ? VIEW_ROOT_SOURCE : VIEW_TENANT_SOURCE;
 
     copier_free(s->copier);
-    s->source = donor_set_view(s->online->donor, first, NULL);
-    s->target = donor_set_view(s->online->donor, first + 1, NULL);
+    s->source = mover_set_view(s->online->mover, first, NULL);
+    s->target = mover_set_view(s->online->mover, first + 1, NULL);
     object_close(s->store);
     s->copier = NULL;
     s->store = NULL;

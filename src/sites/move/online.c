@@ -6,16 +6,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/env/lazy.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "format/servers.h"
 #include "node/cluster.h"
-#include "reseed/online_int.h"
+#include "node/reseed.h"
+#include "sites/move/online_int.h"
 
 #define ATTEMPTS 10u
 #define LOOK_NS (SECOND / 2)
+#define GLANCE_NS (5 * SECOND) /* for a store that may be gone */
 #define ANSWER_NS (15 * SECOND)
 #define ANSWER_BYTES 40u
 #define ARRIVED UINT64_C(2) /* the last answer; questions are odd */
@@ -47,31 +48,31 @@ hex_after(char room[ANSWER_BYTES], const char *prefix, uint64_t n)
 
 /* From now on this server needs the old store no more, even after a restart. */
 static t4_status
-settle_in(struct donor *d, struct object_store *target, struct error *error)
+settle_in(struct mover *m, struct object_store *target, struct error *error)
 {
-    const char *url = d->options.stores->next_store;
+    const char *url = m->options.next_store;
     const struct t4_slice claim = slice_str(MOVING_KEY);
 
-    if (d->has_settled)
+    if (m->has_settled)
         return T4_OK;
-    fleet_set_store_url(d->options.fleet, url);
+    fleet_set_store_url(m->options.fleet, url);
     /* The run that has decided may have died before it removed its claim. */
-    if (object_remove(donor_set_view(d, VIEW_WATCH, target), &claim, 1,
+    if (object_remove(mover_set_view(m, VIEW_WATCH, target), &claim, 1,
                       OBJECT_ONCE(GLANCE_NS), error) != T4_OK ||
-        moved_record_online(d, error) != T4_OK)
+        m->options.remember(m->options.arg, error) != T4_OK)
         return error->status;
-    d->has_settled = true;
-    LOG_INFO("the object store has moved", "store",
-             object_url(d->options.backends->store), "hint",
+    m->has_settled = true;
+    LOG_INFO("the object store has moved", "store", object_url(m->options.store), "hint",
              "make it --object-store, and remove --next-object-store", NULL);
     return T4_OK;
 }
 
-uint64_t
-online_watch(void *donor)
+/* A turn of the thread that answers a move, on each server with a next store. */
+static uint64_t
+answer_move(void *mover)
 {
-    struct donor *d = donor;
-    struct object_store *own = donor_set_view(d, VIEW_WATCH, d->options.backends->store);
+    struct mover *m = mover;
+    struct object_store *own = mover_set_view(m, VIEW_WATCH, m->options.store);
     struct t4_put put = {.size = sizeof put};
     char key[ANSWER_BYTES], body[ANSWER_BYTES];
     struct node_directory_view id;
@@ -83,19 +84,19 @@ online_watch(void *donor)
                 NULL); /* updates the route */
     route_look(own, &route);
     answer = route.has_moved ? ARRIVED : route.question;
-    if (answer == d->answered || answer == 0)
+    if (answer == m->answered || answer == 0)
         return LOOK_NS;
-    if ((!route.has_moved || settle_in(d, route.target, &error) == T4_OK) &&
-        node_directory_look(d->env, d->own_dir, &id, &error) == T4_OK) {
+    if ((!route.has_moved || settle_in(m, route.target, &error) == T4_OK) &&
+        node_directory_look(m->options.env, m->options.own_dir, &id, &error) == T4_OK) {
         put.key = hex_after(key, TRANSIT_KEY "-", id.member_id);
         put.body = hex_after(body, "", answer);
-        if (object_put(donor_set_view(d, VIEW_WATCH, route.target), &put,
+        if (object_put(mover_set_view(m, VIEW_WATCH, route.target), &put,
                        OBJECT_ONCE(GLANCE_NS), NULL, &error) == T4_OK) {
-            d->answered = answer;
+            m->answered = answer;
             return route.has_moved ? UNTIL_WOKEN : LOOK_NS;
         }
     }
-    if (error.status == T4_E_BUSY || d->is_stopping)
+    if (error.status == T4_E_BUSY || m->is_stopping)
         return LOOK_NS;
     LOG_WARN("cannot take part in the move of the object store; retrying", "reason",
              error.message, NULL);
@@ -109,14 +110,14 @@ read_movers(struct online *o, struct server_list *list, struct error *error)
     struct buffer text = {0};
     t4_status status;
 
-    if (!node_is_clustered(o->own.node)) {
+    if (!node_is_clustered(o->node)) {
         list->n = 1;
-        list->server[0] = (struct listed_server){.id = o->own.identity.member_id};
-        return node_holds_term(o->own.node)
+        list->server[0] = (struct listed_server){.id = o->identity.member_id};
+        return node_holds_term(o->node)
                    ? T4_OK
                    : error_set(error, T4_E_PRECONDITION, "this server does not lead");
     }
-    status = copier_get(o->root->copier, o->own.store, slice_str(SERVERS_KEY),
+    status = copier_get(o->root->copier, o->store, slice_str(SERVERS_KEY),
                         SERVERS_TEXT_MAX, &text, error);
     if (status == T4_OK && (status = servers_decode(buffer_slice(&text), list)) != T4_OK)
         error_set(error, status, "the object " SERVERS_KEY " is damaged");
@@ -127,7 +128,7 @@ read_movers(struct online *o, struct server_list *list, struct error *error)
 static t4_status
 await_answers(struct online *o, uint64_t wanted, struct error *error)
 {
-    uint64_t until_ns = env_now_ns(o->donor->env) + ANSWER_NS;
+    uint64_t until_ns = env_now_ns(o->mover->options.env) + ANSWER_NS;
     char key[ANSWER_BYTES], body[ANSWER_BYTES];
     struct buffer text = {0};
     struct server_list list;
@@ -140,7 +141,7 @@ await_answers(struct online *o, uint64_t wanted, struct error *error)
                        &text, error) == T4_OK &&
             slice_equal(buffer_slice(&text), hex_after(body, "", wanted))) {
             i++;
-        } else if (env_now_ns(o->donor->env) < until_ns) {
+        } else if (env_now_ns(o->mover->options.env) < until_ns) {
             status = online_pause(o, LOOK_NS / 4, error);
         } else {
             error_set(error, T4_E_PRECONDITION,
@@ -158,7 +159,7 @@ await_answers(struct online *o, uint64_t wanted, struct error *error)
 static t4_status
 ask_servers(struct shipment *root, struct error *error)
 {
-    struct env *env = root->online->donor->env;
+    struct env *env = root->online->mover->options.env;
     struct transit *t = &root->transit;
     t4_status status;
 
@@ -182,17 +183,17 @@ static t4_status
 add_shipment(void *online, struct t4_slice record, struct error *error)
 {
     struct online *o = online;
-    const struct settings *set = o->donor->options.set;
+    const struct settings *set = o->mover->options.set;
     struct catalog_place place, next;
     struct shipment *s;
 
     if (catalog_locate(set, set->place.object_store, record, &place, error) ==
         T4_E_UNSUPPORTED)
         return error->status;
-    o->response->detached += place.is_detached;
+    o->report->detached += place.is_detached;
     if (place.url[0] == '\0' || place.is_detached || place.is_deleted)
         return T4_OK;
-    catalog_locate(set, o->donor->options.stores->next_store, record, &next, error);
+    catalog_locate(set, o->mover->options.next_store, record, &next, error);
     if (place.is_outside || next.is_outside) {
         error_set(error, T4_E_PRECONDITION,
                   "the database %s lies outside the fleet's prefix", place.name);
@@ -212,12 +213,14 @@ add_shipment(void *online, struct t4_slice record, struct error *error)
 static t4_status
 find_tenants(struct online *o, struct error *error)
 {
-    if (!o->donor->is_fleet)
+    const struct mover_options *server = &o->mover->options;
+
+    if (!server->set->fleet.enabled)
         return T4_OK;
-    if (keys_catch_up(o->donor->options.catalog, error) != T4_OK)
+    if (keys_catch_up(server->catalog, error) != T4_OK)
         return error->status = T4_E_BUSY;
-    o->response->detached = 0;
-    return list_records(&o->own, add_shipment, o, error);
+    o->report->detached = 0;
+    return server->list_records(server->arg, add_shipment, o, error);
 }
 
 /* Leaves the source usable for commands, unless another run is at work. */
@@ -349,7 +352,7 @@ switch_root(struct shipment *root, struct error *error)
 {
     t4_status status = shipment_take(root, error);
 
-    if (is_pending(root, status) && root->online->donor->is_fleet)
+    if (is_pending(root, status) && root->online->mover->options.set->fleet.enabled)
         status = switch_all_tenants(root, error);
     task_step(root->online->task, "switching to the new store", TASK_BYTES, 0);
     if (is_pending(root, status) &&
@@ -362,7 +365,7 @@ switch_root(struct shipment *root, struct error *error)
 static t4_status
 move_online(struct online *o, struct error *error)
 {
-    struct env *env = o->donor->env;
+    struct env *env = o->mover->options.env;
     t4_status status;
 
     env->random(env->state, &o->run, sizeof o->run);
@@ -400,60 +403,93 @@ abort_online(struct online *o, struct error *error)
 }
 
 static t4_status
-run_online(struct online *o, bool aborts, struct error *error)
+run_online(struct online *o, t4_status (*work)(struct online *, struct error *),
+           struct error *error)
 {
-    struct donor *d = o->donor;
+    struct mover *m = o->mover;
+    struct fleet_use use = {0};
     t4_status status;
 
-    o->own = (struct subject){.donor = d, .dir = d->own_dir};
-    if ((o->own.node = fleet_borrow_node(d->options.fleet, "", &o->own.use)) == NULL)
+    if ((o->node = fleet_borrow_node(m->options.fleet, "", &use)) == NULL)
         return error_set(error, T4_E_UNAVAILABLE, "the server is stopping");
-    o->own.store = donor_set_view(d, VIEW_OWN, d->options.backends->store);
+    o->store = mover_set_view(m, VIEW_OWN, m->options.store);
     o->root = shipment_new(o);
-    status = node_directory_look(d->env, d->own_dir, &o->own.identity, error);
-    if (node_options_of(o->own.node)->standby != NULL) {
+    status = node_directory_look(m->options.env, m->options.own_dir, &o->identity, error);
+    if (node_options_of(o->node)->standby != NULL) {
         error_set(error, T4_E_PRECONDITION, "this server belongs to a standby");
         status = error_hint(error, "start a new standby in the other store instead");
     }
     if (status == T4_OK && (status = shipment_open(o->root, error)) == T4_OK)
-        status = aborts ? abort_online(o, error) : move_online(o, error);
+        status = work(o, error);
     shipment_close(o->root);
     shipment_free(o->root);
     for (size_t i = 0; tenant_at(o, i) != NULL; i++)
         shipment_free(tenant_at(o, i));
     buffer_free(&o->tenants);
-    fleet_leave(&o->own.use);
+    fleet_leave(&use);
     return status == T4_E_BUSY ? (error->status = T4_E_PRECONDITION) : status;
 }
 
-t4_status
-online_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
-            struct error *error)
-{
-    T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
-    struct online o = {.donor = d, .task = task_current(), .response = &r};
-    const char *next = d->options.stores->next_store;
-    char to[LOCATION_BYTES], given[LOCATION_BYTES];
-    t4_status status;
+/* --- the mover ---------------------------------------------------------------------- */
 
-    url_address(q->to, false, to);
-    url_address(next != NULL ? next : object_url(d->options.backends->store),
-                next == NULL && d->is_fleet, given);
-    if (strcmp(to, given) != 0) {
-        error_set(error, T4_E_PRECONDITION, "this server's --next-object-store is %s",
-                  next != NULL ? given : "not set");
-        return error_hint(
-            error, "restart the servers one at a time with --next-object-store=%s", to);
-    }
-    status = next != NULL ? run_online(&o, q->step == STEP(ABORT_MOVE), error)
-             : q->step == STEP(ABORT_MOVE) ? refuse_abort(error)
-                                           : T4_OK;
-    r.target = to;
-    r.is_stored = next == NULL;
-    if (status == T4_OK) {
-        append_response(out, &r);
-        buffer_append_slice(out, buffer_slice(&o.outside));
-    }
-    buffer_free(&o.outside);
-    return status;
+t4_status
+mover_run(struct mover *m, struct online_report *report, struct error *error)
+{
+    struct online o = {.mover = m, .report = report, .task = task_current()};
+
+    return m->options.next_store != NULL ? run_online(&o, move_online, error) : T4_OK;
+}
+
+t4_status
+mover_abort(struct mover *m, struct error *error)
+{
+    struct online o = {.mover = m, .task = task_current()};
+
+    return m->options.next_store != NULL ? run_online(&o, abort_online, error)
+                                         : refuse_abort(error);
+}
+
+void
+mover_count_waiting_aborts(struct mover *m, int change)
+{
+    m->n_aborts += change;
+}
+
+struct mover *
+mover_start(const struct mover_options *options)
+{
+    struct mover *m = mem_zalloc(sizeof *m);
+
+    m->options = *options;
+    mutex_init(&m->lock);
+    condition_init(&m->stopped);
+    lazy_init(&m->watch);
+    lazy_start(&m->watch, "t4-next-store", answer_move, m);
+    if (options->next_store != NULL)
+        lazy_wake(&m->watch);
+    return m;
+}
+
+void
+mover_stop(struct mover *m)
+{
+    mutex_lock(&m->lock);
+    m->is_stopping = true;
+    for (size_t i = 0; i < MOVER_VIEWS; i++)
+        if (m->view[i] != NULL)
+            object_cancel(m->view[i]);
+    condition_broadcast(&m->stopped);
+    mutex_unlock(&m->lock);
+    lazy_stop(&m->watch);
+}
+
+void
+mover_free(struct mover *m)
+{
+    lazy_destroy(&m->watch);
+    for (size_t i = 0; i < MOVER_VIEWS; i++)
+        object_close(m->view[i]);
+    condition_destroy(&m->stopped);
+    mutex_destroy(&m->lock);
+    mem_free(m);
 }

@@ -3,24 +3,52 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#ifndef RESEED_ONLINE_INT_H
-#define RESEED_ONLINE_INT_H
+#ifndef MOVE_ONLINE_INT_H
+#define MOVE_ONLINE_INT_H
 
+#include "base/env/lazy.h"
 #include "base/env/task.h"
-#include "data/copier/sync.h"
+#include "fleet/reseed.h"
 #include "log/route/route.h"
-#include "reseed/donor_int.h"
+#include "sites/move/move_int.h"
+#include "sites/move/online.h"
+
+enum mover_view {
+    VIEW_WATCH,
+    VIEW_OWN,
+    VIEW_ROOT_SOURCE,
+    VIEW_ROOT_TARGET,
+    VIEW_TENANT_SOURCE,
+    VIEW_TENANT_TARGET,
+    MOVER_VIEWS
+};
+
+struct mover {
+    struct mover_options options;
+    struct lazy_thread watch;
+    uint64_t answered; /* [watch] */
+    bool has_settled;  /* [watch] */
+
+    struct mutex lock;
+    struct condition stopped;
+    struct object_store *view[MOVER_VIEWS]; /* [lock to set] a stop cancels them */
+    _Atomic bool is_stopping;
+    _Atomic int n_aborts; /* that wait for their turn */
+};
 
 /* One run of the move. */
 struct online {
-    struct donor *donor;
-    struct subject own;
+    struct mover *mover;
+    struct online_report *report;
     struct task *task;
-    uint64_t run;
+    uint64_t run;          /* 0: it aborts the move */
     struct shipment *root; /* main, or the catalog */
     struct buffer tenants; /* pointers to their shipments */
-    T4__V1__ReseedResponse *response;
-    struct buffer outside; /* encoded responses that name the outside branches */
+
+    /* Of the root. */
+    struct node *node;
+    struct object_store *store;
+    struct node_directory_view identity;
 };
 
 /* A database with its branches.  They change their store at one moment. */
@@ -63,6 +91,9 @@ t4_status shipment_copy(struct shipment *s, struct error *error);
 /* Freezes the marked source, copies the rest, and decides.  BUSY: take it, and try again. */
 [[nodiscard]] t4_status shipment_switch(struct shipment *s, struct error *error);
 t4_status shipment_finish(struct shipment *s, struct error *error);
+/* Puts a new view of `store` into the slot, and returns it.  NULL only closes the old one. */
+struct object_store *mover_set_view(struct mover *m, enum mover_view slot,
+                                    struct object_store *store);
 /* CANCELLED: the server stops, or an abort waits. */
 t4_status online_pause(const struct online *o, uint64_t ns, struct error *error);
 
