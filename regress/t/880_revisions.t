@@ -12,6 +12,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import authtest
+import storetest
 import t4test
 from branchtest import Family, ask, must
 from pasttest import call, refusal, sides, values, write
@@ -139,6 +140,25 @@ def choices(family, main):
     TAP.equal(values(c, b"m/", b"m0"), {b"m/1": b"unseen", b"m/2": b"work"}, "each key gets its chosen side")
 
 
+def failover(main):
+    def hold(key, value, seconds):
+        lease = main.client.call("Lease/LeaseGrant", authtest.request("Lease/LeaseGrant", TTL=seconds)).ID
+        main.client.put(key, value, lease=lease)
+        return lease
+
+    def shown(key):
+        return [deleted for _, _, deleted, _ in revisions(main.client, key=key, after_revision=start, skip_routine=True, oldest_first=True)]
+
+    start = main.client.range(b"ha/").header.revision
+    main.client.put(b"ha/leader", b"pg1", lease=hold(b"ha/leader", b"pg1", 2))
+    for _ in range(15):
+        main.client.call("Lease/LeaseRevoke", authtest.request("Lease/LeaseRevoke", ID=hold(b"ha/lock", b"", 600)))
+    assert storetest.until(lambda: not main.client.range(b"ha/leader").kvs)
+    hold(b"ha/leader", b"pg2", 600)
+    TAP.equal(shown(b"ha/leader"), [0, 1, 0], "a failover is not routine, but the leader's heartbeat is")
+    TAP.equal(shown(b"ha/lock").count(0), 10, "taking a lock becomes routine")
+
+
 def users(main):
     root = authtest.enable(main)
     authtest.add_user(root, "ann", (authtest.READWRITE, b"a/", b"a0"))
@@ -149,7 +169,7 @@ def users(main):
     write(ann, {b"a/x": b"2", b"a/leased": None})
     r = call(ann, "Revisions", after_revision=first - 1, skip_routine=True, **A)
     TAP.equal([(t.user, t.via, t.count, t.keys[0]) for t in r.transactions],
-              [(b"ann", "api", 2, b"a/leased"), (b"root", "api", 1, b"a/x")],
+              [(b"ann", "api", 2, b"a/leased"), (b"root", "api", 1, b"a/leased"), (b"root", "api", 1, b"a/x")],
               "a user sees the authors, but nothing about other keys")
     TAP.equal(len(revisions(ann, user=b"ann", **A)), 1, "revisions can be selected by user")
     if HAS_LUA:
@@ -173,6 +193,7 @@ def run():
                   "a server on a new disk has the same revisions and marks")
         undo(main)
         choices(family, main)
+        failover(main)
         users(main)
         TAP.equal((main.stop(), family.run("verify", "--deep")[0]), (0, 0), "the store is intact")
     TAP.done()

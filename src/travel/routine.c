@@ -23,6 +23,7 @@ struct recent {
     int64_t create_revision, mod_revision, version;
     uint64_t time_ms;
     uint64_t user;    /* a hash of the name */
+    bool is_leased;   /* so the updates are its creations and expiries, by any user */
     uint64_t updates; /* by that user; the times of the last ones are in a ring */
     uint64_t update_ms[ROUTINE_UPDATES];
     uint64_t tool; /* a hash of the program that made the last of them, once it matters */
@@ -214,6 +215,41 @@ is_routine_by_format(const struct formats *formats, const t4_difference *d,
     return write.flags & T4_WRITE_ROUTINE;
 }
 
+static bool
+is_expiry(const struct entry *e, const struct mutation *m)
+{
+    return (m->flags & MUTATION_TOMBSTONE) && e->origin.via == VIA_SERVER &&
+           slice_equal(e->origin.name, slice_str("lease-expiry"));
+}
+
+/*
+ * The expiry of a leader's key, and its creation by the next leader, are a failover.  A lock
+ * that is taken all the time is not.  `last` is NULL unless it is about a leased key.
+ */
+static t4_status
+judge_leased(struct routine *r, const struct entry *e, const struct mutation *m,
+             const struct recent *last, bool *is_routine, struct error *error)
+{
+    bool is_deleted = m->flags & MUTATION_TOMBSTONE, is_known;
+    struct recent k = {.is_leased = true, .time_ms = e->time_ms};
+    t4_kv kv = {.key = m->key, .value = m->value, .version = m->version};
+
+    if (last != NULL) {
+        k.updates = last->updates;
+        memcpy(k.update_ms, last->update_ms, sizeof k.update_ms);
+    }
+    if (!is_deleted && m->version > 1) {
+        *is_routine = true;
+    } else {
+        *is_routine = is_routine_by_format(
+            r->formats, &(t4_difference){.key = m->key, .after = is_deleted ? NULL : &kv},
+            &is_known);
+        if (!*is_routine && (!is_deleted || is_expiry(e, m)))
+            *is_routine = count_update(&k);
+    }
+    return k.updates > 0 ? keep(r, &k, m->key, slice_of("", 0), error) : T4_OK;
+}
+
 bool
 routine_is_upkeep(const struct entry *e, const struct mutation *m)
 {
@@ -228,17 +264,22 @@ routine_judge(struct routine *r, const struct entry *e, const struct mutation *m
 {
     struct recent *last = take(r, m->key);
     t4_status status = T4_OK;
-    bool is_known;
+    bool was_leased = last != NULL && last->is_leased, is_known;
 
-    if (routine_is_upkeep(e, m))
+    if (m->lease != 0 || is_expiry(e, m))
+        status = judge_leased(r, e, m, was_leased ? last : NULL, is_routine, error);
+    else if (routine_is_upkeep(e, m))
         *is_routine = true;
+    else if ((m->flags & MUTATION_TOMBSTONE) && was_leased)
+        status = judge_leased(r, e, m, last, is_routine, error);
     else if (m->flags & MUTATION_TOMBSTONE)
         *is_routine =
             is_routine_by_format(r->formats, &(t4_difference){.key = m->key}, &is_known);
     else
-        status = judge_put(r, e, m,
-                           last != NULL && last->version + 1 == m->version ? last : NULL,
-                           is_routine, error);
+        status = judge_put(
+            r, e, m,
+            last != NULL && !was_leased && last->version + 1 == m->version ? last : NULL,
+            is_routine, error);
     mem_free(last);
     return status;
 }

@@ -43,7 +43,7 @@ size_t routine_group(struct routine_groups *g, const struct formats *formats,
 void routine_report(struct routine_groups *g, const struct routine_counts *counts,
                     t4_report *report);
 
-/* A put with a lease, or the server's own write.  These are routine whatever came before. */
+/* A put with a lease, or the server's own write.  An undo of a period leaves these alone. */
 bool routine_is_upkeep(const struct entry *e, const struct mutation *m);
 
 #endif
