@@ -71,6 +71,7 @@ ARGUMENTS = {
     "backup restore": "file:///dev/null/missing --object-store=file:///dev/null/fleet",
     **{"standby " + word: "--object-store=file://{dir}/store" for word in ("status", "switchover", "promote", "rejoin")},
     **{"context " + word: "a" for word in ("add", "use", "remove")},
+    "apply": "{files}/keys.yaml --prefix=k/ --dry-run",
     "export": "out", "import": "{files}/export --data-dir=new --keep-revisions",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
@@ -233,6 +234,7 @@ def prepare(server, stopped):
     files = stopped.directory
     for name, text in {"password": "secret\n", "m.lua": "#!t4 lua name=m\nfunction f() return 1 end\n",
                        "m_test.lua": 'require("t4test").test("t", function() end)',
+                       "keys.yaml": "a: 1\nb: 2\n",
                        "users.json": '{"users": {"root": {"roles": ["root"], "password_file": "password"}}}'}.items():
         with open(os.path.join(files, name), "w") as file:
             file.write(text)

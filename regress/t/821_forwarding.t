@@ -134,6 +134,10 @@ def the_past(leader, b, c):
     revision = b.client.put(b"k", b"before").header.revision
     call(c, "Branch/Undo", revision=b.client.put(b"k", b"slip").header.revision)
     tap.equal(leader.client.range(b"k").kvs[0].value, b"before", "a follower forwards an undo")
+    pairs = [{"key": b"big/%d" % i, "value": bytes(1 << 20)} for i in range(3)]
+    call(c, "Branch/Apply", key=b"big/", range_end=b"big0", content={"pairs": pairs})
+    tap.equal(leader.client.range(b"big/", b"big0", count_only=True).count, 3,
+              "a follower forwards an apply that is larger than a request")
     b.client.put(b"k", b"after")
     tap.equal(outcome(b.client, "Branch/Fork", branch="preview"), authtest.OK, "a follower forwards a fork")
     call(c, "Branch/Restore", revision=revision)

@@ -43,7 +43,7 @@ OWN_ROUTES = set("""
     get_lease revoke_lease renew_lease list_keys list_members list_alarms disarm_alarms get_mirror promote_mirror
     list_operations get_operation get_history get_diff list_revisions get_activity get_moment list_quotas set_user_quota
     remove_user_quota set_role_quota remove_role_quota set_prefix_quota remove_prefix_quota get_restore_points list_marks
-    add_mark remove_marks undo restore_keys restore_database list_scripts load_scripts get_script put_script delete_script
+    add_mark remove_marks apply_keys undo restore_keys restore_database list_scripts load_scripts get_script put_script delete_script
     list_script_versions roll_back_script call_function list_calls kill_call list_triggers switch_trigger explain_triggers
     get_snapshot run_transaction list_checkpoints create_checkpoint verify_checkpoint verify_store collect_garbage compact
     defragment get_hash get_diagnosis list_usage disconnect_client revoke_tokens watch_keys""".split())
@@ -63,7 +63,7 @@ OWN_METHODS = methods(
     Auth="""AuthEnable AuthDisable AuthStatus UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission""",
     Branch="""Read History Diff Window Restore List Fork Merge Reset Promote Unfork Revisions Activity Mark Checkpoint Verify
-        Collect Undo Unmark Contents Forget Forgotten Set""",
+        Collect Apply Undo Unmark Contents Forget Forgotten Set""",
     Script="Call Load List Get Rollback Remove SetTrigger Explain Running Kill", Server="Describe Diagnose",
     Usage="List Disconnect RevokeTokens")
 # For methods that refuse an empty request before they look at the caller.

@@ -63,12 +63,29 @@ list_dangers(struct travel_link *l, struct travel_request q, struct error *error
 }
 
 int
-travel_ask_change(struct travel_link *l, const struct change_flags *f,
-                  struct travel_request *q, t4_report **out)
+travel_ask_accepting(struct travel_link *l, struct text_list dangers,
+                     struct travel_request *q, t4_report **out)
 {
     struct buffer accept = {0};
     struct error error = {0};
 
+    for (size_t i = 0; i < dangers.n; i++)
+        buffer_printf(&accept, "%s,", dangers.text[i]);
+    if (accept.len > 0)
+        q->change.accept =
+            memcpy(pool_alloc(l->v->pool, accept.len), accept.data, accept.len - 1);
+    buffer_free(&accept);
+    if (travel_await(l, q, out, &error) == T4_OK)
+        return EXIT_OK;
+    if (error.cause == CAUSE_DANGER)
+        list_dangers(l, *q, &error);
+    return travel_complain(l->v, &error);
+}
+
+int
+travel_ask_change(struct travel_link *l, const struct change_flags *f,
+                  struct travel_request *q, t4_report **out)
+{
     *out = NULL;
     if (flag_given(l->v, "print"))
         return print_instead(l, f, *q);
@@ -76,18 +93,8 @@ travel_ask_change(struct travel_link *l, const struct change_flags *f,
         return misused(l->v,
                        "add --print=manifests, and give the output to kubectl apply",
                        "only the API server can make copies in another namespace");
-    for (size_t i = 0; i < f->accept.n; i++)
-        buffer_printf(&accept, "%s,", f->accept.text[i]);
-    if (accept.len > 0)
-        q->change.accept =
-            memcpy(pool_alloc(l->v->pool, accept.len), accept.data, accept.len - 1);
-    buffer_free(&accept);
     q->change.one_revision = f->one_revision;
-    if (travel_await(l, q, out, &error) == T4_OK)
-        return EXIT_OK;
-    if (error.cause == CAUSE_DANGER)
-        list_dangers(l, *q, &error);
-    return travel_complain(l->v, &error);
+    return travel_ask_accepting(l, f->accept, q, out);
 }
 
 void

@@ -21,6 +21,7 @@ extern const struct command run_command, help_command, context_command;
 extern const struct command etcd_command, move_leader_command;
 extern const struct command store_reseed_command, backup_command;
 extern const struct command activity_command, log_command, mark_command, restore_command;
+extern const struct command apply_command;
 extern const struct command undo_command, forget_command, doctor_command;
 extern const struct command export_command, import_command, member_command, usage_command;
 extern const struct command usage_keys_command, database_command;

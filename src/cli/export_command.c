@@ -15,19 +15,22 @@
 #include "base/env/text.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
+#include "cli/export_plain.h"
 #include "cli/snapshot_command.h"
 #include "cli/transfer_job.h"
 #include "cli/unused.h"
+#include "cli/words.h"
 #include "server/progress.h"
 #include "server/run.h"
+#include "server/values.h"
 
-enum { FORMAT_NDJSON, FORMAT_SNAPSHOT };
+enum { FORMAT_NDJSON, FORMAT_SNAPSHOT, FORMAT_YAML, FORMAT_JSON, FORMAT_FOLDER };
 
 struct export_flags {
     struct job_flags job;
     const char *from;
     int64_t format, consistency;
-    bool resume;
+    bool resume, prune;
 };
 
 static const char *
@@ -133,7 +136,7 @@ is_special(const char *path)
 }
 
 static int
-run_export(struct client_session *s)
+export_database(struct client_session *s)
 {
     const struct export_flags *f = s->v->flags;
     const char *path = s->v->word[0];
@@ -143,8 +146,10 @@ run_export(struct client_session *s)
     t4_status status;
 
     if (is_special(path) && (!to_stdout || f->format != FORMAT_NDJSON || f->resume))
-        return misused(s->v, "- is standard output, but only for NDJSON without --resume",
-                       "FILE must be a regular file");
+        return misused(s->v,
+                       "- is standard output, but only for NDJSON without --resume; for "
+                       "a folder of keys, end PATH in /",
+                       "PATH must be a regular file");
     if (f->resume && f->from != NULL && is_special(f->from))
         return misused(s->v, "leave out --resume",
                        "only an export from a server or a regular file can resume");
@@ -173,9 +178,55 @@ run_export(struct client_session *s)
     return status == T4_OK ? EXIT_OK : complain(s->v, &error, EXIT_FAILED);
 }
 
+/* A .json file stays NDJSON, because backups may have such names. */
+static int64_t
+format_of(const struct invocation *v)
+{
+    const struct export_flags *f = v->flags;
+
+    return flag_given(v, "format")                    ? f->format
+           : name_matches("*.yaml *.yml", v->word[0]) ? FORMAT_YAML
+           : name_matches("*/", v->word[0])           ? FORMAT_FOLDER
+                                                      : FORMAT_NDJSON;
+}
+
+static int
+run_export(struct client_session *s)
+{
+    const struct export_flags *f = s->v->flags;
+    int64_t format = format_of(s->v);
+    struct plain_export plain = {.path = s->v->word[0],
+                                 .prefix = f->job.filter.prefix,
+                                 .is_folder = format == FORMAT_FOLDER,
+                                 .form =
+                                     format == FORMAT_JSON ? KEYFILE_JSON : KEYFILE_YAML,
+                                 .prunes = f->prune,
+                                 .is_serializable = f->consistency != 0};
+    bool to_stdout = strcmp(plain.path, "-") == 0;
+
+    if (f->prune && !plain.is_folder)
+        return misused(s->v, "leave it out, or add --format=folder",
+                       "--prune is only for an export to a folder");
+    if (format < FORMAT_YAML)
+        return export_database(s);
+    if (f->from != NULL || f->resume || f->job.progress)
+        return misused(
+            s->v, "leave them out, or add --format=ndjson",
+            "--from, --resume and --progress are only for NDJSON and snapshots");
+    if (plain.is_folder ? to_stdout : !to_stdout && is_special(plain.path))
+        return misused(
+            s->v, "- is standard output for YAML and JSON; a folder's name ends in /",
+            "PATH must be a %s", plain.is_folder ? "folder" : "regular file");
+    return export_plain(s, &plain);
+}
+
 static const struct flag export_flags[] = {
-    FLAG(export_flags, format, "format", CHOICE, "FORMAT", "output format",
-         .default_text = "ndjson", .valid = "ndjson|snapshot"),
+    FLAG(export_flags, format, "format", CHOICE, "FORMAT",
+         "output format; the default is yaml for *.yaml and *.yml, folder for */, and "
+         "otherwise ndjson",
+         .valid = "ndjson|snapshot|yaml|json|folder"),
+    SWITCH(export_flags, prune, "prune",
+           "delete the folder's files that are not among the keys"),
     FLAG(export_flags, from, "from", PATH, "FILE",
          "convert this snapshot or NDJSON file instead of asking a server"),
     SWITCH(export_flags, resume, "resume",
@@ -187,10 +238,11 @@ static const struct flag export_flags[] = {
 
 const struct command export_command = {
     .name = "export",
-    .what = "write a database as NDJSON or as a snapshot",
-    .usage = "[--FLAG=VALUE]... FILE",
-    .text = "FILE appears only when it is complete.  - is standard output.\n"
-            "The server may be t4 or etcd.  t4 import reads both formats.\n",
+    .what = "write a whole database for t4 import, or a prefix for t4 apply",
+    .usage = "[--FLAG=VALUE]... PATH",
+    .text = "ndjson and snapshot have everything.  yaml, json and folder have only the\n"
+            "keys and values under --prefix.  - is standard output.  The server may be "
+            "etcd.\n",
     .flags = export_flags,
     .flags_bytes = sizeof(struct export_flags),
     .takes = TAKES_CLIENT_FLAGS | HAS_OWN_FORMS,

@@ -37,7 +37,7 @@ static const struct {
     const char *title, *commands;
 } topics[] = {
     {"Every day", "run put get del watch log undo status doctor context"},
-    {"More about keys", "txn lease script"},
+    {"More about keys", "txn apply lease script"},
     {"History", "activity mark restore branch compact forget"},
     {"Health and space", "endpoint alarm usage defrag"},
     {"Users and tenants", "user role quota auth database cert"},

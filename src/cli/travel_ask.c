@@ -265,11 +265,11 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
 
 /* --- the server --------------------------------------------------------------------- */
 
-/* Such a change may take several transactions. */
 static bool
 writes_keys(const struct travel_request *q)
 {
-    return q->op == TRAVEL_UNDO || q->op == TRAVEL_MERGE || travel_restores_keys(q);
+    return q->op == TRAVEL_UNDO || q->op == TRAVEL_MERGE || q->op == TRAVEL_APPLY ||
+           travel_restores_keys(q);
 }
 
 #define WHAT_IS_LEFT                                                                     \

@@ -88,6 +88,9 @@ struct change_flags {
 /* Like travel_ask_over(), with these flags.  *out is NULL if nothing is left to print. */
 int travel_ask_change(struct travel_link *l, const struct change_flags *f,
                       struct travel_request *q, t4_report **out);
+/* The same with only --accept. */
+int travel_ask_accepting(struct travel_link *l, struct text_list dangers,
+                         struct travel_request *q, t4_report **out);
 /* Ends the line that says what was written: with its revisions, and with what is missing. */
 void travel_print_written(const t4_report *r);
 /* Appends the report's revisions as arguments of t4 undo.  False: that takes too many. */

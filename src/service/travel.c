@@ -233,6 +233,7 @@ run(struct job *job)
         travel_report_encode(&message, report);
         chain_append(&r->node.response, message.data, message.len);
     }
+    usage_release(r->node.account, USAGE_WORK_MEMORY, r->travel.request->content.len);
     accounts_unref(accounts);
     owned_free(report);
     buffer_free(&hash);
@@ -254,6 +255,20 @@ open_lane(struct service *s, enum travel_lane lane)
     return s->travel.lane[lane];
 }
 
+/* The content of an apply is far larger than other requests, and stays in memory while it waits. */
+static const struct usage_refusal *
+enqueue(struct workers *lane, struct service_request *r)
+{
+    size_t bytes = r->travel.request->content.len;
+    const struct usage_refusal *refusal =
+        bytes > 0 ? usage_charge(r->node.account, USAGE_WORK_MEMORY, bytes) : NULL;
+
+    if (refusal == NULL &&
+        (refusal = workers_offer(lane, &r->job, r->node.account)) != NULL)
+        usage_release(r->node.account, USAGE_WORK_MEMORY, bytes);
+    return refusal;
+}
+
 void
 service_travel(struct service_request *r)
 {
@@ -269,7 +284,7 @@ service_travel(struct service_request *r)
     } else if (r->travel.request->root_password.len > PASSWORD_BYTES_MAX) {
         error = ETCD_PASSWORD_TOO_LONG;
     } else {
-        refusal = workers_offer(open_lane(s, lane), &r->job, r->node.account);
+        refusal = enqueue(open_lane(s, lane), r);
     }
     mutex_unlock(&s->travel.lock);
     if (refusal != NULL) {

@@ -1,5 +1,5 @@
 /*
- * plan.c - writes the result of a merge, or of all or one step of a restore or an undo.
+ * plan.c - writes the result of a merge or an apply, or of all or one step of a restore or an undo.
  *
  * A plan lists keys with the values that they should get.  Making it takes long, and
  * clients keep writing meanwhile.  So we compare it with the target only at the
@@ -189,14 +189,15 @@ check_size(const struct plan *p, struct error *error)
     return error_hint(
         error, "nothing was written; %s",
         q->op == TRAVEL_MERGE    ? "split it with --prefix, or promote the branch"
+        : q->op == TRAVEL_APPLY  ? "split the keys among longer prefixes"
         : q->change.one_revision ? "leave out --one-revision, or split it with --prefix"
                                  : "it grew while it was being prepared, so try again");
 }
 
 /* --- comparing it with the target --------------------------------------------------- */
 
-static t4_status
-engine_status(t4_status status, struct error *error)
+t4_status
+plan_engine_status(t4_status status, struct error *error)
 {
     if (status == T4_OK || status == T4_E_NOTFOUND)
         return T4_OK;
@@ -218,7 +219,7 @@ plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
     buffer_append_slice(&t->ikey, key);
     status = mvcc_get(&t->reader, buffer_slice(&t->ikey), stamp, &v);
     *out = status == T4_OK ? past_kv(key, &v) : (t4_kv){.key = key};
-    return engine_status(status, error);
+    return plan_engine_status(status, error);
 }
 
 static bool
@@ -627,7 +628,19 @@ catch_up(struct plan *p, struct target *t, int64_t revision, int64_t compacted,
     buffer_free(&hi);
     sort_items(p);
     p->report->before = (t4_moment){.revision = revision};
-    status = engine_status(status, error);
+    status = plan_engine_status(status, error);
+    return status == T4_OK ? check_size(p, error) : status;
+}
+
+static t4_status
+gather(struct plan *p, struct target *t, int64_t revision, int64_t compacted,
+       struct error *error)
+{
+    size_t planned = p->items.len;
+    t4_status status = p->gather(p, t, revision, compacted, error);
+
+    if (planned > 0 && p->items.len > planned)
+        sort_items(p);
     return status == T4_OK ? check_size(p, error) : status;
 }
 
@@ -694,7 +707,7 @@ move_base(struct plan *p, struct target *t, int64_t revision, struct error *erro
     t4_status status = mvcc_get(&t->reader, slice_str("s" MERGES_KEY), STAMP_NEWEST, &v);
     bool exists = status == T4_OK && !(v.flags & VERSION_TOMBSTONE);
 
-    if (engine_status(status, error) != T4_OK)
+    if (plan_engine_status(status, error) != T4_OK)
         return status;
     buffer_clear(&p->record);
     p->is_outdated =
@@ -752,6 +765,8 @@ admit(struct node_request *r, struct evaluation *e)
         p->report->target_revision = revision;
     if (restores_range(p) && !p->triggers.is_probing)
         status = catch_up(p, &t, revision, compacted, &p->failure);
+    else if (p->gather != NULL && !p->triggers.is_probing)
+        status = gather(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
     if (status == T4_OK && !p->triggers.is_probing)
@@ -821,14 +836,15 @@ submit_once(struct plan *p, struct buffer *response, struct error *error)
     const struct item *item = items(p, &n);
     const struct t4_slice *expired = slices_in(&p->expiry.keys, &n_expired);
     struct compare *compare = mem_zalloc((n + n_expired + 1) * sizeof *compare);
+    bool reads_range = restores_range(p) || p->gather != NULL;
     t4_status status;
 
     for (size_t i = 0; i < n; i++)
         compare[i].key = item[i].wanted.key;
     for (size_t i = 0; i < n_expired; i++)
         compare[n++].key = expired[i];
-    compare[n].key = restores_range(p) ? q->key : slice_of("", 1);
-    compare[n].range_end = restores_range(p) ? q->range_end : slice_of("\0", 2);
+    compare[n].key = reads_range ? q->key : slice_of("", 1);
+    compare[n].range_end = reads_range ? q->range_end : slice_of("\0", 2);
     *r = plan_request(p);
     r->txn = (struct txn_request){.compare = compare, .n_compare = (uint32_t)n + 1};
     r->dry_run = q->dry_run;
@@ -920,6 +936,13 @@ transact(struct plan *p, struct error *error)
     return status;
 }
 
+/* steps.c reviews all steps together.  An apply brings a client's own values, as a put does. */
+static bool
+is_reviewed(const struct plan *p)
+{
+    return p->step == NULL && p->request->op != TRAVEL_APPLY;
+}
+
 /* Reviews what the last comparison would write, and notes the order that the formats want. */
 static t4_status
 review(struct plan *p, const struct past_database *target, struct error *error)
@@ -989,7 +1012,7 @@ apply_through_node(struct plan *p, struct plan_access *a, const char *name,
             error_set(error, T4_E_BUSY, "the branch %s was replaced meanwhile", name);
     if (status == T4_OK)
         revival_renew(p->revival, p->context, p->node);
-    if (status == T4_OK && p->step == NULL && !p->request->dry_run)
+    if (status == T4_OK && is_reviewed(p) && !p->request->dry_run)
         status = rehearse_objects(p, target, error);
     if (status == T4_OK)
         status = transact(p, error);
@@ -1170,14 +1193,15 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
         status = check_absent_caller(p, error);
     if (status != T4_OK)
         return status;
-    if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||
+    if (!p->request->dry_run || p->gather != NULL ||
+        (c->node != NULL && travel_is_own(c, target->store)) ||
         (status = preview(p, access, target, error)) == T4_DONE) {
         plan_hold(p, 2); /* it is encoded as a transaction */
         status = apply_through_node(p, access, name, target, error);
     }
     if (p->step == NULL)
         plan_end_access(&own, p->revival, p->report);
-    if (status == T4_OK && p->step == NULL && p->request->dry_run)
+    if (status == T4_OK && is_reviewed(p) && p->request->dry_run)
         status = review(p, target, error);
     if (status == T4_OK)
         complete_report(p);

@@ -1,5 +1,5 @@
 /*
- * plan_int.h - what plan.c, expiry.c, parts.c, review.c, steps.c, stored.c and triggers.c share.
+ * plan_int.h - what plan.c, apply.c, expiry.c, parts.c, review.c, steps.c, stored.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -155,6 +155,8 @@ void plan_end_access(struct plan_access *a, struct revival *revival, t4_report *
 struct item *plan_find(const struct plan *p, struct t4_slice key);
 /* Charges the caller for the plan, with that many copies of its values. */
 void plan_hold(struct plan *p, unsigned copies);
+/* Explains a failure of the engine.  NOTFOUND becomes OK. */
+t4_status plan_engine_status(t4_status status, struct error *error);
 /* A view ignores the stamp. */
 t4_status plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
                     struct error *error);

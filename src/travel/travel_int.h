@@ -48,6 +48,9 @@ t4_status travel_find_marks(const struct travel_context *c, struct travel_reques
 /* undo.c */
 travel_fn travel_undo;
 
+/* apply.c */
+travel_fn travel_apply;
+
 /* revisions.c.  travel_origins() completes the report of another operation. */
 travel_fn travel_revisions, travel_activity, travel_origins;
 
@@ -66,6 +69,7 @@ travel_fn travel_read, travel_history, travel_diff, travel_merge, travel_restore
 struct plan;
 struct plan_step;
 struct revival;
+struct target;
 
 /* objects.c */
 travel_fn travel_restore_objects;
@@ -374,6 +378,13 @@ typedef t4_status plan_revise_fn(struct plan *p, struct t4_slice note, const t4_
                                  t4_kv *wanted, const t4_kv **conflict,
                                  struct error *error);
 
+/*
+ * [commit role] Adds the keys that differ in the target now, in order, unless they are planned
+ * already.  It runs before each comparison that is not a probe.
+ */
+typedef t4_status plan_gather_fn(struct plan *p, struct target *t, int64_t revision,
+                                 int64_t compacted, struct error *error);
+
 /* The oldest and the newest revision that an undo reverses, and that a merge wrote.  0: none. */
 struct undone_merges {
     int64_t first, last;
@@ -426,6 +437,7 @@ struct plan {
         bool is_cut;    /* the target has such triggers, and `keys` is incomplete */
         bool is_unsure; /* the probes may have missed a write */
     } expiry;
+    plan_gather_fn *gather;       /* for a plan that begins empty; may be NULL */
     plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */
     struct undone_merges undone_merges;

@@ -176,6 +176,9 @@ plan_cannot_tell(const struct travel_request *q, struct error *error)
     error_set(error, T4_E_REFUSED,
               "cannot tell which keys of this %s were written by triggers",
               q->op == TRAVEL_UNDO ? "revision" : travel_operations[q->op].origin);
+    if (q->op == TRAVEL_APPLY)
+        return error_hint(
+            error, "nothing was written; leave out the keys that triggers maintain");
     return error_hint(error, "nothing was written; name the keys with --prefix%s",
                       q->op == TRAVEL_MERGE ? "" : " or --only");
 }

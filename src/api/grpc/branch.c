@@ -33,7 +33,8 @@ branch_decode(const struct method *method, struct t4_slice bytes, struct arena *
     if (has_unknown_field(method->type, bytes))
         return &m->base;
     ASSERT(arena->owned == NULL);
-    m->request = arena->owned = travel_request_decode(method->travel_op, bytes);
+    m->request = arena->owned =
+        travel_request_decode(method->travel_op, slice_of(m->bytes, m->length));
     return m->request != NULL ? &m->base : NULL;
 }
 

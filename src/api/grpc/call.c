@@ -25,6 +25,7 @@
 #include "base/memory.h"
 #include "base/prefetch.h"
 #include "base/trace/trace.h"
+#include "format/travel/content.h"
 
 #define SPARE_MAX 512u /* calls kept per queue for the next burst */
 /*
@@ -498,6 +499,8 @@ take_message(struct call *c, ProtobufCMessage **message)
         return false;
     }
     length = c->payload->data.raw.slice_buffer.length;
+    if (length > limit && c->method->travel_op == TRAVEL_APPLY)
+        limit = CONTENT_REQUEST_MAX;
     if (length > limit) {
         c->queue->transport->free_message(c->payload);
         call_refuse_formatted(c, GRPC_STATUS_RESOURCE_EXHAUSTED,

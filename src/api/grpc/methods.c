@@ -113,6 +113,7 @@ const struct method methods[] = {
     BRANCH("/t4.v1.Branch/Verify", VERIFY, verify),
     BRANCH("/t4.v1.Branch/Collect", COLLECT, collect),
     BRANCH("/t4.v1.Branch/Undo", UNDO, undo),
+    BRANCH("/t4.v1.Branch/Apply", APPLY, apply),
     BRANCH("/t4.v1.Branch/Unmark", UNMARK, unmark),
     BRANCH("/t4.v1.Branch/Forget", FORGET, forget),
     BRANCH("/t4.v1.Branch/Forgotten", FORGOTTEN, forgotten),

@@ -18,6 +18,7 @@
 #include "base/hash.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "format/travel/content.h"
 
 /*
  * The core refuses larger messages with its own text.  Smaller oversized ones reach us
@@ -217,6 +218,8 @@ create_own(const struct grpc_api *api, uint32_t max_request_bytes)
 
     return h2_server_create(&(struct h2_options){
         .max_message_bytes = max_request_bytes + RECEIVE_OVERHEAD,
+        .large_path = "/t4.v1.Branch/Apply",
+        .large_message_bytes = CONTENT_REQUEST_MAX,
         .max_streams = streams_of_connection(o),
         .memory_bytes = o->set.memory_bytes,
         .keepalive_min_ms = o->set.keepalive_min_time_ns / MILLISECOND,

@@ -98,6 +98,8 @@ extern const struct transport h2_transport;
 
 struct h2_options {
     uint32_t max_message_bytes;
+    const char *large_path; /* a method with its own limit; may be NULL */
+    uint32_t large_message_bytes;
     uint32_t max_streams;  /* per connection */
     uint64_t memory_bytes; /* half for incoming requests, half for connection state */
     /* Its USAGE_REQUEST_MEMORY is that first half.  NULL: the server has its own accounts. */

@@ -533,6 +533,7 @@ struct route {
     size_t length;
     bool unary; /* the call is dispatched with its only message */
     bool is_write;
+    bool is_large;
 };
 
 /* [const after start], except for the atomic members. */

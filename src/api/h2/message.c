@@ -151,7 +151,17 @@ message_free(grpc_byte_buffer *b)
 
 /* --- one message --------------------------------------------------------------- */
 
-/* Decompresses c->part into c->ready, or refuses the call. */
+static uint32_t
+limit_of(const struct grpc_call *c)
+{
+    const struct grpc_server *s = c->loop->server;
+
+    return c->route != ROUTES_MAX && s->routes[c->route].is_large
+               ? s->options.large_message_bytes
+               : s->options.max_message_bytes;
+}
+
+/* Decompresses c->part into c->ready, or refuses the call.  The usual limit always applies. */
 static void
 decompress(struct grpc_call *c)
 {
@@ -185,7 +195,7 @@ static bool
 begin(struct grpc_call *c)
 {
     uint32_t length = get_u32be(c->in_prefix + 1);
-    uint32_t limit = c->loop->server->options.max_message_bytes;
+    uint32_t limit = limit_of(c);
     char text[80];
 
     if (length > limit) {

@@ -76,6 +76,8 @@ register_method(grpc_server *s, const char *path, const char *host,
     r->length = strlen(path);
     r->unary = payload == GRPC_SRM_PAYLOAD_READ_INITIAL_BYTE_BUFFER;
     r->is_write = s->options.is_write != NULL && s->options.is_write(path);
+    r->is_large =
+        s->options.large_path != NULL && strcmp(path, s->options.large_path) == 0;
     return r;
 }
 

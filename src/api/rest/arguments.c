@@ -196,6 +196,12 @@ read_body(struct rest_call *c)
     struct t4_slice text = c->http->body;
     json_t *body;
 
+    if (c->route->takes_document) {
+        c->document = text;
+        c->has_document_type =
+            says_json || (type != NULL && strcasestr(type, "yaml") != NULL);
+        return true;
+    }
     if (text.len == 0 && c->route->needs_body)
         return rest_fail(c, PROBLEM_INVALID, "the body is empty; send a JSON object");
     body = is_raw || text.len == 0 ? json_object() : parse_body(c, text);

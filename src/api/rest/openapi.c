@@ -191,6 +191,12 @@ describe_request(struct side side, json_t *operation, const struct rest_route *r
     }
     EACH_FIELD (w, inputs.headers)
         add_parameter(side, operation, "header", w.field, false);
+    if (r->takes_document) {
+        body = rest_object(operation, "requestBody");
+        rest_set_bool(body, "required", true);
+        rest_set_text(add_content(body, MEDIA_JSON), "type", "object");
+        rest_set_text(add_content(body, "application/yaml"), "type", "object");
+    }
     if (r->body == NULL)
         return;
     body = rest_object(operation, "requestBody");

@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "base/trace/trace.h"
 #include "base/usage/usage.h"
+#include "format/travel/content.h"
 
 #define BODY_OVERHEAD_BYTES (1u << 20)
 #define KEEPALIVE_BODY_BYTES 256u
@@ -393,6 +394,17 @@ refuse(struct http_request *r, unsigned status, const char *message)
     json_decref(c.out);
 }
 
+static void
+mount(struct rest *rest, const char *prefix, size_t max_body)
+{
+    http_mount(rest->options.http, &(struct http_mount){.prefix = prefix,
+                                                        .max_body = max_body,
+                                                        .handle = handle,
+                                                        .refuse = refuse,
+                                                        .is_for_server = is_for_server,
+                                                        .arg = rest});
+}
+
 struct rest *
 rest_start(const struct rest_options *o)
 {
@@ -409,12 +421,8 @@ rest_start(const struct rest_options *o)
                     TRAVELLING_MAX);
     rest->watch_thread = workers_new("t4-rest-watch", 1);
     rest->operations = operations_new();
-    http_mount(o->http, &(struct http_mount){.prefix = REST_ROOT,
-                                             .max_body = max_body,
-                                             .handle = handle,
-                                             .refuse = refuse,
-                                             .is_for_server = is_for_server,
-                                             .arg = rest});
+    mount(rest, REST_ROOT REST_APPLY_PATH, CONTENT_TEXT_MAX); /* the first match wins */
+    mount(rest, REST_ROOT, max_body);
     return rest;
 }
 

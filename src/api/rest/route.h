@@ -22,6 +22,7 @@
 #include "service/predefined.h"
 
 #define REST_ROOT "/t4/v1"
+#define REST_APPLY_PATH "/keys:apply" /* takes a larger body than all others */
 
 enum rest_problem {
     PROBLEM_NONE,
@@ -63,6 +64,8 @@ struct rest_route {
     const struct rest_field *body;
     /* A body that is not application/json becomes this member of `body`. */
     const char *raw_body;
+    bool
+        takes_document; /* instead of `body`: any YAML or JSON, for the handler to parse */
     bool
         needs_body; /* although every member is optional: an empty one is surely a mistake */
     const struct rest_field *response; /* NULL, without `media`: 204 */
@@ -116,7 +119,9 @@ struct rest_call {
     bool dry_run, object_durable;
     bool has_written; /* so the response must not be refused any more */
     struct t4_slice idempotency_key;
-    struct rest_view view; /* see rest_read_view() */
+    struct t4_slice document; /* the body of a route that takes one */
+    bool has_document_type;   /* its Content-Type says YAML or JSON */
+    struct rest_view view;    /* see rest_read_view() */
 
     json_t *out;      /* the response as a plain object; after a failure, the problem */
     unsigned status;  /* set it to choose the route's other_status */

@@ -14,6 +14,7 @@ enum field_kind {
     NUMBER,  /* 64 bits */
     FLAG,    /* bool */
     BYTES,   /* struct t4_slice */
+    ENCODED, /* struct t4_slice: a message, which is not copied */
     TEXT,    /* const char * */
     INLINE,  /* a struct */
     POINTER, /* to a struct, or NULL */
@@ -114,7 +115,9 @@ MESSAGE(request,
     FIELD(PB_FORK_REQUEST_TWO_STEP, FLAG, is_two_step),
     FIELD(PB_FORK_REQUEST_NEEDS_ENDPOINT, FLAG, needs_endpoint),
     FIELD(PB_FORK_REQUEST_LEASES, NUMBER, leases),
-    FIELD(PB_SET_REQUEST_NEVER_EXPIRES, FLAG, never_expires));
+    FIELD(PB_SET_REQUEST_NEVER_EXPIRES, FLAG, never_expires),
+    FIELD(PB_APPLY_REQUEST_CONTENT, ENCODED, content),
+    FIELD(PB_APPLY_REQUEST_PRUNE, FLAG, prune));
 #undef STRUCT
 
 #define STRUCT t4_kv
@@ -489,6 +492,7 @@ encode(struct buffer *out, const struct message *type, const void *s)
         switch (f->kind) {
         case NUMBER: encode_number(out, f, *(const uint64_t *)member); break;
         case FLAG: encode_number(out, f, *(const bool *)member); break;
+        case ENCODED:
         case BYTES: encode_bytes(out, f, *(const struct t4_slice *)member); break;
         case TEXT:
             if (load_pointer(member) != NULL)
@@ -555,6 +559,11 @@ decode_field(struct owned *o, const struct field *f, const struct wire_field *w,
     case NUMBER: *(uint64_t *)member = w->v; return true;
     case FLAG: *(bool *)member = w->v != 0; return true;
     case BYTES: *(struct t4_slice *)member = owned_copy(o, w->bytes); return true;
+    case ENCODED: /* a second one would have to be merged with the first */
+        if (((struct t4_slice *)member)->len > 0)
+            return false;
+        *(struct t4_slice *)member = w->bytes;
+        return true;
     case TEXT:
         if (w->bytes.len == 0 && load_pointer(member) == NULL)
             return true; /* as if it were missing */

@@ -26,6 +26,8 @@ const struct travel_operation travel_operations[] = {
         .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_FILTERS},
     [TRAVEL_MERGE] = {"Merge", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .origin = "merge",
         .takes = CHANGES_KEYS | WITH_IF_REVISION | WITH_STORE},
+    [TRAVEL_APPLY] = {"Apply", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "apply",
+        .takes = CHANGES_KEYS | WITH_IF_REVISION},
     [TRAVEL_MARK] = {"Mark", LANE_CHANGES, OPEN_TO_USERS, .writes = true},
     [TRAVEL_UNMARK] = {"Unmark", LANE_CHANGES, OPEN_TO_USERS, .writes = true},
     [TRAVEL_FORK] = {"Fork", LANE_CHANGES, OPEN_TO_ROOT, .writes = true},

@@ -40,6 +40,7 @@ enum travel_op {
     TRAVEL_FORGET,    /* the history before `at` */
     TRAVEL_FORGOTTEN, /* what still holds that history */
     TRAVEL_SET,       /* a branch's expiry */
+    TRAVEL_APPLY,     /* makes a range match `content` */
 };
 
 /* A server has a queue for each, so that none of them holds up another. */
@@ -110,7 +111,7 @@ struct travel_request {
         bool no_dependents; /* RESTORE: only list what a deletion took with it */
     } change;               /* RESTORE, UNDO, MERGE */
 
-    /* RESTORE, MERGE: write nothing if that would replace a change after this revision. */
+    /* RESTORE, MERGE, APPLY: write nothing if that would replace a change after this revision. */
     int64_t if_revision;
     size_t n_keys, n_ours, n_theirs, n_revisions;
     const struct t4_slice *keys;          /* RESTORE, UNDO: instead of a range */
@@ -132,6 +133,8 @@ struct travel_request {
     const struct t4_slice *listen, *certificate_names; /* FORK */
     bool needs_endpoint, is_outside, is_two_step;      /* FORK */
     bool never_expires;                                /* SET */
+    struct t4_slice content;                           /* APPLY: see content.h */
+    bool prune;                                        /* APPLY */
 };
 
 /* What each branch in a report really is. */
@@ -258,7 +261,7 @@ const char *travel_text(t4_report *r, const char *text);
 
 void travel_request_encode(struct buffer *out, const struct travel_request *q);
 void travel_report_encode(struct buffer *out, const t4_report *r);
-/* Both copy what they need; free the result with owned_free().  NULL: malformed. */
+/* Both copy all but a request's `content`.  Free the result with owned_free().  NULL: malformed. */
 struct travel_request *travel_request_decode(enum travel_op op, struct t4_slice message);
 t4_report *travel_report_decode(struct t4_slice message);
 
