@@ -43,6 +43,7 @@ class Book:
         self.undone = set()  # by a restore in place
         self.meaning = {}
         self.revisions_may_recur = False  # in this one alone
+        self.forgotten = set()  # no copy remembers these, so their revisions may recur
         self.cluster_id = None  # of its last acknowledgement
         self.has_leader = True  # a server accepted a write at the last check
 
@@ -120,8 +121,11 @@ class Ledger:
             earlier.is_stored |= is_stored
             earlier.disks |= {m.disk for m in machine.site.running()}
             earlier.forgotten_by = frozenset()
-        if book.meaning.setdefault(revision, key) != key and not self.revisions_may_recur and not book.revisions_may_recur:
-            raise Violation(f"3: the revision {revision} of '{database}' means both {book.meaning[revision]} and {key}")
+        if (former := book.meaning.setdefault(revision, key)) != key:
+            both = f"the revision {revision} of '{database}' means both {former} and {key}"
+            if not (self.revisions_may_recur or book.revisions_may_recur or former in book.forgotten):
+                raise Violation("3: " + both)
+            self.world.say("  excused: " + both)
         if machine.store not in self.doomed:
             if book.promised - state:
                 raise Violation(f"2: {machine.name} accepts writes to '{database}' without {sorted(book.promised - state)}")

@@ -119,15 +119,21 @@ def elects_by_lock(d: "Drill", database: str) -> bool:
     return d.world.setup.shape == "lock" or d.world.setup.shape == "majority" and database != ""
 
 
-def note_bad_disk(d: "Drill", machine: Machine, database: str) -> None:
-    """With elections by the lock, a write is lost only if most disks have forgotten it, or all that had it (I4)."""
+def note_forgotten(d: "Drill", machine: Machine, database: str) -> list:
+    """Returns the writes that no copy remembers any more. Nothing can show that their revisions were used (I10)."""
     book, present = d.ledger.books[database], {m.disk for m in machine.site.machines}
     at_risk = [write for write in book.writes.values() if not write.is_stored and any(disk.machine.site is machine.site for disk in write.disks)]
     for write in at_risk:
         write.forgotten_by |= {machine.disk}
     gone = [write for write in at_risk if machine.disk in write.disks and not write.disks & present - write.forgotten_by]
+    book.forgotten |= {write.key for write in gone}
+    return gone
+
+
+def note_bad_disk(d: "Drill", machine: Machine, database: str) -> None:
+    """With elections by the lock, a write is lost only if most disks have forgotten it, or all that had it (I4)."""
+    gone, present = note_forgotten(d, machine, database), {m.disk for m in machine.site.machines}
     d.ledger.excuse("several bad disks", lambda write: write in gone or len(write.forgotten_by & present) > 1, database)
-    book.revisions_may_recur |= bool(gone)
 
 
 @operation
@@ -135,12 +141,13 @@ def roll_back_disk(d: "Drill") -> None:
     machine = d.rng.choice(a_site(d, d.world.primary).machines)
     roll_back(d, machine)
     others = {m.disk for m in machine.site.running() if m.disk.served}  # an empty disk cannot show the loss (I4)
-    for name, book in d.ledger.books.items() if d.world.setup.shape != "single" else ():
+    for name in d.ledger.books if d.world.setup.shape != "single" else ():
         if elects_by_lock(d, name):
             note_bad_disk(d, machine, name)
-        elif len(others) < 2:
+            continue
+        note_forgotten(d, machine, name)
+        if len(others) < 2:
             d.ledger.excuse("a disk that is old without a sign of it", lambda write: not write.is_stored, name)
-            book.revisions_may_recur = True
         else:  # new disks may have served only a branch
             d.ledger.excuse("an old disk beside disks that never had them", lambda write: not write.is_stored and not write.disks & others, name)
     note_lost_disks(d, machine.site)  # it may fit a store that was set back, and lead first (I16)

@@ -254,13 +254,12 @@ damaged_disk_alone(uint64_t seed)
     node_start(i);
     expect_no_writes(40 * SEC);
     node_start(other(i));
-    if (seed % 2 == 0) /* the third stays silent, and one intact log is enough */
-        expect_write_within(18 * SEC);
+    if (seed % 2 == 0) /* the third stays silent, and the second disk may be old */
+        expect_no_writes(40 * SEC);
     finish();
     if (S.lost != 0)
         sim_fail("%lu committed entries were given up", S.lost);
-    if (seed % 2 != 0)
-        expect_no_jump();
+    expect_no_jump();
 }
 
 /* A lone winner must not keep the lock from a majority that it cannot reach. */

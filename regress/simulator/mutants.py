@@ -75,7 +75,7 @@ MUTANTS = {
     "a-heartbeat-is-the-question": ("compare.c", "m->matched && m->index >= from", "m->matched"),
     "do-not-wait": ("compare.c", "c->now - c->compare.since >= wait", "has_enough && source == CLUSTER_MAX"),
     "go-on-without-a-jump": ("compare.c", "is_awaited || !has_whole_log", "false"),
-    "go-on-with-a-damaged-log": ("compare.c", "c->o.lost_entries && !has_whole_log", "false"),
+    "go-on-with-a-damaged-log": ("compare.c", "has_lost && is_awaited", "has_lost && is_awaited && false"),
     "one-log-is-enough": ("compare.c", "2 * logs > cluster_set_count(&c->set)", "logs > 0"),
     "half-of-the-logs-are-enough": ("compare.c", "2 * logs >", "2 * logs >="),
     "a-new-disk-is-a-log": ("compare.c", "cluster_same_directory(listed, inc)", "(listed && inc)"),

@@ -115,10 +115,10 @@ def main():
         client.compact(compacted, physical=True)  # this flushes everything to the engine
         before = collect(etcdclient, client, compacted, newest)
         TAP.equal(storetest.metric(server, "t4_watch_scans_total"), 0, "the log holds the whole history")
-        events = [etcdclient.api.WatchResponse().events.add() for _ in before["a key that is deleted and put at once"]]
-        for event, encoded in zip(events, before["a key that is deleted and put at once"], strict=True):
+        events_of_z = [etcdclient.api.WatchResponse().events.add() for _ in before["a key that is deleted and put at once"]]
+        for event, encoded in zip(events_of_z, before["a key that is deleted and put at once"], strict=True):
             event.ParseFromString(encoded)
-        TAP.equal([(e.type == e.DELETE, e.kv.value, e.prev_kv.value) for e in events],
+        TAP.equal([(e.type == e.DELETE, e.kv.value, e.prev_kv.value) for e in events_of_z],
                   [(False, b"old", b""), (True, b"", b"old"), (False, b"new", b"")],
                   "a transaction that deletes a key and puts it again has both events, as in etcd")
         client.close()
@@ -143,6 +143,16 @@ def main():
         response = stream.next()
         TAP.ok(response.canceled and response.compact_revision == compacted,
                "below the compacted revision it is canceled", response)
+        stream.end()
+        recreated = events_of_z[1].kv.mod_revision
+        client.compact(recreated, physical=True)
+        client.close()
+        server.stop()
+        client = etcdclient.Client(server.start().address)
+        stream = client.watch_stream()
+        stream.created(b"z", start_revision=recreated)
+        TAP.equal(([(e.type == e.DELETE, e.kv.value) for e in stream.next().events[:2]], storetest.metric(server, "t4_watch_scans_total") > 0),
+                  ([(True, b""), (False, b"new")], True), "a key that was deleted and put in the compacted revision has both events")
         stream.end()
         client.close()
         TAP.equal(server.stop(), 0, "clean stop")

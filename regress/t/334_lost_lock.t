@@ -194,6 +194,9 @@ def patient_cluster(cluster, others):
         old = [wait_for("a follower", lambda: next((server for server in cluster.running() if not server.leads()), None))]
         kill_together([server for server in cluster.running() if server not in old])
         wait_for("the loss of its leader", lambda: not old[0].is_ready())
+    elif others == "a follower whose leader is cut off from the store":
+        leader, *old = cluster.start(2)
+        leader.store.control("hold any *")
     new = cluster.add()
     new.environment["T4TEST_NEW_PREFIX"] = "0"
     if not old:
@@ -338,7 +341,8 @@ def outage(cluster):
     write.result()
 
 
-CASES = [*((patient_cluster, others) for others in ("a leader", "a voter without a majority", "nobody")),
+CASES = [*((patient_cluster, others) for others in ("a leader", "a voter without a majority", "nobody",
+                                                    "a follower whose leader is cut off from the store")),
          (restored_prefix, "running"), (restored_prefix, "stopped"), (unfinished_repair,), (member_awaits_repair,),
          *((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),

@@ -225,6 +225,20 @@ def all_disks_damaged(cluster):
     tap.ok(revision(cluster.settle()[0]) > seen + JUMP, "if every disk is damaged, the revisions jump")
 
 
+def damaged_beside_old(cluster):
+    a, b, c = cluster.settle()
+    expected = write_past_snapshot(cluster, b"intact on one disk", a)
+    crash(a, b, c)
+    set_back(a)
+    flip_bit(b, b"intact on one disk")
+    before = [len(server.log()) for server in (a, b)]
+    for server in (a, b):
+        start(server, "--member-wait=1s")
+    said = wait_for("their decision", lambda: re.search(ALONE + "|cannot serve.*t4 recover --alone", a.log()[before[0]:] + b.log()[before[1]:]))
+    start(c)
+    tap.ok(all(keys(server) == expected for server in cluster.settle()), "a damaged log and an old one do not overrule the third", said)
+
+
 def damaged_survivor(cluster):
     def survivor_of(value):
         a, b, c = cluster.settle()
@@ -239,8 +253,8 @@ def damaged_survivor(cluster):
     a, b, c, expected = survivor_of(b"on two disks")
     tap.ok(not b.is_ready(), "a server that has lost entries says so, and names t4 recover", b.log_tail())
     start(a)
-    tap.equal(keys(b), expected, "one intact member then brings the acknowledged write back")
     start(c)
+    tap.equal(keys(b), expected, "the intact members then bring the acknowledged write back")
     a, b, c, expected = survivor_of(b"given up")
     done = let_alone(b)
     del expected[b"given up"]
@@ -267,6 +281,6 @@ def moved_directory(cluster):
 with Cluster("--upload-max-age=1h", "--member-wait=forever", "--leadership-lease=1s", "--election-timeout=2000") as three:
     three.start(3)
     for part in (old_disk_starts_first, damaged_disk_wins, follower_checks_leader, latecomers,
-                 latecomer_after_restore, all_disks_damaged, damaged_survivor, moved_directory):
+                 latecomer_after_restore, all_disks_damaged, damaged_beside_old, damaged_survivor, moved_directory):
         part(three)
 tap.done()

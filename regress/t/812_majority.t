@@ -194,6 +194,34 @@ def all_set_back(cluster):
     tap.ok(has_all(cluster.servers[0]), "voters on old disks serve nothing older than the store")
     tap.ok(write(cluster.servers[0]) > stored + JUMP, "they jump the revisions, because later writes may be lost")
 
+    stored = set_all_back(cluster)
+    key, = (key for key, revision in acknowledged.items() if revision == stored)
+    start(*cluster.servers)
+    wait_for("the fetch", lambda: any(key in path.read_bytes() for server in cluster.servers for path in Path(server.data_dir).glob("wal/*.wal")))
+    t4test.kill_together(cluster.servers)
+    start(*cluster.servers)
+    tap.ok(write(cluster.servers[0]) > stored + JUMP, "they also jump if they crash after fetching the store's writes")
+    settle(cluster)
+    wait_for("the end of the debt", lambda: not any(Path(server.data_dir, "log-behind").exists() for server in cluster.servers))
+
+    jumped = []
+    for server in cluster.servers:
+        snapshot(server)
+        server.options = [word.replace("--member-wait=forever", "--member-wait=1s") for word in server.options]
+    with cluster.store_outage():
+        for _ in range(2):
+            t4test.kill_together(cluster.running())
+            for server in cluster.servers:
+                set_back(server)
+                shutil.copytree(server.data_dir, server.data_dir + ".old")
+            start(*cluster.servers[:2])
+            jumped.append(retry(cluster.servers[0].client.put, b"never uploaded").header.revision)
+        t4test.kill_together(cluster.servers[:2])
+    tap.ok(min(jumped) > stored + 2 * JUMP and abs(jumped[0] - jumped[1]) > 100, "voters that lose a jump do not jump to the same revisions again", jumped)
+    for server in cluster.servers:
+        set_back(server)
+    start(*cluster.servers)
+
     set_all_back(cluster)
     with cluster.store_outage():
         start(*cluster.servers)

@@ -7,9 +7,12 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include <cmocka.h>
 
+#include "format/era.h"
 #include "format/jump.h"
 
 #define COUNT(a) (sizeof(a) / sizeof *(a))
@@ -43,6 +46,16 @@ static const int64_t forks[] = {1, 1000000, GAP + 7, POWER(44), POWER(47), POWER
 #define WRAP_MS                                                                          \
     (UINT64_C(1600) * (16 * GAP / 1000)) /* in 2025; the spread begins anew here */
 static const uint64_t clocks[] = {0, YEAR(2026), YEAR(2030), YEAR(2100)};
+
+/* After a lost tail, in an era whose id has this value in every byte. */
+static int64_t
+in_era(int64_t revision, uint8_t id)
+{
+    struct new_era era = {.cause = ERA_ALONE};
+
+    memset(era.id, id, sizeof era.id);
+    return jump_into_era(revision, &era);
+}
 
 /* The revision at which a database serves again, as its writers compute it. */
 static int64_t
@@ -90,10 +103,14 @@ the_spread_keeps_the_order(void **state)
     (void)state;
     for (size_t a = 0; a < COUNT(sides); a++)
         for (size_t b = a + 1; b < COUNT(sides); b++)
-            if (sides[a].rank < sides[b].rank && sides[b].rank < BY_CLOCK)
+            if (sides[a].rank < sides[b].rank && sides[b].rank < BY_CLOCK) {
+                int64_t lower = continued(&sides[a], POWER(47), WRAP_MS - 1);
+
+                if (sides[a].jump.cause == JUMP_LOST_TAIL)
+                    lower = in_era(lower, 0xff);
                 assert_true(
-                    jump_lies_between(continued(&sides[a], POWER(47), WRAP_MS - 1),
-                                      continued(&sides[b], POWER(47), WRAP_MS)));
+                    jump_lies_between(lower, continued(&sides[b], POWER(47), WRAP_MS)));
+            }
 }
 
 static void
@@ -112,11 +129,26 @@ the_same_cause_does_not_collide(void **state)
     }
 }
 
+static void
+two_lost_tails_do_not_collide(void **)
+{
+    struct new_era undrop = {.cause = ERA_UNDROP, .id = {1, 2, 3, 4, 5, 6, 7, 8}};
+
+    for (int id = 1; id <= UINT8_MAX; id++)
+        assert_true(llabs(in_era(5, (uint8_t)id) - in_era(5, (uint8_t)(id - 1))) >
+                    1000000);
+    assert_int_equal(in_era(5, 0xff), 5 + POWER(34) - 1);
+    assert_int_equal(in_era(INT64_MAX - 1, 0xff), INT64_MAX);
+    assert_int_equal(jump_into_era(5, &undrop), 5); /* the clock orders it */
+}
+
+/* Each with the largest spread. */
 static int64_t
 after_lost_tails(int64_t revision, int n)
 {
     while (n-- > 0)
-        revision = jump_revision((struct jump){JUMP_LOST_TAIL, .known = revision});
+        revision =
+            in_era(jump_revision((struct jump){JUMP_LOST_TAIL, .known = revision}), 0xff);
     return revision;
 }
 
@@ -130,11 +162,13 @@ the_other_side_has_room_to_jump(void **state)
     struct jump reseed = {JUMP_RESEED, .known = 5};
 
     (void)state;
-    assert_true(jump_lies_between(after_lost_tails(5, 63), jump_revision(recover)));
+    assert_true(jump_lies_between(after_lost_tails(5, 51), jump_revision(recover)));
     assert_true(jump_lies_between(after_lost_tails(5, 4), jump_revision(reseed)));
-    assert_true(after_lost_tails(jump_revision(recover), 62) < jump_revision(promotion));
+    assert_true(after_lost_tails(in_era(jump_revision(recover), 0xff), 50) <
+                jump_revision(promotion));
     reseed.hidden = 1;
-    assert_true(jump_lies_between(jump_revision(recover), jump_revision(reseed)));
+    assert_true(
+        jump_lies_between(in_era(jump_revision(recover), 0xff), jump_revision(reseed)));
 }
 
 /* Servers of release 0.5.0 recognize a jump by this size, and finish each other's promotions. */
@@ -142,7 +176,7 @@ static void
 the_sizes_stay(void **state)
 {
     (void)state;
-    assert_int_equal(after_lost_tails(5, 1), 5 + GAP + 2);
+    assert_int_equal(continued(&sides[1], 5, 0), 5 + GAP + 2);
     assert_int_equal(jump_promotion_size(false), POWER(44));
     assert_int_equal(jump_promotion_size(true), POWER(43));
     assert_int_equal(jump_revision((struct jump){JUMP_BUMP, .known = 5, .size = 10}), 15);
@@ -189,6 +223,7 @@ main(void)
         cmocka_unit_test(different_causes_do_not_collide),
         cmocka_unit_test(the_spread_keeps_the_order),
         cmocka_unit_test(the_same_cause_does_not_collide),
+        cmocka_unit_test(two_lost_tails_do_not_collide),
         cmocka_unit_test(the_other_side_has_room_to_jump),
         cmocka_unit_test(the_sizes_stay),
         cmocka_unit_test(a_bound_is_passed),

@@ -140,9 +140,8 @@ entry_next(struct byte_reader *r, struct mutation *m)
         m->space != SPACE_ATTACHMENTS)
         r->bad = true;
     if (m->flags > MUTATION_TOMBSTONE &&
-        (m->space != SPACE_KEYS ||
-         ((m->flags & ~MUTATION_BY_TRIGGER) != MUTATION_CREATES &&
-          m->flags != MUTATION_RECREATES)))
+        (m->space != SPACE_KEYS || ((m->flags & ~MUTATION_MARKED) != MUTATION_CREATES &&
+                                    (m->flags & ~MUTATION_MARKED) != MUTATION_RECREATES)))
         r->bad = true;
     if (!(m->flags & MUTATION_TOMBSTONE)) {
         m->value = reader_counted(r);
@@ -172,6 +171,14 @@ change_of(const struct mutation *m)
     return m->flags & MUTATION_RECREATES || m->version > 1 ? CHANGE_NONE : CHANGE_UNKNOWN;
 }
 
+static uint8_t
+version_flags(const struct mutation *m)
+{
+    if (m->flags == (MUTATION_RECREATES | MUTATION_KEEPS_DELETION))
+        return VERSION_RECREATES;
+    return m->flags & MUTATION_TOMBSTONE ? VERSION_TOMBSTONE : 0;
+}
+
 void
 mutation_version(const struct entry *e, const struct mutation *m, uint32_t *sub,
                  struct buffer *ikey, struct version *v)
@@ -183,7 +190,7 @@ mutation_version(const struct entry *e, const struct mutation *m, uint32_t *sub,
     buffer_append_slice(ikey, m->key);
     *v = (struct version){.stamp = user ? (uint64_t)e->revision : e->index,
                           .sub = user ? (*sub)++ : 0,
-                          .flags = m->flags & MUTATION_TOMBSTONE ? VERSION_TOMBSTONE : 0,
+                          .flags = version_flags(m),
                           .change = (uint8_t)change_of(m),
                           .create_revision = m->create_revision,
                           .version = m->version,

@@ -37,8 +37,12 @@
  */
 #define MUTATION_CREATES 2u
 #define MUTATION_RECREATES 4u
-/* With CREATES: only triggers wrote the key.  Needs DATA_FORMAT_TRIGGER_MARKS. */
-#define MUTATION_BY_TRIGGER 8u
+/* This bit needs DATA_FORMAT_TRIGGER_MARKS, and is never alone.  Its meaning depends on the other. */
+#define MUTATION_MARKED 8u
+#define MUTATION_BY_TRIGGER                                                              \
+    MUTATION_MARKED /* with CREATES: only triggers wrote the key */
+#define MUTATION_KEEPS_DELETION                                                          \
+    MUTATION_MARKED /* with RECREATES: its version says so too */
 
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The

@@ -6,27 +6,36 @@
  *
  *   cause        gaps                    leaves room for
  *   lost tail    1, or 65 with voters    writes that were not uploaded; the voters' own jumps
- *   re-seed      5, or 69 with voters    a few lost tails
- *                101 from a standby      a re-seed of its primary
+ *   re-seed      6, or 70 with voters    a few lost tails
+ *                102 from a standby      a re-seed of its primary
  *   promotion    256, or 128             a re-seed or t4 recover, and many lost tails
  *   reused name  128 above the clock     the same, and whatever nothing records any more
  *   lost fleet   640 plus the clock      promotions, reused names, and an earlier restore
  *   copy         the same                the same
  *
- * Two re-seeds, or two promotions, may start from one state.  So these add a *spread* of less than
- * 16 gaps, which fits below the next size.  It is the clock's microseconds, so the later side is
- * above all that the earlier one has written, unless the spread has wrapped around in between.  It is
- * then far below.  Adding the whole clock would outrun the room that the other causes leave.
+ * Two sides may also jump from one state for the same cause, so each adds a *spread*, which fits
+ * below the next size.  After a lost tail it is 34 bits of the new era's id, because both sides may
+ * jump in the same instant.  If each then takes a million writes, they meet in one case of 8,000.
+ *
+ * Re-seeds and promotions add up to 16 gaps of the clock's microseconds instead.  They come one
+ * after the other, and clients move from the first to the second.  A watch from a revision that is
+ * too high waits in silence, so the second must be above the first, which random bits would achieve
+ * only half the time.  It is far below if the spread has wrapped around in between.  Adding the whole
+ * clock would outrun the room that the other causes leave.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "format/jump.h"
+
+#include "format/era.h"
 
 /* A leader refuses writes once this many revisions are not uploaded. */
 #define GAP (INT64_C(1) << 36)
 /* A client that saw the last revision watches from the next, which must be compacted too. */
 #define STEP 2
 #define ONE_JUMP (GAP + STEP)
+#define ERA_SPREAD (GAP / 4)
+#define LARGEST_JUMP (ONE_JUMP + ERA_SPREAD)
 
 #define VOTERS_ROOM (64 * GAP)
 /* More would outrun the room that promotions and restores of backups leave for a re-seed. */
@@ -83,7 +92,7 @@ jump_highest_known(struct jump j)
 {
     uint64_t hidden = j.hidden < HIDDEN_JUMPS_MAX ? j.hidden : HIDDEN_JUMPS_MAX;
 
-    return higher(add(j.known, (int64_t)hidden * (VOTERS_ROOM + ONE_JUMP)), j.above);
+    return higher(add(j.known, (int64_t)hidden * (VOTERS_ROOM + LARGEST_JUMP)), j.above);
 }
 
 int64_t
@@ -99,7 +108,7 @@ jump_revision(struct jump j)
     case JUMP_LOST_TAIL:
     case JUMP_TEMPLATE: return add(known, lost_tail);
     case JUMP_RESEED:
-        return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP + spread(j.now_ms) +
+        return add(known, RESEED_SKIPPED_JUMPS * LARGEST_JUMP + spread(j.now_ms) +
                               (j.was_standby ? STANDBY_ROOM + ONE_JUMP : lost_tail));
     case JUMP_PROMOTION: /* only one standby at a time can be in a switchover */
         return add(add(known, higher(j.size, GAP)),
@@ -111,6 +120,16 @@ jump_revision(struct jump j)
     case JUMP_LOST_FLEET: break;
     }
     return above_all;
+}
+
+int64_t
+jump_into_era(int64_t revision, const struct new_era *era)
+{
+    /* The clock orders the other causes, and a spread from the id would undo that. */
+    if (era->cause != ERA_LOST_TAIL && era->cause != ERA_ALONE &&
+        era->cause != ERA_RECOVERY)
+        return revision;
+    return add(revision, (int64_t)(get_u64be(era->id) % ERA_SPREAD));
 }
 
 /*

@@ -57,7 +57,14 @@ struct jump {
  */
 int64_t jump_revision(struct jump j);
 
-/* The first step of that: the highest revision that `known`, `above` and `hidden` allow. */
+/*
+ * The last step, for a jump that begins an era: sets it apart from another side's jump for the same
+ * cause.  It reads the era's cause and id.  join_encode_reset() calls it.
+ */
+struct new_era;
+int64_t jump_into_era(int64_t revision, const struct new_era *era);
+
+/* The first step of jump_revision(): the highest revision that `known`, `above` and `hidden` allow. */
 int64_t jump_highest_known(struct jump j);
 
 /* The milliseconds since 2025, within bounds even if the clock is wrong. */

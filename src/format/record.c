@@ -5,9 +5,9 @@
  *         endian of ~stamp.  The terminator sorts below an escaped zero and below every
  *         other byte, so a key sorts before its extensions; ~stamp sorts newer versions
  *         first.
- * Value:  u8 flags (1 tombstone) · varint sub · without the flag: varint create_revision ·
- *         varint version · varint lease · value bytes · then always u32 CRC-32C of key and
- *         of everything before it.
+ * Value:  u8 flags (1 tombstone, 2 recreates) · varint sub · unless it is a tombstone:
+ *         varint create_revision · varint version · varint lease · value bytes · then always
+ *         u32 CRC-32C of key and of everything before it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -135,7 +135,7 @@ record_value_decode(struct t4_slice value, struct version *v)
     v->version = (int64_t)reader_varint(&r);
     v->lease = (int64_t)reader_varint(&r);
     v->value = slice_of(r.next, reader_left(&r));
-    return !r.bad && v->flags == 0;
+    return !r.bad && (v->flags & ~VERSION_RECREATES) == 0;
 }
 
 bool

@@ -55,6 +55,14 @@ apply_next_time_ms(struct evaluation *e)
 
 /* --- applying effects ----------------------------------------------------------------------- */
 
+static struct mutation
+as_logged(const struct evaluation *e, struct mutation m)
+{
+    if (e->core->identity.format < DATA_FORMAT_TRIGGER_MARKS)
+        m.flags &= (uint8_t)~MUTATION_MARKED;
+    return m;
+}
+
 static void
 insert_versions(struct evaluation *e, const struct entry *head, const struct mutation *m,
                 size_t count)
@@ -63,9 +71,10 @@ insert_versions(struct evaluation *e, const struct entry *head, const struct mut
     uint32_t sub = 0;
 
     for (size_t i = 0; i < count; i++) {
+        struct mutation logged = as_logged(e, m[i]);
         struct version v;
 
-        mutation_version(head, &m[i], &sub, &ikey, &v);
+        mutation_version(head, &logged, &sub, &ikey, &v);
         mvcc_insert(e->core->mvcc, buffer_slice(&ikey), &v);
     }
     buffer_free(&ikey);
@@ -180,11 +189,11 @@ apply_eras(struct evaluation *e, const struct entry *head)
 }
 
 static void
-add_eras(struct evaluation *e, const struct entry *head)
+add_eras(struct evaluation *e, const struct entry *head, const struct new_era *jump)
 {
     struct era_list eras;
 
-    core_next_eras(e->core, head, publication_now(e->publication).index, &eras);
+    core_next_eras(e->core, head, jump, publication_now(e->publication).index, &eras);
     eras_add_to_entry(&e->entry, &eras);
 }
 
@@ -209,7 +218,7 @@ apply_effects(struct evaluation *e, const struct effects *f)
     if (e->prefixes.n > 0 &&
         (error = etcd_read_error(weigh(e, f, &figures, &n_figures))) != ETCD_OK)
         return error;
-    if (f->jumps) { /* a new generation would send the followers to the store */
+    if (f->jump != NULL) { /* a new generation would send the followers to the store */
         head.kind = ENTRY_RESET;
         head.revision = f->compact_to;
         head.reset = (struct entry_reset){e->core->identity.generation, e->now.index,
@@ -221,12 +230,10 @@ apply_effects(struct evaluation *e, const struct effects *f)
     head.result = e->result;
     entry_encode_head(&e->entry, &head);
     if (has_eras)
-        add_eras(e, &head);
+        add_eras(e, &head, f->jump);
     for (size_t i = 0; i < f->n; i++) {
-        struct mutation m = f->mutation[i];
+        struct mutation m = as_logged(e, f->mutation[i]);
 
-        if (e->core->identity.format < DATA_FORMAT_TRIGGER_MARKS)
-            m.flags &= (uint8_t)~MUTATION_BY_TRIGGER;
         entry_add(&e->entry, &m);
     }
     for (size_t i = 0; i < f->n_extra; i++)
@@ -296,15 +303,19 @@ apply_voters(struct evaluation *e, const struct voters_record *list, bool jumps)
 {
     struct mutation record[] = {{.space = SPACE_SYSTEM, .key = slice_str(VOTERS_KEY)},
                                 {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)}};
-    struct jump jump = {JUMP_LOST_TAIL, .known = e->now.revision};
-    struct effects f = {.extra = record,
-                        .n_extra = jumps ? 2 : 1,
-                        .compact_to = jumps ? jump_revision(jump) : 0,
-                        .jumps = jumps,
-                        .urgent = true};
+    struct effects f = {.extra = record, .n_extra = jumps ? 2 : 1, .urgent = true};
+    struct new_era era = {.cause = ERA_ALONE};
     struct buffer voters = {0}, compacted = {0};
     enum etcd_error error;
 
+    if (jumps) {
+        struct env *env = e->core->options.env;
+
+        env->random(env->state, era.id, sizeof era.id);
+        f.jump = &era;
+        f.compact_to = jump_into_era(
+            jump_revision((struct jump){JUMP_LOST_TAIL, .known = e->now.revision}), &era);
+    }
     voters_encode(&voters, list);
     buffer_append_varint(&compacted, (uint64_t)f.compact_to);
     record[0].value = buffer_slice(&voters);

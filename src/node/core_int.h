@@ -198,6 +198,9 @@ t4_status identity_upgrade(struct core *c, struct error *error);
                                        struct error *error);
 /* True from then until the next function has run, also across restarts. */
 bool identity_has_lost_entries(struct core *c);
+/* Where a voter's log ended when the store had more, or 0.  The note lasts until it has caught up. */
+uint64_t identity_short_end(struct core *c);
+t4_status identity_note_short_end(struct core *c, uint64_t end, struct error *error);
 /* Returns the highest `lost_index` since the directory last caught up, or 0. */
 uint64_t identity_lost_index(struct core *c);
 /* Records that this process has caught up with a leader. A failure costs availability at most. */

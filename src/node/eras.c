@@ -149,8 +149,8 @@ adopts_history(const struct core *c)
 }
 
 void
-core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
-               struct era_list *out)
+core_next_eras(struct core *c, const struct entry *head, const struct new_era *jump,
+               uint64_t committed, struct era_list *out)
 {
     struct new_era era = {out, .after_term = c->eras.list.term,
                           .writer = core_era_writer(c), .slot = c->eras.slot};
@@ -160,8 +160,8 @@ core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
     if (out->n == 0 && head->index == 1)
         eras_found(out, c->identity.cluster_id, c->identity.lineage, head->revision,
                    head->time_ms);
-    else if (head->kind == ENTRY_RESET)
-        era.cause = ERA_ALONE;
+    else if (jump != NULL)
+        era.cause = jump->cause;
     else if (out->n == 0)
         era.cause = ERA_UPGRADE;
     else if (epoch_of(era.slot) > out->epoch)
@@ -169,7 +169,10 @@ core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
     else if (adopts_history(c))
         era.cause = ERA_ADOPTION;
     if (era.cause != 0) {
-        c->options.env->random(c->options.env->state, era.id, sizeof era.id);
+        if (jump != NULL)
+            memcpy(era.id, jump->id, sizeof era.id);
+        else
+            c->options.env->random(c->options.env->state, era.id, sizeof era.id);
         eras_begin_with(&era, head);
     }
     out->term = c->eras.own_term = head->term;

@@ -42,8 +42,11 @@ void core_forget_saved_eras(struct core *c);
 uint64_t core_era_writer(const struct core *c);
 /* [role] True if the entry that is being built must carry the list. */
 bool core_eras_are_due(const struct core *c, const struct entry *head);
-/* [role] Then makes that list.  Give it to core_set_eras() once the entry is certain. */
-void core_next_eras(struct core *c, const struct entry *head, uint64_t committed,
-                    struct era_list *out);
+/*
+ * [role] Then makes that list.  Give it to core_set_eras() once the entry is certain.  `jump` has the
+ * cause and the id of a reset entry's era, and is NULL for any other entry.
+ */
+void core_next_eras(struct core *c, const struct entry *head, const struct new_era *jump,
+                    uint64_t committed, struct era_list *out);
 
 #endif

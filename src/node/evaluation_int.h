@@ -90,9 +90,9 @@ struct effects {
     const struct mutation *mutation, *extra; /* extra: records of space 's' */
     size_t n, n_extra;
     bool new_revision;
-    int64_t compact_to; /* > 0: this is a compaction */
-    bool jumps;         /* and the revision jumps there (I10) */
-    bool urgent;        /* may use the reserve under NOSPACE */
+    int64_t compact_to;         /* > 0: this is a compaction */
+    const struct new_era *jump; /* and the revision jumps there, into this era (I10) */
+    bool urgent;                /* may use the reserve under NOSPACE */
 };
 
 void evaluation_init(struct evaluation *e);

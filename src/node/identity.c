@@ -212,12 +212,49 @@ identity_write(struct core *c, struct error *error)
 
 #define INCOMPLETE_TEXT                                                                  \
     "The log has lost entries, and no leader has restored them yet.\ncommitted "
+#define BEHIND_TEXT                                                                      \
+    "The store had more than the voters' logs, and their revisions must jump.\nended "
+
+/* A file beside the log that ends with an index. */
+struct note {
+    const char *text;
+    uint64_t index;
+};
 
 static void
-incomplete_text(void *lost_index, const struct env_stat *st, struct buffer *out)
+note_text(void *arg, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
-    buffer_printf(out, INCOMPLETE_TEXT "%" PRIu64 "\n", *(const uint64_t *)lost_index);
+    const struct note *n = arg;
+
+    buffer_printf(out, "%s%" PRIu64 "\n", n->text, n->index);
+}
+
+static uint64_t
+noted_index(struct core *c, const char *name, const char *intro)
+{
+    struct buffer text = {0};
+    uint64_t index = 0;
+
+    if (env_read_file(c->options.env, c->data_dir, name, 256, &text,
+                      &(struct error){0}) == T4_OK &&
+        slice_has_prefix(buffer_slice(&text), slice_str(intro))) {
+        buffer_append(&text, "", 1);
+        index = strtoull((const char *)text.data + strlen(intro), NULL, 10);
+    }
+    buffer_free(&text);
+    return index;
+}
+
+/* If a power failure brought the file back, a whole log would count as a bad one. */
+static void
+remove_note(struct core *c, const char *name)
+{
+    struct env *env = c->options.env;
+    char *path = env_path(c->data_dir, name);
+
+    if (env->unlink(env->state, path, NULL) == T4_OK)
+        (void)!env->sync_dir(env->state, c->data_dir, NULL);
+    mem_free(path);
 }
 
 static void
@@ -236,26 +273,29 @@ identity_note_new_log(struct core *c, struct error *error)
 uint64_t
 identity_lost_index(struct core *c)
 {
-    struct buffer text = {0};
-    uint64_t index = 0;
+    return noted_index(c, WAL_INCOMPLETE, INCOMPLETE_TEXT);
+}
 
-    if (env_read_file(c->options.env, c->data_dir, WAL_INCOMPLETE, 256, &text,
-                      &(struct error){0}) == T4_OK &&
-        slice_has_prefix(buffer_slice(&text), slice_str(INCOMPLETE_TEXT))) {
-        buffer_append(&text, "", 1);
-        index = strtoull((const char *)text.data + strlen(INCOMPLETE_TEXT), NULL, 10);
-    }
-    buffer_free(&text);
-    return index;
+uint64_t
+identity_short_end(struct core *c)
+{
+    return noted_index(c, WAL_BEHIND, BEHIND_TEXT);
+}
+
+t4_status
+identity_note_short_end(struct core *c, uint64_t end, struct error *error)
+{
+    return env_replace_file(c->options.env, c->data_dir, WAL_BEHIND, note_text,
+                            &(struct note){BEHIND_TEXT, end}, error);
 }
 
 t4_status
 identity_renew(struct core *c, uint64_t lost_index, struct error *error)
 {
     uint64_t earlier = identity_lost_index(c);
-    t4_status status =
-        env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE, incomplete_text,
-                         earlier > lost_index ? &earlier : &lost_index, error);
+    struct note note = {INCOMPLETE_TEXT, earlier > lost_index ? earlier : lost_index};
+    t4_status status = env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE,
+                                        note_text, &note, error);
 
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",
@@ -279,17 +319,9 @@ identity_has_lost_entries(struct core *c)
 void
 identity_record_catching_up(struct core *c)
 {
-    struct env *env = c->options.env;
-    static const char *const notes[] = {WAL_INCOMPLETE, WAL_NEW};
-
-    for (size_t i = 0; i < sizeof notes / sizeof *notes; i++) {
-        char *path = env_path(c->data_dir, notes[i]);
-
-        /* If a power failure brought the file back, a whole log would count as a bad one. */
-        if (env->unlink(env->state, path, NULL) == T4_OK)
-            (void)!env->sync_dir(env->state, c->data_dir, NULL);
-        mem_free(path);
-    }
+    remove_note(c, WAL_INCOMPLETE);
+    remove_note(c, WAL_NEW);
+    remove_note(c, WAL_BEHIND);
 }
 
 t4_status

@@ -17,8 +17,8 @@
 #include "node/node_int.h"
 
 #define TICK_NS (SECOND / 20)
-#define WATCH_PREFIX_NS (5 * SECOND) /* well below prefix_mark_ns */
-#define COMPLAIN_NS (3 * SECOND)     /* a problem that lasts this long is logged */
+#define WATCH_PREFIX_NS (10 * SECOND) /* below prefix_mark_ns */
+#define COMPLAIN_NS (3 * SECOND)      /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
 #define UNMET_NS (15 * SECOND)
 #define NAMED_MAX                                                                        \
@@ -476,17 +476,17 @@ exchange_watch_rates(struct member *m)
     watch_rate_set(&m->limits->peer_watchers, rate, now);
 }
 
-/* [lock] The leader looks for an emptied prefix.  Voters that cannot elect one must do it. */
+/* [lock] The leader's checks notice an emptied prefix.  But there may be none, or it may be cut off from the store. */
 static void
 watch_prefix(struct member *m)
 {
     struct lock_worker *w = &m->reader;
     uint64_t now = core_now(m->core);
 
-    if (atomic_load(&m->leader) != 0 || w->watched_ns == 0) {
+    if (w->watched_ns == 0) {
         w->watched_ns = now;
-    } else if (now - w->watched_ns >= WATCH_PREFIX_NS && !m->core->awaits_copy &&
-               m->core->options.hand_over == NULL) {
+    } else if (now - w->watched_ns >= WATCH_PREFIX_NS && !member_leads(m) &&
+               !m->core->awaits_copy && m->core->options.hand_over == NULL) {
         w->watched_ns = now;
         w->must_mark = true;
         lazy_wake(&w->thread);
@@ -993,6 +993,8 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
                      (o->election_ns != 0 ? o->election_ns : SECOND) / 1000);
     protocol.directory = n->core.identity.incarnation;
     protocol.lost_entries = identity_has_lost_entries(&n->core);
+    m->short_end = identity_short_end(&n->core);
+    protocol.lacked_chain = m->short_end != 0;
     protocol.is_halted = divergence_state(&n->core).phase == DIVERGENCE_WAITING;
     protocol.member_wait =
         o->member_wait_ns == SETTING_FOREVER ? CLUSTER_FOREVER : o->member_wait_ns / 1000;

@@ -13,7 +13,6 @@
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "base/units.h"
-#include "format/jump.h"
 #include "log/leadership/reseed.h"
 #include "log/leadership/voter.h"
 #include "node/evaluation_int.h"
@@ -378,16 +377,17 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
     mutex_unlock(&m->lock);
     e->origin = origin_of_task(jumps ? ALONE_TASK : task);
     snprintf(kept, sizeof kept, "%" PRId64, e->now.revision);
-    snprintf(next, sizeof next, "%" PRId64,
-             jump_revision((struct jump){JUMP_LOST_TAIL, .known = e->now.revision}));
+    if ((has_list ? apply_voters(e, &list, jumps)
+                  : apply_effects(e, &(struct effects){.urgent = true})) != ETCD_OK)
+        return false;
+    snprintf(next, sizeof next, "%" PRId64, e->now.revision);
     if (jumps)
         LOG_WARN(
             "going on without a quorum of voters that kept running: nothing is lost "
             "unless a disk was damaged or set back; revisions continue above all that "
             "may have been issued",
             "newest_kept", kept, "revision", next, NULL);
-    return (has_list ? apply_voters(e, &list, jumps)
-                     : apply_effects(e, &(struct effects){.urgent = true})) == ETCD_OK;
+    return true;
 }
 
 static void
@@ -764,6 +764,24 @@ compare_with_store(struct member *m, uint64_t term, bool *is_behind, struct erro
     return status;
 }
 
+/* Once we have fetched the rest, nothing else shows that a jump is due. */
+static t4_status
+note_short_end(struct member *m, struct error *error)
+{
+    t4_status status;
+
+    note_disk_wait(m, true);
+    do
+        status = identity_note_short_end(m->core, m->short_end, error);
+    while (must_retry(m, status));
+    note_disk_wait(m, false);
+    mutex_lock(&m->lock);
+    m->machine.o.lacked_chain = true;
+    m->is_recorded = m->must_record = false;
+    mutex_unlock(&m->lock);
+    return status;
+}
+
 /*
  * The disks that have elected us may all be old.  If the store has more, we fetch it as a follower,
  * because it may have later terms and other voters.  The next election then jumps the revisions.
@@ -788,8 +806,9 @@ begin_in_doubt(struct member *m, const struct log_task *t, uint64_t commit,
                  NULL);
     else if (status == T4_E_EXISTS)
         divergence_raise(m->core, why.message, false);
+    if (is_behind && (status = note_short_end(m, error)) != T4_OK)
+        return status;
     mutex_lock(&m->lock);
-    m->machine.o.lacked_chain |= is_behind;
     member_step(m, (struct cluster_event){.kind = EV_RESIGN}, NULL);
     if (!is_behind)
         return return_log_as_it_is(m, error);
@@ -872,7 +891,7 @@ record_catching_up(struct member *m)
     mutex_lock(&m->lock);
     m->must_record = false;
     m->is_recorded = true;
-    m->machine.o.lost_entries = false;
+    m->machine.o.lost_entries = m->machine.o.lacked_chain = false;
     mutex_unlock(&m->lock);
 }
 

@@ -568,7 +568,6 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
     case ACT_SEND: send_message(m, &a->msg); break;
     case ACT_COMMIT:
         m->refusing_generation = 0;
-        m->machine.o.lacked_chain = false;
         if (member_leads(m)) {
             m->led_commit = a->index;
             defer(&m->nudge); /* before the notices leave, so that responses join them */

@@ -84,7 +84,7 @@ list_write(struct finder *f, const struct entry *e, const struct mutation *m)
         (travel_is_by_client(origin_via_name(e->origin.via), e->origin.name) ? BY_CLIENT
                                                                              : 0) |
         (changes_is_merge(e) ? BY_MERGE : 0) |
-        (m->flags & MUTATION_BY_TRIGGER ? BY_TRIGGER : 0);
+        (m->flags == (MUTATION_CREATES | MUTATION_BY_TRIGGER) ? BY_TRIGGER : 0);
 
     if (f->writes == NULL) {
         f->writes = steps_new_sort(f->search->context);

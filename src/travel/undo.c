@@ -266,7 +266,7 @@ note_writers(struct past_scan *scan, const struct entry *e, struct byte_reader *
     if (changes_is_merge(e))
         note_merge(u, e->revision);
     for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++)
-        if (m.flags & MUTATION_BY_TRIGGER) {
+        if (m.flags == (MUTATION_CREATES | MUTATION_BY_TRIGGER)) {
             m.key.data = memcpy(region_alloc(&u->triggered_bytes, m.key.len), m.key.data,
                                 m.key.len);
             buffer_append(&u->triggered, &m.key, sizeof m.key);

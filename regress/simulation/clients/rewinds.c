@@ -15,8 +15,6 @@
 
 #define JUMP (INT64_C(1) << 36)
 #define ERAS 16384
-#define WRITES_MOST 65536 /* that a watch can miss, or a jump lose */
-#define VOTERS_ERAS 64 /* that a recovery skips as well, for the jumps of lost voters */
 /* The store may fail for this long between the wait for a member and the jump. */
 #define JUMP_DELAY (10 * SECOND)
 /* A server needs this long to start, or to connect again. */
@@ -37,10 +35,13 @@ static int64_t era_now;
 static uint64_t advanced_at;
 static const struct server *last_with_damaged_log;
 static struct restore *newest_restore;
+struct reported_jump {
+    int64_t kept, base;
+};
+static struct buffer reported; /* of those, by servers and by re-seeds */
 static struct {
-    struct buffer said;     /* by all of them */
-    int64_t previous, base; /* of a jump that is not checked yet */
-} reseeds;
+    int64_t previous, base;
+} unchecked; /* a jump that the watches have seen */
 
 static uint64_t
 earlier_by(uint64_t time, uint64_t ns)
@@ -166,67 +167,83 @@ check_kept(struct era *e, int64_t kept, int64_t base)
                  e->kept, base);
 }
 
-/* The watches may see such a jump before the command ends, or after it. */
-static void
-check_reseed(void)
+/* Returns 0 if nobody has reported a jump to this revision. */
+static int64_t
+kept_by(int64_t base)
 {
-    static const char intro[] = " up to revision ";
+    struct reported_jump j;
 
-    for (const char *at = (const char *)reseeds.said.data;
-         reseeds.base != 0 && at != NULL && (at = strstr(at, intro)) != NULL; at++) {
-        int64_t kept, base;
-
-        if (sscanf(at + strlen(intro), "%" SCNd64 "; %*[^0-9\n]%" SCNd64, &kept, &base) ==
-                2 &&
-            base == reseeds.base && kept / JUMP == reseeds.previous / JUMP) {
-            check_kept(&eras[kept / JUMP], kept, base);
-            reseeds.base = 0;
-        }
+    for (size_t at = 0; at < reported.len; at += sizeof j) {
+        memcpy(&j, reported.data + at, sizeof j);
+        if (j.base == base)
+            return j.kept;
     }
+    return 0;
+}
+
+/*
+ * A jump has a spread, so only its report says what it has kept.  The watches may see the jump before
+ * that, or after it.  If they have missed writes or a restore between two jumps, it proves nothing.
+ */
+static void
+check_reported(void)
+{
+    int64_t kept = unchecked.base;
+
+    while (kept / JUMP > unchecked.previous / JUMP)
+        kept = kept_by(kept);
+    if (kept != 0 && kept / JUMP == unchecked.previous / JUMP) {
+        check_kept(&eras[kept / JUMP], kept, unchecked.base);
+        unchecked.base = 0;
+    }
+}
+
+static void
+see_report(struct reported_jump j)
+{
+    buffer_append(&reported, &j, sizeof j);
+    check_reported();
 }
 
 void
 rewinds_see_reseed(struct t4_slice output)
 {
-    reseeds.said.len -= reseeds.said.len > 0; /* its NUL */
-    buffer_append_slice(&reseeds.said, output);
-    buffer_append_u8(&reseeds.said, '\0');
-    check_reseed();
+    static const char intro[] = " up to revision ";
+    struct buffer said = {0};
+    struct reported_jump j;
+
+    buffer_append_slice(&said, output);
+    buffer_append_u8(&said, '\0');
+    for (const char *at = (const char *)said.data; (at = strstr(at, intro)) != NULL; at++)
+        if (sscanf(at + strlen(intro), "%" SCNd64 "; %*[^0-9\n]%" SCNd64, &j.kept,
+                   &j.base) == 2 &&
+            j.base / JUMP > j.kept / JUMP)
+            see_report(j);
+    buffer_free(&said);
 }
 
-/*
- * Each jump adds JUMP + 2 to the last revision that it keeps.  If the watches have missed
- * writes or a restore between two jumps, the result is too high, and proves nothing.
- * A re-seed also adds its clock, so only the command can say what it has kept.
- */
 static void
 check_jump(int64_t previous, int64_t base)
 {
-    int64_t n_eras = base / JUMP - previous / JUMP;
-    int64_t kept = base - n_eras * JUMP - n_eras % VOTERS_ERAS * 2;
-
     eras[base / JUMP].first_base = base;
-    if (llabs(kept - previous) > WRITES_MOST) {
-        reseeds.previous = previous;
-        reseeds.base = base;
-        check_reseed();
-    } else {
-        check_kept(&eras[previous / JUMP], kept, base);
-    }
+    unchecked.previous = previous;
+    unchecked.base = base;
+    check_reported();
 }
 
 void
 rewinds_see_log(const struct server *s, const char *line)
 {
     const char *jump = strstr(line, " newest_kept=");
-    int64_t revision;
+    struct reported_jump j;
 
     if (strstr(line, "the log is damaged; ") != NULL)
         last_with_damaged_log = s;
-    if (jump != NULL &&
-        sscanf(jump, " newest_kept=%*s revision=%" SCNd64, &revision) == 1) {
-        struct era *e = &eras[revision / JUMP % ERAS];
+    if (jump != NULL && sscanf(jump, " newest_kept=%" SCNd64 " revision=%" SCNd64,
+                               &j.kept, &j.base) == 2) {
+        struct era *e = &eras[j.base / JUMP % ERAS];
 
+        see_report(j);
         e->was_logged = true;
         /* Followers log the same jump. */
         e->passes_damage |= world.is_cluster && s == last_with_damaged_log &&

@@ -361,8 +361,9 @@ finish(struct txn *t)
             (!t->previous[i].existed && (t->mutations[i].flags & MUTATION_TOMBSTONE)))
             continue;
         if (t->mutations[i].version == 1)
-            t->mutations[i].flags =
-                t->previous[i].existed ? MUTATION_RECREATES : MUTATION_CREATES;
+            t->mutations[i].flags = t->previous[i].existed
+                                        ? MUTATION_RECREATES | MUTATION_KEEPS_DELETION
+                                        : MUTATION_CREATES;
         if (!t->previous[i].existed && t->previous[i].is_by_trigger)
             t->mutations[i].flags |= MUTATION_BY_TRIGGER;
         t->mutations[keys] = t->mutations[i];

@@ -19,6 +19,7 @@ struct event {
     struct watch_hub *hub;
     int type;
     struct key_value kv;
+    bool recreates;  /* VERSION_RECREATES */
     bool is_scanned; /* kv.value points into the reader, which has the whole range */
     /* Without and with the previous key value; NULL: not needed yet. */
     struct block *encoded[2];
@@ -115,6 +116,7 @@ read_value(struct event *e)
     if (status != T4_OK)
         return status;
     set_version(kv, &v);
+    e->recreates = v.flags & VERSION_RECREATES;
     e->hub->bytes_read += v.value.len;
     return T4_OK;
 }
@@ -316,7 +318,8 @@ events_of_version(struct watch_hub *h, struct watch_index *ix, struct t4_slice k
         return give_deletion(h, ix, key, revision, true, error);
     e.status = read_value(&e);
     if (e.status == T4_OK && !may_have_previous(&e)) {
-        t4_status status = previous(&e, &(struct key_value){});
+        /* Versions from before data format 7 lack the flag. */
+        t4_status status = e.recreates ? T4_OK : previous(&e, &(struct key_value){});
 
         if (status == T4_OK && give_deletion(h, ix, key, revision, true, error) != T4_OK)
             return error->status;

@@ -34,7 +34,8 @@ join_encode_reset(uint64_t now_ms, struct entry *e, int64_t revision, struct new
     CHECK(jump_lies_between(e->reset.base_revision, revision));
     e->kind = ENTRY_RESET;
     e->index = e->reset.base_index + 1;
-    e->revision = e->compact_revision = revision;
+    e->revision = e->compact_revision =
+        era != NULL ? jump_into_era(revision, era) : revision;
     e->time_ms = now_ms > e->time_ms ? now_ms : e->time_ms;
     e->mutations = era != NULL ? 2 : 1;
     buffer_append_varint(&value, (uint64_t)e->revision);

@@ -26,7 +26,7 @@ bool leadership_check_now(struct leadership *l);
 
 /*
  * Completes and encodes a reset entry that has its term, origin and `reset`, and the time
- * of the entry before it. `revision` comes from jump_revision(). The entry begins
+ * of the entry before it. `revision` comes from jump_revision(), and e->revision may be higher. The entry begins
  * `era`, unless that is NULL for an older data format.
  */
 void join_encode_reset(uint64_t now_ms, struct entry *e, int64_t revision,

@@ -142,17 +142,22 @@ compare_on_entries(struct cluster *c, const struct cluster_msg *m)
     compare_progress(c);
 }
 
-/* A new disk says nothing about the member's log, unless a repair has named no directories. */
+/*
+ * A new disk says nothing about the member's log, unless a repair has named no directories.  A log that
+ * has lost entries counts only once no better one can come: it would let one old disk beside it decide.
+ */
 static bool
-has_most_logs(const struct cluster *c)
+has_most_logs(const struct cluster *c, bool is_awaited)
 {
     uint32_t logs = 0;
 
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         uint64_t listed = c->set.inc[i], inc = i == c->o.node ? c->inc : c->peer[i].inc;
+        bool has_lost =
+            i == c->o.node ? c->o.lost_entries : c->peer[i].answer.lost_entries;
 
         logs +=
-            (i == c->o.node || is_covered(c, i)) &&
+            (i == c->o.node || is_covered(c, i)) && !(has_lost && is_awaited) &&
             (cluster_same_directory(listed, inc) || listed == cluster_stand_in(listed));
     }
     return 2 * logs > cluster_set_count(&c->set);
@@ -186,9 +191,7 @@ compare_progress(struct cluster *c)
         is_vouched |= c->set.inc[i] == p->inc;
         has_whole_log |= !p->answer.lost_entries;
     }
-    /* If all those logs have lost entries, a silent member most likely has them. */
-    has_enough = is_given_up || (has_most_logs(c) &&
-                                 !(c->o.lost_entries && !has_whole_log && is_awaited));
+    has_enough = is_given_up || has_most_logs(c, is_awaited);
     c->compare.is_blocked = !has_enough || wait == CLUSTER_FOREVER;
     if (!has_enough)
         c->compare.since = c->now;

@@ -146,7 +146,7 @@ enum cluster_msg_kind {
     MSG_PULL, /* term, prev: a winner that compares logs wants the entries after prev */
     MSG_ENTRIES, /* term, prev, last: the caller adds as many as it can, all of one term */
     MSG_CAMPAIGN, /* id, term (0: a trial); end, prev_term: the candidate's last entry */
-    MSG_VOTE, /* id, term, lost_entries; matched: granted; able: it has a better log */
+    MSG_VOTE, /* id, term, lost_entries; matched: granted; able: it has a better log; install: lacked_chain */
     MSG_LEADER_GONE, /* term, end, abstains: the sender has had EV_GONE for that leader */
     /* These have only an id.  The caller sends them the way of forwarded requests. */
     MSG_PING,
@@ -317,7 +317,8 @@ struct cluster_options {
     bool wants_swap;  /* this too: it leads, and has news for the lock */
     bool is_superseded; /* this too: it has heard from a server of a later generation */
     bool awaits_store;  /* this too: it is comparing its log with the chain */
-    bool lacked_chain;  /* this too: since the last commit, that has shown a loss */
+    bool
+        lacked_chain; /* this too: that has shown a loss, and it has not caught up with a leader since */
     /* This too: our promise, if it comes from another history than the lock; or 0. */
     uint64_t foreign_promise;
     bool take_over;     /* campaign as soon as that is safe */
@@ -383,7 +384,8 @@ struct cluster_vote {
 };
 
 struct cluster_poll {
-    uint64_t id; /* 0: closed */
+    uint64_t id;       /* 0: closed */
+    bool lacked_chain; /* one of those who granted it */
     struct cluster_vote vote[CLUSTER_MAX];
 };
 

@@ -186,6 +186,7 @@ send_vote(struct cluster *c, uint32_t to, uint64_t id, bool grants)
     m->term = c->promise;
     m->matched = grants;
     m->lost_entries = c->o.lost_entries;
+    m->install = c->o.lacked_chain;
     return m;
 }
 
@@ -439,7 +440,8 @@ count_trial(struct cluster *c, bool has_ended)
     if (support > SUPPORT_MOST_DISKS && !votes_are_overdue(c)) {
         /* If the best of all logs lacked a part of the chain, it may lack later writes too. */
         campaign(c, support != SUPPORT_QUORUM ||
-                        (c->o.lacked_chain && !most_kept_running(c, &c->trial)));
+                        ((c->o.lacked_chain || c->trial.lacked_chain) &&
+                         !most_kept_running(c, &c->trial)));
         return;
     }
     keep_waiting(c);
@@ -468,6 +470,7 @@ votes_on_vote(struct cluster *c, const struct cluster_msg *m)
     if (poll == &c->ballot && c->trusts_disks && m->inc != c->trusted.inc[m->from])
         return;
     poll->vote[m->from] = (struct cluster_vote){m->inc, 1, m->lost_entries};
+    poll->lacked_chain |= m->install;
     if (poll == &c->ballot)
         count_ballot(c);
     else

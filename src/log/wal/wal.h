@@ -112,6 +112,8 @@ t4_status wal_open(const struct wal_options *options, uint64_t flushed,
 #define WAL_INCOMPLETE "log-incomplete"
 /* And this one that the directory is new, and has not caught up with a leader yet. */
 #define WAL_NEW "log-new"
+/* And this one that the store had more than the best log of the voters, so they owe a jump (I10). */
+#define WAL_BEHIND "log-behind"
 
 /*
  * These two save a damaged log as `wal` in a new folder below `parent`, where wal_inspect()
