@@ -45,6 +45,14 @@ local function claim(q, receipt)
   return id, attempts, row.value
 end
 
+-- Reading the first message that is not due yet also wakes the call for any earlier one.
+local function await(q)
+  -- A cluster may still have a server without kv.wait.
+  if not (kv.wait and kv.wait()) then return end
+  local row = kv.range(q.due .. stamp(q.now + 1), q.due .. "\255", {limit = 1, keys_only = true})[1]
+  if row then kv.wait((select(3, parse(row.key:sub(#q.due + 1))) - now_ms()) / 1000) end
+end
+
 function push(args)
   lib.check(args, {queue = "key", body = "string", delay = "amount?"})
   if #args.body > MESSAGE_MAX then lib.invalid("the body is longer than %d bytes", MESSAGE_MAX) end
@@ -75,6 +83,7 @@ function take(args)
   end
   -- Producers read the head, so moving it rarely avoids conflicts with them.
   if head >= q.head + HEAD_STEP_MS then kv.put(args.queue .. "/head", head) end
+  if #messages == 0 then await(q) end
   return messages
 end
 

@@ -70,6 +70,27 @@ class DatabaseTest(unittest.TestCase):
         db.remove_module("m")
         self.assertRaises(t4.NotFound, db.remove_module, "m")
 
+    def test_waiting_call(self):
+        self.db.load("#!t4 lua name=m\nfunction get(key) return kv.value(key) or kv.wait() and nil end")
+        self.assertIsNone(self.db.call("m.get", "a", wait=0.01))
+        results = []
+
+        def get(key):
+            try:
+                results.append(self.db.call("m.get", key, wait=3600))
+            except t4.Error as error:
+                results.append(type(error))
+
+        threads = [threading.Thread(target=get, args=[key]) for key in ("never", "a")]
+        for thread in threads:
+            thread.start()
+        self.assertIsNone(self.db.call("m.get", "a", wait=0.05))
+        self.db["a"] = "1"
+        threads[1].join()
+        self.db.close()
+        threads[0].join()
+        self.assertEqual(results, ["1", t4.Closed])
+
     def test_script_signal(self):
         def handled():
             with open("/proc/self/status") as status:

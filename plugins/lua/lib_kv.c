@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -540,6 +541,27 @@ kv_delete_prefix(lua_State *L)
     return kv_delete_range(L);
 }
 
+/* --- waiting ------------------------------------------------------------------------ */
+
+static int
+kv_wait(lua_State *L)
+{
+    int64_t us = -1;
+    int32_t waits;
+
+    if (!lua_isnoneornil(L, 1)) {
+        double seconds = lua_tonumber(L, 1);
+
+        if (lua_type(L, 1) != LUA_TNUMBER || isnan(seconds))
+            sandbox_error(L, "the time to wait must be a number of seconds");
+        us = (int64_t)round(fmin(fmax(seconds, 0), 1e9) * 1e6);
+    }
+    waits = HOST_BEGIN(L, CONTEXT_FUEL, wait, us);
+    sandbox_return(vm_of(L), T4_OK);
+    lua_pushboolean(L, waits);
+    return 1;
+}
+
 /* --- revisions and ids -------------------------------------------------------------- */
 
 static int
@@ -658,6 +680,7 @@ kv_open(lua_State *L)
         {"kv.delete", kv_delete, .most = 1},
         {"kv.delete_range", kv_delete_range, .most = 2},
         {"kv.delete_prefix", kv_delete_prefix, .most = 1},
+        {"kv.wait", kv_wait, .most = 1},
         {"kv.rev", kv_rev, .most = 0},
         {"kv.uid", kv_uid, .most = 0},
         {0},

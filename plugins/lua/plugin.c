@@ -216,7 +216,7 @@ t4_plugin_v1(void)
     static const struct t4_role role = {
         .kind = T4_ROLE_LANGUAGE, .name = "lua", .ops = &ops};
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("lua", "0.1.0", 6),
+        T4_PLUGIN_HEAD("lua", "0.1.0", 7),
         .license = "Apache-2.0",
         .summary = "scripts and triggers in Lua 5.1, in a sandbox on LuaJIT",
         .roles = &role,

@@ -16,6 +16,7 @@ local START_MS, END_MS = 1700000000000, 9000000000000
 local t = {}
 local clock_ms, leases_granted, last_failure = START_MS, 0, nil
 local revision_before -- the last call, write or move of the clock
+local waiting = {} -- the calls of t.start that have no result yet, oldest first
 
 local function decode(text)
   return base64.decode(text or "")
@@ -64,8 +65,7 @@ local function start_change()
   revision_before = request {op = "Range", key = encode "\0"}.header.revision
 end
 
-local function change(message, options)
-  start_change()
+local function request_as(message, options)
   message.user, message.roles = encode(options.user or ""), encode_all(options.roles)
   return request(message)
 end
@@ -88,31 +88,114 @@ local function write_of(key, value, lease_id)
   return {key = encode(key), value = value and encode(value) or nil, lease = lease_id and tonumber(lease_id)}
 end
 
+local function equal(a, b)
+  if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+  for key, value in pairs(a) do
+    if not equal(value, b[key]) then return false end
+  end
+  for key in pairs(b) do
+    if a[key] == nil then return false end
+  end
+  return true
+end
+
+local function run(call)
+  call.message.may_wait = clock_ms < call.deadline
+  local response, state = request_as(call.message, call.options), call.state
+  state.runs, state.waiting = state.runs + 1, response.wait ~= nil
+  if response.wait then
+    call.bounds, call.revision = response.wait.bounds or {}, response.header.revision
+    call.due = math.min(call.deadline, clock_ms + math.ceil((response.wait.us or math.huge) / 1000))
+    return
+  end
+  state.result = json.decode(decode(response.result))
+  if state.result == json.null then state.result = nil end
+  t.last = {revision = response.header.revision, fuel = response.fuel, log = log_lines(response)}
+end
+
+local function is_woken(call)
+  for i = 1, #call.bounds, 2 do
+    local key, range_end = decode(call.bounds[i]), decode(call.bounds[i + 1])
+    if not equal(read(key, range_end, call.revision), read(key, range_end)) then return true end
+  end
+  return call.due <= clock_ms
+end
+
+-- Runs the waiting calls that a change or the clock has woken. One may wake an older one.
+local function settle()
+  for i, call in ipairs(waiting) do
+    if is_woken(call) then
+      table.remove(waiting, i)
+      call.state.waiting = false -- if it fails
+      run(call)
+      if call.state.waiting then table.insert(waiting, i, call) end
+      return settle()
+    end
+  end
+end
+
+-- Returns the seconds until the next lease ends.
+local function expire_leases()
+  local soonest = math.huge
+  -- A late keepalive makes the database expire the lease now, instead of in the background.
+  for _, entry in ipairs(request {op = "LeaseLeases"}.leases or {}) do
+    local left = request {op = "LeaseTimeToLive", id = entry.ID}.TTL or 0
+    if left <= 0 then request {op = "LeaseKeepAlive", id = entry.ID} else soonest = math.min(soonest, left) end
+  end
+  return soonest
+end
+
+-- Moves the clock to the next moment that matters to a waiting call, but not beyond `limit`.
+local function step(limit)
+  for _, call in ipairs(waiting) do limit = math.min(limit, call.due) end
+  if #waiting > 0 then limit = math.min(limit, clock_ms - clock_ms % 1000 + expire_leases() * 1000) end
+  request {op = "Advance", ms = limit - clock_ms}
+  clock_ms = limit
+  expire_leases()
+  settle()
+end
+
 function t.test(name, body)
   declare(name, function() body() end)
 end
 
 function t.load(module)
   request {op = "Load", module = encode(module)}
+  for _, call in ipairs(waiting) do call.due = clock_ms end
+  settle()
+end
+
+function t.start(name, arguments, options)
+  options = options or {}
+  local call = {
+    message = {
+      op = "Call", name = encode(name), json = encode(arguments == nil and "" or json.encode(arguments)),
+      strings = encode_all(options.strings),
+    },
+    options = options, deadline = clock_ms + math.floor((options.wait or 0) * 1000 + 0.5), state = {runs = 0},
+  }
+  start_change()
+  run(call)
+  if call.state.waiting then waiting[#waiting + 1] = call end
+  local last = t.last
+  settle()
+  t.last = last
+  return call.state
 end
 
 function t.call(name, arguments, options)
-  options = options or {}
-  local response = change({
-    op = "Call", name = encode(name), json = encode(arguments == nil and "" or json.encode(arguments)),
-    strings = encode_all(options.strings),
-  }, options)
-  local result = json.decode(decode(response.result))
-  t.last = {revision = response.header.revision, fuel = response.fuel, log = log_lines(response)}
-  if result == json.null then return nil end
-  return result
+  local state = t.start(name, arguments, options)
+  while state.waiting do step(END_MS) end
+  return state.result
 end
 
 function t.txn(values, options)
   options = options or {}
   local writes = json.array()
   for key, value in sorted(values) do writes[#writes + 1] = write_of(key, value, options.lease) end
-  change({op = "Txn", writes = writes}, options)
+  start_change()
+  request_as({op = "Txn", writes = writes}, options)
+  settle()
 end
 
 function t.put(key, value, options)
@@ -128,6 +211,7 @@ function t.seed(values)
   for key, value in sorted(values) do
     request {op = "Txn", writes = {write_of(key, value)}, no_triggers = true}
   end
+  settle()
 end
 
 function t.get(key)
@@ -157,30 +241,13 @@ function t.advance(seconds)
   local ms = math.floor(seconds * 1000 + 0.5)
   if not (ms >= 0 and clock_ms + ms <= END_MS) then stop("the clock only moves forward, up to the year 2255") end
   start_change()
-  clock_ms = clock_ms + ms
-  request {op = "Advance", ms = ms}
-  -- A late keepalive makes the database expire the lease now, instead of in the background.
-  for _, entry in ipairs(request {op = "LeaseLeases"}.leases or {}) do
-    if (request {op = "LeaseTimeToLive", id = entry.ID}.TTL or 0) <= 0 then
-      request {op = "LeaseKeepAlive", id = entry.ID}
-    end
-  end
+  local goal = clock_ms + ms
+  repeat step(goal) until clock_ms == goal
 end
 
 function t.time(seconds)
   if seconds then t.advance(seconds - clock_ms / 1000) end
   return clock_ms / 1000
-end
-
-local function equal(a, b)
-  if type(a) ~= "table" or type(b) ~= "table" then return a == b end
-  for key, value in pairs(a) do
-    if not equal(value, b[key]) then return false end
-  end
-  for key in pairs(b) do
-    if a[key] == nil then return false end
-  end
-  return true
 end
 
 function t.eq(actual, expected)

@@ -154,3 +154,38 @@ t.test("triggers get their events", function()
     {type = "delete", key = "c", cause = "client", user = "ann", rev0 = old.mod, old = old},
   })
 end)
+
+t.test("repeated scans of a range see every write in between", function()
+  run [[
+    local model = {}
+    local function key(i) return ("/k/%03d"):format(i) end
+    for i = 1, 120 do model[i] = true kv.put(key(i), "") end
+    for round = 1, 300 do
+      local order, limit, expected = round % 3 == 0 and "desc" or "asc", round % 4 + 1, {}
+      for i = 1, 120 do
+        local at = order == "asc" and i or 121 - i
+        if model[at] and #expected < limit then expected[#expected + 1] = at end
+      end
+      local rows = kv.prefix("/k/", {order = order, limit = limit})
+      assert(#rows == #expected, round)
+      for i, at in ipairs(expected) do assert(rows[i].key == key(at), round) end
+      if rows[1] then model[ expected[1] ] = nil kv.delete(rows[1].key) end
+      if round > 60 and round % 2 == 0 then
+        local at = round * 37 % 120 + 1
+        model[at] = true kv.put(key(at), "")
+      end
+    end]]
+end)
+
+t.test("a waiting call sees a lease end, and a failure", function()
+  load [[
+    function gone() if kv.exists("k") then kv.wait() end return now() end
+    function picky() if kv.exists("bad") then fail("bad") end kv.wait() end
+    function wrong() kv.wait("soon") end]]
+  local start = t.time()
+  t.put("k", "", {lease = t.lease(5)})
+  t.eq(t.call("m.gone", nil, {wait = 60}), start + 5)
+  t.start("m.picky", nil, {wait = 60})
+  t.fails("FAILED_PRECONDITION", t.put, "bad", "")
+  t.contains(t.fails("UNKNOWN", "m.wrong").message, "a number of seconds")
+end)

@@ -71,7 +71,7 @@ t4_plugin_v1(void)
     if (strcmp(f, "old") == 0)
         p.abi_minor = 5;
     if (strcmp(f, "minor") == 0)
-        p.needs_minor = 7;
+        p.needs_minor = 8;
     if (strcmp(f, "option_size") == 0)
         p.option_size = 8;
     if (strcmp(f, "name") == 0)

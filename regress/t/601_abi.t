@@ -126,7 +126,7 @@ def negative():
              ('plugin "test_bad": magic is 0x12345678, not 0x54345047',
               "the descriptor must begin with T4_PLUGIN_HEAD(...)")),
             ("wrong major", "major",
-             ('plugin "test_bad": abi_major is 2 (it was built for ABI 2.6), the server has 1.6',
+             ('plugin "test_bad": abi_major is 2 (it was built for ABI 2.7), the server has 1.7',
               "use a build of the plugin for ABI 1")),
             ("short descriptor", "size",
              ("size of its descriptor is 24 bytes, at least 96 are needed",
@@ -135,7 +135,7 @@ def negative():
              ('plugin "test_bad" was built for ABI 1.5, and the server needs 1.6 or later',
               "build it against this server's t4_plugin.h")),
             ("future minor", "minor",
-             ("needs_minor is 7 (it needs ABI 1.7), the server has 1.6",
+             ("needs_minor is 8 (it needs ABI 1.8), the server has 1.7",
               "use a newer server or an older build of the plugin")),
             ("failing load", "load",
              ('plugin "test_bad" refused to load: the library has a cold: temperature 39',
@@ -147,7 +147,7 @@ def negative():
         'plugin "test_bad": the table of role "tiny" says it is 4 bytes long',
         'storage engine "cut": its table (%d bytes) lacks the function "open"' %
         table_bytes("flushed"),
-        'role "future" has min_minor 9 (it needs ABI 1.9), the server has 1.6'), "test_bad")
+        'role "future" has min_minor 9 (it needs ABI 1.9), the server has 1.7'), "test_bad")
     refused("leaking", 1, ("plugin test_good unloads and frees all memory",
                            "# 2 allocations are left"), "test_good", ("needed=x", "leak=yes"))
     refused("no plugin", 1, ("test_empty.so does not export t4_plugin_v1()",), "test_empty")

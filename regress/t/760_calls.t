@@ -339,6 +339,33 @@ def server_limits(server, c):
                for n in range(5)), "expired ones make room")
 
 
+def loops(server, c):
+    def scanned(function):
+        c.run("loop.fill")
+        before = metric(server, "t4_script_scanned_keys_total")
+        return c.run("loop." + function), metric(server, "t4_script_scanned_keys_total") - before
+
+    c.load("loop", """
+        function fill() for i = 1, 3000 do kv.put(("loop/%04d"):format(i), "") end end
+        function first()
+          for i = 1, 3000 do kv.delete(kv.prefix("loop/", {limit = 1})[1].key) end
+          return kv.prefix("loop/")
+        end
+        function backwards()
+          local n = 3000
+          for row in kv.each("loop/", {order = "desc"}) do
+            assert(row.key == ("loop/%04d"):format(n))
+            n = n - 1
+          end
+          return n
+        end""", ENDLESS)
+    left, keys = scanned("first")
+    TAP.ok(left == [] and keys < 9000, "a loop that deletes the first key skips those that it has deleted", keys)
+    left, keys = scanned("backwards")
+    TAP.ok(left == 0 and keys <= 6000, "a descending loop walks its range twice, not once a page", keys)
+    c.delete(b"loop/", b"loop0")
+
+
 def main():
     options = PATIENT + ["--call-key-prefix=/call/", "--shutdown-grace=100ms", authtest.FAST]
     with t4test.T4(options, {"T4_TEST_HOLD_SYNC": "1"}) as server:
@@ -350,6 +377,7 @@ def main():
         killing_while_waiting(server, c)
         uncommitted(server, c)
         through_put(c)
+        loops(server, c)
         no_space(c)
         c = crash(server, c)
         permissions(server)

@@ -213,10 +213,10 @@ test_descriptor(void **state)
         {"size", T4_E_INVALID, "size of its descriptor is 24 bytes, at least 96",
          "build it against this server's t4_plugin.h"},
         {"major", T4_E_UNSUPPORTED,
-         "abi_major is 2 (it was built for ABI 2.6), the server has 1.6",
+         "abi_major is 2 (it was built for ABI 2.7), the server has 1.7",
          "use a build of the plugin for ABI 1"},
         {"minor", T4_E_UNSUPPORTED,
-         "needs_minor is 7 (it needs ABI 1.7), the server has 1.6", "use a newer server"},
+         "needs_minor is 8 (it needs ABI 1.8), the server has 1.7", "use a newer server"},
         {"option_size", T4_E_INVALID, "option_size is 8 bytes, at least 48",
          "build it against"},
         {"name", T4_E_INVALID,
@@ -277,7 +277,7 @@ test_roles(void **state)
                      T4_E_UNSUPPORTED);
     assert_non_null(strstr(error.message,
                            "role \"future\" has min_minor 9 (it needs ABI 1.9), "
-                           "the server has 1.6"));
+                           "the server has 1.7"));
     assert_int_equal(plugin_role(p, T4_ROLE_ENGINE, "tiny", &ops, sizeof ops, &error),
                      T4_E_INVALID);
     assert_non_null(

@@ -7,6 +7,7 @@
 
 #include "base/env/text.h"
 #include "base/parse.h"
+#include "base/units.h"
 #include "cli/answer_table.h"
 #include "cli/output.h"
 #include "cli/script_command.h"
@@ -15,7 +16,7 @@
 
 struct call_flags {
     const char *idempotency_key;
-    int64_t consistency, lease;
+    int64_t consistency, lease, wait_ns;
     bool dry_run, verbose, all;
 };
 
@@ -140,6 +141,9 @@ call(struct client_session *s)
     request.serializable = f->consistency == 1;
     request.dry_run = f->dry_run;
     request.inline_failure = true;
+    request.wait_ms = (uint64_t)f->wait_ns / MILLISECOND;
+    if (f->wait_ns <= INT64_MAX - v->client.command_timeout_ns)
+        s->v->client.command_timeout_ns += f->wait_ns;
     if (v->n > 1 && read_json(v->word[1], &json, &error) != T4_OK) {
         status = complain(v, &error, EXIT_FAILED);
     } else {
@@ -263,6 +267,8 @@ static const struct flag call_flags[] = {
     FLAG(call_flags, consistency, "consistency", CHOICE, "l|s",
          "for a read-only function: linearizable or serializable", .default_text = "l",
          .valid = "l|s"),
+    FLAG(call_flags, wait_ns, "wait", DURATION, "TIME",
+         "let the function wait this long for something to do"),
     SWITCH(call_flags, dry_run, "dry-run",
            "show the writes and triggers, and commit nothing"),
     SWITCH(call_flags, verbose, "verbose",

@@ -128,6 +128,7 @@ get_arguments(struct file_job *j, const json_t *q, struct service_request *r)
         *call = (struct script_request){SCRIPT_CALL, .name = get_bytes(j, q, "name"),
                                         .json = get_bytes(j, q, "json"),
                                         .inline_failure = true};
+        call->may_wait = json_is_true(json_object_get(q, "may_wait"));
         call->strings = get_list(j, q, "strings", &call->n_strings);
         break;
     case SERVICE_TXN:

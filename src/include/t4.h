@@ -655,13 +655,12 @@ typedef struct t4_call_options {
     const struct t4_slice *strings; /* arguments after the first */
     size_t n_strings;
     struct t4_slice idempotency_key;
+    /* How long the function may wait, up to a day.  t4_script_kill() and t4_close() end that. */
+    uint64_t wait_ms;
 } t4_call_options;
 #define T4_CALL_OPTIONS_INIT                                                             \
     {                                                                                    \
-        sizeof(t4_call_options), 0, 0, NULL, 0,                                          \
-        {                                                                                \
-            NULL, 0                                                                      \
-        }                                                                                \
+        sizeof(t4_call_options), 0, 0, NULL, 0, {NULL, 0}, 0                             \
     }
 
 typedef struct t4_call_result {

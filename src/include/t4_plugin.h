@@ -30,7 +30,7 @@ extern "C" {
 #endif
 
 #define T4_ABI_MAJOR 1
-#define T4_ABI_MINOR 6
+#define T4_ABI_MINOR 7
 #define T4_PLUGIN_MAGIC 0x54345047u /* "T4PG" */
 
 /* 0 = OK, negative = one of T4_E_*.  Treat an unknown one as INTERNAL: more may come. */
@@ -582,6 +582,12 @@ struct t4_script_host {
      */
     t4_status (*decode)(struct t4_session *, const struct t4_row *, uint32_t flags,
                         struct t4_slice *name, struct t4_slice *value);
+    /*
+     * Since 1.7.  If the function returns without writing, the host runs it again when something
+     * that it read changes, or `us` after now_us(); negative: at no fixed time.  Returns 1, or 0
+     * if it has no effect: in a trigger, or because the caller does not wait any longer.
+     */
+    int32_t (*wait)(struct t4_session *, int64_t us);
 };
 
 #define T4_ON_CREATE 1u

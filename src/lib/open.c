@@ -201,7 +201,10 @@ lib_submit(t4_db *db, struct service_request *r)
 {
     if (gate_enter(&db->submits)) {
         r->node.origin.via = VIA_LIBRARY;
-        service_submit(db->service, r);
+        if (r->op == SERVICE_SCRIPT && service_wait_ms(db->service, r) > 0)
+            service_submit_waiting(db->service, r);
+        else
+            service_submit(db->service, r);
         gate_leave(&db->submits);
     } else {
         chain_init(&r->node.response);

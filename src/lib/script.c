@@ -123,13 +123,15 @@ t4_script_call(t4_db *db, const char *name, struct t4_slice json,
                const t4_call_options *options, t4_call_result **result, t4_error *error)
 {
     t4_call_options o;
-    t4_status st = lib_take_struct(options, sizeof o, &o, sizeof o, error);
+    t4_status st =
+        lib_take_struct(options, offsetof(t4_call_options, wait_ms), &o, sizeof o, error);
     struct asking a = {
         .request = {SCRIPT_CALL, .name = slice_str(name), .strings = o.strings,
                     .n_strings = o.n_strings, .json = json,
                     .idempotency_key = o.idempotency_key,
                     .serializable = o.flags & T4_SERIALIZABLE,
-                    .inline_failure = result != NULL && (o.flags & T4_INLINE_FAILURE)},
+                    .inline_failure = result != NULL && (o.flags & T4_INLINE_FAILURE),
+                    .wait_ms = o.wait_ms},
         .flags = o.flags,
         .allowed_flags = T4_SERIALIZABLE | T4_OBJECT_DURABLE | T4_INLINE_FAILURE,
         .read = result != NULL ? read_call : NULL,

@@ -109,6 +109,17 @@ node_script_is_read_only(struct node *n, struct t4_slice name)
     return read_only;
 }
 
+uint64_t
+node_modules_serial(struct node *n)
+{
+    struct catalog *c =
+        scripting_catalog(&n->scripting, publication_now(&n->publication).index);
+    uint64_t serial = c->serial;
+
+    catalog_unref(c);
+    return serial;
+}
+
 enum etcd_error
 node_script_read(struct node *n, struct node_request *r, bool may_take_long,
                  enum node_script_read *how)

@@ -456,6 +456,9 @@ void node_script_submit(struct node *n, struct node_request *r, bool may_run_her
 /* True if the published modules declare this function read-only. */
 bool node_script_is_read_only(struct node *n, struct t4_slice name);
 
+/* Identifies the published modules.  The watch hub asks its guards when they change. */
+uint64_t node_modules_serial(struct node *n);
+
 enum node_script_read { SCRIPT_READ_DONE, SCRIPT_READ_TOO_LONG, SCRIPT_READ_NEEDS_LOG };
 /*
  * Runs a read-only function at the published state.  After TOO_LONG, repeat it on a script

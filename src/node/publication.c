@@ -98,6 +98,14 @@ publication_stage(struct publication *p, uint64_t index, struct accounts *a)
     release_accounts(replaced);
 }
 
+void
+publication_note_modules(struct publication *p, uint64_t index)
+{
+    mutex_lock(&p->lock);
+    p->modules_index = index;
+    mutex_unlock(&p->lock);
+}
+
 bool
 publication_can_stage(struct publication *p)
 {
@@ -510,6 +518,8 @@ publication_advance(struct publication *p, struct published to)
     /*
      * Do all this under one lock, so that a client with a response also sees its entry.
      */
+    if (p->now.index < p->modules_index && p->core->hub != NULL)
+        watch_hub_ask_guards(p->core->hub);
     p->now = to;
     replaced = publish_accounts(p, to.index);
     mvcc_publish(p->core->mvcc, to.index, to.compacted);

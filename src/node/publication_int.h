@@ -58,6 +58,7 @@ struct publication {
     struct buffer awaited;                  /* [lock] see publication_await_lease() */
     struct timer *timer;                    /* [lock] see publication_wake_at() */
     uint64_t timer_index;                   /* [lock] */
+    uint64_t modules_index;                 /* [lock] of the newest change of modules */
     _Atomic uint64_t stored_index;          /* the store holds the log up to here */
     _Atomic int64_t stored_revision;
     _Atomic uint64_t covered; /* a checkpoint holds everything up to this index */
@@ -88,6 +89,8 @@ void publication_wake_at(struct publication *p, uint64_t index, struct timer *ti
 
 /* Publishes these accounts together with entry `index`, or now if that is done. [role] */
 void publication_stage(struct publication *p, uint64_t index, struct accounts *a);
+/* Makes the watch hub ask its guards once entry `index`, which changes modules, is published. */
+void publication_note_modules(struct publication *p, uint64_t index);
 /* False while the staged accounts take too much memory. */
 bool publication_can_stage(struct publication *p);
 struct accounts *publication_accounts(struct publication *p); /* as node_accounts() */

@@ -57,6 +57,7 @@ scripting_stage(struct scripting *s, uint64_t index, bool is_committed, struct c
     s->staged = staged;
     drop_catalogs(&in_force_at(s, committed, &newer)->older);
     mutex_unlock(&s->lock);
+    publication_note_modules(s->publication, index);
 }
 
 bool

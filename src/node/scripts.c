@@ -361,6 +361,7 @@ decide_call(struct evaluation *e, struct script_task *t)
         if (!adopt(e, t) && !run_exclusively(e, t))
             return SEQUEL_RETRY;
         error = t->error;
+        is_keyed &= !script_waits(w); /* only the run that answers stores its result */
     }
     if (error == ETCD_OK) {
         t->needs_space = !r->dry_run && (has_effects(w) ? adds_data(w) : is_keyed);

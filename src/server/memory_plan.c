@@ -116,6 +116,8 @@ memory_plan_share(const struct memory_plan *plan, struct usage_account *server)
 {
     plan_guests(plan, usage_table(server));
     usage_set_limit(server, USAGE_WATCH_MEMORY, plan->watchers);
+    /* They are calls too, and must leave room for those that would wake them. */
+    usage_set_limit(server, USAGE_WAITING_CALLS, plan->streams / 2);
     usage_set_limit(server, USAGE_EVENT_MEMORY, plan->watches);
     usage_set_limit(server, USAGE_LEASES, plan->leases);
 }

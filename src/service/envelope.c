@@ -42,6 +42,8 @@ enum {
     FOR_GATEWAY = 1 << 11,
     FOR_REST = 1 << 12,
     HAS_ID = 1 << 13,
+    MAY_WAIT =
+        1 << 14, /* the follower understands a Wait, and keeps it from its client */
 };
 
 static void
@@ -162,6 +164,7 @@ flags_of(const struct service_request *r)
                      (r->node.no_triggers ? NO_TRIGGERS : 0) |
                      (r->node.dry_run ? DRY_RUN : 0) | (r->route.has_id ? HAS_ID : 0) |
                      (r->node.trace != NULL ? IS_TRACED : 0) |
+                     (r->op == SERVICE_SCRIPT && r->may_wait ? MAY_WAIT : 0) |
                      (r->node.idempotency != NULL ? IS_IDEMPOTENT : 0);
 
     if (c == NULL)
@@ -314,6 +317,7 @@ service_forwarded_prepare(const struct forwarded *f, struct service_request *r)
     r->object_durable = (f->flags & OBJECT_DURABLE) != 0;
     r->node.no_triggers = (f->flags & NO_TRIGGERS) != 0;
     r->node.dry_run = (f->flags & DRY_RUN) != 0;
+    r->may_wait = (f->flags & MAY_WAIT) != 0;
     r->node.idempotency = (f->flags & IS_IDEMPOTENT) != 0 ? &f->idempotency : NULL;
     r->node.origin = f->origin;
 }

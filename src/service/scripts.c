@@ -8,6 +8,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/parse.h"
+#include "base/units.h"
 #include "data/script/header.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
@@ -21,6 +23,9 @@ service_check_script(const struct service *s, const struct service_request *r)
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: an idempotency key has at most %u bytes",
                            IDEMPOTENCY_KEY_MAX);
+    if (r->node.script.wait_ms > SERVICE_WAIT_MS_MAX)
+        return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
+                           "t4: a call can wait for at most 24 hours");
     return ETCD_OK;
 }
 
@@ -41,10 +46,59 @@ puts_below(const struct txn_request *t, struct t4_slice prefix)
     return false;
 }
 
+/* The put that is all that the request does, or NULL. */
+static const struct put_request *
+lone_put(const struct service_request *r)
+{
+    const struct txn_request *t = &r->node.txn;
+
+    if (r->op == SERVICE_PUT)
+        return &r->node.put;
+    return r->op == SERVICE_TXN && t->n_compare + t->n_failure == 0 &&
+                   t->n_success == 1 && t->success->kind == OPERATION_PUT
+               ? &t->success->put
+               : NULL;
+}
+
+/* Reads PREFIX NAME[?wait=DURATION][/IDEMPOTENCY_KEY].  A bad duration is part of the name. */
+static struct script_request
+call_of_key(struct t4_slice prefix, struct t4_slice key)
+{
+    struct t4_slice rest = slice_of(key.data + prefix.len, key.len - prefix.len);
+    struct script_request call = {SCRIPT_CALL, .name = script_split(&rest, '/')};
+    struct t4_slice option = call.name, name = script_split(&option, '?');
+    char text[32] = "";
+    int64_t ns;
+
+    call.idempotency_key = rest;
+    if (option.len < sizeof text && slice_has_prefix(option, slice_str("wait="))) {
+        memcpy(text, option.data, option.len);
+        if (value_parse_duration(text + strlen("wait="), &ns)) {
+            call.name = name;
+            call.wait_ms = (uint64_t)ns / MILLISECOND;
+        }
+    }
+    return call;
+}
+
+uint64_t
+service_wait_ms(const struct service *s, const struct service_request *r)
+{
+    const char *prefix = s->options.call_prefix;
+    const struct put_request *put;
+
+    if (r->op == SERVICE_SCRIPT)
+        return r->node.dry_run ? 0 : r->node.script.wait_ms;
+    if (prefix == NULL || (put = lone_put(r)) == NULL || r->node.dry_run ||
+        !slice_has_prefix(put->key, slice_str(prefix)))
+        return 0;
+    return call_of_key(slice_str(prefix), put->key).wait_ms;
+}
+
 enum etcd_error
 service_recognize_call(const struct service *s, struct service_request *r)
 {
-    struct t4_slice prefix = slice_str(s->options.call_prefix), rest;
+    struct t4_slice prefix = slice_str(s->options.call_prefix);
     const struct txn_request *t = &r->node.txn;
     struct put_request put;
 
@@ -52,8 +106,7 @@ service_recognize_call(const struct service *s, struct service_request *r)
         put = r->node.put;
     else if (r->op != SERVICE_TXN || !puts_below(t, prefix))
         return ETCD_OK;
-    else if (t->n_compare + t->n_failure == 0 && t->n_success == 1 &&
-             t->success->kind == OPERATION_PUT)
+    else if (lone_put(r) != NULL)
         put = t->success->put;
     else
         return failure_set(
@@ -65,11 +118,11 @@ service_recognize_call(const struct service *s, struct service_request *r)
                            "t4: a put below %s is a call, so it takes no lease, "
                            "ignore_value or ignore_lease",
                            s->options.call_prefix);
-    rest = slice_of(put.key.data + prefix.len, put.key.len - prefix.len);
-    r->node.script = (struct script_request){
-        SCRIPT_CALL, .name = script_split(&rest, '/'), .json = put.value};
-    r->node.script.idempotency_key =
-        rest.len == 0 && r->node.idempotency != NULL ? r->node.idempotency->key : rest;
+    r->node.script = call_of_key(prefix, put.key);
+    r->node.script.json = put.value;
+    r->node.script.may_wait = r->may_wait;
+    if (r->node.script.idempotency_key.len == 0 && r->node.idempotency != NULL)
+        r->node.script.idempotency_key = r->node.idempotency->key;
     r->script.sent_as = r->node.dry_run ? SERVICE_SCRIPT : r->op;
     r->script.call_key = slice_of(put.key.data, put.prev_kv ? put.key.len : 0);
     r->op = SERVICE_SCRIPT;
@@ -87,13 +140,17 @@ service_answer_as_put(struct service_request *r)
     struct wire_field f;
 
     chain_copy(out, bytes);
-    chain_free(out);
     while (wire_next_field(&fields, &f)) {
+        if (f.number == PB_CALL_RESPONSE_WAIT) { /* the answer is still to come */
+            mem_free(bytes);
+            return;
+        }
         if (f.number == PB_HEADER)
             wire_read_header(f.bytes, &header);
         else if (f.number == PB_CALL_RESPONSE_RESULT)
             kv.value = f.bytes;
     }
+    chain_free(out);
     kv.create_revision = kv.mod_revision = header.revision;
     chain_init(&put);
     wire_header_field(&put, PB_HEADER, &header);
@@ -116,7 +173,11 @@ service_answer_as_put(struct service_request *r)
 static void
 script_done(struct service_request *r)
 {
+    enum script_op op = r->node.script.op;
+
     accounts_unref(r->script.accounts);
+    if (r->node.error == ETCD_OK && (op == SCRIPT_RUNNING || op == SCRIPT_KILL))
+        waiting_list(r->service->waiting, &r->node.script, &r->node.response);
     if (r->node.error == ETCD_OK && r->script.sent_as != SERVICE_SCRIPT)
         service_answer_as_put(r);
     r->done = r->script.done;

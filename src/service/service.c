@@ -89,6 +89,7 @@ service_new(const struct service_options *o)
     s->disconnects = usage_next_disconnect(node_usage(o->node));
     s->slow = slow_log_new();
     s->traffic = traffic_new();
+    s->waiting = waiting_new(s);
     start_auth(s);
     service_heritage_init(s);
     if (o->audit != NULL && !o->is_guest)
@@ -101,6 +102,7 @@ void
 service_stop(struct service *s)
 {
     s->travel.stopping = true;
+    waiting_stop(s->waiting);
     if (s->router != NULL)
         route_stop(s->router);
     password_queue_stop(s->passwords);
@@ -111,6 +113,7 @@ service_free(struct service *s)
 {
     if (s == NULL)
         return;
+    waiting_free(s->waiting);
     password_queue_stop(s->passwords);
     service_signing_free(s);
     workers_drain(node_disk_workers(s->node));
@@ -436,7 +439,8 @@ script_is(const struct service_request *r, enum operation_flag flag)
                          node_script_is_read_only(r->service->node, r->node.script.name);
     case OP_NEEDS_CALLER:
         return op == SCRIPT_LOAD || op == SCRIPT_ROLLBACK || op == SCRIPT_REMOVE ||
-               op == SCRIPT_SET_TRIGGER;
+               op == SCRIPT_SET_TRIGGER ||
+               (op == SCRIPT_CALL && r->node.script.wait_ms > 0);
     default: return false;
     }
 }
@@ -700,10 +704,12 @@ submit(struct service *s, struct service_request *r)
     r->node.budget = (struct budget){0};
     trace_step(r->node.trace, TRACE_CHECK);
     error = service_check(s, r);
-    if (r->op == SERVICE_SCRIPT)
+    if (r->op == SERVICE_SCRIPT) {
         r->script.sent_as = r->op;
-    else if (error == ETCD_OK && s->options.call_prefix != NULL)
+        r->node.script.may_wait = r->may_wait;
+    } else if (error == ETCD_OK && s->options.call_prefix != NULL) {
         error = service_recognize_call(s, r);
+    }
     if (error == ETCD_OK && node_is_diverged(s->node) && !operation_is(r, OP_IF_DIVERGED))
         error =
             r->is_forwarded ? ETCD_NO_LEADER : ETCD_DIVERGED; /* the follower retries */

@@ -321,6 +321,10 @@ struct service_request {
     const char *(*encode)(struct service_request *r, struct chain *out);
     bool is_forwarded;
     bool asks_leader; /* MOVE_LEADER: forward it; etcd's followers refuse it */
+    /* Private to service_submit_waiting(), but the first two must start as zeros. */
+    bool may_wait;
+    _Atomic uint8_t wait_state;
+    struct waiting_call *waiting;
 
     /*
      * Called exactly once; it may free the request.  node.error has the result.  If that
@@ -392,6 +396,22 @@ struct response_cost service_response_cost(const struct caller *c);
 
 /* Would etcd refuse a write of this size for its log? */
 bool service_is_too_large(const struct service *s, uint32_t request_bytes);
+
+/* --- calls that wait ---------------------------------------------------------------- */
+
+#define SERVICE_WAIT_MS_MAX 86400000u
+
+/* How long the client lets its function wait.  0: it is not such a call. */
+uint64_t service_wait_ms(const struct service *s, const struct service_request *r);
+/*
+ * service_submit() for such a call.  The transport sets `deadline_ns` and `caller.has_gone`,
+ * and reports a lost client with service_cancel_wait().
+ */
+void service_submit_waiting(struct service *s, struct service_request *r);
+/* Call it at most once, at any time while *r exists.  done() may run inside. */
+void service_cancel_wait(struct service_request *r);
+/* Ends the calls that are waiting now with ETCD_STOPPED.  It does not block. */
+void service_end_waits(struct service *s);
 
 /* --- watches ------------------------------------------------------------------------ */
 

@@ -66,6 +66,7 @@ struct service {
     _Atomic uint64_t disconnects; /* [written with disconnecting] the last one's number */
     struct slow_log *slow;
     struct traffic *traffic;
+    struct waiting *waiting;
     struct overload overload;
     struct router *router; /* NULL on a single server */
     struct {
@@ -240,6 +241,13 @@ void service_carry_out(struct service_request *r);
 
 /* scripts.c.  Replaces the CallResponse with the response to the put or transaction. */
 void service_answer_as_put(struct service_request *r);
+
+/* waiting.c */
+struct waiting *waiting_new(struct service *s);
+void waiting_stop(struct waiting *w);
+void waiting_free(struct waiting *w);
+/* Adds the waiting calls to the response of Running or Kill, and carries out the latter. */
+void waiting_list(struct waiting *w, const struct script_request *q, struct chain *out);
 
 /* route.c. `refusal` is the result of service_permit(). */
 void route_submit(struct router *t, struct service_request *r, enum etcd_error refusal);

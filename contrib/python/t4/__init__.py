@@ -641,13 +641,13 @@ class Database:
                                        _lib.T4_DRY_RUN * dry_run, call.error))
 
     def call(self, name: str, argument: Any = None, *strings: Bytes, idempotency_key: Bytes = b"",
-             serializable: bool = False, object_durable: bool = False) -> Any:
-        """Runs "module.function". The first argument and the result travel as JSON."""
+             serializable: bool = False, object_durable: bool = False, wait: float = 0) -> Any:
+        """Runs "module.function", which may wait that many seconds. Argument and result travel as JSON."""
         call = _Call()
         out = ffi.new("t4_call_result **")
         options = call.struct(
             "t4_call_options", strings=call.slices(strings), n_strings=len(strings),
-            idempotency_key=call.slice(idempotency_key),
+            idempotency_key=call.slice(idempotency_key), wait_ms=round(wait * 1000),
             flags=(_lib.T4_INLINE_FAILURE | _lib.T4_SERIALIZABLE * serializable
                    | _lib.T4_OBJECT_DURABLE * object_durable))
         text = call.slice("" if argument is None else json.dumps(argument))

@@ -336,6 +336,7 @@ on_closed(struct tag *tag, bool ok)
 
     (void)ok;
     c->is_closed = true;
+    service_cancel_wait(&c->request);
     end_event(c);
 }
 
@@ -355,6 +356,7 @@ watch_client(struct call *c)
 
     forward_note_deadline(c);
     c->is_closed = false;
+    c->request.wait_state = 0;
     c->caller.has_gone = has_gone;
     c->n_events++;
     TAG_STARTS(&c->closed);
@@ -426,6 +428,19 @@ wait_for_room(struct service_request *r)
         call_fail(c, error);
 }
 
+static __attribute__((noinline)) void
+submit_waiting(struct call *c)
+{
+    if (c->queue == c->queue->api->gateway && !gateway_subscribe(c->core)) {
+        call_fail(c, ETCD_TOO_MANY_REQUESTS);
+        return;
+    }
+    watch_client(c);
+    c->request.done = on_done;
+    c->request.wait_for_room = wait_for_room;
+    service_submit_waiting(c->service, &c->request);
+}
+
 void
 call_submit(struct call *c, enum service_op op)
 {
@@ -433,6 +448,12 @@ call_submit(struct call *c, enum service_op op)
     c->request.bytes = c->message_bytes;
     if (c->is_direct) {
         service_submit_and_wait(c->request.service, &c->request);
+        return;
+    }
+    if (c->forwarded == NULL &&
+        (op == SERVICE_SCRIPT || c->queue->api->limits->call_prefix != NULL) &&
+        service_wait_ms(c->service, &c->request) > 0) {
+        submit_waiting(c);
         return;
     }
     if (c->forwarded == NULL && service_needs_caller(&c->request))
@@ -633,6 +654,7 @@ on_requested(struct tag *tag, bool ok)
         c->caller.trace = trace_call(q, c->method, &c->metadata);
     c->request.caller = &c->caller;
     c->request.running = c->request.is_forwarded = c->request.asks_leader = false;
+    c->request.may_wait = false;
     c->request.node.failure = &c->failure;
     c->request.node.refusal = NULL;
     c->request.node.account = NULL;

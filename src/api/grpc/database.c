@@ -205,6 +205,7 @@ on_closing(void *api, struct fleet_database *d, bool is_overdue)
 {
     each_stream(api, fleet_name(d), false, is_overdue ? end_any : end_unless_write);
     answers_refuse_waiting(api, fleet_service(d), ETCD_NO_LEADER);
+    service_end_waits(fleet_service(d));
 }
 
 static void

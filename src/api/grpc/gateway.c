@@ -348,18 +348,25 @@ fill_slot(struct task *t)
     slot->tag = NULL;
 }
 
-static void
-run_request(struct task *t)
+bool
+gateway_subscribe(grpc_call *call)
 {
     static const struct http_events events = {.closed = on_closed,
                                               .writable = on_writable};
+
+    return http_subscribe(((struct gateway_call *)call)->http, &events);
+}
+
+static void
+run_request(struct task *t)
+{
     struct gateway_call *c = t->call;
 
     if (!gateway_translate(c->http, &c->request))
         return;
     if (atomic_load(&c->gateway->api->stopping))
         gateway_refuse(c->http, 503, etcd_error_text(ETCD_STOPPED));
-    else if ((c->request.shape & LONG_LIVED) != 0 && !http_subscribe(c->http, &events))
+    else if ((c->request.shape & LONG_LIVED) != 0 && !gateway_subscribe((grpc_call *)c))
         gateway_refuse(c->http, 429, etcd_error_text(ETCD_TOO_MANY_REQUESTS));
     else
         fill_slot(t);

@@ -293,6 +293,8 @@ void gateway_begin(struct queue *q);
 void gateway_stop(struct queue *q);
 /* Takes a use of the database that api/http has selected.  [poller] */
 void gateway_enter(grpc_call *call, struct caller *caller, struct fleet_use *use);
+/* Lets a unary call learn that its client has gone.  False: too many do already.  [poller] */
+bool gateway_subscribe(grpc_call *call);
 
 /* --- methods.c ----------------------------------------------------------------------------- */
 

@@ -37,6 +37,7 @@ scripts_call(struct call *c, const ProtobufCMessage *message)
     q->idempotency_key = bytes_of(m->idempotency_key);
     q->serializable = m->serializable;
     q->inline_failure = m->inline_failure;
+    q->wait_ms = m->wait_ms;
     take_strings(c, m->strings, m->n_strings);
     c->request.node.dry_run = m->dry_run;
     call_submit(c, SERVICE_SCRIPT);

@@ -403,6 +403,13 @@ send_goaway(struct grpc_api *api, uint64_t end)
  * Calls finish first, while watches and keepalives continue.  Even if the calls use up
  * the grace period, the streams get a moment to send their status.
  */
+static void
+end_waits(void *, const struct fleet_view *view)
+{
+    if (view->service != NULL)
+        service_end_waits(view->service);
+}
+
 bool
 grpc_api_drain(struct grpc_api *api, uint64_t grace_ns)
 {
@@ -414,6 +421,9 @@ grpc_api_drain(struct grpc_api *api, uint64_t grace_ns)
     mutex_lock(&api->lock);
     atomic_store(&api->stopping, true);
     mutex_unlock(&api->lock);
+    service_end_waits(api->service);
+    if (api->fleet != NULL)
+        fleet_list(api->fleet, end_waits, NULL);
     answered = wait_until(api, calls_answered, end);
     end_streams(api);
     if (end < posix_now_ns() + LAST_WORDS_NS)

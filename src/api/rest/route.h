@@ -192,6 +192,12 @@ void *rest_rpc(struct rest_call *c, const char *method, const ProtobufCMessage *
 void *rest_rpc_with(struct rest_call *c, struct service_request *r, const char *method,
                     const ProtobufCMessage *request,
                     const ProtobufCMessageDescriptor *response);
+/*
+ * The same for a t4.v1.CallRequest with wait_ms, but it returns at once and holds no thread.
+ * show() gets the CallResponse later, unless the call fails.
+ */
+void rest_call_waiting(struct rest_call *c, const ProtobufCMessage *request,
+                       void (*show)(struct rest_call *c, const void *response));
 /* The same for t4.v1.Branch.  Free the report with owned_free(). */
 t4_report *rest_travel(struct rest_call *c, const struct travel_request *q);
 /* Runs a request on this server.  On success, free r->node.response. */

@@ -282,6 +282,17 @@ show_call(struct rest_call *c, const T4__V1__CallResponse *r)
 }
 
 static void
+show_outcome(struct rest_call *c, const void *response)
+{
+    const T4__V1__CallResponse *r = response;
+
+    if (r->failure != NULL && !c->dry_run)
+        show_failure(c, r->failure);
+    else
+        show_call(c, r);
+}
+
+static void
 call_function(struct rest_call *c)
 {
     T4__V1__CallRequest q = T4__V1__CALL_REQUEST__INIT;
@@ -294,11 +305,14 @@ call_function(struct rest_call *c)
     q.serializable = rest_bool(c->in, "serializable");
     q.dry_run = c->dry_run;
     q.inline_failure = true;
+    q.wait_ms = (uint64_t)rest_int(c->in, "wait_ms");
+    if (q.wait_ms > 0 && !c->dry_run) {
+        rest_call_waiting(c, &q.base, show_outcome);
+        return;
+    }
     r = rest_rpc(c, SCRIPT "Call", &q.base, &t4__v1__call_response__descriptor);
-    if (r != NULL && r->failure != NULL && !c->dry_run)
-        show_failure(c, r->failure);
-    else if (r != NULL)
-        show_call(c, r);
+    if (r != NULL)
+        show_outcome(c, r);
 }
 
 static void
@@ -462,6 +476,7 @@ const struct rest_route rest_script_routes[] = {
                  "dry run. If it fails, the problem has its message and `details`.",
           .access = REST_RIGHTS, .dry_run = true, .idempotent = true,
           .params = FIELDS(INCLUDE(name_fields), REQUIRED("name", TEXT, "The function.", .min = 1),
+              OPTIONAL("wait_ms", INT, "How long the function may wait for something to do.", .max = SERVICE_WAIT_MS_MAX),
               OPTIONAL("serializable", BOOL, "A read-only function may see stale data.")),
           .body = FIELDS(
               OPTIONAL("args", ANY, "The first argument.", .is_encoded = true),

@@ -25,7 +25,10 @@ script_call(struct script_work *w, const struct script_request *r)
         return work_retry(w, RETRY_ON_WORKER);
     w->function = function;
     s.module = function->module;
+    w->wait.is_allowed = r->may_wait;
     error = run_item(&s, &run);
+    if (error != ETCD_OK || txn_count_writes(w->txn) > 0 || w->lease_changes.len > 0)
+        w->wait.is_wanted = false;
     if (w->retry == RETRY_ON_WORKER)
         function->slow = true;
     else if (!w->brief)

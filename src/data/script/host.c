@@ -2,7 +2,8 @@
  * host.c - the database as a running script sees it: struct t4_script_host.
  *
  * Every access checks the module's prefixes, the caller's permission and the limits.  Outside
- * the commit role, every read that the script can observe is recorded for script_rebase().
+ * the commit role, every read that the script can observe is recorded for script_rebase().  So
+ * is every read of a function that may wait.
  *
  * The helpers return false after they have set the session's error.
  *
@@ -21,6 +22,7 @@
 #define KEY_MEMORY_MAX (64u << 20) /* for the read set, and for the keys of one scan */
 #define LOG_BYTES_MAX (16u << 10)
 #define LEASE_CHANGES_MAX 4096u
+#define LEASE_POLL_US 1000000u /* no watch sees a lease, so its waiters look again */
 #define NOTHING slice_of(NULL, 0)
 
 #define REFUSE(s, ...) check(s, WORK_FAIL((s)->work, __VA_ARGS__))
@@ -63,6 +65,12 @@ may_write(struct t4_session *s)
     return s->item->is.kind == DECLARES_TRIGGER ||
            !(s->item->is.flags & T4_FUNCTION_READ_ONLY) ||
            REFUSE(s, CODE_FAILED_PRECONDITION, "a read-only function cannot write");
+}
+
+static bool
+may_wait(const struct t4_session *s)
+{
+    return s->work->wait.is_allowed && s->item->is.kind == DECLARES_FUNCTION;
 }
 
 /* Checks the rights for a range, and that its data is on this disk. */
@@ -109,7 +117,7 @@ hold_keys(struct t4_session *s)
 {
     struct script_work *w = s->work;
     uint64_t before = w->key_memory;
-    uint64_t memory = 2 * (s->keys.len + s->rows.len + w->reads.len);
+    uint64_t memory = 2 * (s->keys.len + s->rows.len + w->reads.len + hints_bytes(s));
 
     if (w->budget == NULL || memory <= before)
         return true;
@@ -134,8 +142,10 @@ static void
 record_read(struct t4_session *s, struct t4_slice key, struct t4_slice end,
             int64_t revision)
 {
-    if (revision > 0 || s->work->leases != NULL ||
-        (s->item->is.flags & T4_FUNCTION_READ_ONLY))
+    bool may_conflict =
+        s->work->leases == NULL && !(s->item->is.flags & T4_FUNCTION_READ_ONLY);
+
+    if (revision > 0 || !(may_conflict || may_wait(s)))
         return;
     buffer_append_counted(&s->work->reads, key);
     buffer_append_counted(&s->work->reads, end);
@@ -176,6 +186,7 @@ struct collector {
     size_t limit, n;
     struct selection *selection; /* may be NULL */
     struct t4_slice skip_to;     /* where to go on after a key that is not selected */
+    uint64_t *prepaid;           /* reads that were counted before; may be NULL */
 };
 
 static struct collector
@@ -192,7 +203,9 @@ collect(void *arg, const struct key_value *kv)
     struct collector *c = arg;
     struct t4_session *s = c->session;
 
-    if (!count_read(s))
+    if (c->prepaid != NULL && *c->prepaid > 0)
+        --*c->prepaid;
+    else if (!count_read(s))
         return false;
     if (!selection_has(c->selection, kv->key)) {
         c->skip_to = selection_skip(c->selection, kv->key);
@@ -239,6 +252,7 @@ collect_range(struct collector *c, struct t4_slice from, struct t4_slice to,
               int64_t revision)
 {
     struct t4_session *s = c->session;
+    uint64_t before = txn_count_scanned(s->work->txn);
     struct buffer next = {0};
 
     while (check_read(s, txn_scan(s->work->txn, from, to, revision, collect, c)) &&
@@ -248,7 +262,61 @@ collect_range(struct collector *c, struct t4_slice from, struct t4_slice to,
         c->skip_to = NOTHING;
     }
     buffer_free(&next);
+    metric_add(s->work->runtime->options.metrics, METRIC_SCRIPT_SCANNED,
+               (int64_t)(txn_count_scanned(s->work->txn) - before));
     return s->error == ETCD_OK;
+}
+
+/* Skips the deleted keys that an earlier scan has found at the start of the range. */
+static bool
+collect_first(struct collector *c, struct t4_slice from, struct t4_slice to,
+              int64_t revision)
+{
+    struct t4_session *s = c->session;
+    const struct range_hint *h = hint_find(s, from);
+    uint64_t before = txn_count_scanned(s->work->txn), deleted;
+
+    if (revision > 0 || range_is_single(to) || c->selection != NULL ||
+        (c->flags & T4_SCAN_COUNT_ONLY))
+        return collect_range(c, from, to, revision);
+    if (!collect_range(
+            c, h != NULL && h->gap_end.len > 0 ? buffer_slice(&h->gap_end) : from, to, 0))
+        return false;
+    deleted = txn_count_scanned(s->work->txn) - before - c->n;
+    if (c->n > 0) {
+        const struct t4_row *first = (const void *)s->rows.data;
+
+        hint_note_gap(s, from, slice_of(s->keys.data, first->key.len), deleted);
+    } else if (deleted > 0 && !range_is_open(to)) {
+        hint_note_gap(s, from, to, deleted);
+    }
+    return true;
+}
+
+/*
+ * Collects at least the last `limit` keys.  The engines only walk forward, so the first scan of
+ * a range takes all.  Later ones start at the keys that it has seen.
+ */
+static bool
+collect_last(struct collector *c, struct t4_slice from, struct t4_slice to,
+             int64_t revision, size_t limit)
+{
+    struct t4_session *s = c->session;
+    struct range_hint *h = range_is_single(to) ? NULL : hint_find(s, from);
+
+    for (size_t n = limit; h != NULL && h->keys.len > 0; n *= 2) {
+        struct t4_slice start = hint_step_back(h, to, n);
+
+        c->prepaid = &h->prepaid;
+        if (!collect_range(c, start, to, revision))
+            return false;
+        if (c->n >= limit || slice_equal(start, from))
+            return true;
+        buffer_clear(&s->rows);
+        buffer_clear(&s->keys);
+        c->n = 0;
+    }
+    return collect_range(c, from, to, revision);
 }
 
 static t4_status
@@ -262,14 +330,18 @@ scan_selected(struct t4_session *s, const struct t4_scan *q, struct selection *s
     struct t4_slice from = q->key, to = q->range_end;
     struct t4_row *rows;
 
-    c.limit = descending ? SIZE_MAX : limit; /* the engines only walk forward */
+    c.limit = descending ? SIZE_MAX : limit;
     c.selection = selection;
     if (selection != NULL)
         selection_range(selection, &from, &to);
     if (!reach(s, T4_ACCESS_READ, from, to, q->revision) ||
-        !collect_range(&c, from, to, q->revision) || (c.n == 0 && !count_read(s)))
+        !(descending ? collect_last(&c, from, to, q->revision, limit)
+                     : collect_first(&c, from, to, q->revision)) ||
+        (c.n == 0 && !count_read(s)))
         return status_of(s);
     rows = collected(s);
+    if (descending && c.n > limit && c.prepaid == NULL)
+        hint_note_rows(s, from, rows, c.n - limit);
     if (descending)
         reverse(rows, c.n);
     /* Keys beyond the limit cause no conflict, so a queue's two ends are independent. */
@@ -361,6 +433,8 @@ write_key(struct t4_session *s, struct t4_slice key, const struct t4_slice *valu
     if (!count(s, &s->n_writes, s->module->header.writes, "writes") ||
         !check(s, work_charge(s->work, key.len, copy.len)))
         return false;
+    if (value != NULL)
+        hint_note_put(s, key);
     copy = txn_keep(txn, copy);
     return check(s,
                  txn_write(txn, txn_keep(txn, key), value != NULL ? &copy : NULL, lease));
@@ -537,6 +611,7 @@ find_lease(struct t4_session *s, int64_t id, struct lease *out, uint64_t *now)
         check(s, work_retry(w, RETRY_IN_ROLE));
         return T4_E_CANCELLED;
     }
+    wait_at_most(w, LEASE_POLL_US);
     if (!script_lease_exists(w, id))
         return T4_E_NOTFOUND;
     *now = w->lease_now_ns;
@@ -699,6 +774,7 @@ static t4_status
 host_caller(struct t4_session *s, struct t4_caller *out)
 {
     *out = (struct t4_caller){.size = sizeof *out, .user = s->work->user};
+    s->work->wait.knows_caller = true;
     s->work->hooks->describe_caller(s->work, out);
     return T4_OK;
 }
@@ -730,6 +806,17 @@ host_log(struct t4_session *s, int32_t level, struct t4_slice message)
     return T4_OK;
 }
 
+static int32_t
+host_wait(struct t4_session *s, int64_t us)
+{
+    if (!may_wait(s))
+        return 0;
+    s->work->wait.is_wanted = true;
+    if (us >= 0)
+        wait_at_most(s->work, (uint64_t)us);
+    return 1;
+}
+
 const struct t4_script_host script_host = {
     .size = sizeof script_host,
     .get = host_get,
@@ -749,4 +836,5 @@ const struct t4_script_host script_host = {
     .caller = host_caller,
     .log = host_log,
     .decode = host_decode,
+    .wait = host_wait,
 };

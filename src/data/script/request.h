@@ -50,6 +50,8 @@ struct script_request {
     /* CALL */
     struct t4_slice json, idempotency_key;
     bool serializable, inline_failure;
+    bool may_wait; /* this run may answer with a Wait instead of a result */
+    uint64_t wait_ms;
 };
 
 #endif

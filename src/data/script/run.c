@@ -302,5 +302,6 @@ run_item(struct t4_session *s, struct t4_run *run)
         error = run_program(s, p, run);
     buffer_free(&s->rows);
     buffer_free(&s->keys);
+    hints_free(s);
     return runtime_leave(s, error);
 }

@@ -57,6 +57,17 @@ struct script_runtime {
     _Atomic bool stopped;          /* [written with lock] */
 };
 
+/* What a run has learned about the range that begins at `from`.  See hints.c. */
+struct range_hint {
+    struct buffer from;
+    struct buffer gap_end; /* no key exists from `from` up to this one; empty: unknown */
+    struct buffer
+        keys;       /* that a descending scan has yet to return, each before its length */
+    uint64_t worth; /* the steps that it saves */
+    uint64_t prepaid; /* keys that were counted as reads, but not returned */
+};
+#define HINTS_MAX 8u
+
 /* One compilation or run.  The caller sets the first four members. */
 struct t4_session {
     struct script_work *work;
@@ -80,6 +91,7 @@ struct t4_session {
     int64_t usable_lease;     /* the last one found to have no key outside keys= */
     struct buffer rows, keys; /* results of the last callback */
     char text[48];
+    struct range_hint *hints; /* HINTS_MAX of them, or NULL */
 
     /* The outcome. */
     uint64_t fuel;
@@ -109,6 +121,27 @@ enum etcd_error runtime_enter(struct t4_session *s);
 /* Undoes that.  Returns the session's final result: a late kill still counts. */
 enum etcd_error runtime_leave(struct t4_session *s, enum etcd_error error);
 void runtime_free_program(struct interpreter *i, struct program *p);
+
+/* wait.c */
+/* Makes the function run again after `us` at the latest, if it waits. */
+void wait_at_most(struct script_work *w, uint64_t us);
+/* Appends the Wait of a CallResponse. */
+void wait_encode(const struct script_work *w, struct chain *out);
+
+/* hints.c */
+/* NULL if there is none. */
+struct range_hint *hint_find(struct t4_session *s, struct t4_slice from);
+/* Notes that no key exists from `from` up to `end`, after a scan has passed that many. */
+void hint_note_gap(struct t4_session *s, struct t4_slice from, struct t4_slice end,
+                   uint64_t passed);
+void hint_note_put(struct t4_session *s, struct t4_slice key);
+/* Notes the rows, in ascending order, that a descending scan has read but not returned. */
+void hint_note_rows(struct t4_session *s, struct t4_slice from, const struct t4_row *rows,
+                    size_t n);
+/* Drops the keys that are not below `end`, and n more.  Returns the last of those, or `from`. */
+struct t4_slice hint_step_back(struct range_hint *h, struct t4_slice end, size_t n);
+uint64_t hints_bytes(const struct t4_session *s);
+void hints_free(struct t4_session *s);
 
 /* host.c */
 extern const struct t4_script_host script_host;

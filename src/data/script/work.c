@@ -129,6 +129,10 @@ add_effects(struct txn *txn, struct chain *out)
 void
 script_respond(struct script_work *w, enum etcd_error error, struct chain *out)
 {
+    if (error == ETCD_OK && script_waits(w)) {
+        wait_encode(w, out);
+        return;
+    }
     if (error == ETCD_OK)
         wire_bytes_field(out, PB_CALL_RESPONSE_RESULT, buffer_slice(&w->result));
     if (w->function != NULL)

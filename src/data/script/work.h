@@ -76,7 +76,12 @@ struct script_work {
     struct buffer lease_changes; /* of struct lease_change, in order */
     uint64_t fuel;
     size_t written_bytes;
-    bool knows_revision;            /* the function has seen the revision of its writes */
+    bool knows_revision; /* the function has seen the revision of its writes */
+    struct script_wait {
+        bool is_allowed, is_wanted;
+        bool knows_caller;
+        uint64_t us; /* after which to run it again; 0: no fixed time */
+    } wait;
     struct failure_report *failure; /* after ETCD_FAILURE */
 
     /* Private. */
@@ -101,6 +106,11 @@ const struct lease_change *script_lease_change(const struct script_work *w, int6
 void script_respond(struct script_work *w, enum etcd_error error, struct chain *out);
 /* Turns the work's FAILURE into a client's error. */
 enum etcd_error script_report(const struct script_work *w, struct failure_report *out);
+
+/* --- wait.c ------------------------------------------------------------------------- */
+
+/* True if a function that has succeeded waits instead of answering. */
+bool script_waits(const struct script_work *w);
 
 /* --- runtime.c ---------------------------------------------------------------------- */
 

@@ -47,16 +47,21 @@ walk_range(struct txn *t, const struct key_range *k, int64_t revision, txn_visit
     struct t4_slice ikey;
     struct version v;
     t4_status status;
+    bool exists;
 
     txn_walk_begin(t);
     mvcc_walk_begin(&walk, t->reader, k->lo.s, k->hi.s,
                     (uint64_t)(revision > 0 ? revision : t->revision));
     /* Outside the commit role, the stamps of our writes are also those of newer commits. */
     walk.whole_overlay = revision <= 0;
-    while ((status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK) {
-        struct key_value kv =
-            key_value_of(slice_of(ikey.data + 1, ikey.len - 1), &v, txn_next_revision(t));
+    while ((status = mvcc_walk_step(&walk, &ikey, &v, &exists)) == T4_OK) {
+        struct key_value kv;
 
+        t->scanned++;
+        if (!exists)
+            continue;
+        kv =
+            key_value_of(slice_of(ikey.data + 1, ikey.len - 1), &v, txn_next_revision(t));
         if (v.stamp >
             (uint64_t)t->revision) /* the overlay's copy may go at the next walk */
             kv.value = t->mutations[v.stamp - (uint64_t)txn_next_revision(t)].value;
@@ -89,6 +94,12 @@ txn_scan(struct txn *t, struct t4_slice key, struct t4_slice range_end, int64_t 
         e = walk_range(t, &k, revision, visit, arg);
     key_range_free(&k);
     return e;
+}
+
+uint64_t
+txn_count_scanned(const struct txn *t)
+{
+    return t->scanned;
 }
 
 enum etcd_error

@@ -19,6 +19,8 @@ enum etcd_error txn_get(struct txn *t, struct t4_slice key, int64_t revision,
 typedef bool txn_visitor(void *arg, const struct key_value *kv);
 enum etcd_error txn_scan(struct txn *t, struct t4_slice key, struct t4_slice range_end,
                          int64_t revision, txn_visitor *visit, void *arg);
+/* A running count of the keys that scans have passed, including deleted ones. */
+uint64_t txn_count_scanned(const struct txn *t);
 /* Visits the keys of a lease: first those that the transaction has not written. */
 enum etcd_error txn_scan_lease(struct txn *t, int64_t lease, txn_visitor *visit,
                                void *arg);

@@ -179,6 +179,7 @@ struct txn {
     int64_t revision, compacted;
     struct response_header header;
     struct budget *budget, unlimited; /* never NULL; the default */
+    uint64_t scanned;                 /* see txn_count_scanned() */
     bool wrote;
     bool finished; /* mutations[] now holds the result of txn_mutations() */
 
