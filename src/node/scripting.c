@@ -290,7 +290,7 @@ scripting_respond(struct node_work *n, enum etcd_error error, int64_t revision,
     struct node_request *r = n->request;
     bool is_call = attempts > 0;
 
-    metric_add(&core->metrics, METRIC_SCRIPT_CALLS, is_call);
+    metric_add(&core->metrics, METRIC_SCRIPT_CALLS, is_call && !script_waits(&n->work));
     if (error != ETCD_OK)
         metric_add(&core->metrics, METRIC_SCRIPT_FAILURES, is_call);
     if (error != ETCD_OK && error != ETCD_FAILURE)
