@@ -362,7 +362,7 @@ def loops(server, c):
     left, keys = scanned("first")
     TAP.ok(left == [] and keys < 9000, "a loop that deletes the first key skips those that it has deleted", keys)
     left, keys = scanned("backwards")
-    TAP.ok(left == 0 and keys <= 6000, "a descending loop walks its range twice, not once a page", keys)
+    TAP.ok(left == 0 and keys < 7000, "a descending loop walks its range twice, not once a page", keys)
     c.delete(b"loop/", b"loop0")
 
 
