@@ -70,6 +70,8 @@ def bytes_of(row, name):
     data = base64.b64decode(row[name + "_base64"])
     if name in row and row[name].encode() != data:
         TAP.ok(False, "%s and %s_base64 are the same" % (name, name), row)
+    if (name in row) != (data.decode(errors="replace").encode() == data):
+        TAP.ok(False, "a row has %s exactly if it is valid UTF-8" % name, row)
     return data
 
 
@@ -360,6 +362,11 @@ def broken(data_dir):
     shutil.rmtree(os.path.join(copy, "engine"))
     status, _, err = run("list", "--data-dir=" + copy)
     TAP.ok(status == 1 and "has only a log" in err, "a directory without an engine", err)
+    os.mkdir(os.path.join(copy, "engine"))
+    open(os.path.join(copy, "engine", "log"), "wb").close()  # as contrib/hello_engine leaves it
+    status, _, err = run("list", "--data-dir=" + copy)
+    TAP.ok(status == 1 and "--storage-engine" in err and "does not exist" not in err, "the folder of another engine", err)
+    shutil.rmtree(os.path.join(copy, "engine"))
     shutil.copytree(os.path.join(data_dir, "engine"), os.path.join(copy, "engine"))
     status, out, err = run("meta", "--data-dir=" + copy)
     TAP.ok(status == 0 and b"is a copy" in out, "a copy is reported as a copy", out, err)

@@ -40,7 +40,7 @@ is_printable(struct t4_slice s)
 void
 json_bytes_append(struct buffer *out, const char *name, struct t4_slice bytes)
 {
-    if (is_printable(bytes))
+    if (utf8_valid(bytes))
         jw_string(out, name, bytes);
     jw_bytes(out, name, bytes);
 }

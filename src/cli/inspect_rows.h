@@ -3,7 +3,7 @@
  *
  * The table's columns are aligned by batches of rows, so that nothing is held that grows with the
  * database.  Keys and values that are not printable are quoted and escaped, long ones are cut;
- * JSON has all of them: as text where they are printable UTF-8, and in base64 always.
+ * JSON has all of them: as text where they are valid UTF-8, and in base64 always.
  *
  * With a decoder, a row names its object, and the changed fields follow on lines of their own.
  *
@@ -68,7 +68,7 @@ void rows_next(struct rows *r);
 /* Prints what is left of the last batch. */
 void rows_end(struct rows *r);
 
-/* "name":"text","name_base64":"..." (the first only if it is printable UTF-8). */
+/* "name":"text","name_base64":"..." (the first only if it is valid UTF-8). */
 void json_bytes_append(struct buffer *out, const char *name, struct t4_slice bytes);
 /* Writes "decoded" or "decode_error", and "value" if the stored bytes may be shown. */
 void json_value_append(struct buffer *out, const struct decoder *decoder,

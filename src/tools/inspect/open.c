@@ -184,7 +184,13 @@ open_engine(struct inspection *i, struct error *error)
                   o->engine_ops != NULL ? o->engine_ops : engine_memory_ops(),
                   o->engine_plugin, o->engine_name, dir, &i->engine, error);
 
-    if (status == T4_E_NOTFOUND) {
+    if (status == T4_E_NOTFOUND &&
+        o->env->stat(o->env->state, dir, &(struct env_stat){0}, NULL) == T4_OK) {
+        error_set(error, status, "%s has no data of the storage engine \"%s\"", dir,
+                  o->engine_name);
+        error_hint(error, "if the server uses another engine, name it with "
+                          "--storage-engine; otherwise start the server, which fills the folder");
+    } else if (status == T4_E_NOTFOUND) {
         error_set(error, status,
                   "%s has only a log: the storage engine %s does not exist", o->data_dir,
                   dir);
