@@ -68,6 +68,7 @@ struct look {
     /* A decoded history prints a version once it has seen the one before. */
     struct inspected_version held; /* revision 0: none */
     struct buffer held_value;
+    struct inspected_change change; /* that a diff is summing up */
     bool takes_deleted; /* a selection may mean an object that has been deleted */
     bool cut;           /* there was more than --limit */
 };
@@ -442,6 +443,34 @@ needs_store(const struct look *l, int64_t revision)
     return l->only_store || (revision > 0 && revision < l->compacted);
 }
 
+/* Replaces 0 with the current revision. */
+static t4_status
+check_revision(const struct look *l, const char *flag, int64_t *revision,
+               struct error *error)
+{
+    if (*revision <= 0)
+        *revision = l->current;
+    if (*revision < l->compacted) {
+        error_set(error, T4_E_INVALID,
+                  "revision %lld (%s) is compacted and can no longer be read",
+                  (long long)*revision, flag);
+        return error_hint(error, "the oldest revision is %lld", (long long)l->compacted);
+    }
+    if (*revision > l->current) {
+        error_set(error, T4_E_INVALID, "revision %lld (%s) is in the future",
+                  (long long)*revision, flag);
+        return error_hint(error, "the current revision is %lld", (long long)l->current);
+    }
+    return T4_OK;
+}
+
+static t4_status
+scan(struct look *l, const struct version_scan *q, struct error *error)
+{
+    return l->inspection != NULL ? inspection_scan(l->inspection, q, error)
+                                 : remote_scan(&l->remote, q, error);
+}
+
 /* Passes on the selected keys, and stops a scan where it can skip ahead. */
 struct key_filter {
     struct selection *selection;
@@ -465,17 +494,18 @@ static t4_status
 directory_keys(struct look *l, struct t4_slice lo, struct t4_slice hi,
                struct key_filter f, struct error *error)
 {
+    struct version_scan q = {
+        lo, hi, l->f.revision, l->f.revision, .give = filter_key, .arg = &f};
     struct buffer next = {0};
     t4_status status;
 
     do {
         f.skip_to = slice_of(NULL, 0);
-        status =
-            inspection_keys(l->inspection, lo, hi, l->f.revision, filter_key, &f, error);
+        status = inspection_scan(l->inspection, &q, error);
         buffer_clear(&next);
         buffer_append_slice(&next, f.skip_to);
-        lo = buffer_slice(&next);
-    } while (status == T4_OK && lo.len > 0);
+        q.lo = buffer_slice(&next);
+    } while (status == T4_OK && q.lo.len > 0);
     buffer_free(&next);
     return status;
 }
@@ -494,8 +524,7 @@ keys(struct look *l, struct t4_slice lo, struct t4_slice hi, inspect_version_fn 
     if (needs_store(l, l->f.revision) &&
         ((status = ask_past(l, &q, error)) != T4_E_UNSUPPORTED || l->only_store))
         return status;
-    status =
-        inspect_check_revision("--rev", l->current, l->compacted, &l->f.revision, error);
+    status = check_revision(l, "--rev", &l->f.revision, error);
     if (status != T4_OK)
         return status;
     return l->inspection != NULL
@@ -529,12 +558,6 @@ static bool
 take_key(void *arg, const struct inspected_version *v)
 {
     return note_key(arg, v->key);
-}
-
-static bool
-take_changed_key(void *arg, const struct inspected_change *c)
-{
-    return note_key(arg, c->key);
 }
 
 /* UNSUPPORTED: the server is etcd. */
@@ -575,18 +598,21 @@ static t4_status
 find_deleted(struct look *l, struct t4_slice lo, struct t4_slice hi, struct key_search *s,
              struct error *error)
 {
-    int64_t oldest = l->compacted > 1 ? l->compacted : 1;
+    const struct version_scan q = {lo,
+                                   hi,
+                                   l->compacted > 1 ? l->compacted : 1,
+                                   l->current,
+                                   .only_changed = true,
+                                   .most = 1,
+                                   .give = take_key,
+                                   .arg = s};
     t4_status status;
 
     if (l->inspection == NULL) {
         status = search_log(l, lo, hi, s, error);
-        return status != T4_E_UNSUPPORTED || l->only_store
-                   ? status
-                   : remote_diff(&l->remote, lo, hi, oldest, l->current, take_changed_key,
-                                 s, error);
+        return status != T4_E_UNSUPPORTED || l->only_store ? status : scan(l, &q, error);
     }
-    status = inspection_diff(l->inspection, lo, hi, oldest, l->current, take_changed_key,
-                             s, error);
+    status = scan(l, &q, error);
     return status == T4_OK && s->n == 0 && l->compacted > 0
                ? search_log(l, lo, hi, s, error)
                : status;
@@ -785,8 +811,7 @@ count(struct look *l, struct error *error)
                             needs_store(l, l->f.revision)))
         status = keys(l, lo, hi, count_one, &n, error);
     else if (status == T4_OK) {
-        status = inspect_check_revision("--rev", l->current, l->compacted, &l->f.revision,
-                                        error);
+        status = check_revision(l, "--rev", &l->f.revision, error);
         if (status == T4_OK)
             status = remote_count(&l->remote, lo, hi, l->f.revision, &n, error);
     }
@@ -862,13 +887,17 @@ static t4_status
 uncompacted_versions(struct look *l, struct t4_slice key, struct version_filter *f,
                      struct error *error)
 {
-    /* One more than the limit shows whether there are more. */
-    uint64_t most =
-        l->f.limit == 0 || f->oldest <= l->current ? 0 : (uint64_t)l->f.limit + 1;
+    struct version_scan q = {key,
+                             range_limit(l->v->pool, key, slice_of(NULL, 0)),
+                             l->compacted,
+                             l->current,
+                             .give = filter_version,
+                             .arg = f};
 
-    return l->inspection != NULL
-               ? inspection_history(l->inspection, key, filter_version, f, error)
-               : remote_history(&l->remote, key, most, filter_version, f, error);
+    /* One more than the limit shows whether there are more. */
+    if (l->f.limit > 0 && f->oldest > l->current)
+        q.most = (uint64_t)l->f.limit + 1;
+    return scan(l, &q, error);
 }
 
 /* The engine has the versions after the compacted revision, and the store has the rest. */
@@ -1000,8 +1029,43 @@ give_change(void *arg, const struct inspected_change *c)
     return true;
 }
 
+/* Sums up the versions of a key, which come newest first. */
+static bool
+add_to_change(void *arg, const struct inspected_version *v)
+{
+    struct look *l = arg;
+    struct inspected_change *c = &l->change;
+
+    if (v->revision <= l->f.from) {
+        c->was = true;
+        c->was_created = v->create_revision;
+        c->before = v->value;
+        return true;
+    }
+    if (c->operations == 0)
+        *c = (struct inspected_change){.key = v->key,
+                                       .last = v->revision,
+                                       .is = !v->deleted,
+                                       .is_created = v->create_revision,
+                                       .after = v->value};
+    c->operations += 1 + v->skipped;
+    c->first = v->skipped > 0 ? v->first_skipped : v->revision;
+    return true;
+}
+
+static bool
+end_change(void *arg)
+{
+    struct look *l = arg;
+    bool wants_more = l->change.operations == 0 || give_change(l, &l->change);
+
+    l->change.operations = 0;
+    return wants_more;
+}
+
 static t4_status
-diff_in_past(struct look *l, struct t4_slice lo, struct t4_slice hi, struct error *error)
+changes_in_past(struct look *l, struct t4_slice lo, struct t4_slice hi,
+                struct error *error)
 {
     struct past_query q = {{.op = TRAVEL_DIFF,
                             .before.revision = l->f.from,
@@ -1018,13 +1082,33 @@ diff_in_past(struct look *l, struct t4_slice lo, struct t4_slice hi, struct erro
         status =
             travel_parse_moment(l->f.until, &q.request.at, &q.request.at_mark, error);
     past_query_range(&q, lo, hi);
-    before_rows();
-    rows_begin_changes(&l->rows, l->f.json, l->decoding.decoder);
-    if (status == T4_OK)
-        status = ask_past(l, &q, error);
-    if (status == T4_OK)
-        end_rows(l);
-    return status;
+    return status == T4_OK ? ask_past(l, &q, error) : status;
+}
+
+static t4_status
+changes(struct look *l, struct t4_slice lo, struct t4_slice hi, struct error *error)
+{
+    bool needs_past = l->only_store || l->f.since != NULL || l->f.until != NULL;
+    t4_status status;
+
+    if (l->f.from <= 0)
+        l->f.from = l->compacted > 1 ? l->compacted : 1;
+    if ((needs_past || needs_store(l, l->f.from)) &&
+        ((status = changes_in_past(l, lo, hi, error)) != T4_E_UNSUPPORTED || needs_past))
+        return status;
+    if (check_revision(l, "--from-rev", &l->f.from, error) != T4_OK ||
+        check_revision(l, "--to-rev", &l->f.to, error) != T4_OK)
+        return error->status;
+    if (l->f.from > l->f.to) {
+        error_set(error, T4_E_INVALID, "--from-rev=%lld is greater than --to-rev=%lld",
+                  (long long)l->f.from, (long long)l->f.to);
+        return error_hint(error, "swap the two revisions");
+    }
+    return scan(l,
+                &(struct version_scan){lo, hi, l->f.from, l->f.to, .only_changed = true,
+                                       .most = 1, .give = add_to_change,
+                                       .end_key = end_change, .arg = l},
+                error);
 }
 
 static t4_status
@@ -1035,32 +1119,9 @@ diff(struct look *l, struct error *error)
 
     if (status != T4_OK)
         return status;
-    if (l->f.from <= 0)
-        l->f.from = l->compacted > 1 ? l->compacted : 1;
-    if (l->only_store || l->f.since != NULL || l->f.until != NULL)
-        return diff_in_past(l, lo, hi, error);
-    if (needs_store(l, l->f.from) &&
-        (status = diff_in_past(l, lo, hi, error)) != T4_E_UNSUPPORTED)
-        return status;
-    status =
-        inspect_check_revision("--from-rev", l->current, l->compacted, &l->f.from, error);
-    if (status == T4_OK)
-        status =
-            inspect_check_revision("--to-rev", l->current, l->compacted, &l->f.to, error);
-    if (status == T4_OK && l->f.from > l->f.to) {
-        error_set(error, T4_E_INVALID, "--from-rev=%lld is greater than --to-rev=%lld",
-                  (long long)l->f.from, (long long)l->f.to);
-        error_hint(error, "swap the two revisions");
-        status = T4_E_INVALID;
-    }
-    if (status != T4_OK)
-        return status;
     before_rows();
     rows_begin_changes(&l->rows, l->f.json, l->decoding.decoder);
-    status = l->inspection != NULL ? inspection_diff(l->inspection, lo, hi, l->f.from,
-                                                     l->f.to, give_change, l, error)
-                                   : remote_diff(&l->remote, lo, hi, l->f.from, l->f.to,
-                                                 give_change, l, error);
+    status = changes(l, lo, hi, error);
     if (status == T4_OK)
         end_rows(l);
     return status;
@@ -1068,12 +1129,36 @@ diff(struct look *l, struct error *error)
 
 /* --- meta ------------------------------------------------------------------------------------------------ */
 
+/* It includes deletions, and the versions that compaction has not removed yet. */
+struct census {
+    uint64_t keys, versions;
+    bool is_within_key;
+};
+
+static bool
+count_version(void *census, const struct inspected_version *v)
+{
+    struct census *c = census;
+
+    c->keys += !c->is_within_key && !v->deleted;
+    c->versions++;
+    c->is_within_key = true;
+    return true;
+}
+
+static bool
+leave_key(void *census)
+{
+    ((struct census *)census)->is_within_key = false;
+    return true;
+}
+
 static t4_status
 report_directory(struct look *l, struct report *r, struct error *error)
 {
     const struct inspection_facts *f = inspection_facts(l->inspection);
     const struct node_directory_view *d = &f->directory;
-    uint64_t n_keys = 0, n_versions = 0;
+    struct census n = {0};
     t4_status status = T4_OK;
 
     report_text(r, "data_dir", "data directory", l->f.data_dir);
@@ -1095,9 +1180,13 @@ report_directory(struct look *l, struct report *r, struct error *error)
         report_u64(r, "parts", "checkpoint parts", f->units);
         report_u64(r, "parts_there", "parts on disk", f->units_done);
     } else {
-        status = inspection_count(l->inspection, &n_keys, &n_versions, error);
-        report_u64(r, "keys", "keys", n_keys);
-        report_u64(r, "versions", "versions", n_versions);
+        status = scan(
+            l,
+            &(struct version_scan){
+                .to = l->current, .give = count_version, .end_key = leave_key, .arg = &n},
+            error);
+        report_u64(r, "keys", "keys", n.keys);
+        report_u64(r, "versions", "versions", n.versions);
     }
     if (f->uncommitted_from > 0)
         report_u64(r, "uncommitted_from_index", "possibly uncommitted from",

@@ -14,6 +14,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/queue.h>
 
 #include "base/hash_table.h"
 #include "base/memory.h"
@@ -48,15 +49,6 @@ version_of_kv(const Mvccpb__KeyValue *kv, bool deleted)
         .lease = kv->lease,
         .deleted = deleted,
     };
-}
-
-static t4_status
-too_much(struct error *error)
-{
-    error_set(error, T4_E_NOSPACE, "the changes exceed %llu MiB",
-              (unsigned long long)(HELD_BYTES >> 20));
-    return error_hint(
-        error, "narrow the request with --prefix, --from-rev, --to-rev or --limit");
 }
 
 /* --- Range ------------------------------------------------------------------------------------- */
@@ -451,215 +443,175 @@ remote_end(struct remote *r)
     r->status = NULL;
 }
 
-/* --- history ------------------------------------------------------------------------------------- */
+/* --- a scan of versions ------------------------------------------------------------- */
 
-/* A version with its own copy of the value. */
 struct kept {
+    TAILQ_ENTRY(kept) link;
     struct inspected_version v;
-    uint8_t *value;
+    uint8_t value[];
 };
 
-struct history {
-    struct kept *kept; /* a ring once there are `limit` of them */
-    uint64_t limit, n, first, capacity;
-    uint64_t bytes;
-    bool too_much;
-};
-
-static void
-history_add(struct history *h, const struct inspected_version *v)
-{
-    struct kept *k;
-
-    if (h->limit > 0 && h->n == h->limit) {
-        k = &h->kept[h->first]; /* the oldest one goes */
-        h->first = (h->first + 1) % h->limit;
-        h->bytes -= k->v.value.len;
-        mem_free(k->value);
-    } else {
-        if (h->n == h->capacity) {
-            h->capacity = h->capacity * 2 + 16;
-            h->kept = mem_realloc(h->kept, h->capacity * sizeof *h->kept);
-        }
-        k = &h->kept[h->n++];
-    }
-    k->v = *v;
-    k->value = mem_alloc(v->value.len + 1);
-    if (v->value.len > 0)
-        memcpy(k->value, v->value.data, v->value.len);
-    k->v.value.data = k->value;
-    h->bytes += v->value.len;
-    h->too_much = h->bytes + h->n * sizeof *k > HELD_BYTES;
-}
-
-static bool
-history_event(void *arg, const Mvccpb__Event *e)
-{
-    struct history *h = arg;
-    struct inspected_version v =
-        version_of_kv(e->kv, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
-
-    history_add(h, &v);
-    return !h->too_much;
-}
-
-static bool
-history_first(void *arg, const struct inspected_version *v)
-{
-    history_add(arg, v);
-    return false;
-}
-
-t4_status
-remote_history(struct remote *r, struct t4_slice key, uint64_t limit,
-               inspect_version_fn *give, void *arg, struct error *error)
-{
-    struct history h = {.limit = limit};
-    struct reading w = {.to = r->revision, .take = history_event, .arg = &h};
-    struct buffer end = {0};
-    t4_status status = T4_OK;
-    bool more = true;
-
-    if (r->compacted > 0)
-        status = remote_keys(r, key, behind(&end, key), r->compacted, history_first, &h,
-                             error);
-    if (status == T4_OK)
-        status = read_events(r, key, slice_of(NULL, 0),
-                             r->compacted > 0 ? r->compacted : 0, &w, error);
-    if (status == T4_OK && h.too_much)
-        status = too_much(error);
-    for (uint64_t i = h.n; i-- > 0;) {
-        struct kept *k = &h.kept[(h.first + i) % h.n];
-
-        k->v.key = key;
-        if (status == T4_OK && more)
-            more = give(arg, &k->v);
-        mem_free(k->value);
-    }
-    mem_free(h.kept);
-    buffer_free(&end);
-    return status;
-}
-
-/* --- differences ----------------------------------------------------------------------------------- */
-
-/* A changed key. It owns key, before and after. */
-struct changed {
+/* The versions of one key. */
+struct trail {
     struct hash_link link;
-    struct inspected_change c;
+    TAILQ_HEAD(kept_list, kept) versions; /* newest first */
+    uint64_t n_versions;
+    struct kept *base; /* the one that was valid at the start, or NULL */
+    size_t key_bytes;
+    uint8_t key[];
 };
 
-struct diff {
+struct collection {
     struct selection *selection;
-    struct hash_table changed;
+    uint64_t most;
+    struct hash_table trails;
     uint64_t bytes;
-    bool too_much;
 };
 
 static struct t4_slice
-copy_of(struct diff *d, const ProtobufCBinaryData *s)
+key_of(const struct trail *t)
 {
-    uint8_t *copy = mem_alloc(s->len + 1);
+    return slice_of(t->key, t->key_bytes);
+}
 
-    if (s->len > 0)
-        memcpy(copy, s->data, s->len);
-    d->bytes += s->len;
-    return slice_of(copy, s->len);
+static struct trail *
+find_trail(struct collection *c, struct t4_slice key)
+{
+    uint64_t hash = hash_bytes(1, key.data, key.len);
+    struct trail *t;
+
+    for (t = hash_table_find(&c->trails, hash); t != NULL;
+         t = hash_table_find_next(&t->link))
+        if (slice_equal(key_of(t), key))
+            return t;
+    t = mem_zalloc(sizeof *t + key.len);
+    TAILQ_INIT(&t->versions);
+    t->key_bytes = key.len;
+    if (key.len > 0)
+        memcpy(t->key, key.data, key.len);
+    hash_table_add(&c->trails, t, hash);
+    c->bytes += sizeof *t + key.len;
+    return t;
+}
+
+static struct kept *
+keep(struct collection *c, const struct trail *t, struct inspected_version v)
+{
+    struct kept *k = mem_alloc(sizeof *k + v.value.len);
+
+    if (v.value.len > 0)
+        memcpy(k->value, v.value.data, v.value.len);
+    k->v = v;
+    k->v.key = key_of(t);
+    k->v.value.data = k->value;
+    c->bytes += sizeof *k + v.value.len;
+    return k;
 }
 
 static void
-drop(struct diff *d, struct t4_slice *s)
+skip_oldest(struct collection *c, struct trail *t)
 {
-    d->bytes -= s->len;
-    mem_free((void *)(uintptr_t)s->data);
-    *s = slice_of(NULL, 0);
-}
+    struct kept *oldest = TAILQ_LAST(&t->versions, kept_list),
+                *next = TAILQ_PREV(oldest, kept_list, link);
 
-static struct changed *
-find_or_add(struct diff *d, const Mvccpb__Event *e)
-{
-    struct t4_slice key = slice_of_data(&e->kv->key);
-    uint64_t hash = hash_bytes(1, key.data, key.len);
-    struct changed *c;
-
-    for (c = hash_table_find(&d->changed, hash); c != NULL;
-         c = hash_table_find_next(&c->link))
-        if (slice_equal(c->c.key, key))
-            return c;
-    c = mem_zalloc(sizeof *c);
-    hash_table_add(&d->changed, c, hash);
-    c->c.key = copy_of(d, &e->kv->key);
-    c->c.first = e->kv->mod_revision;
-    if (e->prev_kv != NULL) {
-        c->c.was = true;
-        c->c.was_created = e->prev_kv->create_revision;
-        c->c.before = copy_of(d, &e->prev_kv->value);
-    }
-    d->bytes += sizeof *c + 2 * sizeof(struct changed *);
-    return c;
+    next->v.skipped = oldest->v.skipped + 1;
+    next->v.first_skipped =
+        oldest->v.skipped > 0 ? oldest->v.first_skipped : oldest->v.revision;
+    c->bytes -= sizeof *oldest + oldest->v.value.len;
+    TAILQ_REMOVE(&t->versions, oldest, link);
+    mem_free(oldest);
 }
 
 static bool
-diff_event(void *arg, const Mvccpb__Event *e)
+collect_base(void *collection, const struct inspected_version *v)
 {
-    struct diff *d = arg;
-    struct changed *c;
+    struct collection *c = collection;
+    struct trail *t = find_trail(c, v->key);
 
-    if (!selection_has(d->selection, slice_of_data(&e->kv->key)))
+    t->base = keep(c, t, *v);
+    return c->bytes <= HELD_BYTES;
+}
+
+static bool
+collect_event(void *collection, const Mvccpb__Event *e)
+{
+    struct collection *c = collection;
+    struct inspected_version v =
+        version_of_kv(e->kv, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
+    struct trail *t;
+    struct kept *k;
+
+    if (!selection_has(c->selection, v.key))
         return true;
-    c = find_or_add(d, e);
-    drop(d, &c->c.after);
-    c->c.operations++;
-    c->c.last = e->kv->mod_revision;
-    c->c.is = e->type != MVCCPB__EVENT__EVENT_TYPE__DELETE;
-    c->c.is_created = e->kv->create_revision;
-    if (c->c.is)
-        c->c.after = copy_of(d, &e->kv->value);
-    d->too_much = d->bytes > HELD_BYTES;
-    return !d->too_much;
+    t = find_trail(c, v.key);
+    if (t->n_versions == 0 && t->base == NULL && e->prev_kv != NULL)
+        t->base = keep(c, t, version_of_kv(e->prev_kv, false));
+    k = keep(c, t, v);
+    TAILQ_INSERT_HEAD(&t->versions, k, link);
+    if (++t->n_versions > c->most && c->most > 0)
+        skip_oldest(c, t);
+    return c->bytes <= HELD_BYTES;
 }
 
 static int
 by_key(const void *a, const void *b)
 {
-    const struct changed *const *x = a, *const *y = b;
+    const struct trail *const *x = a, *const *y = b;
 
-    return slice_compare((*x)->c.key, (*y)->c.key);
+    return slice_compare(key_of(*x), key_of(*y));
 }
 
-/* Delivers the changes in key order, and frees them. */
-static void
-give_changes(struct diff *d, bool wanted, inspect_change_fn *give, void *arg)
+/* Frees the trail.  Returns whether more are wanted. */
+static bool
+give_trail(struct trail *t, bool is_wanted, const struct version_scan *q)
 {
-    struct changed **all = mem_alloc((d->changed.n + 1) * sizeof(struct changed *));
-    uint64_t n = 0;
+    struct kept *k;
 
-    for (struct changed *c = NULL; (c = hash_table_after(&d->changed, c)) != NULL;)
-        all[n++] = c;
-    qsort(all, n, sizeof(struct changed *), by_key);
-    for (uint64_t i = 0; i < n; i++) {
-        if (wanted)
-            wanted = give(arg, &all[i]->c);
-        drop(d, &all[i]->c.key);
-        drop(d, &all[i]->c.before);
-        drop(d, &all[i]->c.after);
-        mem_free(all[i]);
+    if (t->base != NULL)
+        TAILQ_INSERT_TAIL(&t->versions, t->base, link);
+    for (k = TAILQ_FIRST(&t->versions); is_wanted && k != NULL; k = TAILQ_NEXT(k, link))
+        is_wanted = q->give(q->arg, &k->v);
+    if (is_wanted && q->end_key != NULL)
+        is_wanted = q->end_key(q->arg);
+    while ((k = TAILQ_FIRST(&t->versions)) != NULL) {
+        TAILQ_REMOVE(&t->versions, k, link);
+        mem_free(k);
     }
-    mem_free(all);
-    hash_table_free(&d->changed, NULL);
+    mem_free(t);
+    return is_wanted;
 }
 
 t4_status
-remote_diff(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t from,
-            int64_t to, inspect_change_fn *give, void *arg, struct error *error)
+remote_scan(struct remote *r, const struct version_scan *q, struct error *error)
 {
-    struct diff d = {.selection = r->selection};
-    struct reading w = {.to = to, .take = diff_event, .arg = &d};
-    t4_status status =
-        read_events(r, lo, hi.data != NULL ? hi : slice_of("", 0), from, &w, error);
+    struct collection c = {.selection = r->selection, .most = q->most};
+    struct reading w = {.to = q->to, .take = collect_event, .arg = &c};
+    struct trail **all;
+    t4_status status = T4_OK;
+    bool is_wanted;
+    size_t n = 0;
 
-    if (status == T4_OK && d.too_much)
-        status = too_much(error);
-    give_changes(&d, status == T4_OK, give, arg);
+    if (slice_equal(q->hi, slice_of(zero, 1))) /* the API would take it for unbounded */
+        return T4_OK;
+    if (!q->only_changed && q->from > 0)
+        status = remote_keys(r, q->lo, q->hi, q->from, collect_base, &c, error);
+    if (status == T4_OK)
+        status = read_events(r, q->lo, q->hi.data != NULL ? q->hi : slice_of("", 0),
+                             q->from > 0 ? q->from : 0, &w, error);
+    if (status == T4_OK && c.bytes > HELD_BYTES) {
+        error_set(error, T4_E_NOSPACE, "the changes exceed %llu MiB",
+                  (unsigned long long)(HELD_BYTES >> 20));
+        status = error_hint(
+            error, "narrow the request with --prefix, --from-rev, --to-rev or --limit");
+    }
+    all = mem_alloc((c.trails.n + 1) * sizeof(struct trail *));
+    for (struct trail *t = NULL; (t = hash_table_after(&c.trails, t)) != NULL;)
+        all[n++] = t;
+    qsort(all, n, sizeof(struct trail *), by_key);
+    is_wanted = status == T4_OK;
+    for (size_t i = 0; i < n; i++)
+        is_wanted = give_trail(all[i], is_wanted, q);
+    mem_free(all);
+    hash_table_free(&c.trails, NULL);
     return status;
 }

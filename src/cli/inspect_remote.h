@@ -23,7 +23,7 @@ struct remote {
     Etcdserverpb__StatusResponse *status;
 
     /* For remote_keys(), which also works without remote_begin(). */
-    struct selection *selection; /* NULL: all keys.  remote_diff() obeys it too */
+    struct selection *selection; /* NULL: all keys.  remote_scan() obeys it too */
     bool keys_only, serializable;
     struct client_session *session;      /* for --debug; may be NULL */
     Etcdserverpb__ResponseHeader header; /* of the first response */
@@ -43,14 +43,10 @@ t4_status remote_keys(struct remote *r, struct t4_slice lo, struct t4_slice hi,
 t4_status remote_count(struct remote *r, struct t4_slice lo, struct t4_slice hi,
                        int64_t revision, uint64_t *count, struct error *error);
 /*
- * A watch delivers changes in time order, so these collect their results first: the
- * newest `limit` versions (0 for all), or every changed key. They return NOSPACE above
+ * A watch delivers changes in time order, so this collects them first.  NOSPACE: they exceed
  * 256 MiB.
  */
-t4_status remote_history(struct remote *r, struct t4_slice key, uint64_t limit,
-                         inspect_version_fn *give, void *arg, struct error *error);
-t4_status remote_diff(struct remote *r, struct t4_slice lo, struct t4_slice hi,
-                      int64_t from, int64_t to, inspect_change_fn *give, void *arg,
+t4_status remote_scan(struct remote *r, const struct version_scan *q,
                       struct error *error);
 
 #endif

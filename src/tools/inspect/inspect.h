@@ -63,16 +63,16 @@ void inspection_close(struct inspection *i);
 const struct inspection_facts *inspection_facts(const struct inspection *i);
 struct mvcc_reader *inspection_reader(struct inspection *i);
 
-/*
- * --- questions that both a directory and a server can answer
- * --------------------------------
- */
+/* --- questions that both a directory and a server can answer ------------------------ */
 
 /* One version of a key.  Only valid during a call. */
 struct inspected_version {
     struct t4_slice key, value;
     int64_t revision, create_revision, version, lease;
     bool deleted;
+    /* The versions just before this one that a scan has left out, and the oldest of them. */
+    uint64_t skipped;
+    int64_t first_skipped;
 };
 
 /* The net effect of all changes of a key between two revisions. */
@@ -94,42 +94,32 @@ struct inspected_change {
 enum change_kind change_kind(const struct inspected_change *c);
 const char *change_kind_name(enum change_kind k);
 
-/*
- * Checks a revision.  Replaces a *revision of 0 (or less) with the current one.  INVALID:
- * it is compacted, or in the future; the error names the caller's flag.
- */
-t4_status inspect_check_revision(const char *flag, int64_t current, int64_t compacted,
-                                 int64_t *revision, struct error *error);
-
 /* Receive one item; return false to stop. */
 typedef bool inspect_version_fn(void *arg, const struct inspected_version *v);
 typedef bool inspect_change_fn(void *arg, const struct inspected_change *c);
 
 /*
- * All functions below return UNAVAILABLE while the disk is being filled from a
- * checkpoint.  They read user keys in [lo, hi); hi.len 0: up to the last one.
+ * Visits the user keys in [lo, hi) in order; an empty `hi` is unbounded.  For each, it gives
+ * the versions in (from, to], newest first, and then the one that was valid at `from`, unless
+ * that is a deletion.  Suppose that a key was put at 3, 5 and 9, and deleted at 7:
  *
- * inspection_keys(): the keys in order, as they were at `revision`, without deleted ones.
+ *   its state at 6      from 6, to 6     gives 5
+ *   its history         from 0, to 9     gives 9, 7, 5, 3
+ *   a diff of 4 and 8   from 4, to 8     gives 7, 5, 3
  */
-t4_status inspection_keys(struct inspection *i, struct t4_slice lo, struct t4_slice hi,
-                          int64_t revision, inspect_version_fn *give, void *arg,
+struct version_scan {
+    struct t4_slice lo, hi;
+    int64_t from, to;
+    bool only_changed; /* leave out the keys without a version after `from` */
+    uint64_t most;     /* of a key's versions after `from` are needed; 0: all */
+    inspect_version_fn *give;
+    bool (*end_key)(void *arg); /* may be NULL; a key's versions stay valid until then */
+    void *arg;
+};
+
+/* UNAVAILABLE: the disk is being filled from a checkpoint. */
+t4_status inspection_scan(struct inspection *i, const struct version_scan *q,
                           struct error *error);
-/*
- * The versions of one key, newest first, including deletions, down to the one that was
- * valid at the compacted revision.
- */
-t4_status inspection_history(struct inspection *i, struct t4_slice key,
-                             inspect_version_fn *give, void *arg, struct error *error);
-/* The changes after revision `from`, up to `to`, in the order of the keys. */
-t4_status inspection_diff(struct inspection *i, struct t4_slice lo, struct t4_slice hi,
-                          int64_t from, int64_t to, inspect_change_fn *give, void *arg,
-                          struct error *error);
-/*
- * Counts everything that is stored, including deletions and what compaction has not
- * removed yet.
- */
-t4_status inspection_count(struct inspection *i, uint64_t *keys, uint64_t *versions,
-                           struct error *error);
 
 /* --- the log in an object store ----------------------------------------------------- */
 

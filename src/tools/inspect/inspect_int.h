@@ -2,7 +2,7 @@
  * inspect_int.h - shared by the files of this folder.
  *
  * open.c  identity, the engine's snapshot, the log above it
- * read.c  keys, history, differences
+ * read.c  the versions of keys
  *
  * SPDX-License-Identifier: Apache-2.0
  */
