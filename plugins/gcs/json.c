@@ -40,17 +40,7 @@ text_of(const json_t *object, const char *name, struct t4_slice *out)
 static bool
 number_of(struct t4_slice text, uint64_t *out)
 {
-    uint64_t v = 0;
-
-    if (text.len == 0 || text.len > GCS_MAX_TAG)
-        return false;
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9')
-            return false;
-        v = 10 * v + (uint64_t)(text.data[i] - '0');
-    }
-    *out = v;
-    return v <= INT64_MAX;
+    return text.len <= GCS_MAX_TAG && http_number(text, out) && *out <= INT64_MAX;
 }
 
 bool

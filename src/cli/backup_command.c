@@ -53,16 +53,6 @@ struct backup_job {
     struct cells table;
 };
 
-static const char *
-joined(const struct backup_job *j, const char *a, const char *b)
-{
-    size_t n = strlen(a) + strlen(b) + 1;
-    char *text = pool_alloc(j->v->pool, n);
-
-    snprintf(text, n, "%s%s", a, b);
-    return text;
-}
-
 /* --- output ------------------------------------------------------------------------- */
 
 static void
@@ -297,7 +287,7 @@ flush_fleet(struct backup_job *j, struct error *error)
     j->options.is_flushed = r->warning[0] == '\0';
     if (!j->options.is_flushed)
         command_warn(j->v, "%s", r->warning);
-    j->served_url = joined(j, r->url, "");
+    j->served_url = pool_printf(j->v->pool, "%s", r->url);
     client_free_answer(r);
     return T4_OK;
 }
@@ -330,7 +320,7 @@ find_fleet(struct backup_job *j, struct error *error)
     if (ask_fleet(j, "/t4.v1.Database/Summary", &request,
                   &t4__v1__database_summary_response__descriptor, &r, error) != T4_OK)
         return error->status;
-    j->served_url = joined(j, r->url, "");
+    j->served_url = pool_printf(j->v->pool, "%s", r->url);
     client_free_answer(r);
     return T4_OK;
 }
@@ -354,7 +344,7 @@ attach_restored(void *job, const struct record *r, struct error *error)
                        &t4__v1__database_response__descriptor, &response, error);
     if (status == T4_OK) {
         if (response->database != NULL)
-            j->new_id = joined(j, response->database->id, "");
+            j->new_id = pool_printf(j->v->pool, "%s", response->database->id);
         client_free_answer(response);
     }
     mem_free(request.url);
@@ -372,7 +362,7 @@ with_seal(const struct backup_job *j, const char *url)
 
     for (size_t i = 0; i < o->n_store_settings && !seal_covers(url); i++)
         if (name_matches("seal.key*", o->store_settings[i].name))
-            return joined(j, "seal+", url);
+            return pool_printf(j->v->pool, "seal+%s", url);
     return url;
 }
 
@@ -387,8 +377,8 @@ read_store_flags(struct backup_job *j, struct error *error)
         return error_hint(error, "write it as s3://bucket/prefix or file:///path");
     }
     /* Only a server may know which of these plugins its fleet uses. */
-    status =
-        given_settings(j->v, joined(j, "seal+s3+gs+az+file+", url), &j->settings, error);
+    status = given_settings(j->v, pool_printf(j->v->pool, "seal+s3+gs+az+file+%s", url),
+                            &j->settings, error);
     j->options = (struct backup_options){
         .set = &j->settings.set,
         .url = with_seal(j, url),
