@@ -203,8 +203,8 @@ struct t4_engine_stats {
  *    stands after the last key, and prev() returns the last one.  When prev() returns
  *    NOTFOUND, it stands before the first key, and next() returns the first one.  seek()
  *    with an empty key goes to the first key.
- *  - The host closes iterators first, then snapshots, then the engine.  Closing cannot
- *    fail.
+ *  - The host closes iterators first, then snapshots, then the engine.  Closing cannot fail.
+ *  - open() creates its folder if that is missing.  The host creates only the parent.
  *  - open_reading() may be NULL.  It opens an engine that another process may have opened
  *    with open() and may be writing to.  It changes nothing that is stored.  NOTFOUND:
  *    dir holds no engine.  The host uses the handle only for snapshots, stats() and
