@@ -84,6 +84,19 @@ def archive(cluster):
     assert "set aside the log" in server.log()
 
 
+def damaged_archive(cluster):
+    """t4 verify --deep accepts a damaged archive that was set aside, also above an older checkpoint"""
+    server = single(cluster, *SCRUB, OFTEN).start()
+    checkpoint(server)
+    server.stop()
+    server = archived(cluster)
+    server.stop()
+    for path in objects(cluster.store.path, "log"):
+        flip(path)
+    survives(cluster, server.start())
+    assert "set aside the log" in server.log()
+
+
 def built_in(_):
     """the built-in store is repaired before its first upload"""
     with t4test.T4([*SCRUB, OFTEN, "--upload-max-age=10ms"]) as server:
@@ -181,4 +194,4 @@ def deposed(cluster):
     survives(cluster, new)
 
 
-run_cases([(case,) for case in (archive, built_in, branch, restored, sleeper, sleepers_history, deposed)])
+run_cases([(case,) for case in (archive, damaged_archive, built_in, branch, restored, sleeper, sleepers_history, deposed)])

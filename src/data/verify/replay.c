@@ -457,6 +457,10 @@ replay_stretch(struct verify *v, uint32_t from, uint32_t to, struct error *error
 
     if (s.to != NULL && checkpoint_is_restored(&v->manifest.checkpoint[to]))
         return T4_OK; /* its state does not follow from the log before it */
+    /* A log that was set aside may still be listed, along with the damage that caused that. */
+    if (s.from != NULL && s.from->verdict == FINE &&
+        s.from->object.place.next_slot < v->manifest.archive.next_slot)
+        return T4_OK;
     if ((s.from != NULL && s.from->verdict != FINE) ||
         (s.to != NULL && s.to->verdict != FINE)) {
         verify_note(v, "the log from %s to %s is not replayed: see above",
