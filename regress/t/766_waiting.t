@@ -195,6 +195,8 @@ def many_over_rest(server, c):
                 Rest(server).send("POST", "/scripts/m/functions/value:call", {"args": "never"}, wait_ms=LONG)))
         waiting(server, 20)
         TAP.equal(Rest(server).get("/keys/flag").status, 200, "more calls wait than REST has threads")
+        TAP.equal([(w["key"], w.get("client")) for w in Rest(server).get("/watches")["items"]], [("never", None)],
+                  "they share one watcher, which belongs to the server")
     waiting(server, 0)
 
 

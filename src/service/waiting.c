@@ -67,7 +67,7 @@ struct waiting_call {
 /* A stream at the hub.  It may outlive its line. */
 struct alarm {
     struct waiting *waiting;
-    struct watch_guard guard;
+    struct service_watch watch; /* a survey expects the guard inside one; no caller */
     struct watch_stream *stream;
     struct line *line;     /* [lock] NULL once the stream is being closed */
     uint32_t n_unanswered; /* [lock] watchers whose creation the hub has yet to confirm */
@@ -356,7 +356,7 @@ on_closed(void *arg)
 static const char *
 on_question(struct watch_guard *guard, struct t4_slice, struct t4_slice, bool)
 {
-    struct alarm *a = container_of(guard, struct alarm, guard);
+    struct alarm *a = container_of(guard, struct alarm, watch.guard);
     uint64_t epoch = epoch_of(a->waiting->service);
 
     mutex_lock(&a->waiting->lock);
@@ -383,9 +383,9 @@ arm(struct waiting *w, struct line *l, const struct finding *found)
     struct wire_field key, end;
 
     disarm(l);
-    *a = (struct alarm){w, {.refusal = on_question}, .line = l};
-    a->stream = watch_stream_open_guarded(node_watch_hub(w->service->node), &a->guard,
-                                          &transport, a);
+    *a = (struct alarm){w, {.guard.refusal = on_question}, .line = l};
+    a->stream = watch_stream_open_guarded(node_watch_hub(w->service->node),
+                                          &a->watch.guard, &transport, a);
     w->n_alarms++;
     l->alarm = a;
     l->n_served = 0;
