@@ -151,18 +151,26 @@ sandbox_warn(lua_State *L, const char *format, ...)
                                       (struct t4_slice){(uint8_t *)text, n}));
 }
 
+/* The interpreter must be in a hook or a C function, not in the allocator or a signal. */
+static void
+keep_trace(struct t4_vm *vm)
+{
+    size_t n = 0;
+    lua_Debug frame;
+
+    for (int level = 0; n < sizeof vm->trace && next_frame(vm->L, &level, &frame);)
+        n += (size_t)snprintf(vm->trace + n, sizeof vm->trace - n, "%s%s:%d",
+                              n > 0 ? ", called from " : "", frame.short_src,
+                              frame.currentline);
+    if (n == 0 && (n = locate(vm->L, vm->trace, sizeof vm->trace)) > 0)
+        vm->trace[n - strlen(": ")] = '\0';
+}
+
 /* The handler of uncaught errors.  It runs before the stack unwinds. */
 static int
 on_error(lua_State *L)
 {
-    struct t4_vm *vm = vm_of(L);
-    size_t n = 0;
-    lua_Debug frame;
-
-    for (int level = 0; n < sizeof vm->trace && next_frame(L, &level, &frame);)
-        n += (size_t)snprintf(vm->trace + n, sizeof vm->trace - n, "%s%s:%d",
-                              n > 0 ? ", called from " : "", frame.short_src,
-                              frame.currentline);
+    keep_trace(vm_of(L));
     sandbox_stop_with_message(L, T4_END_ERROR);
 }
 
@@ -193,23 +201,39 @@ check_clock(struct t4_vm *vm)
     return T4_END_OK;
 }
 
+/* Returns why the script must end now, or T4_END_OK. */
+static uint32_t
+check_limits(struct t4_vm *vm)
+{
+    vm->poll_below = vm->fuel > POLL_FUEL ? vm->fuel - POLL_FUEL : 0;
+    if (vm->pending != T4_END_OK)
+        return vm->pending;
+    return vm->fuel < 0 ? T4_END_FUEL : check_clock(vm);
+}
+
 static void
 poll_limits(struct t4_vm *vm)
 {
-    uint32_t end = vm->pending;
+    uint32_t end = check_limits(vm);
 
     if (end == T4_END_OK)
-        end = vm->fuel < 0 ? T4_END_FUEL : check_clock(vm);
-    if (end != T4_END_OK)
-        sandbox_stop(vm, end);
-    vm->poll_below = vm->fuel > POLL_FUEL ? vm->fuel - POLL_FUEL : 0;
+        return;
+    keep_trace(vm);
+    sandbox_stop(vm, end);
+}
+
+/* True if the limits are due for a check. */
+static bool
+spend(struct t4_vm *vm, uint64_t fuel)
+{
+    vm->fuel = vm->fuel < 0 || fuel > (uint64_t)vm->fuel ? -1 : vm->fuel - (int64_t)fuel;
+    return vm->fuel < vm->poll_below;
 }
 
 static void
 charge(struct t4_vm *vm, uint64_t fuel)
 {
-    vm->fuel = fuel > (uint64_t)vm->fuel ? -1 : vm->fuel - (int64_t)fuel;
-    if (vm->fuel < vm->poll_below)
+    if (spend(vm, fuel))
         poll_limits(vm);
 }
 
@@ -234,12 +258,16 @@ allocate(void *arg, void *block, size_t old, size_t wanted)
 {
     struct t4_vm *vm = arg;
     void *p = arena_realloc(vm->arena, block, old, wanted);
+    uint32_t end;
 
-    if (wanted > old) {
-        if (p == NULL)
-            sandbox_stop(vm, T4_END_MEMORY);
-        charge(vm, wanted / 16);
-    }
+    if (wanted <= old)
+        return p;
+    if (p == NULL)
+        sandbox_stop(vm, T4_END_MEMORY);
+    /* If the fuel is used up, the next hook or C function stops the script, and knows the line. */
+    if (spend(vm, wanted / 16) && (end = check_limits(vm)) != T4_END_OK &&
+        end != T4_END_FUEL)
+        sandbox_stop(vm, end);
     return p;
 }
 
@@ -278,8 +306,10 @@ sandbox_leave(struct t4_vm *vm)
 void
 sandbox_return(struct t4_vm *vm, t4_status status)
 {
-    if (status != T4_OK)
+    if (status != T4_OK) {
+        keep_trace(vm);
         sandbox_stop(vm, T4_END_HOST);
+    }
     poll_limits(vm);
     atomic_store_explicit(&vm->outside, false, memory_order_release);
 }
@@ -412,10 +442,9 @@ describe_end(struct t4_vm *vm)
         break;
     case T4_END_CANCELLED: snprintf(text, size, "the script was killed"); break;
     case T4_END_HOST: snprintf(text, size, "the database stopped the script"); break;
-    case T4_END_ERROR:
-        vm->outcome->details = (struct t4_slice){(uint8_t *)vm->trace, strlen(vm->trace)};
-        break;
     }
+    if (vm->outcome->end != T4_END_FAIL)
+        vm->outcome->details = (struct t4_slice){(uint8_t *)vm->trace, strlen(vm->trace)};
     vm->outcome->message = (struct t4_slice){(uint8_t *)text, strlen(text)};
 }
 
@@ -439,6 +468,8 @@ run_body(struct t4_vm *vm, const struct t4_program *program, lua_CFunction body)
     lua_pushcfunction(vm->L, body);
     if (lua_pcall(vm->L, 0, 0, 1) != 0) /* no stack was left for on_error() */
         sandbox_stop_with_message(vm->L, T4_END_ERROR);
+    if (vm->fuel < 0)
+        sandbox_stop(vm, T4_END_FUEL);
     sandbox_leave(vm);
 }
 

@@ -257,6 +257,21 @@ report_functions(lua_State *L)
     }
 }
 
+/* Gives the chunk on the stack a print(), which logs.  A module has nowhere to print. */
+static void
+add_print(lua_State *L)
+{
+    static const char source[] = "log('info', ...)";
+
+    lua_getfenv(L, -1);
+    lua_pushliteral(L, "print");
+    luaL_loadbuffer(L, source, strlen(source), "=t4test");
+    lua_pushvalue(L, -3);
+    lua_setfenv(L, -2);
+    lua_rawset(L, -3);
+    lua_pop(L, 1);
+}
+
 int
 module_compile(lua_State *L)
 {
@@ -270,6 +285,8 @@ module_compile(lua_State *L)
     lua_pushboolean(L, 0);
     register_value(L, SLOT_MODULES);
     push_chunk(L, lua_tostring(L, 1), c->source);
+    if (c->flags & T4_COMPILE_TESTS)
+        add_print(L);
     lua_call(L, 0, 0);
     lua_rawseti(L, LUA_REGISTRYINDEX, SLOT_MAIN);
     if (!(c->flags & T4_COMPILE_TESTS)) {

@@ -56,7 +56,8 @@ local function request(message)
   if failure then
     local ok, details = pcall(json.decode, decode(failure.details))
     last_failure = {code = CODES[failure.code], message = failure.message, details = ok and details or nil}
-    stop("%s: %s%s", last_failure.code, failure.message, response.log and "; log: " .. show(log_lines(response)) or "")
+    local stack = failure.details and failure.cause ~= "script-refusal" and "; at " .. decode(failure.details) or ""
+    stop("%s: %s%s%s", last_failure.code, failure.message, stack, response.log and "; log: " .. show(log_lines(response)) or "")
   end
   return response
 end

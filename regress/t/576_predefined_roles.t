@@ -211,7 +211,7 @@ def leases():
     theirs, ours = root.lease_grant(900).ID, deploy.lease_grant(900).ID
     root.put(b"/bank/session", lease=theirs)
     deploy.load("shop", code, SHOP + " rights=definer")
-    TAP.equal(attempts(theirs), ["PERMISSION_DENIED"] * 2, "a deployer's function and trigger cannot use another's lease")
+    TAP.equal(attempts(theirs), ["PERMISSION_DENIED", "UNKNOWN"], "a deployer's function and trigger cannot use another's lease")
     TAP.equal(attempts(ours) + [failure(deploy.run, "shop.fresh")], [OK] * 3, "but their own")
     root.load("shop", code + " ", SHOP + " rights=definer")
     TAP.equal(attempts(theirs), [OK] * 2, "root's module can")

@@ -301,7 +301,7 @@ def permissions(server):
     denied("which end at its prefixes", "own.put", "r/3")
     denied("for ranges", "own.list", "own")
     denied("and for leases", "own.revoke", lease)
-    denied("a dry run is for root", "m.get", "r/3", dry_run=True)
+    denied("a dry run is for deployers", "m.get", "r/3", dry_run=True)
     fails(TAP, failure(ann.call, "KV/Put", api.PutRequest(key=b"r/3"),
                        metadata=[("t4-skip-triggers", "1")]), "PERMISSION_DENIED", "",
           "and so is skipping triggers")

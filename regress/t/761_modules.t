@@ -187,7 +187,7 @@ def without_language(server):
             shutil.copy(path, folder)
     server.options, server.environment = [], {"T4_PLUGIN_DIR": folder}
     c = Scripts(server.start().address)
-    fails(TAP, failure(c.put, b"order/2"), "FAILED_PRECONDITION", "LuaJIT",
+    fails(TAP, failure(c.put, b"order/2"), "UNKNOWN", "LuaJIT",
           "without the language, a trigger refuses its writes")
     c.ask("SetTrigger", name="shop/price", mode="OFF")
     TAP.equal(failure(c.put, b"order/2"), "OK", "until it is turned off")

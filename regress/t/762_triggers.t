@@ -109,7 +109,7 @@ def nesting(c):
     fails(TAP, failure(c.run, "hidden.put"), "INVALID_ARGUMENT", "refused a write of hidden.put: no",
           "and none of a definer function")
     c.ask("Remove", name="hidden")
-    fails(TAP, failure(c.put, b"ping", b"9"), "FAILED_PRECONDITION", "8 deep", "but not 9")
+    fails(TAP, failure(c.put, b"ping", b"9"), "UNKNOWN", "8 deep", "but not 9")
     chance, wrong = random.Random(1), 0
     for _ in range(40):
         c.txn(success=puts(*[(b"row/%d" % n, b"%d" % chance.randrange(40))

@@ -55,7 +55,7 @@ def manual():
         for n, example in enumerate(re.findall(r"```lua\n(?!#!|-- )(.*?)```", page, re.S), 1):
             tests.append(("%s, example %d" % (path.name, n), setup % example))
     TAP.ok(len(tests) >= 10, "the reference has its examples", len(tests))
-    known = ", ".join('["%s"] = true' % name for name in documented | STANDARD)
+    known = ", ".join('["%s"] = true' % name for name in documented | STANDARD | {"print"})  # only tests have that
     tests.append(("the reference describes every function", """
         local known = {%s}
         for name, value in pairs(_G) do

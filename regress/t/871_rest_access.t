@@ -31,7 +31,8 @@ PREDEFINED = {
     "t4:backup": {"get_snapshot", "get_hash", "list_checkpoints", "create_checkpoint", "verify_checkpoint", "verify_store",
                   "list_operations", "get_operation", "save_fleet_backup"},
     # The routes that name a module also need a permission for it.
-    "t4:deploy": {"list_scripts", "load_scripts", "put_script", "list_triggers", "list_calls"}}
+    "t4:deploy": {"list_scripts", "load_scripts", "put_script", "list_triggers", "list_calls", "list_loads", "roll_back_load",
+                  "list_script_errors"}}
 
 
 def forwarding(rest):
@@ -93,7 +94,7 @@ def permissions(root, maria):
         maria.put("/keys/app/x", b"secret", {"T4-Via": "console", "X-Request-Id": "r-1", "Idempotency-Key": "k"})
         TAP.equal(stream.take(2)[1][2]["key"], "app/x", "a user writes and watches, with idempotency keys of their own")
         TAP.equal([r.status for r in (maria.get("/keys", prefix="app/"), maria.get("/keys/a", rev=2),
-                                      maria.put("/keys/app/x", b"", dry_run=1))], [200, 403, 403], "within their rights")
+                                      maria.put("/keys/a", b"", dry_run=1))], [200, 403, 403], "within their rights")
         root.delete("/roles/app/permissions", prefix="app/")
         root.put("/keys/app/y", b"")
         TAP.equal((stream.next()[2].get("status"), stream.next()), (403, None), "revoking the permission ends the watch")

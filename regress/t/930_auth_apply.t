@@ -15,6 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import pki
 import t4test
 from clustertest import Cluster
+from storetest import metric
 
 TAP = t4test.Tap()
 with open(t4test.SRC_DIR + "/sql-like-docs/ref/t4-auth.md") as page:
@@ -62,11 +63,19 @@ with t4test.T4(["--bcrypt-cost=4"]) as server:
     TAP.equal(t4("role", "list"), (0, ""), "a refused file changes nothing")
 
     t4("user", "add", "web:outdated")
-    TAP.equal(apply()[0], 0, "the manual's file applies")
+    before = t4("auth", "status")
+    planned = apply("--dry-run")[1]
+    TAP.equal(t4("auth", "status"), before, "a dry run changes nothing")
+    status, done = apply()
+    TAP.equal(status, 0, "the manual's file applies")
+    TAP.equal(planned.replace("would be granted", "is granted").replace("would be enabled", "Enabled").replace("would be ", ""),
+              done, "and does what the dry run has shown")
     TAP.equal([t4("put", key, "v", user="web:first")[0] for key in ("/shop/a", "/version")], [0, 1],
               "the user has its password and permissions")
     before = t4("auth", "status")
     TAP.equal((apply(), t4("auth", "status")), ((0, ""), before), "a second run changes nothing")
+    TAP.equal((apply("--dry-run", "--prune", file={"users": {"root": FILE["users"]["root"]}}), t4("auth", "status")),
+              ((0, "User web would be deleted\nRole shop would be deleted\n"), before), "a dry run shows what it would prune")
     TAP.equal(apply(user="root:wrong")[0], 1, "a wrong login fails")
 
     t4("quota", "set", "role", "shop", "--watchers=1")
@@ -113,4 +122,46 @@ with Cluster("--bcrypt-cost=4", "--initial-users=" + pki.path("etc/users.json"))
     shutil.rmtree(other.data_dir)
     other.start()
     TAP.equal(t4("user", "list", user="root:rotated")[0], 0, "a server on a new disk needs no file, and keeps a rotated password")
+
+
+def file_of(n):
+    return {"roles": {"r%d" % i: [{"access": "read", "prefix": "/%d/" % i}] for i in range(n)},
+            "users": {"root": {"roles": ["root"], "password_file": "web.password"}} | {"u%d" % i: {"roles": ["r%d" % i]} for i in range(n)}}
+
+
+pki.write("etc/users.json", json.dumps(file_of(50)).encode())
+for how in (["--initial-users=" + pki.path("etc/users.json")], []):
+    store = pki.path("bucket%d" % len(how))
+    with t4test.T4(["--bcrypt-cost=4", "--object-store=fault+file://" + store, "--plugin-option=fault.latency=30", *how]) as server:
+        server.start()
+        apply(file=file_of(50))
+        segments = sum(len(files) for _, _, files in os.walk(store))
+        TAP.ok(t4("user", "get", "u49")[1].endswith("r49\n") and segments < 60, "200 changes share a few segments: %s" % (how or "apply")[0][:15], segments)
+
+
+def role_of(n):
+    return dict(file_of(0), roles={"big": [{"access": "read", "prefix": "/team/%04d/" % i} for i in n]})
+
+
+for data_format in (7, 6):
+    with t4test.T4(["--bcrypt-cost=4", "--data-format=%d" % data_format]) as server:
+        server.start()
+        apply(file=role_of(range(200)))
+        before = metric(server, "t4_wal_written_bytes_total")
+        t4("role", "grant-permission", "big", "write", "/team/0007/", "--prefix")
+        logged = metric(server, "t4_wal_written_bytes_total") - before
+        TAP.equal(logged < 1000, data_format == 7, "a grant logs about one permission, unless the format is older")
+        shown = t4("role", "get", "big")
+        for crash in (True, False):
+            server.restart(crash=crash)
+            TAP.equal(t4("role", "get", "big"), shown, "the role is the same after a restart")
+        TAP.equal(apply(file=role_of(range(1, 200))), (0, "Role big updated\n"), "a permission is revoked")
+        server.restart(crash=False)
+        TAP.equal(apply(file=role_of(range(1, 200))), (0, ""), "and stays so")
+        t4("role", "delete", "big")
+        apply(file=role_of(range(20)))
+        t4("role", "delete", "big")
+        t4("role", "add", "big")
+        server.restart(crash=False)
+        TAP.ok("/team/" not in t4("role", "get", "big")[1], "a new role gets nothing from a deleted one")
 TAP.done()

@@ -741,6 +741,26 @@ accounts(void)
 }
 
 static void
+grant(void)
+{
+    struct auth_permission *p = SOME(struct auth_permission);
+    struct t4_slice name = BYTES();
+    size_t skip = strlen(ACCOUNTS_GRANT_PREFIX);
+    struct auth_records list = {0};
+    struct auth_role got;
+
+    SLICES(&p->key, &p->range_end);
+    auth_records_put_grant(&list, name, chance_next(&dice), p);
+    assert_true(
+        auth_grant_decode(slice_of(list.at->key.data + skip, list.at->key.len - skip),
+                          list.at->value, &got));
+    assert_true(slice_equal(got.name, name));
+    SAME(p, got.permissions);
+    mem_free(got.permissions);
+    auth_records_free(&list);
+}
+
+static void
 quota(void)
 {
     struct quota *q = SOME(struct quota), got;
@@ -772,6 +792,27 @@ module_version(void)
                                       module_version_encode(&wire, v), &got));
     SAME(v, &got);
     buffer_free(&key);
+}
+
+static void
+module_load(void)
+{
+    struct module_load *load = SOME(struct module_load), got;
+    struct load_change *change = SOME(struct load_change), got_change;
+    struct buffer key = {0}, changes = {0};
+    struct byte_reader r;
+
+    SLICES(&change->name, &change->pruned_record, &load->author, &load->changes);
+    load_add_change(&changes, change);
+    load->number %= INT64_MAX;
+    load->rolled_back = OPTION();
+    assert_true(
+        load_decode(load_key(&key, load->number), load_encode(&wire, load), &got));
+    r = reader_of(buffer_slice(&changes));
+    assert_true(load_read_change(&r, &got_change) && reader_left(&r) == 0);
+    SAME(load, &got), SAME(change, &got_change);
+    buffer_free(&key);
+    buffer_free(&changes);
 }
 
 static void
@@ -1464,7 +1505,8 @@ main(void)
         CASE(travel_request), CASE(travel_report),
         CASE(log_entry), CASE(engine_record),
         CASE(eras), CASE(voters), CASE(mark), CASE(merges), CASE(mirror), CASE(lease),
-        CASE(accounts), CASE(quota), CASE(module_version), CASE(module_declaration),
+        CASE(accounts), CASE(grant), CASE(quota), CASE(module_version), CASE(module_load),
+        CASE(module_declaration),
         CASE(segment), CASE(archive), CASE(run_index), CASE(checkpoint), CASE(manifest),
         CASE(lock), CASE(cluster), CASE(moving), CASE(restoring), CASE(servers),
         CASE(addresses), CASE(site), CASE(transit), CASE(standby_report),

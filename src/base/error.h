@@ -27,8 +27,11 @@ enum failure_cause {
     CAUSE_UNKNOWN_MOMENT = 4, /* not a time, a revision or a mark */
     CAUSE_UNKNOWN_FIELD = 5,  /* the request is newer than the server */
     CAUSE_OUTSIDE_RANGE = 6,  /* the selected objects are not among the given keys */
-    CAUSE_DANGER = 7,      /* a restore or a merge has dangers that were not accepted */
-    CAUSE_NO_DATABASE = 8, /* a request to a fleet selects none */
+    CAUSE_DANGER = 7,        /* a restore or a merge has dangers that were not accepted */
+    CAUSE_NO_DATABASE = 8,   /* a request to a fleet selects none */
+    CAUSE_SCRIPT_ERROR = 9,  /* a function or a trigger is broken */
+    CAUSE_SCRIPT_LIMIT = 10, /* one run of a script has reached a limit */
+    CAUSE_SCRIPT_REFUSAL = 11, /* a script has called fail() */
     CAUSE_PUBLIC_COUNT,
     /* These stay in the process. */
     CAUSE_STORE,           /* an object store's plugin failed; detail: what it said */

@@ -1,11 +1,12 @@
 /*
- * script_call.c - t4 script call, explain, running and kill.
+ * script_call.c - t4 script call, explain, errors, running and kill.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
 
 #include "base/env/text.h"
+#include "base/env/when.h"
 #include "base/parse.h"
 #include "base/units.h"
 #include "cli/answer_table.h"
@@ -88,6 +89,9 @@ ask_and_report(struct client_session *s, const char *method, const void *request
     if (r->failure != NULL) {
         const char *text = failure_plain(r->failure->message); /* too long for an error */
         const char *mark = text != r->failure->message ? strstr(text, HINT_MARK) : NULL;
+        enum failure_cause cause = failure_cause_named(slice_str(r->failure->cause));
+        bool is_stack = r->failure->code == CODE_UNKNOWN || cause == CAUSE_SCRIPT_ERROR ||
+                        cause == CAUSE_SCRIPT_LIMIT;
 
         if (mark != NULL)
             fprintf(stderr, "t4 %s: %.*s\n  %s\n", s->v->name, (int)(mark - text), text,
@@ -96,8 +100,7 @@ ask_and_report(struct client_session *s, const char *method, const void *request
             fprintf(stderr, "t4 %s: %s\n", s->v->name, text);
         if (r->failure->details.len > 0)
             fprintf(stderr, "  %s %.*s\n",
-                    r->failure->code == CODE_UNKNOWN ? "at" : "details:",
-                    SLICE_ARGS(r->failure->details));
+                    is_stack ? "at" : "details:", SLICE_ARGS(r->failure->details));
         status = EXIT_FAILED;
     }
     client_free_answer(r);
@@ -180,6 +183,37 @@ explain(struct client_session *s)
     else
         request.range_end = last;
     return ask_and_report(s, "Explain", &request);
+}
+
+/* --- errors ------------------------------------------------------------------------- */
+
+static void
+print_error(const T4__V1__ErrorsResponse__ScriptError *e)
+{
+    char when[WHEN_BYTES];
+
+    printf("%s  %s, version %" PRIu64 ", %" PRIu64 " time%s\n  %s\n",
+           when_format((uint64_t)e->time_ms, when), e->name, e->version, e->count,
+           e->count == 1 ? "" : "s", e->message);
+    if (e->stack[0] != '\0')
+        printf("  at %s\n", e->stack);
+}
+
+static int
+list_errors(struct client_session *s)
+{
+    T4__V1__ModuleRequest request = T4__V1__MODULE_REQUEST__INIT;
+    T4__V1__ErrorsResponse *r;
+
+    if (s->v->n > 0)
+        request.name = (char *)s->v->word[0];
+    if ((r = script_ask(s, "Errors", &request)) == NULL)
+        return s->status;
+    if (script_prints_simple(s, r))
+        for (size_t i = 0; i < r->n_errors; i++)
+            print_error(r->errors[i]);
+    client_free_answer(r);
+    return EXIT_OK;
 }
 
 /* --- running and kill --------------------------------------------------------------- */
@@ -310,6 +344,15 @@ const struct command script_explain_command = {
     .least = 2,
     .most = 3,
     .ask = explain,
+};
+
+const struct command script_errors_command = {
+    .name = "errors",
+    .what = "list the recent errors of functions and triggers",
+    .usage = "[--FLAG=VALUE]... [NAME]",
+    .takes = TAKES_CLIENT_FLAGS,
+    .most = 1,
+    .ask = list_errors,
 };
 
 const struct command script_running_command = {

@@ -22,7 +22,8 @@
 #include "tools/script/diff.h"
 
 struct module_flags {
-    bool dry_run, exit_code;
+    bool dry_run, exit_code, prune;
+    const char *load;
     int64_t expect_version;
 };
 
@@ -141,6 +142,7 @@ print_loaded(const struct invocation *v, const T4__V1__Module *m)
 
     printf("%s: version %" PRIu64 " %s\n", m->name, m->version,
            m->unchanged ? "is unchanged"
+           : m->removed ? (f->dry_run ? "would be pruned" : "pruned")
            : f->dry_run ? "would be loaded"
                         : "loaded");
 }
@@ -150,8 +152,13 @@ send_files(struct client_session *s, const struct script_files *files)
 {
     const struct module_flags *f = s->v->flags;
     T4__V1__LoadRequest request = T4__V1__LOAD_REQUEST__INIT;
+    T4__V1__ModulesResponse *response;
+    uint64_t number;
+    bool pruned;
+    int status;
 
     request.dry_run = f->dry_run;
+    request.prune = f->prune;
     if (flag_given(s->v, "expect-version"))
         request.expect_version = f->expect_version > 0 ? f->expect_version : -1;
     request.sources = pool_alloc(s->v->pool, files->n * sizeof *request.sources);
@@ -168,7 +175,21 @@ send_files(struct client_session *s, const struct script_files *files)
         }
         request.sources[request.n_sources++] = data_of(source);
     }
-    return print_modules(s, script_ask(s, "Load", &request), print_loaded);
+    if ((response = script_ask(s, "Load", &request)) == NULL)
+        return s->status;
+    number = response->load;
+    pruned = response->pruned;
+    status = print_modules(s, response, print_loaded);
+    if (number != 0 && for_people())
+        printf("To take this back: t4 script rollback --load=%" PRIu64 "\n", number);
+    if (f->prune && !pruned) {
+        struct error error = {0};
+
+        error_set(&error, T4_E_UNSUPPORTED, "the server is too old to prune modules");
+        error_hint(&error, "upgrade it, or use t4 script remove");
+        return complain(s->v, &error, EXIT_FAILED);
+    }
+    return status;
 }
 
 static int
@@ -248,6 +269,42 @@ print_version(const struct invocation *v, const T4__V1__Module *m)
     script_print_user(m->author);
 }
 
+static void
+print_load(const T4__V1__Load *load)
+{
+    char when[WHEN_BYTES];
+
+    printf("load %" PRIu64 "  %s%s", load->number,
+           when_format((uint64_t)load->time_ms, when),
+           load->rolled_back ? "  (rolled back)" : "");
+    script_print_user(load->author);
+    for (size_t i = 0; i < load->n_changes; i++) {
+        const T4__V1__Load__Change *c = load->changes[i];
+
+        if (c->after == 0)
+            printf("  %s: version %" PRIu64 " pruned\n", c->name, c->before);
+        else if (c->before == 0)
+            printf("  %s: version %" PRIu64 " added\n", c->name, c->after);
+        else
+            printf("  %s: version %" PRIu64 " replaced %" PRIu64 "\n", c->name, c->after,
+                   c->before);
+    }
+}
+
+static int
+list_loads(struct client_session *s)
+{
+    T4__V1__ModulesResponse *r = ask_about(s, "Loads", "", NULL);
+
+    if (r == NULL)
+        return s->status;
+    if (script_prints_simple(s, r))
+        for (size_t i = 0; i < r->n_loads; i++)
+            print_load(r->loads[i]);
+    client_free_answer(r);
+    return EXIT_OK;
+}
+
 static int
 list_versions(struct client_session *s)
 {
@@ -271,17 +328,44 @@ list_versions(struct client_session *s)
     return EXIT_OK;
 }
 
+static int
+show_log(struct client_session *s)
+{
+    return s->v->n > 0 ? list_versions(s) : list_loads(s);
+}
+
 static void
 print_current(const struct invocation *v, const T4__V1__Module *m)
 {
-    (void)v;
-    printf("%s: version %" PRIu64 " is current\n", m->name, m->version);
+    const struct module_flags *f = v->flags;
+
+    printf("%s: version %" PRIu64 " %s %s\n", m->name, m->version,
+           f->dry_run && !m->unchanged ? "would be" : "is",
+           m->removed ? "removed" : "current");
 }
 
 static int
 rollback(struct client_session *s)
 {
-    return ask_and_print(s, "Rollback", print_current);
+    const struct module_flags *f = s->v->flags;
+    T4__V1__RollbackLoadRequest request = T4__V1__ROLLBACK_LOAD_REQUEST__INIT;
+    int64_t number = 0;
+
+    if ((f->load != NULL) == (s->v->n > 0))
+        return misused(s->v, "t4 script log lists the loads",
+                       "give either a module or --load");
+    if (f->load == NULL && f->dry_run)
+        return misused(s->v, "t4 script diff NAME VERSION shows what would change",
+                       "--dry-run needs --load");
+    if (f->load == NULL)
+        return ask_and_print(s, "Rollback", print_current);
+    if (strcmp(f->load, "last") != 0 &&
+        (!value_parse_int(f->load, &number) || number < 1))
+        return misused(s->v, "give a number from t4 script log, or last",
+                       "\"%.64s\" is not a load", f->load);
+    request.load = (uint64_t)number;
+    request.dry_run = f->dry_run;
+    return print_modules(s, script_ask(s, "RollbackLoad", &request), print_current);
 }
 
 static int
@@ -380,7 +464,7 @@ print_diff(struct client_session *s, const char *name, const char *version,
 
     if (!fetch_side(s, name, version, &before))
         return s->status;
-    if (slice_equal(before.source, after.source))
+    if (script_sources_equal(before.source, after.source))
         return EXIT_OK;
     if (output_is_json()) {
         print_diff_json(before, after);
@@ -442,8 +526,17 @@ diff(struct client_session *s)
 
 static const struct flag load_flags[] = {
     SWITCH(module_flags, dry_run, "dry-run", "check everything, and store nothing"),
+    SWITCH(module_flags, prune, "prune", "remove all other modules that you may change"),
     FLAG(module_flags, expect_version, "expect-version", NUMBER, "N",
          "fail unless this version is current; 0: fail if the module exists"),
+    FLAGS_END,
+};
+
+static const struct flag rollback_flags[] = {
+    FLAG(module_flags, load, "load", TEXT, "N|last",
+         "take back this whole load, or the newest one that still stands"),
+    SWITCH(module_flags, dry_run, "dry-run",
+           "with --load: check everything, and change nothing"),
     FLAGS_END,
 };
 
@@ -499,20 +592,20 @@ static const struct command diff_command = {
 
 static const struct command script_log_command = {
     .name = "log",
-    .what = "list the stored versions of a module",
-    .usage = "[--FLAG=VALUE]... NAME",
+    .what = "list the loads, or the stored versions of a module",
+    .usage = "[--FLAG=VALUE]... [NAME]",
     .takes = TAKES_CLIENT_FLAGS,
-    .least = 1,
     .most = 1,
-    .ask = list_versions,
+    .ask = show_log,
 };
 
 static const struct command rollback_command = {
     .name = "rollback",
-    .what = "make the previous version current, or the given one",
-    .usage = "[--FLAG=VALUE]... NAME [VERSION]",
+    .what = "take back a whole load, or a version of one module",
+    .usage = "[--FLAG=VALUE]... --load=N|last\n[--FLAG=VALUE]... NAME [VERSION]",
+    .flags = rollback_flags,
+    .flags_bytes = sizeof(struct module_flags),
     .takes = TAKES_CLIENT_FLAGS,
-    .least = 1,
     .most = 2,
     .ask = rollback,
 };
@@ -544,6 +637,7 @@ const struct command script_command = {
         (const struct command *const[]){
             &load_command, &list_command, &show_command, &diff_command,
             &script_log_command, &rollback_command, &remove_command, &script_call_command,
-            &script_running_command, &script_kill_command, &trigger_command,
-            &script_explain_command, &script_test_command, &script_lint_command, NULL},
+            &script_errors_command, &script_running_command, &script_kill_command,
+            &trigger_command, &script_explain_command, &script_test_command,
+            &script_lint_command, NULL},
 };

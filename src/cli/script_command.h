@@ -11,7 +11,8 @@
 #include "tools/script/files.h"
 
 extern const struct command script_call_command, script_explain_command,
-    script_running_command, script_kill_command, script_test_command, script_lint_command;
+    script_errors_command, script_running_command, script_kill_command,
+    script_test_command, script_lint_command;
 
 /* client_session_ask() for a method of t4.v1.Script, such as "Call". */
 void *script_ask(struct client_session *s, const char *method, const void *request);

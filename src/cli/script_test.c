@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "cli/output.h"
 #include "cli/script_command.h"
+#include "data/script/header.h"
 #include "server/run.h"
 #include "tools/script/compiler.h"
 #include "tools/script/testbed.h"
@@ -282,6 +283,28 @@ report_error(struct tally *tally, const char *path, const char *name,
         print_test_note(slice_str(error->hint));
 }
 
+/* Leaves out the frames of the test library.  A single frame is already in the message. */
+static void
+print_stack(struct t4_slice stack)
+{
+    struct buffer note = {0};
+    unsigned n = 0;
+
+    while (stack.len > 0) {
+        struct t4_slice frame = script_split(&stack, ',');
+        const uint8_t *space = memrchr(frame.data, ' ', frame.len);
+        const uint8_t *place = space != NULL ? space + 1 : frame.data;
+
+        if (!slice_has_prefix(slice_of(place, frame.len - (size_t)(place - frame.data)),
+                              slice_str("t4test:")))
+            buffer_printf(&note, "%s%.*s", n++ == 0 ? "at " : ", called from ",
+                          (int)(frame.data + frame.len - place), (const char *)place);
+    }
+    if (n > 1)
+        print_test_note(buffer_slice(&note));
+    buffer_free(&note);
+}
+
 static void
 run_test(struct file_job *j, size_t i, struct tally *tally)
 {
@@ -295,6 +318,8 @@ run_test(struct file_job *j, size_t i, struct tally *tally)
         report(tally, outcome.end == T4_END_OK, c->path, c->function[i].name);
         if (outcome.end != T4_END_OK)
             print_test_note(outcome.message);
+        if (outcome.end != T4_END_OK && outcome.end != T4_END_FAIL)
+            print_stack(outcome.details);
     } else {
         report_error(tally, c->path, c->function[i].name, &error);
     }
@@ -306,8 +331,8 @@ static void
 test_file(const struct local_flags *f, const struct script_file *file,
           struct tally *tally)
 {
-    struct file_job j = {
-        .compiler = {f->plugin_dir, file->path, .is_test = true, .request = on_request}};
+    struct file_job j = {.compiler = {f->plugin_dir, file->path, .is_test = true,
+                                      .request = on_request, .log = print_test_note}};
     struct error error = {0};
 
     if (compiler_open(&j.compiler, buffer_slice(&file->text), &error) != T4_OK)

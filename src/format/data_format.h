@@ -45,6 +45,8 @@
 #define DATA_FORMAT_PEER_URLS 6u     /* `servers` of format 3 */
 #define DATA_FORMAT_LARGE_ENTRIES 7u /* and so segments of format 2 */
 #define DATA_FORMAT_TRIGGER_MARKS 7u /* MUTATION_MARKED, and so VERSION_RECREATES */
+#define DATA_FORMAT_LOADS 7u         /* records of loads, and sources of pruned modules */
+#define DATA_FORMAT_GRANTS 7u        /* a permission in a record of its own */
 #define DATA_FORMAT_UNDONE_MERGES 7u /* MERGED_UNDONE */
 #define DATA_FORMAT_WRITE_IDS 7u     /* entries of format 3 */
 #define DATA_FORMAT_LARGE_RUNS 7u    /* a key in several files; a larger run index */

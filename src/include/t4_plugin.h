@@ -697,7 +697,7 @@ struct t4_outcome {
     uint64_t fuel, memory;   /* used */
     struct t4_slice result;  /* OK: what the function returned, as JSON */
     struct t4_slice message; /* unless OK: UTF-8, such as "orders:17: no such item" */
-    struct t4_slice details; /* FAIL: JSON; ERROR: a stack trace; or empty */
+    struct t4_slice details; /* FAIL: JSON; otherwise a stack trace; or empty */
 };
 
 struct t4_vm_options {

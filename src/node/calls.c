@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "base/usage/usage.h"
 #include "data/script/manage.h"
+#include "format/data_format.h"
 #include "format/wire/fields.h"
 #include "node/node_int.h"
 
@@ -174,6 +175,7 @@ run_task(struct job *job)
         t->request->rights_changed = false;
         note_term(t);
         t->catalog = w->catalog = scripting_catalog(s, UINT64_MAX);
+        w->records_loads = node_data_format(t->node) >= DATA_FORMAT_LOADS;
         t->error = script_manage(w, &t->request->script, &t->modules, &t->next);
     }
     submit_attempt(t);
@@ -208,6 +210,35 @@ list_running(struct node *n, struct node_request *r)
     answer_now(r, ETCD_OK);
 }
 
+/* These are this server's own, so it answers even if it does not lead. */
+static void
+list_errors(struct node *n, struct node_request *r)
+{
+    struct published now = publication_now(&n->publication);
+    struct response_header header = core_header(&n->core, now.revision);
+    struct script_task t = {.node = n, .request = r};
+
+    chain_init(&t.modules);
+    scripting_begin(&n->scripting, r, &t.attempt);
+    t.catalog = t.attempt.work.catalog = scripting_catalog(&n->scripting, now.index);
+    wire_header_field(&r->response, PB_HEADER, &header);
+    t.error = script_manage(&t.attempt.work, &r->script, &r->response, &t.next);
+    scripting_forget(&t);
+    answer_now(r, t.error);
+}
+
+void
+node_script_metrics(struct node *n, struct buffer *out)
+{
+    script_runtime_render(n->scripting.runtime, out);
+}
+
+uint32_t
+node_data_format(const struct node *n)
+{
+    return n->core.identity.format;
+}
+
 void
 node_script_submit(struct node *n, struct node_request *r, bool may_run_here)
 {
@@ -219,6 +250,10 @@ node_script_submit(struct node *n, struct node_request *r, bool may_run_here)
     chain_init(&r->response);
     if (r->script.op == SCRIPT_RUNNING || r->script.op == SCRIPT_KILL) {
         list_running(n, r);
+        return;
+    }
+    if (r->script.op == SCRIPT_ERRORS) {
+        list_errors(n, r);
         return;
     }
     if (!atomic_load(&n->core.leading)) {

@@ -15,29 +15,32 @@
 
 /* --- modules ------------------------------------------------------------------------ */
 
+/* This includes the last version of a pruned module. */
 static t4_status
-drop_replaced(struct evaluation *e, struct mvcc_reader *reader,
-              const struct script_module *m, struct forget_work *w, struct catalog **next)
+drop_replaced(struct evaluation *e, struct mvcc_reader *reader, struct forget_work *w,
+              struct catalog **next)
 {
     struct buffer key = {0}, ikey = {0};
     t4_status status = T4_OK;
+    struct module_version v;
+    struct t4_slice name;
 
-    for (struct module_version v = {0};
-         status == T4_OK && v.number < INT64_MAX &&
-         catalog_version_from(e->catalog, m->name, v.number + 1, &v);) {
+    for (size_t at = 0;
+         status == T4_OK && catalog_next_version(e->catalog, &at, &name, &v);) {
+        const struct script_module *m = catalog_module(e->catalog, name);
         struct version record;
 
-        if (v.number == m->version.number)
+        if (m != NULL && v.number == m->version.number)
             continue;
         buffer_clear(&ikey);
         buffer_append_u8(&ikey, SPACE_SYSTEM);
-        buffer_append_slice(&ikey, module_version_key(&key, m->name, v.number));
+        buffer_append_slice(&ikey, module_version_key(&key, name, v.number));
         status = mvcc_get(reader, buffer_slice(&ikey), STAMP_NEWEST, &record);
         /* No record says when it was replaced, so the entry that loaded it decides. */
         if (status != T4_OK || record.stamp > w->moment)
             continue;
         catalog_apply(next, buffer_slice(&key), NULL);
-        buffer_printf(&w->versions, "%.*s@%" PRIu64 "%c", SLICE_ARGS(m->name), v.number,
+        buffer_printf(&w->versions, "%.*s@%" PRIu64 "%c", SLICE_ARGS(name), v.number,
                       '\0');
     }
     buffer_free(&ikey);
@@ -57,8 +60,7 @@ forget_versions(struct evaluation *e, struct forget_work *w, bool dry_run)
         return etcd_read_error(status);
     next = catalog_ref(e->catalog);
     buffer_clear(&w->versions);
-    for (size_t i = 0; status == T4_OK && i < e->catalog->n_modules; i++)
-        status = drop_replaced(e, &reader, &e->catalog->modules[i], w, &next);
+    status = drop_replaced(e, &reader, w, &next);
     mvcc_read_end(&reader);
     catalog_seal(next);
     error = etcd_read_error(status);

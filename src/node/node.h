@@ -455,6 +455,10 @@ enum etcd_error node_visit_all_leases(struct evaluation *e, node_key_visitor *vi
 void node_script_submit(struct node *n, struct node_request *r, bool may_run_here);
 /* True if the published modules declare this function read-only. */
 bool node_script_is_read_only(struct node *n, struct t4_slice name);
+/* Appends the metrics of each function and trigger. */
+void node_script_metrics(struct node *n, struct buffer *out);
+/* The data format that this server has reached. */
+uint32_t node_data_format(const struct node *n);
 
 /* Identifies the published modules.  The watch hub asks its guards when they change. */
 uint64_t node_modules_serial(struct node *n);

@@ -228,7 +228,9 @@ permit_keys(struct script_work *w, uint32_t access, struct t4_slice key,
 {
     struct node_request *r = node_work_of(w)->request;
 
-    return r->guard != NULL ? r->guard->keys(r, access, key, range_end) : ETCD_OK;
+    return r->guard != NULL && r->guard->keys != NULL
+               ? r->guard->keys(r, access, key, range_end)
+               : ETCD_OK;
 }
 
 static enum etcd_error
@@ -262,6 +264,10 @@ scripting_begin(struct scripting *s, struct node_request *r, struct node_work *o
         out->work.user = r->origin.user;
         out->work.budget = &r->budget;
         out->work.explains = r->dry_run;
+        out->work.is_limited =
+            r->dry_run &&
+            permit_keys(&out->work, T4_ACCESS_ADMIN | SCRIPT_ACCESS_QUESTION,
+                        slice_of(NULL, 0), slice_of(NULL, 0)) != ETCD_OK;
     }
 }
 
@@ -291,6 +297,8 @@ scripting_respond(struct node_work *n, enum etcd_error error, int64_t revision,
     bool is_call = attempts > 0;
 
     metric_add(&core->metrics, METRIC_SCRIPT_CALLS, is_call && !script_waits(&n->work));
+    if (is_call && !script_waits(&n->work))
+        script_count_call(&n->work);
     if (error != ETCD_OK)
         metric_add(&core->metrics, METRIC_SCRIPT_FAILURES, is_call);
     if (error != ETCD_OK && error != ETCD_FAILURE)

@@ -9,10 +9,15 @@
 #include "node/evaluation_int.h"
 
 static bool
+are_allowed(const struct evaluation *e, const struct node_request *r)
+{
+    return !e->core->options.script.no_triggers && (r == NULL || !r->no_triggers);
+}
+
+static bool
 are_enabled(const struct evaluation *e, const struct node_request *r)
 {
-    return e->catalog->n_triggers > 0 && !e->core->options.script.no_triggers &&
-           (r == NULL || !r->no_triggers);
+    return e->catalog->n_triggers > 0 && are_allowed(e, r);
 }
 
 static bool
@@ -104,7 +109,7 @@ triggers_attach(struct evaluation *e, struct node_work *n)
     txn_use_budget(e->txn, NULL); /* scripts have a limit on their time instead */
     n->evaluation = e;
     n->reader = &e->reader;
-    n->work.catalog = e->catalog;
+    n->work.catalog = n->work.draft != NULL ? n->work.draft : e->catalog;
     n->work.txn = e->txn;
     n->work.revision = e->now.revision;
     n->work.leases = e->leases;
@@ -115,7 +120,8 @@ triggers_attach(struct evaluation *e, struct node_work *n)
 enum etcd_error
 triggers_fire(struct evaluation *e, struct node_work *n)
 {
-    enum etcd_error error = are_enabled(e, n->request) ? script_fire(&n->work) : ETCD_OK;
+    bool fires = n->work.catalog->n_triggers > 0 && are_allowed(e, n->request);
+    enum etcd_error error = fires ? script_fire(&n->work) : ETCD_OK;
 
     if (n->work.first_writer != NULL && e->origin.name.len == 0) {
         e->origin.via = VIA_TRIGGER;

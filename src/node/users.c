@@ -53,6 +53,7 @@ users_evaluate(struct evaluation *e, struct node_request *r)
     enum etcd_error error;
 
     wire_header_field(&r->response, PB_HEADER, &header);
+    r->accounts.may_log_grants = e->core->identity.format >= DATA_FORMAT_GRANTS;
     error = accounts_evaluate(e->accounts, &r->accounts, e->core->options.env,
                               &r->response, &records);
     if (accounts_request_adds_signer(&r->accounts) &&

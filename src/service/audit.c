@@ -59,6 +59,9 @@ static const char *const script_names[] = {
     [SCRIPT_ROLLBACK] = "Rollback",
     [SCRIPT_REMOVE] = "Remove",
     [SCRIPT_SET_TRIGGER] = "SetTrigger",
+    [SCRIPT_LOADS] = "Loads",
+    [SCRIPT_ROLLBACK_LOAD] = "RollbackLoad",
+    [SCRIPT_ERRORS] = "Errors",
     [SCRIPT_RUNNING] = "Running",
     [SCRIPT_KILL] = "Kill",
 };
@@ -272,10 +275,13 @@ add_modules(struct buffer *out, const struct script_request *r)
     jw_array(out, "modules");
     for (size_t i = 0; i < r->n_strings && i < MODULES_MAX; i++) {
         struct script_header header;
+        struct buffer room = {0};
         struct error unused;
 
-        if (script_header_parse(r->strings[i], &header, &unused) == T4_OK)
+        if (script_header_parse(script_source_clean(r->strings[i], &room), &header,
+                                &unused) == T4_OK)
             jw_string(out, NULL, header.name);
+        buffer_free(&room);
     }
     jw_array_end(out);
 }
@@ -288,6 +294,10 @@ add_script(struct buffer *out, const struct script_request *r, size_t max)
 
     add_text(out, "action", script_names[r->op]);
     add_bytes(out, "name", r->name, max);
+    if (r->prune)
+        jw_bool(out, "prune", true);
+    if (r->op == SCRIPT_ROLLBACK_LOAD && r->number != 0)
+        jw_number(out, "load", r->number);
     if (r->op == SCRIPT_SET_TRIGGER && (uint32_t)r->mode <= TRIGGER_LOG_ONLY)
         add_text(out, "mode", modes[r->mode]);
 }

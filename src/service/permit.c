@@ -28,6 +28,7 @@ struct inquiry {
     bool running;                  /* the age of the token no longer matters */
     bool arriving;                 /* the request's first check */
     bool rechecks_watch;           /* the accounts have changed under an open watch */
+    bool is_dry_run;
     bool unchecked; /* authentication is off, but the audit log needs the keys */
 
     /* The caller. */
@@ -299,7 +300,9 @@ need_for_put(struct inquiry *q, const struct put_request *r)
 {
     enum etcd_error error = need(q, T4_ACCESS_WRITE, r->key, NOTHING);
 
-    if (error == ETCD_OK && r->prev_kv)
+    /* A dry run would tell whether the key exists, and leave no trace. */
+    if (error == ETCD_OK &&
+        (r->prev_kv || (q->is_dry_run && (r->ignore_value || r->ignore_lease))))
         error = need(q, T4_ACCESS_READ, r->key, NOTHING);
     /* Otherwise one user's key could keep another user from revoking a lease. */
     if (error == ETCD_OK && r->lease != 0)
@@ -312,7 +315,7 @@ need_for_delete(struct inquiry *q, const struct delete_range_request *r)
 {
     enum etcd_error error = need(q, T4_ACCESS_WRITE, r->key, r->range_end);
 
-    if (error == ETCD_OK && r->prev_kv)
+    if (error == ETCD_OK && (r->prev_kv || q->is_dry_run)) /* it counts the keys */
         error = need(q, T4_ACCESS_READ, r->key, r->range_end);
     return error;
 }
@@ -487,12 +490,19 @@ static enum etcd_error
 need_for_script(const struct inquiry *q, const struct script_request *r)
 {
     switch (r->op) {
-    case SCRIPT_CALL: return need_call(q, r->name);
+    case SCRIPT_CALL: {
+        enum etcd_error error = q->is_dry_run ? need_role(q, ROLE_DEPLOY) : ETCD_OK;
+
+        return error == ETCD_OK ? need_call(q, r->name) : error;
+    }
     case SCRIPT_RUNNING: return need_role(q, ROLE_MONITOR | ROLE_DEPLOY);
     case SCRIPT_LOAD:
     case SCRIPT_LIST:
     case SCRIPT_GET:
     case SCRIPT_ROLLBACK:
+    case SCRIPT_LOADS:
+    case SCRIPT_ROLLBACK_LOAD:
+    case SCRIPT_ERRORS:
     case SCRIPT_REMOVE:
     case SCRIPT_SET_TRIGGER: return need_role(q, ROLE_DEPLOY);
     case SCRIPT_KILL: break;
@@ -505,13 +515,12 @@ static enum etcd_error
 need_for_request(struct inquiry *q, const struct service_request *r)
 {
     const struct node_request *n = &r->node;
-    /* A dry run shows what triggers read and write with their own rights.  A load runs none. */
-    bool shows_triggers =
-        n->dry_run && !(r->op == SERVICE_SCRIPT && n->script.op == SCRIPT_LOAD);
-    enum etcd_error error = shows_triggers || n->no_triggers ? need_admin(q) : ETCD_OK;
+    enum etcd_error error = n->no_triggers ? need_admin(q) : ETCD_OK;
 
     if (error != ETCD_OK)
         return error;
+    q->is_dry_run =
+        n->dry_run; /* data/script/work.c leaves out what the caller may not read */
     switch (r->op) {
     case SERVICE_RANGE:
     case SERVICE_RANGE_PIECE:
@@ -973,11 +982,11 @@ guarded(struct node_request *node, uint32_t access, struct t4_slice key,
     return error;
 }
 
-/* Needs CALL for the prefix "MODULE.".  A list only leaves the module out. */
+/* Needs CALL for the prefix "MODULE.". */
 static enum etcd_error
-guard_module(struct inquiry *q, struct service_request *r, struct t4_slice module)
+guard_module(struct inquiry *q, struct service_request *r, const struct accounts *a,
+             struct t4_slice module, bool is_question)
 {
-    const struct accounts *a = r->script.accounts;
     struct buffer first = {0}, end = {0}, checks = {0};
     bool allowed;
 
@@ -989,7 +998,7 @@ guard_module(struct inquiry *q, struct service_request *r, struct t4_slice modul
     buffer_append_u8(&end, '.' + 1);
     allowed = may_call(a, user_of(r, a, r->node.origin.user), buffer_slice(&first),
                        buffer_slice(&end));
-    if (!allowed && r->node.script.op != SCRIPT_LIST) {
+    if (!allowed && !is_question) {
         struct inquiry audited = *q;
 
         audited.checks = &checks;
@@ -1003,21 +1012,44 @@ guard_module(struct inquiry *q, struct service_request *r, struct t4_slice modul
     return allowed ? ETCD_OK : ETCD_PERMISSION_DENIED;
 }
 
+/* Only calls have pinned rights, so this asks the published accounts. */
+static enum etcd_error
+answer_question(struct service_request *r, uint32_t access, struct t4_slice key,
+                struct t4_slice end)
+{
+    struct inquiry q = {.service = r->service,
+                        .accounts = service_current_accounts(r->service),
+                        .running = true};
+    bool may = !accounts_state(q.accounts)->enabled;
+
+    if (!may && identify(&q, r->caller) == ETCD_OK && q.rights != NULL)
+        may = access == SCRIPT_ACCESS_MODULE
+                  ? guard_module(&q, r, q.accounts, key, true) == ETCD_OK
+                  : has(&q, access, key, end);
+    accounts_unref(q.accounts);
+    return may ? ETCD_OK : ETCD_PERMISSION_DENIED;
+}
+
 static enum etcd_error
 guard_keys(struct node_request *node, uint32_t access, struct t4_slice key,
            struct t4_slice end)
 {
-    struct inquiry q = pinned(node, NULL);
+    struct service_request *r = container_of(node, struct service_request, node);
+    struct inquiry q;
 
-    if (access == SCRIPT_ACCESS_MODULE)
-        return guard_module(&q, container_of(node, struct service_request, node), key);
-    if (access == T4_ACCESS_ADMIN) /* only a question, so the audit log gets no refusal */
+    /* A script's range may start at the empty key, which a client's cannot. */
+    if (key.len == 0 && (access & ~SCRIPT_ACCESS_QUESTION) != SCRIPT_ACCESS_MODULE)
+        key = slice_of("", 1);
+    if (access & SCRIPT_ACCESS_QUESTION)
+        return answer_question(r, access & ~SCRIPT_ACCESS_QUESTION, key, end);
+    q = pinned(node, NULL);
+    if (access == SCRIPT_ACCESS_MODULE) /* a list only leaves the module out */
+        return guard_module(&q, r, r->script.accounts, key,
+                            node->script.op == SCRIPT_LIST);
+    if (access == T4_ACCESS_ADMIN) /* never a refusal, so the audit log gets nothing */
         return q.rights == NULL || has(&q, access, NOTHING, NOTHING)
                    ? ETCD_OK
                    : ETCD_PERMISSION_DENIED;
-    /* A script's range may start at the empty key, which a client's cannot. */
-    if (key.len == 0)
-        key = slice_of("", 1);
     return q.rights != NULL ? guarded(node, access, key, end, need(&q, access, key, end))
                             : ETCD_OK;
 }

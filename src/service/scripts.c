@@ -11,6 +11,7 @@
 #include "base/parse.h"
 #include "base/units.h"
 #include "data/script/header.h"
+#include "format/data_format.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 #include "service/service_int.h"
@@ -18,7 +19,21 @@
 enum etcd_error
 service_check_script(const struct service *s, const struct service_request *r)
 {
-    (void)s;
+    const struct script_request *q = &r->node.script;
+
+    if (q->source.len > 0 && !r->node.dry_run)
+        return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
+                           "t4: only a dry run can call a source that is not loaded");
+    /* A leader of the last release would ignore the first two. */
+    if ((q->source.len > 0 || q->prune || q->op == SCRIPT_ROLLBACK_LOAD) &&
+        node_data_format(s->node) < DATA_FORMAT_LOADS)
+        return failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
+                           "t4: %s needs data format %u" HINT_MARK
+                           "upgrade all members, and remove --data-format",
+                           q->prune            ? "pruning"
+                           : q->source.len > 0 ? "trying a source"
+                                               : "rolling back a load",
+                           DATA_FORMAT_LOADS);
     if (r->node.script.idempotency_key.len > IDEMPOTENCY_KEY_MAX)
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: an idempotency key has at most %u bytes",
@@ -207,7 +222,8 @@ service_script(struct service_request *r)
     error = service_pin_rights(r);
     if (error != ETCD_OK)
         service_refuse(r, error);
-    else if (q->op == SCRIPT_CALL && node_script_is_read_only(r->service->node, q->name))
+    else if (q->op == SCRIPT_CALL && q->source.len == 0 &&
+             node_script_is_read_only(r->service->node, q->name))
         service_read(r);
     else
         service_write(r);

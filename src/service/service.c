@@ -428,18 +428,20 @@ script_is(const struct service_request *r, enum operation_flag flag)
 
     switch (flag) {
     case OP_READ_ONLY:
-        return op == SCRIPT_LIST || op == SCRIPT_GET || op == SCRIPT_RUNNING;
+        return op == SCRIPT_LIST || op == SCRIPT_GET || op == SCRIPT_RUNNING ||
+               op == SCRIPT_LOADS || op == SCRIPT_ERRORS;
     case OP_READS_KEYS:
     case OP_KEYS_ONLY: return op == SCRIPT_CALL;
-    case OP_THEN_LEADER: return op == SCRIPT_RUNNING || op == SCRIPT_KILL;
+    case OP_THEN_LEADER:
+        return op == SCRIPT_RUNNING || op == SCRIPT_KILL || op == SCRIPT_ERRORS;
     case OP_LOCAL:
         return op != SCRIPT_CALL
                    ? script_is(r, OP_THEN_LEADER)
-                   : !r->object_durable &&
+                   : !r->object_durable && r->node.script.source.len == 0 &&
                          node_script_is_read_only(r->service->node, r->node.script.name);
     case OP_NEEDS_CALLER:
         return op == SCRIPT_LOAD || op == SCRIPT_ROLLBACK || op == SCRIPT_REMOVE ||
-               op == SCRIPT_SET_TRIGGER ||
+               op == SCRIPT_SET_TRIGGER || op == SCRIPT_ROLLBACK_LOAD ||
                (op == SCRIPT_CALL && r->node.script.wait_ms > 0);
     default: return false;
     }

@@ -78,7 +78,7 @@ struct tag {
 struct call;
 struct method;
 struct stream;
-#define METHODS_MAX 112
+#define METHODS_MAX 128
 
 /* --- counts.c ------------------------------------------------------------------------------ */
 
@@ -541,6 +541,7 @@ void auth_authenticate(struct call *c, const ProtobufCMessage *m);
 void auth_accounts(struct call *c, const ProtobufCMessage *m);
 void scripts_call(struct call *c, const ProtobufCMessage *m);
 void scripts_load(struct call *c, const ProtobufCMessage *m);
+void scripts_rollback_load(struct call *c, const ProtobufCMessage *m);
 void scripts_module(struct call *c, const ProtobufCMessage *m);
 void scripts_set_trigger(struct call *c, const ProtobufCMessage *m);
 void scripts_explain(struct call *c, const ProtobufCMessage *m);

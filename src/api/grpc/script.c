@@ -35,6 +35,7 @@ scripts_call(struct call *c, const ProtobufCMessage *message)
 
     q->json = bytes_of(m->json);
     q->idempotency_key = bytes_of(m->idempotency_key);
+    q->source = bytes_of(m->source);
     q->serializable = m->serializable;
     q->inline_failure = m->inline_failure;
     q->wait_ms = m->wait_ms;
@@ -48,8 +49,18 @@ scripts_load(struct call *c, const ProtobufCMessage *message)
 {
     const T4__V1__LoadRequest *m = (const void *)message;
 
-    begin(c, "", m->expect_version);
+    begin(c, "", m->expect_version)->prune = m->prune;
     take_strings(c, m->sources, m->n_sources);
+    c->request.node.dry_run = m->dry_run;
+    call_submit(c, SERVICE_SCRIPT);
+}
+
+void
+scripts_rollback_load(struct call *c, const ProtobufCMessage *message)
+{
+    const T4__V1__RollbackLoadRequest *m = (const void *)message;
+
+    begin(c, "", (int64_t)m->load);
     c->request.node.dry_run = m->dry_run;
     call_submit(c, SERVICE_SCRIPT);
 }

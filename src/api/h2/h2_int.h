@@ -23,7 +23,7 @@
 #include "base/usage/overload.h"
 #include "base/usage/usage.h"
 
-#define ROUTES_MAX 112
+#define ROUTES_MAX 128
 #define QUEUES_MAX 64
 #define FRAME_HEADER_BYTES 9
 #define PREFIX_BYTES 5u /* before each gRPC message: compressed flag and length */

@@ -312,6 +312,8 @@ page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
             metrics_render(node_metrics(node), out);
         else
             fleet_render_metrics(s->fleet, may_see_names(s, r), out);
+        if (r->is_guest ? !node_auth_is_enabled(node) : may_see_names(s, r))
+            node_script_metrics(node, out);
     }
     return MHD_HTTP_OK;
 }

@@ -255,18 +255,22 @@ static const struct rest_field step_fields[] = {
 };
 
 const struct rest_field rest_effects_fields[] = {
-    OPTIONAL("effects", OBJECT, "Dry run: all writes, including those of triggers.",
+    OPTIONAL("effects", OBJECT,
+             "Dry run: the writes that you may read, including those of triggers.",
              .list = true, .of = effect_fields, .title = "Effect"),
     OPTIONAL("steps", OBJECT, "Dry run: the triggers that fire.", .list = true,
              .of = step_fields, .title = "TriggerStep"),
     OPTIONAL("failure", TEXT, "Dry run: why a script or trigger would fail."),
+    OPTIONAL("details", ANY, "Dry run: what it passed to fail(), or a stack trace.",
+             .is_encoded = true),
     {0},
 };
 
 void
-rest_set_effects(json_t *o, const ProtobufCMessage *call_response)
+rest_set_effects(struct rest_call *c, const ProtobufCMessage *call_response)
 {
     const T4__V1__CallResponse *m = (const void *)call_response;
+    json_t *o = c->out;
 
     rest_set(o, "effects", json_array());
     for (size_t i = 0; i < m->n_effects; i++) {
@@ -291,6 +295,8 @@ rest_set_effects(json_t *o, const ProtobufCMessage *call_response)
         rest_set_text(item, "message", s->message[0] != '\0' ? s->message : NULL);
         rest_set_bool(item, "log_only", s->log_only);
     }
-    if (m->failure != NULL)
+    if (m->failure != NULL) {
         rest_set_text(o, "failure", m->failure->message);
+        rest_set_details(c, rest_from_pb(m->failure->details));
+    }
 }

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/rest_int.h"
+#include "base/json_writer.h"
 #include "base/usage/usage.h"
 
 const struct problem_type problem_types[PROBLEM_COUNT] = {
@@ -30,8 +31,11 @@ const struct rest_field rest_problem_fields[] = {
     OPTIONAL("current", OBJECT, "After a failed precondition: the key, if it exists.",
              REST_KV),
     OPTIONAL("details", ANY,
-             "After a failed call: what the script passed to fail(), or a stack trace.",
+             "After a failed script: what it passed to fail(), or a stack trace.",
              .is_encoded = true),
+    OPTIONAL("retry_after", INT, "The seconds to wait, if a script has named them."),
+    OPTIONAL("log", OBJECT, "After a failed call: what it logged.", .list = true,
+             .of = rest_log_fields, .title = "LogLine"),
     {0},
 };
 
@@ -141,6 +145,8 @@ static const struct {
 static const enum rest_problem problem_of_cause[CAUSE_PUBLIC_COUNT] = {
     [CAUSE_PREFIX_FULL] = PROBLEM_NO_SPACE,
     [CAUSE_KEY_REUSED] = PROBLEM_KEY_REUSED,
+    [CAUSE_SCRIPT_ERROR] = PROBLEM_SCRIPT_ERROR,
+    [CAUSE_SCRIPT_LIMIT] = PROBLEM_SCRIPT_LIMIT,
     [CAUSE_DANGER] = PROBLEM_UNCONFIRMED,
     [CAUSE_TOO_LARGE] = PROBLEM_TOO_LARGE};
 
@@ -150,6 +156,42 @@ without_prefix(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : text;
 }
 
+static enum rest_problem
+problem_of_report(const struct failure_report *report)
+{
+    if (report->cause == CAUSE_SCRIPT_REFUSAL && report->code == CODE_RESOURCE_EXHAUSTED)
+        return PROBLEM_SCRIPT_REFUSED;
+    /* A function's key outside keys= often comes from the caller's arguments. */
+    if (problem_of_cause[report->cause] == PROBLEM_NONE ||
+        (report->cause == CAUSE_SCRIPT_ERROR && report->code == CODE_PERMISSION_DENIED))
+        return problem_of_code(report->code);
+    return problem_of_cause[report->cause];
+}
+
+void
+rest_set_details(struct rest_call *c, struct t4_slice details)
+{
+    json_t *value = json_loadb((const char *)details.data, details.len,
+                               JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+    json_t *wait = json_object_get(value, "retry_after");
+    double seconds = json_number_value(wait);
+    struct buffer text = {0};
+
+    if (c->problem == PROBLEM_SCRIPT_REFUSED && json_is_number(wait) && seconds >= 0 &&
+        seconds <= INT32_MAX) {
+        int64_t whole = (int64_t)seconds;
+
+        rest_set_int(c->out, "retry_after", whole + ((double)whole < seconds));
+        rest_set_bool(c->out, "retryable", true);
+    }
+    if (value == NULL)
+        jw_string(&text, NULL, details);
+    if (details.len > 0) /* as text, because a parsed number would get other digits */
+        rest_set_bytes(c->out, "details", value != NULL ? details : buffer_slice(&text));
+    buffer_free(&text);
+    json_decref(value);
+}
+
 bool
 rest_fail_service(struct rest_call *c, enum etcd_error error,
                   const struct failure_report *failure)
@@ -157,15 +199,17 @@ rest_fail_service(struct rest_call *c, enum etcd_error error,
     const struct failure_report *report = error == ETCD_FAILURE ? failure : NULL;
     const char *text = report != NULL ? report->text : etcd_error_text(error);
     enum rest_problem problem = translations[error].problem;
+    const char *mark = strstr(text, DETAILS_MARK);
 
-    if (report != NULL && problem_of_cause[report->cause] != PROBLEM_NONE)
-        problem = problem_of_cause[report->cause];
+    if (report != NULL)
+        problem = problem_of_report(report);
     else if (problem == PROBLEM_NONE)
-        problem =
-            problem_of_code(report != NULL ? (int)report->code : etcd_error_code(error));
+        problem = problem_of_code(etcd_error_code(error));
     if (translations[error].detail != NULL)
         text = translations[error].detail;
     rest_fail(c, problem, "%s", without_prefix(failure_plain(text), "etcdserver: "));
+    if (report != NULL && report->cause == CAUSE_SCRIPT_REFUSAL && mark != NULL)
+        rest_set_details(c, slice_str(mark + strlen(DETAILS_MARK)));
     c->error = error;
     return false;
 }

@@ -104,7 +104,9 @@ send_body(struct rest_call *c, const char *type, struct buffer *body)
         rest_header(c, "T4-Revision", "%" PRId64, c->revision);
     if (c->problem == PROBLEM_UNAUTHENTICATED) /* Basic would open a browser's dialog */
         rest_header(c, "WWW-Authenticate", "Bearer realm=\"t4\"");
-    if (problem_types[c->problem].retryable)
+    if (c->problem == PROBLEM_SCRIPT_REFUSED && rest_has(c->out, "retry_after"))
+        rest_header(c, "Retry-After", "%" PRId64, rest_int(c->out, "retry_after"));
+    else if (problem_types[c->problem].retryable)
         rest_header(c, "Retry-After", "1");
     c->is_answered = true;
     http_respond(c->http, status_of(c), type, body);

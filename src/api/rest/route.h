@@ -265,7 +265,10 @@ void rest_set_next(struct rest_call *c, struct rest_page next);
 
 /* What a dry run would do: the effects, steps and failure of a t4.v1.CallResponse. */
 extern const struct rest_field rest_effects_fields[];
-void rest_set_effects(json_t *o, const ProtobufCMessage *call_response);
+void rest_set_effects(struct rest_call *c, const ProtobufCMessage *call_response);
+/* Sets `details` to a script's JSON, or to other text as a string.  It may advise a retry. */
+void rest_set_details(struct rest_call *c, struct t4_slice details);
+extern const struct rest_field rest_log_fields[]; /* of a line that a script has logged */
 
 /* --- values ------------------------------------------------------------------------- */
 

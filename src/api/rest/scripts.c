@@ -4,7 +4,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/rest_int.h"
-#include "base/json_writer.h"
 #include "base/parse.h"
 #include "data/script/header.h"
 #include "pb/t4pb/script.pb-c.h"
@@ -54,6 +53,8 @@ set_module(json_t *o, const T4__V1__Module *m)
         rest_set_bytes(o, "source", rest_from_pb(m->source));
     if (m->unchanged)
         rest_set_bool(o, "unchanged", true);
+    if (m->removed)
+        rest_set_bool(o, "removed", true);
     for (size_t i = 0; i < m->n_functions; i++) {
         rest_add_bytes(o, "functions", slice_str(m->functions[i]->name));
         if (m->functions[i]->read_only)
@@ -68,6 +69,8 @@ set_module(json_t *o, const T4__V1__Module *m)
 static void
 show_warnings(struct rest_call *c, const T4__V1__ModulesResponse *r)
 {
+    if (r != NULL && r->load != 0)
+        rest_set_int(c->out, "load", (int64_t)r->load);
     for (size_t i = 0; r != NULL && i < r->n_warnings; i++)
         rest_add_bytes(c->out, "warnings", slice_str(r->warnings[i]));
 }
@@ -125,6 +128,45 @@ roll_back_script(struct rest_call *c)
 }
 
 static void
+list_loads(struct rest_call *c)
+{
+    const T4__V1__ModulesResponse *r = ask_modules(c, SCRIPT "Loads");
+
+    for (size_t i = 0; r != NULL && i < r->n_loads; i++) {
+        const T4__V1__Load *load = r->loads[i];
+        json_t *o = rest_add(c->out, "items");
+
+        rest_set_int(o, "load", (int64_t)load->number);
+        rest_set_text(o, "author", load->author);
+        rest_set_int(o, "time", load->time_ms);
+        rest_set_bool(o, "rolled_back", load->rolled_back);
+        for (size_t k = 0; k < load->n_changes; k++) {
+            json_t *change = rest_add(o, "changes");
+
+            rest_set_text(change, "name", load->changes[k]->name);
+            rest_set_int(change, "before", (int64_t)load->changes[k]->before);
+            rest_set_int(change, "after", (int64_t)load->changes[k]->after);
+        }
+    }
+}
+
+static void
+roll_back_load(struct rest_call *c)
+{
+    T4__V1__RollbackLoadRequest q = T4__V1__ROLLBACK_LOAD_REQUEST__INIT;
+
+    if (rest_has(c->in, "load") == rest_bool(c->in, "last")) {
+        rest_fail(c, PROBLEM_INVALID,
+                  "send either the number of a load, or \"last\": true");
+        return;
+    }
+    q.load = (uint64_t)rest_int(c->in, "load");
+    q.dry_run = c->dry_run;
+    show_all(c, rest_rpc(c, SCRIPT "RollbackLoad", &q.base,
+                         &t4__v1__modules_response__descriptor));
+}
+
+static void
 delete_script(struct rest_call *c)
 {
     ask_modules(c, SCRIPT "Remove");
@@ -164,6 +206,7 @@ load_scripts(struct rest_call *c)
     if (!add_library_sources(c))
         return;
     q.sources = read_list(c, "sources", &q.n_sources);
+    q.prune = rest_bool(c->in, "prune");
     q.dry_run = c->dry_run;
     show_all(c,
              rest_rpc(c, SCRIPT "Load", &q.base, &t4__v1__modules_response__descriptor));
@@ -202,7 +245,9 @@ explain_failed_load(struct rest_call *c, int64_t expected)
 static void
 put_script(struct rest_call *c)
 {
-    ProtobufCBinaryData source = rest_to_pb(rest_bytes(c->in, "source"));
+    struct buffer room = {0};
+    ProtobufCBinaryData source =
+        rest_to_pb(script_source_clean(rest_bytes(c->in, "source"), &room));
     T4__V1__LoadRequest q = T4__V1__LOAD_REQUEST__INIT;
     struct script_header header;
     struct error error = {0};
@@ -222,6 +267,7 @@ put_script(struct rest_call *c)
                              &t4__v1__modules_response__descriptor));
     if (c->problem == PROBLEM_CONFLICT && q.expect_version != 0)
         explain_failed_load(c, q.expect_version);
+    buffer_free(&room);
 }
 
 /* --- calls -------------------------------------------------------------------------- */
@@ -245,20 +291,28 @@ set_json(json_t *o, const char *name, ProtobufCBinaryData data)
 }
 
 static void
-show_failure(struct rest_call *c, const T4__V1__CallResponse__Failure *f)
+show_log(struct rest_call *c, const T4__V1__CallResponse *r)
 {
+    for (size_t i = 0; i < r->n_log; i++) {
+        json_t *line = rest_add(c->out, "log");
+
+        rest_set_int(line, "level", r->log[i]->level);
+        rest_set_bytes(line, "text", rest_from_pb(r->log[i]->text));
+    }
+}
+
+static void
+show_failure(struct rest_call *c, const T4__V1__CallResponse *r)
+{
+    const T4__V1__CallResponse__Failure *f = r->failure;
     struct failure_report failure;
 
     failure_set(&failure, (enum failure_code)f->code, "%s", f->message);
-    failure.cause = f->key_reused ? CAUSE_KEY_REUSED : CAUSE_OTHER;
+    failure.cause =
+        f->key_reused ? CAUSE_KEY_REUSED : failure_cause_named(slice_str(f->cause));
     rest_fail_service(c, ETCD_FAILURE, &failure);
-    if (f->details.len > 0 && !set_json(c->out, "details", f->details)) {
-        struct buffer text = {0};
-
-        jw_string(&text, NULL, rest_from_pb(f->details));
-        rest_set_bytes(c->out, "details", buffer_slice(&text));
-        buffer_free(&text);
-    }
+    rest_set_details(c, rest_from_pb(f->details));
+    show_log(c, r);
 }
 
 static void
@@ -271,14 +325,9 @@ show_call(struct rest_call *c, const T4__V1__CallResponse *r)
     rest_set_int(c->out, "fuel", (int64_t)r->fuel);
     rest_set_int(c->out, "attempts", r->attempts);
     rest_set_bool(c->out, "replayed", r->replayed);
-    for (size_t i = 0; i < r->n_log; i++) {
-        json_t *line = rest_add(c->out, "log");
-
-        rest_set_int(line, "level", r->log[i]->level);
-        rest_set_bytes(line, "text", rest_from_pb(r->log[i]->text));
-    }
+    show_log(c, r);
     if (c->dry_run)
-        rest_set_effects(c->out, &r->base);
+        rest_set_effects(c, &r->base);
 }
 
 static void
@@ -287,7 +336,7 @@ show_outcome(struct rest_call *c, const void *response)
     const T4__V1__CallResponse *r = response;
 
     if (r->failure != NULL && !c->dry_run)
-        show_failure(c, r->failure);
+        show_failure(c, r);
     else
         show_call(c, r);
 }
@@ -301,6 +350,7 @@ call_function(struct rest_call *c)
     q.name = full_name(c, '.');
     q.json = rest_to_pb(rest_bytes(c->in, "args"));
     q.strings = read_list(c, "strings", &q.n_strings);
+    q.source = rest_to_pb(rest_bytes(c->in, "source"));
     q.idempotency_key = rest_to_pb(c->idempotency_key);
     q.serializable = rest_bool(c->in, "serializable");
     q.dry_run = c->dry_run;
@@ -313,6 +363,26 @@ call_function(struct rest_call *c)
     r = rest_rpc(c, SCRIPT "Call", &q.base, &t4__v1__call_response__descriptor);
     if (r != NULL)
         show_outcome(c, r);
+}
+
+static void
+list_script_errors(struct rest_call *c)
+{
+    T4__V1__ModuleRequest q = T4__V1__MODULE_REQUEST__INIT;
+    const T4__V1__ErrorsResponse *r;
+
+    q.name = rest_text(c->in, "name");
+    r = rest_rpc(c, SCRIPT "Errors", &q.base, &t4__v1__errors_response__descriptor);
+    for (size_t i = 0; r != NULL && i < r->n_errors; i++) {
+        json_t *o = rest_add(c->out, "items");
+
+        rest_set_text(o, "name", r->errors[i]->name);
+        rest_set_int(o, "version", (int64_t)r->errors[i]->version);
+        rest_set_int(o, "time", r->errors[i]->time_ms);
+        rest_set_int(o, "count", (int64_t)r->errors[i]->count);
+        rest_set_text(o, "message", r->errors[i]->message);
+        rest_set_text(o, "stack", r->errors[i]->stack);
+    }
 }
 
 static void
@@ -404,13 +474,19 @@ explain_triggers(struct rest_call *c)
     q.lease = rest_int(c->in, "lease");
     r = rest_rpc(c, SCRIPT "Explain", &q.base, &t4__v1__call_response__descriptor);
     if (r != NULL)
-        rest_set_effects(c->out, r);
+        rest_set_effects(c, r);
 }
 
 /* clang-format off */
 static const struct rest_field name_fields[] = {REQUIRED("module", TEXT, "The module.", .min = 1), {0}};
 
-#define WARNINGS OPTIONAL("warnings", TEXT, "After a load or rollback: likely mistakes, and triggers that are still off.", .list = true)
+#define WARNINGS OPTIONAL("warnings", TEXT, "After a load or rollback: likely mistakes, and triggers that are still off.", .list = true), \
+    OPTIONAL("load", INT, "After a load that changed something, or its rollback: the load's number.")
+
+const struct rest_field rest_log_fields[] = {
+    REQUIRED("level", INT, "1 error, 2 warning, 3 info, 4 debug."),
+    REQUIRED("text", TEXT, "The line."),
+    {0}};
 
 static const struct rest_field module_fields[] = {
     REQUIRED("name", TEXT, "The module's name."),
@@ -421,6 +497,7 @@ static const struct rest_field module_fields[] = {
     REQUIRED("time", TIME, "When it was loaded."),
     OPTIONAL("source", BYTES, "Only when you read a single module."),
     OPTIONAL("unchanged", BOOL, "After a load: this source was already current."),
+    OPTIONAL("removed", BOOL, "After a load or its rollback: the module is no longer loaded."),
     REQUIRED("functions", TEXT, "Its functions. Only the current version fills these lists.", .list = true),
     REQUIRED("read_only", TEXT, "Those that never write.", .list = true),
     REQUIRED("triggers", TEXT, "Its triggers.", .list = true),
@@ -448,7 +525,27 @@ const struct rest_route rest_script_routes[] = {
           .body = FIELDS(
               OPTIONAL("sources", BYTES, "Each names its module in its first line.", .list = true),
               OPTIONAL("library", TEXT, "Names of modules in the server's library, such as `queue`. `t4lib` is loaded with them.",
-                       .list = true)),
+                       .list = true),
+              OPTIONAL("prune", BOOL, "Remove all other modules that you may change.")),
+          .response = modules_fields),
+    ROUTE(GET, "/loads", list_loads, "List the loads of modules", .roles = ROLE_DEPLOY,
+          .response = FIELDS(REQUIRED("items", OBJECT, "The last 100 that changed something, newest first.", .list = true,
+              .of = FIELDS(
+                  REQUIRED("load", INT, "The load's number."),
+                  REQUIRED("author", TEXT, "The user who made it, or empty."),
+                  REQUIRED("time", TIME, "When it was made."),
+                  REQUIRED("rolled_back", BOOL, "It has been rolled back."),
+                  REQUIRED("changes", OBJECT, "The modules that it changed.", .list = true, .of = FIELDS(
+                      REQUIRED("name", TEXT, "The module."),
+                      REQUIRED("before", INT, "Its version before the load, or 0 if it was added."),
+                      REQUIRED("after", INT, "Its version after the load, or 0 if it was pruned."))))))),
+    ROUTE(POST, "/loads:rollback", roll_back_load, "Roll back a whole load", .roles = ROLE_DEPLOY,
+          .doc = "This removes the modules that the load added, and brings back those that it replaced or pruned. "
+                 "Repeating it with the same `load` changes nothing.",
+          .dry_run = true,
+          .body = FIELDS(
+              OPTIONAL("load", INT, "The load's number.", .min = 1),
+              OPTIONAL("last", BOOL, "Instead: the newest load that has not been rolled back.")),
           .response = modules_fields),
     ROUTE(GET, "/scripts/{module}", get_script, "Read a module", .roles = ROLE_DEPLOY,
           .params = FIELDS(INCLUDE(name_fields),
@@ -472,15 +569,16 @@ const struct rest_route rest_script_routes[] = {
           .body = FIELDS(OPTIONAL("version", INT, "The default is the one before the current one.", .min = 1)),
           .response = module_fields),
     ROUTE(POST, "/scripts/{module}/functions/{name}:call", call_function, "Call a function",
-          .doc = "The call is one transaction. You need the permission to call it, and the role root for a "
-                 "dry run. If it fails, the problem has its message and `details`.",
+          .doc = "The call is one transaction. You need the permission to call it, and for a dry run the right "
+                 "to deploy its module. If it fails, the problem has its message, `details` and `log`.",
           .access = REST_RIGHTS, .dry_run = true, .idempotent = true,
           .params = FIELDS(INCLUDE(name_fields), REQUIRED("name", TEXT, "The function.", .min = 1),
               OPTIONAL("wait_ms", INT, "How long the function may wait for something to do.", .max = SERVICE_WAIT_MS_MAX),
               OPTIONAL("serializable", BOOL, "A read-only function may see stale data.")),
           .body = FIELDS(
               OPTIONAL("args", ANY, "The first argument.", .is_encoded = true),
-              OPTIONAL("strings", BYTES, "Further arguments.", .list = true)),
+              OPTIONAL("strings", BYTES, "Further arguments.", .list = true),
+              OPTIONAL("source", BYTES, "With `dry_run`: run as if this module had been loaded.", .min = 1)),
           .response = FIELDS(
               OPTIONAL("result", ANY, "What the function returned.", .is_encoded = true),
               OPTIONAL("raw_result", BYTES, "Instead of `result`: its text, if the server cannot embed it."),
@@ -489,10 +587,19 @@ const struct rest_route rest_script_routes[] = {
               REQUIRED("fuel", INT, "The fuel that it used."),
               REQUIRED("attempts", INT, "How often it ran, because of concurrent writes."),
               REQUIRED("replayed", BOOL, "This is the stored response for the idempotency key."),
-              REQUIRED("log", OBJECT, "What it logged.", .list = true, .of = FIELDS(
-                  REQUIRED("level", INT, "1 error, 2 warning, 3 info, 4 debug."),
-                  REQUIRED("text", TEXT, "The line."))),
+              REQUIRED("log", OBJECT, "What it logged.", .list = true, .of = rest_log_fields, .title = "LogLine"),
               INCLUDE(rest_effects_fields))),
+    ROUTE(GET, "/script-errors", list_script_errors, "List recent errors of functions and triggers", .roles = ROLE_DEPLOY,
+          .doc = "You see those of the modules that you may change. A refusal by `fail()` is not an error.",
+          .params = FIELDS(OPTIONAL("name", TEXT, "Only this `module`, `module.function` or `module/trigger`.")),
+          .response = FIELDS(REQUIRED("items", OBJECT, "Up to 10 for each, from this server and from the leader.", .list = true,
+              .of = FIELDS(
+                  REQUIRED("name", TEXT, "The function or trigger."),
+                  REQUIRED("version", INT, "The module's version."),
+                  REQUIRED("time", TIME, "When it last happened."),
+                  REQUIRED("count", INT, "How often it has happened at this place."),
+                  REQUIRED("message", TEXT, "Its last message."),
+                  REQUIRED("stack", TEXT, "Where it happened, such as `shop:2, called from shop:9`, or empty."))))),
     ROUTE(GET, "/calls", list_calls, "List the running scripts", .roles = ROLE_MONITOR | ROLE_DEPLOY,
           .response = FIELDS(REQUIRED("items", OBJECT, "Those on this server and on the leader.", .list = true,
               .of = FIELDS(

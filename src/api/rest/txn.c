@@ -239,10 +239,11 @@ run_dry(struct rest_call *c, const TxnRequest *request)
 
     if (c->error == ETCD_PERMISSION_DENIED)
         rest_fail(c, PROBLEM_DENIED,
-                  "a dry run needs the role root, because it shows what triggers write");
+                  "your roles do not allow this; a dry run needs the permissions of the "
+                  "write, and permission to read what it would delete or keep");
     if (m == NULL)
         return NULL;
-    rest_set_effects(c->out, &m->base);
+    rest_set_effects(c, &m->base);
     return m->txn != NULL ? m->txn : &of_call;
 }
 

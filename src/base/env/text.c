@@ -184,6 +184,33 @@ open_file(const char *path, size_t *size)
     return in;
 }
 
+/* A single line may be a file whose lines end in CR alone. */
+static void
+split_lone_line(const struct text_reader *r, struct buffer *out, size_t start)
+{
+    if (r->line == 2)
+        for (uint8_t *p = out->data + start; p < out->data + out->len; p++)
+            *p = *p == '\r' ? '\n' : *p;
+}
+
+bool
+text_convert(struct t4_slice text, struct buffer *out)
+{
+    struct text_reader r = {.in = fmemopen((void *)(uintptr_t)text.data, text.len, "r"),
+                            .name = "",
+                            .most = 2 * text.len};
+    size_t start = out->len;
+    t4_status status;
+
+    if (r.in == NULL)
+        return false;
+    while ((status = text_next(&r, out, NULL)) == T4_OK)
+        buffer_append_u8(out, '\n');
+    fclose(r.in);
+    split_lone_line(&r, out, start);
+    return status == T4_E_NOTFOUND;
+}
+
 t4_status
 text_read_file(const char *path, const char *name, struct buffer *out,
                struct error *error)
@@ -208,10 +235,7 @@ text_read_file(const char *path, const char *name, struct buffer *out,
     explicit_bzero(part, sizeof part);
     if (status == T4_OK)
         return refuse_file(name, EFBIG, error); /* it grew while we read it */
-    /* A single line may be a file whose lines end in CR alone. */
-    if (r.line == 2)
-        for (uint8_t *p = out->data + start; p < out->data + out->len; p++)
-            *p = *p == '\r' ? '\n' : *p;
+    split_lone_line(&r, out, start);
     *buffer_reserve(out, 1) = '\0';
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }

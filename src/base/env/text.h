@@ -55,6 +55,9 @@ t4_status text_next(struct text_reader *r, struct buffer *line, struct error *er
 t4_status text_read_file(const char *path, const char *name, struct buffer *out,
                          struct error *error);
 
+/* The same conversion for text in memory, which it appends.  False: it is not text. */
+bool text_convert(struct t4_slice text, struct buffer *out);
+
 /* INVALID if parsing this JSON would take much more memory than any sensible file does. */
 t4_status text_check_json(struct t4_slice text, const char *name, struct error *error);
 

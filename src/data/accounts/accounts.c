@@ -51,7 +51,8 @@ struct accounts {
     uint64_t serial;
     struct auth_state state;
     struct table users, roles, revocations, quotas[QUOTA_SUBJECTS];
-    struct table signers;                  /* one row at most */
+    struct table grants;  /* `roles` already includes their permissions */
+    struct table signers; /* one row at most */
     const struct t4_auth_ops *_Atomic ops; /* NULL: no rights were opened */
     struct role_set *_Atomic role_sets[ROLE_SET_BUCKETS]; /* the lists only grow */
     _Atomic uint32_t n_role_sets;
@@ -186,6 +187,7 @@ accounts_unref(struct accounts *a)
     }
     table_free(&a->users);
     table_free(&a->roles);
+    table_free(&a->grants);
     table_free(&a->revocations);
     table_free(&a->signers);
     for (unsigned i = 0; i < QUOTA_SUBJECTS; i++)
@@ -207,6 +209,7 @@ make_private(struct accounts *a)
     copy->state = a->state;
     copy->users = table_copy(&a->users);
     copy->roles = table_copy(&a->roles);
+    copy->grants = table_copy(&a->grants);
     copy->revocations = table_copy(&a->revocations);
     copy->signers = table_copy(&a->signers);
     for (unsigned i = 0; i < QUOTA_SUBJECTS; i++)
@@ -223,6 +226,8 @@ decode(const struct accounts *a, const struct table *t, struct account *account,
         return auth_user_decode(account->name, value, &account->user);
     if (t == &a->roles)
         return auth_role_decode(account->name, value, &account->role);
+    if (t == &a->grants)
+        return auth_grant_decode(account->name, value, &account->role);
     if (t == &a->revocations)
         return auth_revocation_decode(value, &account->revoked_ms);
     if (t == &a->signers)
@@ -258,6 +263,88 @@ apply_account(struct accounts *a, struct table *t, size_t prefix, struct t4_slic
     return true;
 }
 
+/* Finds the rows of a role's grants, which are in the order in which they were made. */
+static size_t
+grants_of(const struct accounts *a, struct t4_slice role, size_t *first)
+{
+    struct buffer prefix = {0};
+    size_t end;
+
+    buffer_append_counted(&prefix, role);
+    end = *first = table_seek(&a->grants, buffer_slice(&prefix));
+    while (end < a->grants.n && slice_equal(a->grants.row[end].account->role.name, role))
+        end++;
+    buffer_free(&prefix);
+    return end - *first;
+}
+
+/* Adds n grants to their role.  Records are read in the order of their keys, so it may come later. */
+static void
+add_grants(struct accounts *a, size_t first, size_t n)
+{
+    const struct auth_role *old =
+        accounts_role(a, accounts_find_role(a, a->grants.row[first].account->role.name));
+    struct auth_records merged = {0};
+    struct auth_role role;
+
+    if (old == NULL)
+        return;
+    role = *old;
+    role.permissions = mem_alloc((old->n_permissions + n) * sizeof *role.permissions);
+    for (size_t i = 0; i < old->n_permissions; i++)
+        role.permissions[i] = old->permissions[i];
+    for (size_t i = first; i < first + n; i++)
+        auth_role_grant(&role, a->grants.row[i].account->role.permissions);
+    auth_records_put_role(&merged, &role);
+    apply_account(a, &a->roles, strlen(ACCOUNTS_ROLE_PREFIX), merged.at->key,
+                  &merged.at->value);
+    auth_records_free(&merged);
+    mem_free(role.permissions);
+}
+
+static bool
+apply_role(struct accounts *a, struct t4_slice key, const struct t4_slice *value)
+{
+    size_t skip = strlen(ACCOUNTS_ROLE_PREFIX), first;
+    size_t n = grants_of(a, slice_of(key.data + skip, key.len - skip), &first);
+
+    if (!apply_account(a, &a->roles, skip, key, value))
+        return false;
+    if (n > 0)
+        add_grants(a, first, n);
+    return true;
+}
+
+/* A deletion leaves the role alone, because the role's own record follows it. */
+static bool
+apply_grant(struct accounts *a, struct t4_slice key, const struct t4_slice *value)
+{
+    size_t skip = strlen(ACCOUNTS_GRANT_PREFIX), known = a->grants.n;
+
+    if (!apply_account(a, &a->grants, skip, key, value))
+        return false;
+    if (a->grants.n > known)
+        add_grants(a, table_find(&a->grants, slice_of(key.data + skip, key.len - skip)),
+                   1);
+    return true;
+}
+
+size_t
+accounts_n_grants(const struct accounts *a, struct t4_slice role)
+{
+    size_t first;
+
+    return grants_of(a, role, &first);
+}
+
+void
+accounts_delete_grants(const struct accounts *a, struct t4_slice role,
+                       struct auth_records *out)
+{
+    for (size_t i, n = grants_of(a, role, &i); n > 0; i++, n--)
+        auth_records_delete(out, ACCOUNTS_GRANT_PREFIX, a->grants.row[i].account->name);
+}
+
 bool
 accounts_apply(struct accounts **a, struct t4_slice key, const struct t4_slice *value)
 {
@@ -272,7 +359,9 @@ accounts_apply(struct accounts **a, struct t4_slice key, const struct t4_slice *
     if (slice_has_prefix(key, users))
         return apply_account(own, &own->users, users.len, key, value);
     if (slice_has_prefix(key, roles))
-        return apply_account(own, &own->roles, roles.len, key, value);
+        return apply_role(own, key, value);
+    if (slice_has_prefix(key, slice_str(ACCOUNTS_GRANT_PREFIX)))
+        return apply_grant(own, key, value);
     if (slice_has_prefix(key, revoked))
         return apply_account(own, &own->revocations, revoked.len, key, value);
     if (slice_equal(key, slice_str(ACCOUNTS_SIGNERS_KEY)))
@@ -301,7 +390,8 @@ accounts_state(const struct accounts *a)
 size_t
 accounts_bytes(const struct accounts *a)
 {
-    size_t bytes = a->users.bytes + a->roles.bytes + a->revocations.bytes;
+    size_t bytes =
+        a->users.bytes + a->roles.bytes + a->revocations.bytes + a->grants.bytes;
 
     for (unsigned i = 0; i < QUOTA_SUBJECTS; i++)
         bytes += a->quotas[i].bytes;
@@ -377,6 +467,44 @@ auth_range_is_valid(const struct auth_permission *p)
     return p->key.len > 0 &&
            (p->range_end.len == 0 || slice_equal(p->range_end, slice_of("", 1)) ||
             slice_compare(p->key, p->range_end) < 0);
+}
+
+/* Returns the first permission whose key is not below `key`. */
+static size_t
+seek_permission(const struct auth_role *role, struct t4_slice key)
+{
+    size_t low = 0, high = role->n_permissions;
+
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+
+        if (slice_compare(role->permissions[middle].key, key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Like etcd, this replaces a permission only if it is the first one with its key. */
+void
+auth_role_grant(struct auth_role *role, const struct auth_permission *p)
+{
+    struct auth_permission *at = role->permissions + seek_permission(role, p->key);
+    struct auth_permission *end = role->permissions + role->n_permissions;
+
+    /* A function may have the name of a key; neither permission replaces the other. */
+    while (at < end && slice_equal(at->key, p->key) &&
+           (at->type == PERMISSION_CALL) != (p->type == PERMISSION_CALL))
+        at++;
+    if (at == end || !slice_equal(at->key, p->key) ||
+        !slice_equal(at->range_end, p->range_end)) {
+        while (at < end && slice_equal(at->key, p->key))
+            at++;
+        memmove(at + 1, at, (size_t)(end - at) * sizeof *at);
+        role->n_permissions++;
+    }
+    *at = *p;
 }
 
 /* --- inheritance -------------------------------------------------------------------- */
@@ -469,18 +597,9 @@ access_of(const struct auth_permission *p)
 static unsigned
 access_in(const struct auth_role *role, const struct auth_permission *range)
 {
-    size_t low = 0, high = role->n_permissions;
     unsigned access = 0;
 
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-
-        if (slice_compare(role->permissions[middle].key, range->key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    for (;
+    for (size_t low = seek_permission(role, range->key);
          low < role->n_permissions && slice_equal(role->permissions[low].key, range->key);
          low++)
         if (slice_equal(role->permissions[low].range_end, range->range_end))

@@ -14,6 +14,10 @@
 #define ROOT slice_str("root") /* the name of both the user and the role */
 #define UNBOUNDED slice_of("", 1)
 
+/* A role with fewer permissions is logged whole.  So is a larger one after GRANTS_MAX grants. */
+#define SMALL_ROLE 8u
+#define GRANTS_MAX 1024u
+
 struct task {
     const struct accounts *accounts;
     const struct accounts_request *request;
@@ -332,6 +336,7 @@ role_delete(struct task *t)
         return ETCD_INVALID_AUTH_MANAGEMENT;
     if (t->role == NULL)
         return ETCD_ROLE_NOT_FOUND;
+    accounts_delete_grants(t->accounts, t->role->name, t->records);
     auth_records_delete(t->records, ACCOUNTS_ROLE_PREFIX, t->role->name);
     delete_quota(t, QUOTA_ROLE, t->role->name);
     for (size_t i = 0; i < accounts_n_users(t->accounts); i++) {
@@ -364,25 +369,11 @@ copy_role(const struct auth_role *old, const struct auth_permission *except)
     return role;
 }
 
-/* Like etcd, this replaces a permission only if it is the first one with its key. */
 static void
-set_permission(struct auth_role *role, const struct auth_permission *p)
+rewrite_role(struct task *t, const struct auth_role *role)
 {
-    struct auth_permission *at = role->permissions, *end = at + role->n_permissions;
-
-    while (at < end && slice_compare(at->key, p->key) < 0)
-        at++;
-    /* A function may have the name of a key; neither permission replaces the other. */
-    while (at < end && slice_equal(at->key, p->key) &&
-           (at->type == PERMISSION_CALL) != (p->type == PERMISSION_CALL))
-        at++;
-    if (at == end || !is_same_range(at, p)) {
-        while (at < end && slice_equal(at->key, p->key))
-            at++;
-        memmove(at + 1, at, (size_t)(end - at) * sizeof *at);
-        role->n_permissions++;
-    }
-    *at = *p;
+    accounts_delete_grants(t->accounts, role->name, t->records);
+    auth_records_put_role(t->records, role);
 }
 
 static enum etcd_error
@@ -396,10 +387,16 @@ role_grant_permission(struct task *t)
         return ETCD_INVALID_AUTH_MANAGEMENT;
     if (t->role == NULL)
         return ETCD_ROLE_NOT_FOUND;
-    role = copy_role(t->role, NULL);
-    set_permission(&role, t->request->permission);
-    auth_records_put_role(t->records, &role);
-    mem_free(role.permissions);
+    if (t->request->may_log_grants && t->role->n_permissions >= SMALL_ROLE &&
+        accounts_n_grants(t->accounts, t->role->name) < GRANTS_MAX) {
+        auth_records_put_grant(t->records, t->role->name, t->state.revision,
+                               t->request->permission);
+    } else {
+        role = copy_role(t->role, NULL);
+        auth_role_grant(&role, t->request->permission);
+        rewrite_role(t, &role);
+        mem_free(role.permissions);
+    }
     return next_revision_if_room(t);
 }
 
@@ -411,7 +408,7 @@ role_revoke_permission(struct task *t)
     if (t->role == NULL)
         return ETCD_ROLE_NOT_FOUND;
     role = copy_role(t->role, t->request->permission);
-    auth_records_put_role(t->records, &role);
+    rewrite_role(t, &role);
     mem_free(role.permissions);
     return role.n_permissions < t->role->n_permissions ? next_revision(t)
                                                        : ETCD_PERMISSION_NOT_GRANTED;

@@ -62,8 +62,9 @@ auth_records_put_user(struct auth_records *list, const struct auth_user *user)
     auth_records_add(list, ACCOUNTS_USER_PREFIX, user->name, &value);
 }
 
-void
-auth_records_put_role(struct auth_records *list, const struct auth_role *role)
+static void
+put_permissions(struct auth_records *list, const char *prefix,
+                const struct auth_role *role)
 {
     struct buffer value = {0};
 
@@ -73,7 +74,28 @@ auth_records_put_role(struct auth_records *list, const struct auth_role *role)
         buffer_append_counted(&value, role->permissions[i].key);
         buffer_append_counted(&value, role->permissions[i].range_end);
     }
-    auth_records_add(list, ACCOUNTS_ROLE_PREFIX, role->name, &value);
+    auth_records_add(list, prefix, role->name, &value);
+}
+
+void
+auth_records_put_role(struct auth_records *list, const struct auth_role *role)
+{
+    put_permissions(list, ACCOUNTS_ROLE_PREFIX, role);
+}
+
+void
+auth_records_put_grant(struct auth_records *list, struct t4_slice role, uint64_t revision,
+                       const struct auth_permission *p)
+{
+    struct auth_permission copy = *p;
+    struct buffer name = {0};
+
+    buffer_append_counted(&name, role);
+    put_u64be(buffer_reserve(&name, 8), revision);
+    name.len += 8;
+    put_permissions(list, ACCOUNTS_GRANT_PREFIX,
+                    &(struct auth_role){buffer_slice(&name), &copy, 1});
+    buffer_free(&name);
 }
 
 void
@@ -162,6 +184,15 @@ auth_role_decode(struct t4_slice name, struct t4_slice value, struct auth_role *
         out->permissions[out->n_permissions++] = p;
     }
     return !r.bad;
+}
+
+bool
+auth_grant_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out)
+{
+    struct byte_reader r = reader_of(name);
+
+    return auth_role_decode(reader_counted(&r), value, out) && !r.bad &&
+           reader_left(&r) == 8 && out->n_permissions == 1;
 }
 
 bool

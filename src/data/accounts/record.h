@@ -7,6 +7,9 @@
  *                      then to the end: counted role
  *   "auth/role/" name  u8 format (1), then to the end: varint type, counted key,
  *                      counted range_end
+ *   "auth/grant/" counted name, u64 auth revision (big endian)
+ *                      like a role, with one permission: it was granted after the role's record
+ *                      was written, and goes away when that is written again (data format 7)
  *   "auth/revoked/" name   u8 format (1), varint time_ms: other issuers' tokens for this name
  *                      are void unless they were issued later (data format 4)
  *
@@ -24,6 +27,7 @@
 #define ACCOUNTS_STATE_KEY ACCOUNTS_PREFIX "state"
 #define ACCOUNTS_USER_PREFIX ACCOUNTS_PREFIX "user/"
 #define ACCOUNTS_ROLE_PREFIX ACCOUNTS_PREFIX "role/"
+#define ACCOUNTS_GRANT_PREFIX ACCOUNTS_PREFIX "grant/"
 #define ACCOUNTS_REVOKED_PREFIX ACCOUNTS_PREFIX "revoked/"
 
 #define ACCOUNT_NAME_MAX 1024u
@@ -77,6 +81,8 @@ void auth_records_add(struct auth_records *list, const char *prefix, struct t4_s
 void auth_records_put_state(struct auth_records *list, const struct auth_state *state);
 void auth_records_put_user(struct auth_records *list, const struct auth_user *user);
 void auth_records_put_role(struct auth_records *list, const struct auth_role *role);
+void auth_records_put_grant(struct auth_records *list, struct t4_slice role,
+                            uint64_t revision, const struct auth_permission *p);
 void auth_records_put_revocation(struct auth_records *list, struct t4_slice name,
                                  uint64_t time_ms);
 /* prefix: one of ACCOUNTS_*_PREFIX. */
@@ -91,6 +97,9 @@ void auth_records_free(struct auth_records *list);
 bool auth_state_decode(struct t4_slice value, struct auth_state *out);
 bool auth_user_decode(struct t4_slice name, struct t4_slice value, struct auth_user *out);
 bool auth_role_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out);
+/* `name` is the key after its prefix. */
+bool auth_grant_decode(struct t4_slice name, struct t4_slice value,
+                       struct auth_role *out);
 bool auth_revocation_decode(struct t4_slice value, uint64_t *time_ms);
 
 #endif

@@ -6,8 +6,8 @@
 #include "base/env/env.h"
 #include "data/script/script_int.h"
 
-enum etcd_error
-script_call(struct script_work *w, const struct script_request *r)
+static enum etcd_error
+call_function(struct script_work *w, const struct script_request *r)
 {
     struct script_item *function = catalog_item(w->catalog, DECLARES_FUNCTION, r->name);
     struct t4_run run = {
@@ -32,9 +32,17 @@ script_call(struct script_work *w, const struct script_request *r)
     if (w->retry == RETRY_ON_WORKER)
         function->slow = true;
     else if (!w->brief)
-        function->slow = s.fuel > BRIEF_FUEL || s.n_reads > BRIEF_KEYS ||
-                         posix_now_ns() - s.began_ns > BRIEF_NS;
+        function->slow =
+            s.fuel > BRIEF_FUEL || s.n_reads > BRIEF_KEYS || s.ran_ns > BRIEF_NS;
     return error;
+}
+
+enum etcd_error
+script_call(struct script_work *w, const struct script_request *r)
+{
+    enum etcd_error error = w->explains ? manage_prepare_dry_run(w, r) : ETCD_OK;
+
+    return error == ETCD_OK ? call_function(w, r) : error;
 }
 
 /* A problem counts as a conflict: the next attempt runs in the role, and reports it. */

@@ -170,6 +170,44 @@ catalog_version_from(const struct catalog *c, struct t4_slice name, uint64_t num
            module_version_decode(c->records[at]->key, c->records[at]->value, out);
 }
 
+bool
+catalog_load_below(const struct catalog *c, uint64_t limit, struct module_load *out)
+{
+    struct buffer key = {0};
+    size_t at = position(c, load_key(&key, limit));
+
+    buffer_free(&key);
+    return at > 0 && load_decode(c->records[at - 1]->key, c->records[at - 1]->value, out);
+}
+
+bool
+catalog_next_version(const struct catalog *c, size_t *at, struct t4_slice *name,
+                     struct module_version *out)
+{
+    const struct catalog_record *r;
+
+    if (*at == 0)
+        *at = position(c, slice_str(VERSION_PREFIX));
+    if (*at >= c->n_records)
+        return false;
+    r = c->records[(*at)++];
+    *name = module_of_version_key(r->key);
+    return module_version_decode(r->key, r->value, out);
+}
+
+bool
+catalog_is_portable(const struct catalog *c, const struct catalog_record *r)
+{
+    struct buffer key = {0};
+    bool is_loaded;
+
+    if (!slice_has_prefix(r->key, slice_str(VERSION_PREFIX)))
+        return slice_has_prefix(r->key, slice_str(MODULE_PREFIX));
+    is_loaded = find(c, module_key(&key, module_of_version_key(r->key))) != NULL;
+    buffer_free(&key);
+    return is_loaded;
+}
+
 /* --- sealing ------------------------------------------------------------------------ */
 
 static const char *
@@ -279,15 +317,16 @@ merge_spans(struct catalog *c)
 void
 catalog_seal(struct catalog *c)
 {
-    size_t n_items = 0;
+    size_t n_items = 0, first;
 
     if (c->serial != 0)
         return;
     c->serial = ++last_serial;
-    c->n_modules = position(c, slice_str(VERSION_PREFIX));
+    first = position(c, slice_str(MODULE_PREFIX));
+    c->n_modules = position(c, slice_str(VERSION_PREFIX)) - first;
     c->modules = owned_add(owned_of(c), c->n_modules * sizeof *c->modules);
     for (size_t i = 0; i < c->n_modules; i++) {
-        read_module(c, c->records[i], &c->modules[i]);
+        read_module(c, c->records[first + i], &c->modules[i]);
         n_items += c->modules[i].n_items;
     }
     order_triggers(c, n_items);

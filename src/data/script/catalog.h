@@ -19,6 +19,7 @@
 #define CATALOG_MODULES_MAX 1024u
 #define CATALOG_TRIGGERS_MAX 1024u /* that are not off */
 #define MODULE_VERSIONS_MAX 10u
+#define CATALOG_LOADS_MAX 100u
 
 /* A function, a trigger or a dependency. */
 struct script_item {
@@ -27,6 +28,7 @@ struct script_item {
     const char *title;  /* "module.function" or "module/trigger" */
     const char *origin; /* the title, "@" and the version */
     _Atomic bool slow;  /* a hint: its last run was too long for a polling thread */
+    struct script_tally *_Atomic tally; /* the runtime's; NULL: not looked up yet */
 };
 
 struct script_module {
@@ -74,6 +76,20 @@ void catalog_diff(const struct catalog *from, const struct catalog *to,
 /* Finds a module's oldest stored version that is at least `number`. */
 bool catalog_version_from(const struct catalog *c, struct t4_slice name, uint64_t number,
                           struct module_version *out);
+
+/* Finds the newest record of a load whose number is below `limit`. */
+bool catalog_load_below(const struct catalog *c, uint64_t limit, struct module_load *out);
+/*
+ * Steps through all stored versions, including those of pruned modules.  Start with *at = 0.
+ * The catalog must not change meanwhile.
+ */
+bool catalog_next_version(const struct catalog *c, size_t *at, struct t4_slice *name,
+                          struct module_version *out);
+/*
+ * False for the records of loads and the sources of pruned modules.  Snapshots and exports leave
+ * them out, because they must also open in an older data format.
+ */
+bool catalog_is_portable(const struct catalog *c, const struct catalog_record *r);
 
 /* The rest needs a sealed catalog.  Lookups return NULL for an unknown name. */
 const struct script_module *catalog_module(const struct catalog *c, struct t4_slice name);

@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "base/env/text.h"
 #include "base/parse.h"
 #include "data/txn/request.h"
 #include "format/wire/failure.h"
@@ -237,6 +238,27 @@ script_header_parse(struct t4_slice source, struct script_header *out,
     if (status == T4_OK && out->name.len == 0)
         return error_set(error, T4_E_INVALID, "the header has no name=NAME");
     return status;
+}
+
+/* --- sources ------------------------------------------------------------------------ */
+
+struct t4_slice
+script_source_clean(struct t4_slice source, struct buffer *room)
+{
+    /* UTF-16 and CR LF together make a text at most four times as long. */
+    if (source.len == 0 || source.len > 4 * SCRIPT_SOURCE_MAX ||
+        (source.data[0] == '#' && memchr(source.data, '\r', source.len) == NULL))
+        return source;
+    buffer_clear(room);
+    return text_convert(source, room) ? buffer_slice(room) : source;
+}
+
+bool
+script_sources_equal(struct t4_slice a, struct t4_slice b)
+{
+    a.len -= a.len > 0 && a.data[a.len - 1] == '\n';
+    b.len -= b.len > 0 && b.data[b.len - 1] == '\n';
+    return slice_equal(a, b);
 }
 
 /* --- keys --------------------------------------------------------------------------- */

@@ -11,6 +11,7 @@
 #ifndef SCRIPT_HEADER_H
 #define SCRIPT_HEADER_H
 
+#include "base/buffer.h"
 #include "base/error.h"
 #include "base/slice.h"
 
@@ -34,5 +35,13 @@ bool script_header_covers(const struct script_header *h, struct t4_slice key,
 bool script_name_is_valid(struct t4_slice name);
 /* Returns the bytes before the first separator, and removes both from *text. */
 struct t4_slice script_split(struct t4_slice *text, char separator);
+
+/*
+ * Converts a byte-order mark, UTF-16 and CR LF as the commands do for a file.  Returns the source
+ * itself if it has none of them or is not text, and otherwise bytes in *room.
+ */
+struct t4_slice script_source_clean(struct t4_slice source, struct buffer *room);
+/* The commands end a file's last line, so that does not count as a difference. */
+bool script_sources_equal(struct t4_slice a, struct t4_slice b);
 
 #endif

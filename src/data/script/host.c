@@ -88,7 +88,8 @@ reach(struct t4_session *s, uint32_t access, struct t4_slice key, struct t4_slic
     if (range_is_single(end) && (key.len == 0 || key.len > KEY_BYTES_MAX))
         return REFUSE(s, CODE_INVALID_ARGUMENT, "a key must have 1 to %u bytes",
                       KEY_BYTES_MAX);
-    if (!script_header_covers(&s->module->header, key, end))
+    s->left_its_keys = !script_header_covers(&s->module->header, key, end);
+    if (s->left_its_keys)
         return REFUSE(s, CODE_PERMISSION_DENIED,
                       "the module may not %s \"%.*s\": it is outside keys= in its header",
                       verb, SLICE_ARGS(shown));
@@ -799,6 +800,8 @@ host_log(struct t4_session *s, int32_t level, struct t4_slice message)
                       s->item->title, "text", text, NULL);
         return T4_OK;
     }
+    if (!work_shows_run(s))
+        return T4_OK;
     chain_init(&line);
     wire_varint_field(&line, PB_LOG_LINE_LEVEL, (uint64_t)level);
     wire_bytes_field(&line, PB_LOG_LINE_TEXT, message);

@@ -11,6 +11,8 @@
  * or depends on one that does.  And a deployer's module gains no trigger and no dependency
  * through a change of another module, which is checked against the rights of whoever made it.
  *
+ * A load leaves a record of the versions that it replaced, so that it can be rolled back as a whole.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/script/manage.h"
@@ -26,7 +28,8 @@
 #include "format/wire/fields.h"
 
 #define REGISTRY "/registry/"
-#define WARNINGS_MAX 100u /* in one response */
+#define WARNINGS_MAX 100u     /* in one response */
+#define LACKS_BYTES_MAX 1500u /* of the message about missing permissions */
 
 struct change {
     struct script_work *work;
@@ -35,6 +38,15 @@ struct change {
     struct chain *out;
     struct buffer key, value;
     unsigned n_warnings;
+    uint64_t now_ms;
+    struct t4_slice
+        wanted_back; /* a module that the request removes, but a source requires */
+
+    /* The permissions that the caller lacks. */
+    struct buffer lacks, lacks_text;
+    const struct script_module *dependent; /* whose needs are being checked; or NULL */
+    bool has_foreign_source; /* of a module that the caller may not even read */
+    bool only_asks;          /* nothing is refused, so the audit log gets nothing */
 };
 
 /* --- responses ---------------------------------------------------------------------- */
@@ -76,7 +88,10 @@ has_changed(const struct change *c, const struct script_module *m)
 static void
 describe(struct change *c, const struct script_module *m, const struct module_version *v)
 {
-    bool current = v->number == m->version.number;
+    bool is_load =
+        c->request->op == SCRIPT_LOAD || c->request->op == SCRIPT_ROLLBACK_LOAD;
+    bool removed = is_load && catalog_module(c->next, m->name) == NULL;
+    bool current = !removed && v->number == m->version.number;
     uint8_t digest[SHA256_BYTES];
     char hex[2 * SHA256_BYTES + 1];
     struct chain one;
@@ -96,7 +111,8 @@ describe(struct change *c, const struct script_module *m, const struct module_ve
     for (size_t i = 0; current && i < m->n_items; i++)
         describe_item(&one, &m->items[i]);
     wire_varint_field(&one, PB_MODULE_UNCHANGED,
-                      c->request->op == SCRIPT_LOAD && !has_changed(c, m));
+                      is_load && !removed && !has_changed(c, m));
+    wire_varint_field(&one, PB_MODULE_REMOVED, removed);
     wire_message_field(c->out, PB_MODULES_RESPONSE_MODULES, &one);
 }
 
@@ -128,46 +144,100 @@ warn(struct change *c, const char *format, ...)
 /* --- permission --------------------------------------------------------------------- */
 
 static bool
+may(const struct change *c, uint32_t access, struct t4_slice key, struct t4_slice end)
+{
+    return c->work->hooks->permit_keys(
+               c->work, access | (c->only_asks ? SCRIPT_ACCESS_QUESTION : 0), key, end) ==
+           ETCD_OK;
+}
+
+static bool
 may_use(const struct change *c, struct t4_slice name)
 {
-    return c->work->hooks->permit_keys(c->work, SCRIPT_ACCESS_MODULE, name,
-                                       slice_of(NULL, 0)) == ETCD_OK;
+    return may(c, SCRIPT_ACCESS_MODULE, name, slice_of(NULL, 0));
 }
 
 static bool
 is_deployer(const struct change *c)
 {
-    return c->work->hooks->permit_keys(c->work, T4_ACCESS_ADMIN, slice_of(NULL, 0),
-                                       slice_of(NULL, 0)) != ETCD_OK;
+    return !may(c, T4_ACCESS_ADMIN, slice_of(NULL, 0), slice_of(NULL, 0));
 }
 
+/* Notes a missing permission, unless the same `kind` was already noted for `object`. */
+static void __attribute__((format(printf, 4, 5)))
+lack(struct change *c, uint8_t kind, struct t4_slice object, const char *format, ...)
+{
+    char text[700];
+    va_list ap;
+
+    if (c->lacks_text.len > LACKS_BYTES_MAX)
+        return;
+    for (struct byte_reader r = reader_of(buffer_slice(&c->lacks));
+         reader_left(&r) > 0;) {
+        bool is_same_kind = reader_u8(&r) == kind;
+
+        if (slice_equal(reader_counted(&r), object) && is_same_kind)
+            return;
+    }
+    buffer_append_u8(&c->lacks, kind);
+    buffer_append_counted(&c->lacks, object);
+    va_start(ap, format);
+    vsnprintf(text, sizeof text, format, ap);
+    va_end(ap);
+    if (c->lacks_text.len > 0)
+        buffer_append_text(&c->lacks_text, "; ");
+    if (c->dependent != NULL)
+        buffer_printf(&c->lacks_text, "the module %.*s would run the changed code: ",
+                      SLICE_ARGS(c->dependent->name));
+    buffer_append_text(&c->lacks_text, text);
+    if (c->lacks_text.len > LACKS_BYTES_MAX)
+        buffer_append_text(&c->lacks_text, "; there may be more");
+}
+
+/* Refuses the request with all permissions that it has lacked so far, if any. */
 static enum etcd_error
-permit_name(struct change *c, struct t4_slice name)
+verdict(struct change *c)
+{
+    if (c->lacks.len == 0)
+        return ETCD_OK;
+    buffer_clear(&c->work->details);
+    return WORK_FAIL(c->work, CODE_PERMISSION_DENIED, "%.*s",
+                     SLICE_ARGS(buffer_slice(&c->lacks_text)));
+}
+
+static bool
+need_name_for(struct change *c, const char *purpose, struct t4_slice name)
 {
     struct t4_slice shown = abridged(name);
 
     if (may_use(c, name))
-        return ETCD_OK;
-    return WORK_FAIL(c->work, CODE_PERMISSION_DENIED,
-                     "the module %.*s needs the permission to call the prefix \"%.*s.\"",
-                     SLICE_ARGS(shown), SLICE_ARGS(shown));
+        return true;
+    lack(c, 'n', shown, "%s %.*s needs the permission to call the prefix \"%.*s.\"",
+         purpose, SLICE_ARGS(shown), SLICE_ARGS(shown));
+    return false;
+}
+
+static bool
+need_name(struct change *c, struct t4_slice name)
+{
+    return need_name_for(c, "the module", name);
 }
 
 static bool
 may_read_and_write(const struct change *c, struct t4_slice key, struct t4_slice end)
 {
-    struct script_work *w = c->work;
-
-    return w->hooks->permit_keys(w, T4_ACCESS_WRITE, key, end) == ETCD_OK &&
-           w->hooks->permit_keys(w, T4_ACCESS_READ, key, end) == ETCD_OK;
+    return may(c, T4_ACCESS_WRITE, key, end) && may(c, T4_ACCESS_READ, key, end);
 }
 
-/* A module without keys= reaches all keys, and so may one whose header we cannot read. */
-static enum etcd_error
-permit_prefixes(struct change *c, const struct script_module *m)
+/* Without keys=, a module reaches all keys.  Version 0 is left out of the message. */
+static void
+need_prefixes(struct change *c, struct t4_slice name, uint64_t version,
+              struct t4_slice list)
 {
-    struct t4_slice list = m->problem == NULL ? m->header.keys : slice_str("");
+    char which[48] = "";
 
+    if (version != 0)
+        snprintf(which, sizeof which, "version %" PRIu64 " of ", version);
     do {
         struct t4_slice prefix = script_split(&list, ','), shown = abridged(prefix);
 
@@ -177,38 +247,63 @@ permit_prefixes(struct change *c, const struct script_module *m)
                 range_prefix_end(prefix, buffer_reserve(&c->key, prefix.len + 1))))
             continue;
         if (prefix.len == 0)
-            return WORK_FAIL(c->work, CODE_PERMISSION_DENIED,
-                             "version %" PRIu64 " of the module %.*s can use all keys, "
-                             "and you cannot; it needs keys= in its header",
-                             m->version.number, SLICE_ARGS(m->name));
-        return WORK_FAIL(c->work, CODE_PERMISSION_DENIED,
-                         "version %" PRIu64
-                         " of the module %.*s has \"%.*s\" in keys=, so "
-                         "you need permission to read and write that prefix",
-                         m->version.number, SLICE_ARGS(m->name), SLICE_ARGS(shown));
+            lack(c, 'a', name,
+                 "%sthe module %.*s can use all keys, and you cannot; it needs keys= in "
+                 "its header",
+                 which, SLICE_ARGS(name));
+        else
+            lack(
+                c, 'p', prefix,
+                "%sthe module %.*s has \"%.*s\" in keys=, so you need permission to read "
+                "and write that prefix",
+                which, SLICE_ARGS(name), SLICE_ARGS(shown));
     } while (list.len > 0);
-    return ETCD_OK;
 }
 
-/* `m` may be NULL. */
-static enum etcd_error
-permit_change(struct change *c, const struct script_module *m)
+/* `m` may be NULL.  Whoever may not read it learns nothing else about it. */
+static void
+need_to_change(struct change *c, const struct script_module *m)
 {
-    enum etcd_error error;
-
-    if (m == NULL)
-        return ETCD_OK;
-    if ((error = permit_name(c, m->name)) != ETCD_OK ||
-        (error = permit_prefixes(c, m)) != ETCD_OK)
-        return error;
+    if (m == NULL || !need_name(c, m->name))
+        return;
+    /* A header that we cannot read may allow all keys. */
+    need_prefixes(c, m->name, m->version.number,
+                  m->problem == NULL ? m->header.keys : slice_str(""));
     for (const struct script_item *t = m->items; t < m->items + m->n_items; t++)
         if (t->is.kind == DECLARES_TRIGGER &&
             !may_read_and_write(c, t->is.key, t->is.range_end))
-            return WORK_FAIL(c->work, CODE_PERMISSION_DENIED,
-                             "you need permission to read and write all keys that the "
-                             "trigger %s covers",
-                             t->title);
-    return ETCD_OK;
+            lack(c, 't', slice_str(t->title),
+                 "you need permission to read and write all keys that the trigger %s "
+                 "covers",
+                 t->title);
+}
+
+static enum etcd_error
+permit_change(struct change *c, const struct script_module *m)
+{
+    need_to_change(c, m);
+    return verdict(c);
+}
+
+static void
+change_free(struct change *c)
+{
+    buffer_free(&c->key);
+    buffer_free(&c->value);
+    buffer_free(&c->lacks);
+    buffer_free(&c->lacks_text);
+}
+
+static bool
+may_change(struct script_work *w, const struct script_module *m)
+{
+    struct change question = {w, .only_asks = true};
+    bool allowed;
+
+    need_to_change(&question, m);
+    allowed = question.lacks.len == 0;
+    change_free(&question);
+    return allowed;
 }
 
 /* --- records ------------------------------------------------------------------------ */
@@ -292,6 +387,49 @@ on_warning(struct t4_session *s, uint32_t line, const char *message)
     warn(c, "%.*s:%" PRIu32 ": %s", SLICE_ARGS(s->module->name), line, message);
 }
 
+/*
+ * Requiring a module shows what is in it, so it needs the same right as reading it.  The
+ * compilation goes on without that module, to find what else is missing.
+ */
+static bool
+may_require(struct t4_session *s, struct t4_slice name)
+{
+    struct change *c = container_of(s->declarations, struct change, value);
+    const struct script_module *m = catalog_module(c->work->catalog, name);
+
+    if (m == NULL && (m = catalog_module(c->old, name)) != NULL) {
+        c->wanted_back = m->name;
+        return true;
+    }
+    if (m == NULL || need_name_for(c, "requiring", name))
+        return true;
+    for (const struct script_item *d = m->items; d < m->items + m->n_items; d++)
+        if (d->is.kind == DECLARES_DEPENDENCY)
+            need_name_for(c, "requiring", d->is.name);
+    return false;
+}
+
+static enum etcd_error
+fail_as_required(struct change *c, struct t4_slice user, struct t4_slice used)
+{
+    return WORK_FAIL(c->work, CODE_FAILED_PRECONDITION,
+                     "the module %.*s requires %.*s; %s", SLICE_ARGS(user),
+                     SLICE_ARGS(used),
+                     c->request->prune ? "add that to the load, or it would be pruned"
+                                       : "remove or change it first");
+}
+
+static enum etcd_error
+check_dependencies(struct change *c, const struct script_module *m)
+{
+    for (const struct script_item *d = m->items; d < m->items + m->n_items; d++)
+        if (d->is.kind == DECLARES_DEPENDENCY &&
+            catalog_module(c->next, d->is.name) == NULL &&
+            catalog_module(c->old, d->is.name) != NULL)
+            return fail_as_required(c, m->name, d->is.name);
+    return ETCD_OK;
+}
+
 /* A source that is already current is not compiled, but its mistakes are still there. */
 static void
 lint_unchanged(struct change *c, struct t4_slice name)
@@ -299,7 +437,8 @@ lint_unchanged(struct change *c, struct t4_slice name)
     struct t4_session s = {.work = c->work,
                            .module = catalog_module(c->next, name),
                            .declarations = &c->value,
-                           .warning = on_warning};
+                           .warning = on_warning,
+                           .may_require = may_require};
 
     if (has_changed(c, s.module))
         return;
@@ -330,7 +469,10 @@ warn_of_idle_triggers(struct change *c, const struct script_module *m)
 static enum etcd_error
 compile_module(struct change *c, const struct script_module *m)
 {
-    struct t4_session s = {.work = c->work, .module = m, .declarations = &c->value};
+    struct t4_session s = {.work = c->work,
+                           .module = m,
+                           .declarations = &c->value,
+                           .may_require = may_require};
     struct script_work *w = c->work;
     enum etcd_error error;
 
@@ -340,6 +482,8 @@ compile_module(struct change *c, const struct script_module *m)
     error = run_compile(&s);
     if (error == ETCD_OK)
         put(c, module_key(&c->key, m->name));
+    else if (error == ETCD_FAILURE && c->wanted_back.len > 0)
+        fail_as_required(c, m->name, c->wanted_back);
     else if (error == ETCD_FAILURE && has_changed(c, m))
         WORK_FAIL(w, w->failure->code, "cannot load %.*s: %s", SLICE_ARGS(m->name),
                   w->failure->text);
@@ -390,24 +534,20 @@ seal_within_limits(struct change *c)
 }
 
 /* Checks the modules of `catalog` whose code the request changes. */
-static enum etcd_error
-permit_changes(struct change *c, const struct catalog *catalog)
+static void
+need_for_changes(struct change *c, const struct catalog *catalog)
 {
-    enum etcd_error error = ETCD_OK;
-
-    for (size_t i = 0; error == ETCD_OK && i < c->next->n_modules; i++) {
+    for (size_t i = 0; i < c->next->n_modules; i++) {
         const struct script_module *m = &c->next->modules[i];
         const struct script_module *old = catalog_module(c->old, m->name);
 
-        if (!has_changed(c, m) && !is_affected(c, c->next, old))
+        if (!has_changed(c, m) &&
+            (c->has_foreign_source || !is_affected(c, c->next, old)))
             continue;
-        error = permit_change(c, catalog_module(catalog, m->name));
-        if (error != ETCD_OK && !has_changed(c, m))
-            WORK_FAIL(c->work, CODE_PERMISSION_DENIED,
-                      "the module %.*s would run the changed code: %s",
-                      SLICE_ARGS(m->name), c->work->failure->text);
+        c->dependent = has_changed(c, m) ? NULL : m;
+        need_to_change(c, catalog_module(catalog, m->name));
     }
-    return error;
+    c->dependent = NULL;
 }
 
 static bool
@@ -470,20 +610,26 @@ compile_changes(struct change *c)
     const struct script_module *m, *end = draft->modules + draft->n_modules;
 
     if (error == ETCD_OK)
-        error = permit_changes(c, c->old);
+        need_for_changes(c, c->old);
     /* The changed modules go first, so that a syntax error is blamed on its own file. */
     for (m = draft->modules; error == ETCD_OK && m < end; m++)
         if (has_changed(c, m))
             error = compile_module(c, m);
-    for (m = draft->modules; error == ETCD_OK && m < end; m++)
+    for (m = draft->modules; error == ETCD_OK && c->lacks.len == 0 && m < end; m++)
         if (!has_changed(c, m) && is_affected(c, draft, m))
             error = compile_module(c, m);
     c->work->catalog = c->old;
     catalog_unref(draft);
     if (error == ETCD_OK)
         error = seal_within_limits(c);
-    if (error == ETCD_OK)
-        error = permit_changes(c, c->next);
+    catalog_seal(c->next);
+    /* A missing permission may have caused the failure. */
+    if (error == ETCD_OK || (error == ETCD_FAILURE && c->lacks.len > 0)) {
+        need_for_changes(c, c->next);
+        error = verdict(c);
+    }
+    for (size_t i = 0; error == ETCD_OK && i < c->next->n_modules; i++)
+        error = check_dependencies(c, &c->next->modules[i]);
     for (size_t i = 0; error == ETCD_OK && i < c->next->n_modules; i++)
         error = check_gains(c, &c->next->modules[i]);
     for (size_t i = 0; error == ETCD_OK && i < c->next->n_modules; i++)
@@ -491,7 +637,10 @@ compile_changes(struct change *c)
     return error;
 }
 
-/* Describes the named modules.  It also warns for those that run their changed code. */
+/*
+ * Describes the named modules, and those that the request removes.  It also warns for those that
+ * run their changed code.
+ */
 static void
 describe_changes(struct change *c, const struct t4_slice *names, size_t n)
 {
@@ -507,16 +656,249 @@ describe_changes(struct change *c, const struct t4_slice *names, size_t n)
     }
     for (size_t i = 0; i < n; i++)
         describe_result(c, names[i]);
+    for (const struct script_module *m = c->old->modules;
+         m < c->old->modules + c->old->n_modules; m++)
+        if (catalog_module(c->next, m->name) == NULL)
+            describe(c, m, &m->version);
+}
+
+/* --- records of loads --------------------------------------------------------------- */
+
+static struct version_id
+id_of(const struct script_module *m)
+{
+    return m != NULL ? (struct version_id){m->version.number, m->version.time_ms}
+                     : (struct version_id){};
+}
+
+static bool
+is_same_version(struct version_id a, struct version_id b)
+{
+    return a.number == b.number && a.time_ms == b.time_ms;
+}
+
+/* Steps *load to the next older one.  Start with the number UINT64_MAX. */
+static bool
+older_load(const struct catalog *catalog, struct module_load *load)
+{
+    return catalog_load_below(catalog, load->number, load);
+}
+
+static void
+put_load(struct change *c, const struct module_load *load)
+{
+    load_encode(&c->value, load);
+    put(c, load_key(&c->key, load->number));
+}
+
+static bool
+any_load_names(const struct catalog *catalog, struct t4_slice name)
+{
+    struct load_change change;
+
+    for (struct module_load load = {.number = UINT64_MAX}; older_load(catalog, &load);)
+        for (struct byte_reader r = reader_of(load.changes);
+             load_read_change(&r, &change);)
+            if (slice_equal(change.name, name))
+                return true;
+    return false;
+}
+
+/* Deletes the records up to `last`, and the sources that only they could have brought back. */
+static void
+delete_loads_up_to(struct change *c, uint64_t last)
+{
+    struct load_change change;
+
+    for (struct module_load load = {.number = last + 1}; older_load(c->old, &load);) {
+        catalog_apply(&c->next, load_key(&c->key, load.number), NULL);
+        catalog_seal(c->next);
+        for (struct byte_reader r = reader_of(load.changes);
+             load_read_change(&r, &change); catalog_seal(c->next))
+            if (catalog_module(c->next, change.name) == NULL &&
+                !any_load_names(c->next, change.name))
+                delete_versions_up_to(c, change.name, UINT64_MAX);
+    }
+}
+
+static void
+note_change(struct change *c, struct t4_slice name, struct buffer *changes)
+{
+    const struct script_module *old = catalog_module(c->old, name);
+    struct load_change change = {name, id_of(old),
+                                 .after = id_of(catalog_module(c->next, name))};
+
+    if (is_same_version(change.before, change.after))
+        return;
+    if (change.after.number == 0) { /* the record has the modes of its triggers */
+        module_begin(&c->value, old->version.number);
+        for (size_t i = 0; i < old->n_items; i++)
+            module_declare(&c->value, &old->items[i].is);
+        change.pruned_record = buffer_slice(&c->value);
+    }
+    load_add_change(changes, &change);
+}
+
+/* A load that changes nothing leaves no record. */
+static void
+record_load(struct change *c)
+{
+    struct module_load load = {.number = UINT64_MAX};
+    struct buffer changes = {0};
+
+    for (size_t i = 0; i < c->next->n_modules; i++)
+        note_change(c, c->next->modules[i].name, &changes);
+    for (size_t i = 0; i < c->old->n_modules; i++)
+        if (catalog_module(c->next, c->old->modules[i].name) == NULL)
+            note_change(c, c->old->modules[i].name, &changes);
+    if (changes.len == 0)
+        return;
+    load =
+        (struct module_load){older_load(c->old, &load) ? load.number + 1 : 1, c->now_ms,
+                             .author = c->work->user, .changes = buffer_slice(&changes)};
+    put_load(c, &load);
+    if (load.number > CATALOG_LOADS_MAX)
+        delete_loads_up_to(c, load.number - CATALOG_LOADS_MAX);
+    catalog_seal(c->next);
+    if (!c->work->explains)
+        wire_varint_field(c->out, PB_MODULES_RESPONSE_LOAD, load.number);
+    buffer_free(&changes);
+}
+
+static bool
+may_see_load(struct change *c, const struct module_load *load)
+{
+    struct load_change change;
+
+    for (struct byte_reader r = reader_of(load->changes); load_read_change(&r, &change);)
+        if (!work_caller_may(c->work, SCRIPT_ACCESS_MODULE, change.name,
+                             slice_of(NULL, 0)))
+            return false;
+    return true;
+}
+
+static void
+list_loads(struct change *c)
+{
+    for (struct module_load load = {.number = UINT64_MAX}; older_load(c->old, &load);) {
+        struct load_change change;
+        struct chain one, part;
+
+        if (!may_see_load(c, &load))
+            continue;
+        chain_init(&one);
+        wire_varint_field(&one, PB_LOAD_NUMBER, load.number);
+        if (utf8_valid(load.author))
+            wire_bytes_field(&one, PB_LOAD_AUTHOR, load.author);
+        wire_varint_field(&one, PB_LOAD_TIME_MS, load.time_ms);
+        wire_varint_field(&one, PB_LOAD_ROLLED_BACK, load.rolled_back);
+        for (struct byte_reader r = reader_of(load.changes);
+             load_read_change(&r, &change);) {
+            chain_init(&part);
+            wire_bytes_field(&part, PB_CHANGE_NAME, change.name);
+            wire_varint_field(&part, PB_CHANGE_BEFORE, change.before.number);
+            wire_varint_field(&part, PB_CHANGE_AFTER, change.after.number);
+            wire_message_field(&one, PB_LOAD_CHANGES, &part);
+        }
+        wire_message_field(c->out, PB_MODULES_RESPONSE_LOADS, &one);
+    }
+}
+
+/* --- rolling back a load ------------------------------------------------------------ */
+
+static enum etcd_error
+find_load(struct change *c, struct module_load *load)
+{
+    uint64_t number = (uint64_t)c->request->number;
+
+    for (load->number = UINT64_MAX; older_load(c->old, load);)
+        if ((number != 0 ? load->number == number : !load->rolled_back) &&
+            may_see_load(c, load))
+            return ETCD_OK;
+    if (number == 0)
+        return WORK_FAIL(c->work, CODE_NOT_FOUND,
+                         "there is no load to roll back; t4 script log lists the loads");
+    return WORK_FAIL(c->work, CODE_NOT_FOUND,
+                     "there is no load %" PRIu64 "; t4 script log lists the loads",
+                     number);
+}
+
+static enum etcd_error
+undo_change(struct change *c, const struct module_load *load,
+            const struct load_change *change)
+{
+    const struct script_module *m = catalog_module(c->old, change->name);
+    struct module_version v;
+
+    if (is_same_version(id_of(m), change->before))
+        return ETCD_OK;
+    if (load->rolled_back || !is_same_version(id_of(m), change->after))
+        return WORK_FAIL(
+            c->work, CODE_FAILED_PRECONDITION,
+            "cannot roll back load %" PRIu64 ": the module %.*s has changed since%s",
+            load->number, SLICE_ARGS(change->name),
+            load->rolled_back ? " that load was rolled back"
+                              : "; roll back the later load first, or single modules");
+    if (change->before.number == 0) {
+        need_to_change(c, m);
+        catalog_apply(&c->next, module_key(&c->key, change->name), NULL);
+        return ETCD_OK;
+    }
+    if (!catalog_version_from(c->old, change->name, change->before.number, &v) ||
+        !is_same_version((struct version_id){v.number, v.time_ms}, change->before))
+        return WORK_FAIL(c->work, CODE_FAILED_PRECONDITION,
+                         "cannot roll back load %" PRIu64 ": version %" PRIu64
+                         " of the module %.*s is no longer stored; load the old files "
+                         "instead",
+                         load->number, change->before.number, SLICE_ARGS(change->name));
+    if (m != NULL) {
+        put_module(c, change->name, v.number, NULL);
+    } else {
+        buffer_clear(&c->value);
+        buffer_append_slice(&c->value, change->pruned_record);
+        put(c, module_key(&c->key, change->name));
+    }
+    return ETCD_OK;
+}
+
+/* Repeating it for the same number changes nothing, so a lost response does no harm. */
+static enum etcd_error
+roll_back_load(struct change *c)
+{
+    struct buffer names = {0};
+    struct load_change change;
+    struct module_load load;
+    enum etcd_error error = find_load(c, &load);
+
+    if (error != ETCD_OK)
+        return error;
+    for (struct byte_reader r = reader_of(load.changes);
+         error == ETCD_OK && load_read_change(&r, &change);) {
+        error = undo_change(c, &load, &change);
+        if (change.before.number != 0)
+            buffer_append(&names, &change.name, sizeof change.name);
+    }
+    if (error == ETCD_OK) {
+        load.rolled_back = true;
+        put_load(c, &load);
+        error = compile_changes(c);
+    }
+    if (error == ETCD_OK) {
+        describe_changes(c, (const void *)names.data, names.len / sizeof change.name);
+        wire_varint_field(c->out, PB_MODULES_RESPONSE_LOAD, load.number);
+    }
+    buffer_free(&names);
+    return error;
 }
 
 /* --- loading ------------------------------------------------------------------------ */
 
 static enum etcd_error
-read_header(struct change *c, size_t i, struct script_header *h)
+read_header(struct change *c, size_t i, struct t4_slice source, struct script_header *h)
 {
     const struct script_settings *set = &c->work->runtime->options.set;
     struct error error;
-    t4_status status = script_header_parse(c->request->strings[i], h, &error);
+    t4_status status = script_header_parse(source, h, &error);
     enum failure_code code =
         status == T4_E_INVALID ? CODE_INVALID_ARGUMENT : CODE_FAILED_PRECONDITION;
     const char *excess = h->fuel > set->max_fuel        ? "fuel"
@@ -541,10 +923,8 @@ add_version(struct change *c, struct t4_slice name, struct t4_slice source)
 {
     const struct script_module *old = catalog_module(c->old, name);
     int64_t current = old != NULL ? (int64_t)old->version.number : -1;
-    struct env *env = c->work->runtime->options.env;
-    struct module_version v = {newest_below(c->old, name, INT64_MAX) + 1,
-                               env->wall_ns(env->state) / 1000000, c->work->user, source,
-                               is_deployer(c)};
+    struct module_version v = {newest_below(c->old, name, INT64_MAX) + 1, c->now_ms,
+                               c->work->user, source, is_deployer(c)};
 
     if (c->request->number != 0 && c->request->number != current)
         return old == NULL ? WORK_FAIL(c->work, CODE_FAILED_PRECONDITION,
@@ -555,7 +935,7 @@ add_version(struct change *c, struct t4_slice name, struct t4_slice source)
                                        "cannot load %.*s: it is at version %" PRId64
                                        ", which was not expected",
                                        SLICE_ARGS(name), current);
-    if (old != NULL && slice_equal(old->version.source, source))
+    if (old != NULL && script_sources_equal(old->version.source, source))
         return ETCD_OK;
     module_version_encode(&c->value, &v);
     put(c, module_version_key(&c->key, name, v.number));
@@ -565,38 +945,81 @@ add_version(struct change *c, struct t4_slice name, struct t4_slice source)
     return ETCD_OK;
 }
 
+/* `names` has counted strings. */
+static bool
+is_among(const struct buffer *names, struct t4_slice name)
+{
+    for (struct byte_reader r = reader_of(buffer_slice(names)); reader_left(&r) > 0;)
+        if (slice_equal(reader_counted(&r), name))
+            return true;
+    return false;
+}
+
+/* Appends the module's name to `names`. */
+static enum etcd_error
+add_source(struct change *c, size_t i, struct t4_slice source, struct buffer *names)
+{
+    struct buffer room = {0};
+    struct script_header h;
+    enum etcd_error error;
+
+    source = script_source_clean(source, &room);
+    error = read_header(c, i, source, &h);
+    if (error == ETCD_OK && is_among(names, h.name))
+        error = WORK_FAIL(c->work, CODE_INVALID_ARGUMENT, "two sources are named %.*s",
+                          SLICE_ARGS(h.name));
+    if (error == ETCD_OK && need_name(c, h.name)) {
+        error = add_version(c, h.name, source);
+    } else if (error == ETCD_OK) {
+        c->has_foreign_source = true;
+        need_prefixes(c, h.name, 0, h.keys);
+    }
+    buffer_append_counted(names, h.name);
+    buffer_free(&room);
+    return error;
+}
+
+/* The sources stay, for a rollback. */
+static void
+prune(struct change *c, const struct buffer *names)
+{
+    for (const struct script_module *m = c->old->modules;
+         m < c->old->modules + c->old->n_modules; m++)
+        if (!is_among(names, m->name) && may_change(c->work, m)) {
+            need_to_change(c, m); /* by the rights that the request is bound to */
+            catalog_apply(&c->next, module_key(&c->key, m->name), NULL);
+        }
+    wire_varint_field(c->out, PB_MODULES_RESPONSE_PRUNED, true);
+}
+
 static enum etcd_error
 load(struct change *c)
 {
-    struct t4_slice names[CATALOG_MODULES_MAX];
+    struct t4_slice list[CATALOG_MODULES_MAX];
     size_t n = c->request->n_strings;
     enum etcd_error error = ETCD_OK;
+    struct buffer names = {0};
+    struct byte_reader r;
 
     if (n == 0 || n > CATALOG_MODULES_MAX || (n > 1 && c->request->number != 0))
         return WORK_FAIL(
             c->work, CODE_INVALID_ARGUMENT,
             "a load takes 1 to %u sources, and only one with an expected version",
             CATALOG_MODULES_MAX);
-    for (size_t i = 0; error == ETCD_OK && i < n; i++) {
-        struct script_header h;
-
-        error = read_header(c, i, &h);
-        names[i] = h.name;
-        for (size_t k = 0; error == ETCD_OK && k < i; k++)
-            if (slice_equal(names[k], h.name))
-                error = WORK_FAIL(c->work, CODE_INVALID_ARGUMENT,
-                                  "two sources are named %.*s", SLICE_ARGS(h.name));
-        if (error == ETCD_OK)
-            error = permit_name(c, h.name);
-        if (error == ETCD_OK)
-            error = add_version(c, h.name, c->request->strings[i]);
-    }
+    for (size_t i = 0; error == ETCD_OK && i < n; i++)
+        error = add_source(c, i, c->request->strings[i], &names);
+    if (error == ETCD_OK && c->request->prune)
+        prune(c, &names);
     if (error == ETCD_OK)
         error = compile_changes(c);
+    if (error == ETCD_OK && c->work->records_loads)
+        record_load(c);
+    r = reader_of(buffer_slice(&names));
     for (size_t i = 0; error == ETCD_OK && i < n; i++)
-        lint_unchanged(c, names[i]);
+        lint_unchanged(c, list[i] = reader_counted(&r));
     if (error == ETCD_OK)
-        describe_changes(c, names, n);
+        describe_changes(c, list, n);
+    buffer_free(&names);
     return error;
 }
 
@@ -649,9 +1072,7 @@ remove_module(struct change *c, const struct script_module *m)
         const struct script_module *user = &c->old->modules[i];
 
         if (user != m && module_item(user, DECLARES_DEPENDENCY, m->name) != NULL)
-            return WORK_FAIL(c->work, CODE_FAILED_PRECONDITION,
-                             "the module %.*s requires %.*s; remove or change it first",
-                             SLICE_ARGS(user->name), SLICE_ARGS(m->name));
+            return fail_as_required(c, user->name, m->name);
     }
     delete_versions_up_to(c, m->name, UINT64_MAX);
     catalog_apply(&c->next, module_key(&c->key, m->name), NULL);
@@ -666,10 +1087,10 @@ set_trigger(struct change *c)
     const struct script_item *t =
         catalog_item(c->old, DECLARES_TRIGGER, c->request->name);
     struct t4_slice title = c->request->name;
-    enum etcd_error error = permit_name(c, script_split(&title, '/'));
+    enum etcd_error error;
 
-    if (error != ETCD_OK)
-        return error;
+    if (!need_name(c, script_split(&title, '/')))
+        return verdict(c);
     if (t == NULL)
         return not_found(c, "trigger");
     if ((error = permit_change(c, t->module)) != ETCD_OK)
@@ -683,6 +1104,23 @@ set_trigger(struct change *c)
     return error;
 }
 
+/* A message may quote whatever the module can see. */
+static bool
+wants_errors_of(void *change, struct t4_slice title)
+{
+    struct change *c = change;
+    struct t4_slice wanted = c->request->name, module = title;
+    const struct script_module *m;
+
+    for (module.len = 0; module.len < title.len; module.len++)
+        if (title.data[module.len] == '.' || title.data[module.len] == '/')
+            break;
+    if (wanted.len > 0 && !slice_equal(wanted, title) && !slice_equal(wanted, module))
+        return false;
+    m = catalog_module(c->old, module);
+    return m != NULL ? may_change(c->work, m) : !is_deployer(c);
+}
+
 static enum etcd_error
 dispatch(struct change *c)
 {
@@ -691,6 +1129,16 @@ dispatch(struct change *c)
 
     if (r->op == SCRIPT_LOAD)
         return load(c);
+    if (r->op == SCRIPT_ROLLBACK_LOAD)
+        return roll_back_load(c);
+    if (r->op == SCRIPT_LOADS) {
+        list_loads(c);
+        return ETCD_OK;
+    }
+    if (r->op == SCRIPT_ERRORS) {
+        tally_list_errors(c->work->runtime, wants_errors_of, c, c->out);
+        return ETCD_OK;
+    }
     if (r->op == SCRIPT_SET_TRIGGER)
         return set_trigger(c);
     if (r->op == SCRIPT_LIST && r->name.len == 0) {
@@ -699,8 +1147,8 @@ dispatch(struct change *c)
                 describe_result(c, c->old->modules[i].name);
         return ETCD_OK;
     }
-    if (permit_name(c, r->name) != ETCD_OK)
-        return ETCD_FAILURE;
+    if (!need_name(c, r->name))
+        return verdict(c);
     if (m == NULL)
         return not_found(c, "module");
     if (r->op != SCRIPT_LIST)
@@ -710,16 +1158,51 @@ dispatch(struct change *c)
     return ETCD_OK;
 }
 
+static struct change
+begin_change(struct script_work *w, const struct script_request *r, struct chain *out)
+{
+    struct env *env = w->runtime->options.env;
+
+    return (struct change){w,          r,
+                           w->catalog, catalog_ref(w->catalog),
+                           out,        .now_ms = env->wall_ns(env->state) / 1000000};
+}
+
 enum etcd_error
 script_manage(struct script_work *w, const struct script_request *r, struct chain *out,
               struct catalog **next)
 {
-    struct change c = {w, r, w->catalog, catalog_ref(w->catalog), .out = out};
+    struct change c = begin_change(w, r, out);
     enum etcd_error error = dispatch(&c);
 
     catalog_seal(c.next);
     *next = c.next;
-    buffer_free(&c.key);
-    buffer_free(&c.value);
+    change_free(&c);
+    return error;
+}
+
+/* A dry run could try out a function's secrets without a trace, so it is for its deployers. */
+enum etcd_error
+manage_prepare_dry_run(struct script_work *w, const struct script_request *r)
+{
+    struct t4_slice title = r->name;
+    struct buffer names = {0};
+    enum etcd_error error = ETCD_OK;
+    struct chain warnings;
+    struct change c;
+
+    if (r->source.len > 0 && w->brief)
+        return work_retry(w, RETRY_ON_WORKER);
+    chain_init(&warnings);
+    c = begin_change(w, r, &warnings);
+    if (r->source.len > 0 && (error = add_source(&c, 0, r->source, &names)) == ETCD_OK &&
+        (error = compile_changes(&c)) == ETCD_OK)
+        w->catalog = w->draft = catalog_ref(c.next);
+    if (error == ETCD_OK && w->is_limited)
+        error = permit_change(&c, catalog_module(w->catalog, script_split(&title, '.')));
+    catalog_unref(c.next);
+    change_free(&c);
+    chain_free(&warnings);
+    buffer_free(&names);
     return error;
 }

@@ -76,6 +76,38 @@ module_declare(struct buffer *out, const struct declaration *d)
     buffer_append_u8(out, (uint8_t)d->mode);
 }
 
+struct t4_slice
+load_key(struct buffer *out, uint64_t number)
+{
+    uint8_t bytes[8];
+
+    put_u64be(bytes, number);
+    return make_key(out, LOAD_PREFIX, slice_of(bytes, sizeof bytes));
+}
+
+struct t4_slice
+load_encode(struct buffer *out, const struct module_load *load)
+{
+    buffer_clear(out);
+    buffer_append_u8(out, RECORD_FORMAT);
+    buffer_append_u8(out, load->rolled_back);
+    buffer_append_varint(out, load->time_ms);
+    buffer_append_counted(out, load->author);
+    buffer_append_slice(out, load->changes);
+    return buffer_slice(out);
+}
+
+void
+load_add_change(struct buffer *changes, const struct load_change *change)
+{
+    buffer_append_counted(changes, change->name);
+    buffer_append_varint(changes, change->before.number);
+    buffer_append_varint(changes, change->before.time_ms);
+    buffer_append_varint(changes, change->after.number);
+    buffer_append_varint(changes, change->after.time_ms);
+    buffer_append_counted(changes, change->pruned_record);
+}
+
 /* True if the key is the prefix, a module's name, and `suffix` more bytes. */
 static bool
 has_form(struct t4_slice key, const char *prefix, size_t suffix)
@@ -144,19 +176,76 @@ module_read_next(struct byte_reader *r, struct declaration *out)
     return !r->bad && declaration_is_valid(out);
 }
 
+struct t4_slice
+module_of_version_key(struct t4_slice key)
+{
+    size_t skip = strlen(VERSION_PREFIX);
+
+    return slice_of(key.data + skip, key.len - skip - NUMBER_SUFFIX);
+}
+
 bool
-script_record_is_valid(struct t4_slice key, struct t4_slice value)
+load_decode(struct t4_slice key, struct t4_slice value, struct module_load *out)
 {
     struct byte_reader r = reader_of(value);
-    struct module_version v;
-    struct declaration d;
+    uint8_t rolled_back;
 
-    if (!has_form(key, MODULE_PREFIX, 0))
-        return module_version_decode(key, value, &v);
-    if (!module_read_begin(&r, &v.number))
+    if (key.len != strlen(LOAD_PREFIX) + 8 ||
+        !slice_has_prefix(key, slice_str(LOAD_PREFIX)) || reader_u8(&r) != RECORD_FORMAT)
+        return false;
+    out->number = get_u64be(key.data + key.len - 8);
+    rolled_back = reader_u8(&r);
+    out->rolled_back = rolled_back == 1;
+    out->time_ms = reader_varint(&r);
+    out->author = reader_counted(&r);
+    out->changes = slice_of(r.next, reader_left(&r));
+    return !r.bad && rolled_back <= 1 && out->number < INT64_MAX;
+}
+
+bool
+load_read_change(struct byte_reader *r, struct load_change *out)
+{
+    if (reader_left(r) == 0)
+        return false;
+    out->name = reader_counted(r);
+    out->before.number = reader_varint(r);
+    out->before.time_ms = reader_varint(r);
+    out->after.number = reader_varint(r);
+    out->after.time_ms = reader_varint(r);
+    out->pruned_record = reader_counted(r);
+    return !r->bad;
+}
+
+static bool
+module_record_is_valid(struct t4_slice value)
+{
+    struct byte_reader r = reader_of(value);
+    struct declaration d;
+    uint64_t version;
+
+    if (!module_read_begin(&r, &version))
         return false;
     while (reader_left(&r) > 0)
         if (!module_read_next(&r, &d))
             return false;
     return true;
+}
+
+bool
+script_record_is_valid(struct t4_slice key, struct t4_slice value)
+{
+    struct module_version v;
+    struct module_load load;
+    struct load_change change;
+    struct byte_reader r;
+
+    if (has_form(key, MODULE_PREFIX, 0))
+        return module_record_is_valid(value);
+    if (!load_decode(key, value, &load))
+        return module_version_decode(key, value, &v);
+    for (r = reader_of(load.changes); load_read_change(&r, &change);)
+        if (!script_name_is_valid(change.name) ||
+            (change.after.number == 0 && !module_record_is_valid(change.pruned_record)))
+            return false;
+    return !r.bad;
 }

@@ -9,6 +9,13 @@
  *   "script/version/" name '/' u64 version (big endian)
  *                            u8 format (1), varint time_ms, counted author, counted source,
  *                            and u8 1 if a deployer loaded it (data format 4)
+ *   "script/load/" u64 number (big endian)         (data format 7)
+ *                            u8 format (1), u8 rolled back, varint time_ms, counted author,
+ *                            then to the end, for each module that the load changed:
+ *       counted name, varint version and varint time_ms before the load, the same two after it,
+ *       counted record           of the module, if the load pruned it
+ *
+ * The versions of a pruned module stay as long as the record of a load names that module.
  *
  * The first record lists what compiling found, so a server knows every trigger without
  * running the language.  Flags and events are those of t4_plugin.h.  Pure functions.
@@ -22,6 +29,7 @@
 #include "data/script/request.h"
 
 #define SCRIPT_PREFIX "script/"
+#define LOAD_PREFIX SCRIPT_PREFIX "load/"
 #define MODULE_PREFIX SCRIPT_PREFIX "module/"
 #define VERSION_PREFIX SCRIPT_PREFIX "version/"
 #define DECLARED_NAME_MAX 128u
@@ -41,6 +49,24 @@ struct module_version {
     bool by_deployer; /* the author was not root */
 };
 
+/* A number can be used again after its version was erased, so the time belongs to it. */
+struct version_id {
+    uint64_t number, time_ms; /* zeros: the module is not loaded */
+};
+
+struct load_change {
+    struct t4_slice name;
+    struct version_id before, after;
+    struct t4_slice pruned_record;
+};
+
+struct module_load {
+    uint64_t number, time_ms;
+    bool rolled_back;
+    struct t4_slice author;
+    struct t4_slice changes; /* for load_read_change() */
+};
+
 static inline bool
 script_is_key(struct t4_slice key)
 {
@@ -54,6 +80,9 @@ struct t4_slice module_version_key(struct buffer *out, struct t4_slice name,
 struct t4_slice module_version_encode(struct buffer *out, const struct module_version *v);
 struct t4_slice module_begin(struct buffer *out, uint64_t version);
 void module_declare(struct buffer *out, const struct declaration *d);
+struct t4_slice load_key(struct buffer *out, uint64_t number);
+struct t4_slice load_encode(struct buffer *out, const struct module_load *load);
+void load_add_change(struct buffer *changes, const struct load_change *change);
 
 /* These return false for damage or a newer format.  Slices point into the input. */
 bool module_version_decode(struct t4_slice key, struct t4_slice value,
@@ -61,7 +90,12 @@ bool module_version_decode(struct t4_slice key, struct t4_slice value,
 bool module_read_begin(struct byte_reader *r, uint64_t *version);
 bool module_read_next(struct byte_reader *r, struct declaration *out);
 bool declaration_is_valid(const struct declaration *d);
-/* Checks either kind of record. */
+bool load_decode(struct t4_slice key, struct t4_slice value, struct module_load *out);
+bool load_read_change(struct byte_reader *r,
+                      struct load_change *out); /* false at the end */
+/* The name in the key of a valid version record. */
+struct t4_slice module_of_version_key(struct t4_slice key);
+/* Checks any kind of record. */
 bool script_record_is_valid(struct t4_slice key, struct t4_slice value);
 
 #endif

@@ -18,6 +18,8 @@
 
 /* Asked like T4_ACCESS_READ, with a module's name as the key: may the caller use it? */
 #define SCRIPT_ACCESS_MODULE 0x10000u
+/* Added to an access that is only a question, so that the audit log gets no refusal. */
+#define SCRIPT_ACCESS_QUESTION 0x20000u
 
 /* Makes a transaction as safe to repeat as a call with an idempotency key. */
 struct idempotency {
@@ -33,6 +35,9 @@ enum script_op {
     SCRIPT_ROLLBACK,
     SCRIPT_REMOVE,
     SCRIPT_SET_TRIGGER,
+    SCRIPT_LOADS,
+    SCRIPT_ROLLBACK_LOAD,
+    SCRIPT_ERRORS,
     SCRIPT_RUNNING,
     SCRIPT_KILL
 };
@@ -46,8 +51,10 @@ struct script_request {
     struct t4_slice name;
     const struct t4_slice *strings; /* CALL: further arguments; LOAD: the sources */
     size_t n_strings;
-    int64_t number; /* the version, the expected version or the id */
+    int64_t number; /* the version, the expected version, the load or the id */
+    bool prune;     /* LOAD */
     /* CALL */
+    struct t4_slice source; /* of a dry run: the module to try */
     struct t4_slice json, idempotency_key;
     bool serializable, inline_failure;
     bool may_wait; /* this run may answer with a Wait instead of a result */

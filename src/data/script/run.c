@@ -46,8 +46,9 @@ check_deadline(struct t4_session *s, uint64_t now)
     if (s->call.deadline_ns == 0 || now < s->call.deadline_ns)
         return ETCD_OK;
     return WORK_FAIL(s->work,
-                     s->item->is.kind == DECLARES_FUNCTION ? CODE_ABORTED
-                                                           : CODE_RESOURCE_EXHAUSTED,
+                     s->item == NULL || s->item->is.kind == DECLARES_FUNCTION
+                         ? CODE_ABORTED
+                         : CODE_RESOURCE_EXHAUSTED,
                      "scripts delayed all other writes for longer than "
                      "--script-exclusive-timeout; do less in one request");
 }
@@ -73,6 +74,8 @@ interpret(struct t4_session *s, const struct t4_outcome *o)
     enum failure_code code = CODE_RESOURCE_EXHAUSTED;
     struct script_work *w = s->work;
 
+    if (s->error == ETCD_FAILURE && o->end == T4_END_HOST)
+        buffer_append_slice(&w->details, o->details);
     if (s->error != ETCD_OK || o->end == T4_END_OK)
         return s->error;
     if (s->brief && (o->end == T4_END_FUEL || o->end == T4_END_TIME))
@@ -88,6 +91,37 @@ interpret(struct t4_session *s, const struct t4_outcome *o)
     w->details_are_json = s->refused = o->end == T4_END_FAIL;
     buffer_append_slice(&w->details, o->details);
     return WORK_FAIL(w, code, "%.*s", SLICE_ARGS(o->message));
+}
+
+/*
+ * Tells a script's refusal from its own fault, and both from the caller's.  Whatever else stops a
+ * trigger is its fault, and gets a code that etcd's clients neither retry nor blame on the write.
+ */
+static void
+judge_failure(struct t4_session *s)
+{
+    struct failure_report *f = s->work->failure;
+    bool is_trigger = s->item->is.kind == DECLARES_TRIGGER;
+
+    s->work->details_are_json = s->refused;
+    if (s->refused) {
+        f->cause = CAUSE_SCRIPT_REFUSAL;
+        return;
+    }
+    if (f->code == CODE_RESOURCE_EXHAUSTED) {
+        f->cause = CAUSE_SCRIPT_LIMIT;
+    } else if (is_trigger ? f->code != CODE_CANCELLED
+                          : s->left_its_keys || f->code == CODE_UNKNOWN ||
+                                f->code == CODE_FAILED_PRECONDITION) {
+        f->cause = CAUSE_SCRIPT_ERROR;
+        f->code = is_trigger ? CODE_UNKNOWN : f->code;
+    } else {
+        buffer_clear(&s->work->details);
+        return;
+    }
+    tally_error(s);
+    if (!work_shows_run(s))
+        buffer_clear(&s->work->details);
 }
 
 /* --- compiling ---------------------------------------------------------------------- */
@@ -121,18 +155,12 @@ on_require(struct t4_session *s, struct t4_slice name, struct t4_slice *source)
 {
     const struct script_module *m = catalog_module(s->work->catalog, name);
 
+    if (s->may_require != NULL && !s->may_require(s, name)) {
+        *source = slice_str("");
+        return T4_OK;
+    }
     if (m == NULL)
         return T4_E_NOTFOUND;
-    /* Requiring a module shows what is in it, so a load needs the same right as reading it. */
-    if (s->declarations != NULL &&
-        s->work->hooks->permit_keys(s->work, SCRIPT_ACCESS_MODULE, name,
-                                    slice_of(NULL, 0)) != ETCD_OK) {
-        s->error =
-            WORK_FAIL(s->work, CODE_PERMISSION_DENIED,
-                      "requiring %.*s needs the permission to call the prefix \"%.*s.\"",
-                      SLICE_ARGS(name), SLICE_ARGS(name));
-        return T4_E_INVALID;
-    }
     if (m->problem != NULL ||
         !slice_equal(m->header.language, s->module->header.language)) {
         s->error =
@@ -207,6 +235,18 @@ enter(struct t4_session *s)
     return runtime_enter(s);
 }
 
+/* In the commit role, all scripts of the request share one deadline. */
+static enum etcd_error
+set_deadline(struct t4_session *s)
+{
+    struct script_work *w = s->work;
+
+    if (w->leases != NULL && w->deadline_ns == 0)
+        w->deadline_ns = s->began_ns + w->runtime->options.set.exclusive_ns;
+    s->call.deadline_ns = w->deadline_ns;
+    return check_deadline(s, s->began_ns);
+}
+
 enum etcd_error
 run_compile(struct t4_session *s)
 {
@@ -215,7 +255,8 @@ run_compile(struct t4_session *s)
 
     if (error != ETCD_OK)
         return error;
-    error = compile(s, &p);
+    if ((error = set_deadline(s)) == ETCD_OK)
+        error = compile(s, &p);
     runtime_free_program(s->interpreter, &p);
     return runtime_leave(s, error);
 }
@@ -284,24 +325,31 @@ run_program(struct t4_session *s, const struct program *p, struct t4_run *run)
     return error;
 }
 
-enum etcd_error
-run_item(struct t4_session *s, struct t4_run *run)
+static enum etcd_error
+enter_and_run(struct t4_session *s, struct t4_run *run)
 {
-    struct script_work *w = s->work;
     enum etcd_error error = enter(s);
     struct program *p;
 
     if (error != ETCD_OK)
         return error;
-    /* In the commit role, all scripts of the request share one deadline. */
-    if (w->leases != NULL && w->deadline_ns == 0)
-        w->deadline_ns = s->began_ns + w->runtime->options.set.exclusive_ns;
-    s->call.deadline_ns = w->deadline_ns;
-    error = check_deadline(s, s->began_ns);
+    error = set_deadline(s);
     if (error == ETCD_OK && (error = find_program(s, &p)) == ETCD_OK)
         error = run_program(s, p, run);
     buffer_free(&s->rows);
     buffer_free(&s->keys);
     hints_free(s);
+    s->ran_ns = posix_now_ns() - s->began_ns;
     return runtime_leave(s, error);
+}
+
+enum etcd_error
+run_item(struct t4_session *s, struct t4_run *run)
+{
+    enum etcd_error error = enter_and_run(s, run);
+
+    tally_run(s);
+    if (error == ETCD_FAILURE)
+        judge_failure(s);
+    return error;
 }

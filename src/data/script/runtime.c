@@ -11,8 +11,6 @@
 #include "data/script/script_int.h"
 #include "format/wire/fields.h"
 
-#define LOG_LINES_PER_SECOND 20u
-
 struct script_runtime *
 script_runtime_new(const struct script_options *o)
 {
@@ -51,22 +49,11 @@ script_runtime_free(struct script_runtime *rt)
         }
         plugin_unload(l->plugin);
     }
+    tallies_free(rt);
     mutex_destroy(&rt->lock);
     mutex_destroy(&rt->loading);
     mem_free(rt->plugin_dir);
     mem_free(rt);
-}
-
-bool
-runtime_may_log(struct script_runtime *rt)
-{
-    uint64_t first = posix_now_ns() / 1000000000 * LOG_LINES_PER_SECOND;
-    uint64_t next = rt->log_window > first ? rt->log_window : first;
-
-    if (next >= first + LOG_LINES_PER_SECOND)
-        return false;
-    rt->log_window = next + 1;
-    return true;
 }
 
 /* --- languages ---------------------------------------------------------------------- */

@@ -43,4 +43,7 @@ void script_runtime_free(struct script_runtime *rt);
 void script_runtime_list(struct script_runtime *rt, const struct script_request *r,
                          struct chain *out);
 
+/* Appends the metrics of each function and trigger (tally.c). */
+void script_runtime_render(struct script_runtime *rt, struct buffer *out);
+
 #endif

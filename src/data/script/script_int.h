@@ -53,6 +53,8 @@ struct script_runtime {
     struct mutex lock;
     struct t4_session *running;    /* [lock] */
     struct script_ticket *tickets; /* [lock] the open ones */
+    struct script_tally *tallies;  /* [lock] the list only grows, at its front */
+    uint32_t n_tallies;            /* [lock] */
     uint64_t last_id;              /* [lock] */
     _Atomic bool stopped;          /* [written with lock] */
 };
@@ -86,6 +88,8 @@ struct t4_session {
     int64_t *entries;            /* compiling for a run */
     /* Compiling for a load: receives likely mistakes. */
     void (*warning)(struct t4_session *, uint32_t line, const char *message);
+    /* Compiling for a load.  False: the module gets an empty one instead of this. */
+    bool (*may_require)(struct t4_session *, struct t4_slice name);
 
     uint64_t n_reads, n_writes;
     int64_t usable_lease;     /* the last one found to have no key outside keys= */
@@ -94,7 +98,8 @@ struct t4_session {
     struct range_hint *hints; /* HINTS_MAX of them, or NULL */
 
     /* The outcome. */
-    uint64_t fuel;
+    uint64_t fuel, ran_ns;
+    bool left_its_keys;    /* it tried to use one outside keys= */
     bool refused;          /* by fail() */
     bool changed;          /* a trigger replaced the value ... */
     struct t4_slice value; /* ... with this one */
@@ -113,14 +118,33 @@ const char *event_name(uint32_t event);
 /* The start of a key or a name, for messages. */
 struct t4_slice abridged(struct t4_slice text);
 
+/* Has the caller this permission?  The answer is not a refusal, so nothing records it. */
+bool work_caller_may(struct script_work *w, uint32_t access, struct t4_slice key,
+                     struct t4_slice range_end);
+/* The same for the module, and for `access` to all of its keys=. */
+bool work_caller_may_reach(struct script_work *w, uint32_t access,
+                           const struct script_module *m);
+/* False if a dry run must not show what this run of a trigger did. */
+bool work_shows_run(const struct t4_session *s);
+
 /* runtime.c */
-/* False if scripts have written too many lines to the server's log lately. */
-bool runtime_may_log(struct script_runtime *rt);
 /* Borrows an interpreter, and lists the session as running. */
 enum etcd_error runtime_enter(struct t4_session *s);
 /* Undoes that.  Returns the session's final result: a late kill still counts. */
 enum etcd_error runtime_leave(struct t4_session *s, enum etcd_error error);
 void runtime_free_program(struct interpreter *i, struct program *p);
+
+/* tally.c.  Dry runs do not count. */
+void tally_run(const struct t4_session *s);
+/* Counts, keeps and logs the failure of a broken script. */
+void tally_error(const struct t4_session *s);
+/* Appends ErrorsResponse.errors for the wanted functions and triggers. */
+void tally_list_errors(struct script_runtime *rt,
+                       bool (*is_wanted)(void *arg, struct t4_slice title), void *arg,
+                       struct chain *out);
+/* False if scripts have written too many lines to the server's log lately. */
+bool runtime_may_log(struct script_runtime *rt);
+void tallies_free(struct script_runtime *rt);
 
 /* wait.c */
 /* Makes the function run again after `us` at the latest, if it waits. */
@@ -151,5 +175,10 @@ extern const struct t4_script_host script_host;
 enum etcd_error run_compile(struct t4_session *s);
 /* Runs the session's item.  The caller sets the arguments in *run. */
 enum etcd_error run_item(struct t4_session *s, struct t4_run *run);
+
+/* manage.c */
+/* Checks the dry run of a call, and makes w->draft if the request has a source. */
+enum etcd_error manage_prepare_dry_run(struct script_work *w,
+                                       const struct script_request *r);
 
 #endif

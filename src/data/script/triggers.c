@@ -83,7 +83,7 @@ add_step(const struct t4_session *s, const struct t4_change *c, uint32_t depth,
     struct chain step;
     char event[32];
 
-    if (!w->explains || w->n_steps++ >= STEPS_MAX)
+    if (!w->explains || !work_shows_run(s) || w->n_steps++ >= STEPS_MAX)
         return;
     snprintf(event, sizeof event, "%s %s", is_after(s->item) ? "after" : "before",
              event_name(c->event));
@@ -105,24 +105,40 @@ add_step(const struct t4_session *s, const struct t4_change *c, uint32_t depth,
 
 /*
  * Triggers and definer functions write keys that their caller may not read.  So the caller
- * learns only which of its own writes failed.  The log and `explain` get the real key.
+ * learns only which of its own writes failed.  The log and root's dry runs get the real key.
  */
 static enum etcd_error
 blame(const struct firing *f, const struct t4_session *s, struct t4_slice key)
 {
     struct script_work *w = s->work;
     const char *verb = s->refused ? "refused" : "failed on";
-    bool is_for_caller =
-        !w->explains && !w->expires && s->item->is.mode != TRIGGER_LOG_ONLY;
+    enum failure_cause cause = w->failure->cause;
+    bool is_for_caller = w->is_limited || (!w->explains && !w->expires &&
+                                           s->item->is.mode != TRIGGER_LOG_ONLY);
     bool is_indirect = is_for_caller && !slice_equal(key, f->request_key);
 
-    if (is_for_caller && w->function != NULL && w->function->module->header.definer)
-        return WORK_FAIL(w, w->failure->code, "trigger %s %s a write of %s: %s",
-                         s->item->title, verb, w->function->title, w->failure->text);
     key = abridged(is_indirect ? f->request_key : key);
-    return WORK_FAIL(w, w->failure->code, "trigger %s %s %s\"%.*s\": %s", s->item->title,
-                     verb, is_indirect ? "a write caused by " : "", SLICE_ARGS(key),
-                     w->failure->text);
+    if (is_for_caller && w->function != NULL && w->function->module->header.definer)
+        WORK_FAIL(w, w->failure->code, "trigger %s %s a write of %s: %s", s->item->title,
+                  verb, w->function->title, w->failure->text);
+    else
+        WORK_FAIL(w, w->failure->code, "trigger %s %s %s\"%.*s\": %s", s->item->title,
+                  verb, is_indirect ? "a write caused by " : "", SLICE_ARGS(key),
+                  w->failure->text);
+    w->failure->cause = cause;
+    return ETCD_FAILURE;
+}
+
+static enum etcd_error
+fail_as_too_deep(struct t4_session *s)
+{
+    buffer_clear(&s->work->details);
+    WORK_FAIL(s->work, CODE_UNKNOWN,
+              "triggers are nested more than %u deep; t4 script explain shows the chain",
+              DEPTH_MAX);
+    s->work->failure->cause = CAUSE_SCRIPT_ERROR;
+    tally_error(s);
+    return ETCD_FAILURE;
 }
 
 static enum etcd_error
@@ -131,12 +147,7 @@ run_trigger(const struct firing *f, struct t4_session *s, const struct t4_change
 {
     struct t4_run run = {.changes = changes, .n_changes = n};
     struct script_work *w = s->work;
-    enum etcd_error error = depth <= DEPTH_MAX
-                                ? run_item(s, &run)
-                                : WORK_FAIL(w, CODE_FAILED_PRECONDITION,
-                                            "triggers are nested more than %u deep; t4 "
-                                            "script explain shows the chain",
-                                            DEPTH_MAX);
+    enum etcd_error error = depth <= DEPTH_MAX ? run_item(s, &run) : fail_as_too_deep(s);
 
     metric_add_alone(w->runtime->options.metrics, METRIC_TRIGGER_RUNS, 1);
     add_step(s, changes, depth, error == ETCD_FAILURE);

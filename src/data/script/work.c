@@ -21,6 +21,8 @@ script_work_free(struct script_work *w)
         buffer_free(all[i]);
     mem_free(w->failure);
     w->failure = NULL;
+    catalog_unref(w->draft);
+    w->draft = NULL;
 }
 
 struct failure_report *
@@ -69,6 +71,46 @@ event_name(uint32_t event)
     }
 }
 
+/* --- what the caller may see -------------------------------------------------------- */
+
+bool
+work_caller_may(struct script_work *w, uint32_t access, struct t4_slice key,
+                struct t4_slice range_end)
+{
+    return w->hooks->permit_keys(w, access | SCRIPT_ACCESS_QUESTION, key, range_end) ==
+           ETCD_OK;
+}
+
+bool
+work_caller_may_reach(struct script_work *w, uint32_t access,
+                      const struct script_module *m)
+{
+    struct t4_slice list = m->problem == NULL ? m->header.keys : slice_str("");
+    bool may = work_caller_may(w, SCRIPT_ACCESS_MODULE, m->name, slice_of(NULL, 0));
+    struct buffer end = {0};
+
+    do {
+        struct t4_slice prefix = script_split(&list, ',');
+
+        may = may && work_caller_may(
+                         w, access, prefix,
+                         range_prefix_end(prefix, buffer_reserve(&end, prefix.len + 1)));
+    } while (list.len > 0);
+    buffer_free(&end);
+    return may;
+}
+
+/* A trigger sees its module's keys, and the writes that it covers. */
+bool
+work_shows_run(const struct t4_session *s)
+{
+    const struct declaration *d = &s->item->is;
+
+    return !s->work->is_limited || d->kind != DECLARES_TRIGGER ||
+           (work_caller_may_reach(s->work, T4_ACCESS_READ, s->module) &&
+            work_caller_may(s->work, T4_ACCESS_READ, d->key, d->range_end));
+}
+
 /* --- leases ------------------------------------------------------------------------- */
 
 const struct lease_change *
@@ -103,16 +145,19 @@ work_add_field(struct buffer *out, uint32_t field, struct chain *message)
 }
 
 static void
-add_effects(struct txn *txn, struct chain *out)
+add_effects(struct script_work *w, struct chain *out)
 {
     struct buffer field = {0};
     size_t n;
     bool wrote;
-    const struct mutation *m = txn_mutations(txn, &n, &wrote);
+    const struct mutation *m = txn_mutations(w->txn, &n, &wrote);
 
     for (size_t i = 0; i < n && m[i].space == SPACE_KEYS; i++) {
         struct chain one;
 
+        if (w->is_limited &&
+            !work_caller_may(w, T4_ACCESS_READ, m[i].key, slice_of(NULL, 0)))
+            continue;
         chain_init(&one);
         wire_bytes_field(&one, PB_EFFECT_KEY, m[i].key);
         wire_bytes_field(&one, PB_EFFECT_VALUE, m[i].value);
@@ -138,9 +183,11 @@ script_respond(struct script_work *w, enum etcd_error error, struct chain *out)
     if (w->function != NULL)
         wire_varint_field(out, PB_CALL_RESPONSE_VERSION,
                           w->function->module->version.number);
-    wire_varint_field(out, PB_CALL_RESPONSE_FUEL, w->fuel);
+    if (w->function != NULL || !w->is_limited) /* a real write does not report it */
+        wire_varint_field(out, PB_CALL_RESPONSE_FUEL, w->fuel);
     chain_append(out, w->log.data, w->log.len);
     if (error != ETCD_OK) {
+        const char *cause = failure_cause_name(w->failure->cause);
         struct chain failure;
 
         chain_init(&failure);
@@ -149,9 +196,11 @@ script_respond(struct script_work *w, enum etcd_error error, struct chain *out)
         wire_bytes_field(&failure, PB_FAILURE_DETAILS, buffer_slice(&w->details));
         wire_varint_field(&failure, PB_FAILURE_KEY_REUSED,
                           w->failure->cause == CAUSE_KEY_REUSED);
+        if (cause != NULL)
+            wire_bytes_field(&failure, PB_FAILURE_CAUSE, slice_str(cause));
         wire_message_field(out, PB_CALL_RESPONSE_FAILURE, &failure);
     } else if (w->explains) {
-        add_effects(w->txn, out);
+        add_effects(w, out);
     }
     chain_append(out, w->steps.data, w->steps.len);
 }
@@ -166,7 +215,7 @@ script_report(const struct script_work *w, struct failure_report *out)
     failure_set(out, w->failure->code, "t4: %s%s%s%s%.*s",
                 w->function != NULL ? w->function->title : "",
                 w->function != NULL ? ": " : "", w->failure->text,
-                details.len > 0 ? "; details: " : "", SLICE_ARGS(details));
+                details.len > 0 ? DETAILS_MARK : "", SLICE_ARGS(details));
     if (out != NULL)
         out->cause = w->failure->cause;
     return ETCD_FAILURE;

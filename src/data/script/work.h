@@ -65,12 +65,15 @@ struct script_work {
     uint64_t id;                  /* for Kill; 0: the first run picks one */
     bool brief;      /* on a polling thread: a function gives up early, RETRY_ON_WORKER */
     bool explains;   /* record the triggers' steps */
+    bool is_limited; /* a dry run that shows only what its caller may read */
+    bool records_loads; /* the data format allows it */
     bool expires;    /* the writes so far are an expiry, which no failure may prevent */
     bool is_filling; /* the engine lacks data, so a hook may replace the reader */
 
     /* The outcome. */
     enum script_retry retry;
     const struct script_item *function;
+    struct catalog *draft; /* a dry run tries a source: the catalog after its load */
     const struct script_item *first_writer; /* the first trigger that changed anything */
     struct buffer result;
     struct buffer lease_changes; /* of struct lease_change, in order */
@@ -116,6 +119,11 @@ bool script_waits(const struct script_work *w);
 
 /* From now on, Kill no longer finds the call.  Fails if it already has. */
 enum etcd_error script_close_ticket(struct script_work *w);
+
+/* --- tally.c ------------------------------------------------------------------------ */
+
+/* Counts a call that has ended. */
+void script_count_call(const struct script_work *w);
 
 /* --- call.c ------------------------------------------------------------------------- */
 

@@ -103,6 +103,8 @@ static void
 change_roles(const struct accounts *from, const struct accounts *to,
              struct auth_records *out)
 {
+    for (size_t i = 0; i < accounts_n_roles(from); i++)
+        accounts_delete_grants(from, accounts_role(from, i)->name, out);
     for (size_t i = 0; i < accounts_n_roles(to); i++)
         auth_records_put_role(out, accounts_role(to, i));
     for (size_t i = 0; i < accounts_n_roles(from); i++)

@@ -298,7 +298,8 @@ put_modules(const struct taker *t, const struct catalog *c, struct error *error)
     t4_status status = n > 0 ? t->bucket(t->arg, BUCKET_SCRIPTS, error) : T4_OK;
 
     for (size_t i = 0; i < n && status == T4_OK; i++)
-        status = t->put(t->arg, c->records[i]->key, c->records[i]->value, error);
+        if (catalog_is_portable(c, c->records[i]))
+            status = t->put(t->arg, c->records[i]->key, c->records[i]->value, error);
     return status;
 }
 

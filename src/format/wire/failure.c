@@ -22,6 +22,9 @@ static const char *const cause_names[CAUSE_PUBLIC_COUNT] = {
     [CAUSE_OUTSIDE_RANGE] = "outside-range",
     [CAUSE_DANGER] = "danger",
     [CAUSE_NO_DATABASE] = "no-database",
+    [CAUSE_SCRIPT_ERROR] = "script-error",
+    [CAUSE_SCRIPT_LIMIT] = "script-limit",
+    [CAUSE_SCRIPT_REFUSAL] = "script-refusal",
 };
 
 enum etcd_error

@@ -39,6 +39,8 @@ enum failure_code failure_code_of(t4_status status);
 
 /* On the wire, an error is "t4: MESSAGE" or "t4: MESSAGE; hint: HINT". */
 #define HINT_MARK "; hint: "
+/* The text of a script's refusal ends with this and JSON, if fail() was given details. */
+#define DETAILS_MARK "; details: "
 
 struct failure_report {
     enum failure_code code;

@@ -63,6 +63,16 @@ on_test(struct t4_session *session, struct t4_slice request, struct t4_slice *re
 }
 
 static t4_status
+on_log(struct t4_session *session, int32_t, struct t4_slice line)
+{
+    struct compiler *c = (void *)session;
+
+    if (c->log != NULL)
+        c->log(line);
+    return T4_OK;
+}
+
+static t4_status
 open_language(struct compiler *c, struct t4_slice language, struct error *error)
 {
     struct t4_vm_options options = {.size = sizeof options, .max_memory = limits.memory};
@@ -115,7 +125,8 @@ compiler_open(struct compiler *c, struct t4_slice source, struct error *error)
 struct t4_outcome
 compiler_run_test(struct compiler *c, size_t function)
 {
-    static const struct t4_script_host host = {.size = sizeof host, .test = on_test};
+    static const struct t4_script_host host = {
+        .size = sizeof host, .log = on_log, .test = on_test};
     struct t4_outcome outcome = {.size = sizeof outcome};
     struct t4_run run = {.size = sizeof run,
                          .entry = c->function[function].entry,

@@ -23,6 +23,7 @@ struct compiler {
     void (*warning)(struct compiler *c, uint32_t line, const char *message);
     /* Answers a running test.  The response stays valid until the next request. */
     struct t4_slice (*request)(struct compiler *c, struct t4_slice json);
+    void (*log)(struct t4_slice line); /* receives what a running test logs */
 
     struct script_files dependencies; /* direct and indirect */
     struct compiled_function *function;

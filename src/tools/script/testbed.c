@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "data/script/tally.h"
 #include "plugin/formats/formats.h"
 
 struct testbed {
@@ -115,6 +116,7 @@ testbed_open(const char *plugin_dir, struct testbed **out, struct error *error)
     t4_status status;
 
     *out = NULL;
+    script_errors_mute();
     if (mkdtemp(dir) == NULL) {
         error_set(error, T4_E_IO, "cannot create %s: %s", dir, strerror(errno));
         mem_free(dir);

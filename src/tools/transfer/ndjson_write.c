@@ -147,6 +147,8 @@ write_preamble(struct writer *w, const struct snapshot_content *c)
         end_line(w);
     }
     for (size_t i = 0; i < f->catalog->n_records; i++) {
+        if (!catalog_is_portable(f->catalog, f->catalog->records[i]))
+            continue;
         begin_line(w, "script");
         ADD_BYTES(out, "name", f->catalog->records[i]->key);
         jw_base64(out, "record_base64", f->catalog->records[i]->value);
