@@ -71,7 +71,7 @@ class DatabaseTest(unittest.TestCase):
         self.assertRaises(t4.NotFound, db.remove_module, "m")
 
     def test_waiting_call(self):
-        self.db.load("#!t4 lua name=m\nfunction get(key) return kv.value(key) or kv.wait() and nil end")
+        self.db.load("#!t4 lua name=m\nfunction get(key) if kv.exists(key) then return (kv.value(key)) end kv.wait() end")
         self.assertIsNone(self.db.call("m.get", "a", wait=0.01))
         results = []
 
