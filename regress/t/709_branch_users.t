@@ -7,6 +7,8 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import sys
 import tempfile
+import urllib.error
+import urllib.request
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -15,6 +17,8 @@ import t4test
 from authtest import BAD_LOGIN, FAST, OK, READ, READWRITE, add_user, auth, enable, grant, outcome, password_of, request
 from clustertest import Cluster, wait_for
 from fleettest import Fleet
+from reseedtest import await_loading, directories, reseed, wipe
+from resttest import Rest
 from selecttest import Selecting
 
 TAP = t4test.Tap()
@@ -78,12 +82,68 @@ def in_a_cluster():
         TAP.ok(all(watches[user].next().events for user in ("narrowed", "kept", "local")), "other watches go on")
         TAP.equal([login(follower, "a/b", *who) for who in (["deleted"], ["renewed"], ["root"], ["renewed", "new"], ["cut"])],
                   [BAD_LOGIN] * 3 + [OK] * 2, "old passwords fail, and the parent's new one works")
+        def over_http(user):
+            rest = Rest(follower, clients[-1][user].token)
+            rest.headers["T4-Branch"] = "a/b"
+            gateway = urllib.request.Request(f"http://{follower.address}/v3/kv/range", b'{"key": "aw=="}', rest.headers)
+            try:
+                with urllib.request.urlopen(gateway, timeout=60) as response:
+                    status = response.status
+            except urllib.error.HTTPError as error:
+                status = error.code
+            return {status, rest.get("/keys/k").status, rest.get("/history/k").status}
+
+        TAP.equal([over_http(user) for user in ("deleted", "revoked", "kept")], [{401}, {403}, {200}], "so do REST and the gateway, also in the past")
         TAP.equal([login(follower, "reset", "root", word) for word in ("own", "new")], [OK, BAD_LOGIN], "a reset root keeps its own")
         middle = log_in(follower, "a", "root", "new")
         TAP.ok("deleted" not in auth(middle, "UserList").users, "the branch no longer lists the user")
         auth(log_in(leader, "a", "root", "new"), "UserDelete", name="local")
         wait_for("the refusal", lambda: not any(rights(place["local"]) for place in clients))
         TAP.equal(rights(clients[-1]["kept"]), "rw", "a branch takes its own user away from its branch, and nobody else")
+
+
+def after_a_reseed():
+    """The branches no longer have the checkpoints of their forks."""
+    with Cluster(FAST) as cluster:
+        server = cluster.add()
+        server.peer = None
+        fork(server.start().client, "early")
+        early = connect(server, "early")
+        add_user(early, "root")
+        auth(early, "AuthEnable")
+        root = enable(server)
+        auth(root, "UserChangePassword", name="root", password="new")
+        root = log_in(server, "main", "root", "new")
+        for user in USERS:
+            add_user(root, user, (READWRITE, b"k"))
+        fork(root, "a")
+        fork(root, "reset", root_password=b"own")
+        add_user(log_in(server, "a", "root", "new"), "local", (READWRITE, b"k"))
+        assert login(server, "reset", "root", "own") == OK
+        await_loading([server])
+        server.stop()
+        wipe(cluster.store.path)
+        reseed(*directories([server]), "--to=" + cluster.store.plain_url)
+        root = log_in(server.start(), "main", "root", "new")
+        TAP.equal([login(server, "early", "root"), login(server, "reset", "root", "own"), login(server, "a", "local")], [OK] * 3,
+                  "re-seeded branches keep their own users")
+        clients = {user: log_in(server, "a", user) for user in USERS}
+        take_away(root)
+        TAP.equal([{user: rights(client) for user, client in clients.items()}, login(server, "a", "renewed"), login(server, "a", "renewed", "new")],
+                  [dict.fromkeys(USERS, "") | {"narrowed": "r", "kept": "rw"}, BAD_LOGIN, OK], "and still lose what the parent takes away")
+
+
+def with_an_open_parent():
+    with Cluster(FAST) as cluster:
+        server, = cluster.start(1)
+        root = enable(server)
+        add_user(root, "deleted")
+        fork(root, "a")
+        auth(root, "AuthDisable")
+        for step, fields in ("UserRevokeRole", {"name": "root", "role": "root"}), ("UserDelete", {"name": "root"}), ("UserDelete", {"name": "deleted"}):
+            auth(server.client, step, **fields)
+            users = auth(log_in(server, "a", "root"), "UserList").users
+        TAP.equal(users, ["root"], "a parent without authentication takes every user from its branch, except root")
 
 
 def in_a_fleet(key):
@@ -110,6 +170,8 @@ def in_a_fleet(key):
 
 
 in_a_cluster()
+after_a_reseed()
+with_an_open_parent()
 with tempfile.NamedTemporaryFile() as file:
     Path(file.name).write_bytes(os.urandom(32).hex().encode())
     in_a_fleet(file.name)

@@ -1,8 +1,8 @@
 /*
  * ancestors.c - finds the users of a waking branch's ancestors, for service/heritage.h.
  *
- * Whatever is lost errs on the closed side.  Without the state of a fork, all of the branch's users
- * count as inherited.  An ancestor that cannot be read has no users until it opens.
+ * Whatever is lost errs on the closed side.  Without the state of a fork or a record of it, all of
+ * the branch's users count as inherited.  An ancestor that cannot be read has no users until it opens.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -36,6 +36,10 @@ read_inherited(const struct fleet *f, struct object_store *store, struct account
     struct error why = {0};
     t4_status status = branch_read_inherited(&o, out, &why);
 
+    if (is_lost(status)) { /* as after a re-seed */
+        why = (struct error){};
+        status = branch_read_noted(&o, out, &why);
+    }
     if (status == T4_OK || is_lost(status))
         return T4_OK;
     *error = why;

@@ -50,5 +50,8 @@
 #define DATA_FORMAT_UNDONE_MERGES 7u /* MERGED_UNDONE */
 #define DATA_FORMAT_WRITE_IDS 7u     /* entries of format 3 */
 #define DATA_FORMAT_LARGE_RUNS 7u    /* a key in several files; a larger run index */
+#define DATA_FORMAT_SIGNERS 7u       /* auth/signers */
+#define DATA_FORMAT_INHERITED 7u     /* auth/inherited/ */
+#define DATA_FORMAT_MODULE_EXPIRY 7u /* the retention deletes replaced versions */
 
 #endif

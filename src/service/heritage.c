@@ -58,7 +58,7 @@ heritage_add(struct heritage *h, const char *name, struct accounts *at_fork)
     struct ancestor *a = mem_alloc(sizeof *a);
 
     mutex_lock(&h->lock);
-    *a = (struct ancestor){h->eldest, mem_strdup(name), at_fork, accounts_new()};
+    *a = (struct ancestor){h->eldest, mem_strdup(name), at_fork, accounts_new_unknown()};
     h->eldest = a;
     mutex_unlock(&h->lock);
 }

@@ -12,6 +12,7 @@
 #include "base/memory.h"
 #include "data/accounts/inherit.h"
 #include "data/accounts/signers.h"
+#include "format/codec/codec.h"
 
 #define ROLE_SET_BUCKETS 256u
 
@@ -351,10 +352,12 @@ accounts_apply(struct accounts **a, struct t4_slice key, const struct t4_slice *
     struct t4_slice users = slice_str(ACCOUNTS_USER_PREFIX);
     struct t4_slice roles = slice_str(ACCOUNTS_ROLE_PREFIX);
     struct t4_slice revoked = slice_str(ACCOUNTS_REVOKED_PREFIX);
-    struct accounts *own = make_private(*a);
+    struct accounts *own;
     struct quota q;
 
-    *a = own;
+    if (slice_has_prefix(key, slice_str(ACCOUNTS_INHERITED_PREFIX)))
+        return true; /* a branch's host reads these from the store */
+    *a = own = make_private(*a);
     own->serial = ++last_serial;
     if (slice_has_prefix(key, users))
         return apply_account(own, &own->users, users.len, key, value);
@@ -549,6 +552,24 @@ raised_by_parent(uint64_t own, uint64_t parents)
     return own + (((parents >> 32) + (parents & UINT32_MAX) + 1) << 32);
 }
 
+static bool
+has_same_password(const struct auth_user *user, const struct auth_user *then)
+{
+    return slice_equal(user->password_hash, then->password_hash) ||
+           (then->password_hash.len == SHA256_BYTES &&
+            sha256_is(user->password_hash, then->password_hash.data));
+}
+
+/* While authentication is off, root may be deleted or demoted.  That would lock a branch. */
+static bool
+has_given_up_root(const struct accounts *parent)
+{
+    const struct account *root = account_named(&parent->users, slice_str("root"));
+
+    return !parent->state.enabled &&
+           (root == NULL || !auth_user_has_role(&root->user, root->name));
+}
+
 static void
 inherit_user(struct accounts **result, struct account *own, const struct auth_user *then,
              struct account *parent)
@@ -563,10 +584,9 @@ inherit_user(struct accounts **result, struct account *own, const struct auth_us
         if (!auth_user_has_role(then, own->user.roles[i]) ||
             auth_user_has_role(now, own->user.roles[i]))
             user.roles[user.n_roles++] = own->user.roles[i];
-    if (now->tokens_since != then->tokens_since ||
-        !slice_equal(now->password_hash, then->password_hash)) {
+    if (now->tokens_since != then->tokens_since || !has_same_password(now, then)) {
         user.tokens_since = raised_by_parent(user.tokens_since, now->tokens_since);
-        if (slice_equal(user.password_hash, then->password_hash)) {
+        if (has_same_password(&user, then)) {
             user.password_hash = now->password_hash;
             user.no_password = now->no_password;
         }
@@ -639,18 +659,29 @@ inherit_role(struct accounts **result, struct account *own, const struct auth_ro
 }
 
 struct accounts *
+accounts_new_unknown(void)
+{
+    struct accounts *a = accounts_new();
+
+    a->state = (struct auth_state){.enabled = true};
+    return a;
+}
+
+struct accounts *
 accounts_inherit(struct accounts *own, const struct accounts *at_fork,
                  const struct accounts *parent)
 {
     struct accounts *result = accounts_ref(own);
 
-    if (at_fork == NULL)
-        at_fork = own;
+    if (at_fork == NULL) /* the first change raises the revision, and nothing lowers it */
+        at_fork = parent->state.revision == 1 ? parent : own;
     for (size_t i = 0; i < own->users.n; i++) {
         struct account *user = own->users.row[i].account;
         struct account *then = account_named(&at_fork->users, user->name);
         struct account *now = account_named(&parent->users, user->name);
 
+        if (slice_equal(user->name, slice_str("root")) && has_given_up_root(parent))
+            continue;
         if (then != NULL && now == NULL)
             table_remove(&edit(&result)->users, user->name);
         else if (then != NULL)

@@ -12,6 +12,8 @@
  *                      was written, and goes away when that is written again (data format 7)
  *   "auth/revoked/" name   u8 format (1), varint time_ms: other issuers' tokens for this name
  *                      are void unless they were issued later (data format 4)
+ *   "auth/inherited/" and the rest of the key of a state, user, role or grant   what a branch took from its
+ *                      parent.  A user has the SHA-256 of its hash (data format 7)
  *
  * "Counted" means a varint length and that many bytes.  The values hold secrets (I14).
  * Pure functions, any thread.
@@ -29,6 +31,7 @@
 #define ACCOUNTS_ROLE_PREFIX ACCOUNTS_PREFIX "role/"
 #define ACCOUNTS_GRANT_PREFIX ACCOUNTS_PREFIX "grant/"
 #define ACCOUNTS_REVOKED_PREFIX ACCOUNTS_PREFIX "revoked/"
+#define ACCOUNTS_INHERITED_PREFIX ACCOUNTS_PREFIX "inherited/"
 
 #define ACCOUNT_NAME_MAX 1024u
 #define TOKEN_KEY_BYTES 32

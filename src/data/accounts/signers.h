@@ -15,7 +15,6 @@
 #include "data/accounts/accounts.h"
 
 #define ACCOUNTS_SIGNERS_KEY ACCOUNTS_PREFIX "signers"
-#define DATA_FORMAT_SIGNERS 7u
 #define SIGNERS_MAX 64u /* a further one replaces the oldest */
 #define SIGNER_KEY_BYTES 32u
 

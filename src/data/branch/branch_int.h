@@ -133,5 +133,7 @@ void records_merge_revocations(struct system_records *to, struct system_records 
 bool records_auth_state(struct system_records *s, struct auth_state *out);
 /* Draws a new token key, and raises the auth revision above its own and the given one. */
 void records_void_tokens(struct system_records *s, struct env *env, uint64_t above);
+/* Writes the records below ACCOUNTS_INHERITED_PREFIX.  After a reset they have no users. */
+void records_note_inherited(struct system_records *s, bool is_reset);
 
 #endif

@@ -12,7 +12,6 @@
 #include "base/env/thread.h"
 #include "base/hints.h"
 #include "base/memory.h"
-#include "data/accounts/signers.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/fork.h"
 #include "data/branch/outside.h"
@@ -328,6 +327,10 @@ build(struct fork *f, struct error *error)
             "can read the key that signs its parent's simple tokens; keep it away "
             "from the parent's client port, until the parent has data format 7 or uses "
             "JWT";
+    system_records_delete_prefix(&f->system,
+                                 ACCOUNTS_INHERITED_PREFIX); /* the parent's */
+    if (f->data_format >= DATA_FORMAT_INHERITED && !f->request->is_outside)
+        records_note_inherited(&f->system, f->request->root_hash.len > 0);
     f->line.id = f->hold->id;
     f->line.may_be_outside = f->request->is_two_step && !f->request->is_outside &&
                              f->data_format >= DATA_FORMAT_OUTSIDE;

@@ -258,10 +258,12 @@ branch_read_mark(const struct branch_options *o, struct branch_folder folder,
 
 /* --- users -------------------------------------------------------------------------- */
 
+/* Takes the records below `prefix` as if they were below ACCOUNTS_PREFIX. */
 static t4_status
 read_accounts(const struct branch_options *o, const struct history_moment *when,
-              struct accounts **out, struct error *error)
+              const char *prefix, struct accounts **out, struct error *error)
 {
+    struct buffer key = {};
     struct moment m = {0};
     struct database d;
     t4_status status;
@@ -275,10 +277,18 @@ read_accounts(const struct branch_options *o, const struct history_moment *when,
     for (size_t i = 0; status == T4_OK && i < m.system.n; i++) {
         const struct system_record *r = &m.system.at[i];
 
-        if (accounts_is_key(r->key) && !accounts_apply(out, r->key, &r->value))
+        if (!slice_has_prefix(r->key, slice_str(prefix)))
+            continue;
+        buffer_clear(&key);
+        buffer_append_slice(&key, slice_str(ACCOUNTS_PREFIX));
+        buffer_append(&key, r->key.data + strlen(prefix), r->key.len - strlen(prefix));
+        if (!accounts_apply(out, buffer_slice(&key), &r->value))
             status =
                 error_set(error, T4_E_CORRUPT, "a record of a user or role is damaged");
     }
+    if (status == T4_OK && key.len == 0 && strcmp(prefix, ACCOUNTS_PREFIX) != 0)
+        status = error_set(error, T4_E_NOTFOUND, "the branch has no record of its fork");
+    buffer_free(&key);
     moment_close(&m);
     database_close(&d);
     if (status != T4_OK) {
@@ -292,7 +302,15 @@ t4_status
 branch_read_accounts(const struct branch_options *o, struct accounts **out,
                      struct error *error)
 {
-    return read_accounts(o, &(struct history_moment){0}, out, error);
+    return read_accounts(o, &(struct history_moment){0}, ACCOUNTS_PREFIX, out, error);
+}
+
+t4_status
+branch_read_noted(const struct branch_options *o, struct accounts **out,
+                  struct error *error)
+{
+    return read_accounts(o, &(struct history_moment){0}, ACCOUNTS_INHERITED_PREFIX, out,
+                         error);
 }
 
 t4_status
@@ -304,7 +322,8 @@ branch_read_inherited(const struct branch_options *o, struct accounts **out,
 
     *out = NULL;
     if (status == T4_OK)
-        status = read_accounts(o, &(struct history_moment){.kept = &first}, out, error);
+        status = read_accounts(o, &(struct history_moment){.kept = &first},
+                               ACCOUNTS_PREFIX, out, error);
     /* A fork adds one to the auth revision, which is above 1 unless the users were reset. */
     if (status == T4_OK && accounts_state(*out)->revision == 2) {
         accounts_apply(out, slice_str(ACCOUNTS_USER_PREFIX "root"), NULL);

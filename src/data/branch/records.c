@@ -3,10 +3,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/memory.h"
 #include "data/accounts/record.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/users.h"
 #include "data/lease/lease.h"
+#include "format/codec/codec.h"
 
 uint64_t
 records_set_leases(struct system_records *s, enum branch_leases how)
@@ -125,6 +127,59 @@ records_void_tokens(struct system_records *s, struct env *env, uint64_t above)
     env->random(env->state, state.token_key, sizeof state.token_key);
     auth_records_put_state(&list, &state);
     put_accounts(s, &list);
+}
+
+/* A password that the branch replaces must not stay behind, even as a hash. */
+static void
+put_with_digest(struct auth_records *list, const struct system_record *r)
+{
+    size_t prefix = strlen(ACCOUNTS_USER_PREFIX);
+    uint8_t digest[SHA256_BYTES];
+    struct auth_user user;
+
+    if (auth_user_decode(slice_of(r->key.data + prefix, r->key.len - prefix), r->value,
+                         &user)) {
+        sha256(user.password_hash, digest);
+        user.password_hash = slice_of(digest, sizeof digest);
+        auth_records_put_user(list, &user);
+    }
+    mem_free(user.roles);
+}
+
+static void
+put_inherited(struct system_records *s, struct t4_slice key, struct t4_slice value)
+{
+    size_t prefix = strlen(ACCOUNTS_PREFIX);
+    struct buffer name = {};
+
+    buffer_append_slice(&name, slice_str(ACCOUNTS_INHERITED_PREFIX));
+    buffer_append(&name, key.data + prefix, key.len - prefix);
+    system_records_put(s, buffer_slice(&name), &value);
+    buffer_free(&name);
+}
+
+void
+records_note_inherited(struct system_records *s, bool is_reset)
+{
+    struct system_records notes = {};
+    struct auth_records list = {};
+    struct auth_state state;
+    uint64_t revision = records_auth_state(s, &state) ? state.revision : 1;
+
+    system_records_sort(s);
+    auth_records_put_state(&list, &(struct auth_state){.revision = revision});
+    for (const struct system_record *r = s->at; !is_reset && r < s->at + s->n; r++) {
+        if (slice_has_prefix(r->key, slice_str(ACCOUNTS_USER_PREFIX)))
+            put_with_digest(&list, r);
+        else if (slice_has_prefix(r->key, slice_str(ACCOUNTS_ROLE_PREFIX)) ||
+                 slice_has_prefix(r->key, slice_str(ACCOUNTS_GRANT_PREFIX)))
+            put_inherited(&notes, r->key, r->value);
+    }
+    for (size_t i = 0; i < list.n; i++)
+        put_inherited(&notes, list.at[i].key, list.at[i].value);
+    records_copy(s, &notes, "");
+    system_records_free(&notes);
+    auth_records_free(&list);
 }
 
 void

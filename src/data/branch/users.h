@@ -23,6 +23,12 @@ t4_status branch_read_accounts(const struct branch_options *o, struct accounts *
  */
 t4_status branch_read_inherited(const struct branch_options *o, struct accounts **out,
                                 struct error *error);
+/*
+ * The same from the records that a fork writes since data format 7.  They outlast the fork's
+ * checkpoint, but reading them takes the branch's log.  NOTFOUND: there are none.
+ */
+t4_status branch_read_noted(const struct branch_options *o, struct accounts **out,
+                            struct error *error);
 /* Gives every lease its full time, also those that rest in a branch. */
 void branch_run_leases(struct system_records *s);
 

@@ -210,14 +210,21 @@ system_records_put_eras(struct system_records *s, const struct era_list *eras)
     buffer_free(&value);
 }
 
+static void
+keep_present(struct system_records *present, const char *prefix,
+             struct system_records *out)
+{
+    system_records_delete_prefix(out, prefix);
+    for (size_t i = 0; i < present->n; i++)
+        if (slice_has_prefix(present->at[i].key, slice_str(prefix)))
+            system_records_put(out, present->at[i].key, &present->at[i].value);
+}
+
 t4_status
 system_records_carry_over(struct system_records *past, struct system_records *present,
                           bool with_users, struct system_records *out,
                           struct error *error)
 {
-    /* Even with the users of the past, a revoked token must not work again. */
-    const char *kept = with_users ? ACCOUNTS_REVOKED_PREFIX : ACCOUNTS_PREFIX;
-
     system_records_sort(past);
     system_records_sort(present);
     for (size_t i = 0; i < past->n; i++)
@@ -226,9 +233,12 @@ system_records_carry_over(struct system_records *past, struct system_records *pr
     system_records_put(out, slice_str(UNFINISHED_KEY),
                        NULL); /* the moment stays as it was */
     carry_promotion(present, out);
-    system_records_delete_prefix(out, kept);
-    for (size_t i = 0; i < present->n; i++)
-        if (slice_has_prefix(present->at[i].key, slice_str(kept)))
-            system_records_put(out, present->at[i].key, &present->at[i].value);
-    return with_users ? continue_auth_state(present, out, error) : T4_OK;
+    if (!with_users) {
+        keep_present(present, ACCOUNTS_PREFIX, out);
+        return T4_OK;
+    }
+    /* Even with the users of the past, revoked tokens and inherited rights must not return. */
+    keep_present(present, ACCOUNTS_REVOKED_PREFIX, out);
+    keep_present(present, ACCOUNTS_INHERITED_PREFIX, out);
+    return continue_auth_state(present, out, error);
 }
