@@ -9,20 +9,24 @@ import contextlib
 import os
 import shutil
 import struct
+import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+import backuptest
 import t4test
 from authtest import BAD_TOKEN, FAST, OK, enable, log_in, outcome, password_of
 from buckettest import Site
-from clustertest import Cluster, wait_for
+from clustertest import Cluster, retry, wait_for
 from etcdclient import Client
+from fleettest import Fleet
 from standbytest import standby_of
-from storetest import metric
+from storetest import metric, until
 
 TAP = t4test.Tap()
 AS_ROOT = "--user=root:" + password_of("root")
@@ -79,6 +83,17 @@ def has_secret(content, key_id):
                for window in windows if len(set(window)) > 22)
 
 
+def id_of_key(token):
+    return base64.urlsafe_b64decode(token.split(".")[1] + "==")[:8]
+
+
+def keys_in(key_id, *places):
+    """Which halves of that key the files have."""
+    files = {path.read_bytes().rstrip(b"\0") for place in places for path in Path(place).rglob("*") if path.is_file()}
+    content = b"".join(part for file in files for part in file.split(bytes(64)))
+    return ["public"] * (key_id in content) + ["private"] * has_secret(content, key_id)
+
+
 def every_copy():
     with contextlib.closing(Site(False)) as site:
         site.launch(FAST)
@@ -88,9 +103,9 @@ def every_copy():
         root = enable(server)
         token = root.token
         assert outcome(root, "Branch/Checkpoint") == OK
-        key_id = base64.urlsafe_b64decode(token.split(".")[1] + "==")[:8]
+        key_id = id_of_key(token)
         for words in ("branch fork inside", f"branch fork outside --into=file://{top}/outside",
-                      f"snapshot save {top}/snapshot"):
+                      f"snapshot save {top}/snapshot", f"export {top}/export"):
             assert site.t4(*words.split(), "--endpoints=" + server.address, AS_ROOT, "--command-timeout=60s") == 0, site.said
         assert site.t4("restore", "--from=" + site.url, f"--into=file://{top}/restored") == 0, site.said
         with standby_of(site) as standby:
@@ -101,13 +116,76 @@ def every_copy():
                       "a standby accepts the primary's tokens and its own, but the primary refuses the standby's")
             standby.stop()
             site.stop()
-            places = [top, Path(server.data_dir), Path(standby.top), Path(other.data_dir)]
-            files = {path.read_bytes().rstrip(b"\0") for place in places for path in place.rglob("*") if path.is_file()}
-    content = b"".join(part for file in files for part in file.split(bytes(64)))
+            found = keys_in(key_id, top, server.data_dir, standby.top, other.data_dir)
     known = Ed25519PrivateKey.generate()
     assert has_secret(b"before" + known.private_bytes_raw() + b"after", known.public_key().public_bytes_raw()[:8])
-    TAP.ok(key_id in content and not has_secret(content, key_id),
-           "logs, checkpoints, branches, snapshots, restored copies, standbys and data directories have only the public key")
+    TAP.equal(found, ["public"],
+              "logs, checkpoints, branches, snapshots, exports, restored copies, standbys and data directories have only the public key")
+
+
+def fleet_backup():
+    with Fleet(FAST) as fleet, tempfile.TemporaryDirectory() as backup:
+        fleet.create("blue", root_password="pw")
+        rest = fleet.rest("blue", "pw")
+        assert rest.put("/keys/k", b"1").status < 300 and rest.post("/branches", {"name": "fix"}).status < 300
+        key_id = id_of_key(rest.headers["Authorization"])
+        fleet.stop()
+        backuptest.t4("backup", "save", "file://" + backup, "--object-store=" + fleet.store.plain_url)
+        TAP.equal([keys_in(key_id, backup), keys_in(key_id, fleet.store.path, fleet.data_dir)], [["public"]] * 2,
+                  "so have a fleet's backup, its bucket and its data directory")
+
+
+class Command:
+    """Logs in once, and keeps running."""
+
+    def __init__(self, stack, server, binary, *words):
+        self.path = Path(stack.enter_context(tempfile.TemporaryDirectory()), "output")
+        with self.path.open("w") as out:
+            self.process = stack.enter_context(subprocess.Popen(
+                [binary, *words, AS_ROOT, "--endpoints=" + server.address, "--dial-timeout=60s", "--command-timeout=60s"],
+                stdin=subprocess.PIPE, stdout=out, stderr=out, text=True))
+        stack.callback(self.process.kill)
+
+    def says(self, text, times=1):
+        return until(lambda: self.path.read_text().count(text) >= times, 60)
+
+    def goes_on(self, text):
+        return self.says(text, self.path.read_text().count(text) + 2)
+
+
+def clients():
+    """etcdctl stands for etcd's Go client. The raise happens under their connections, and then those break."""
+    with Cluster(FAST, "--data-format=6") as cluster, contextlib.ExitStack() as stack:
+        first, server = cluster.start(2)
+        root = enable(first)
+        server.stop()
+        server.options.remove("--data-format=6")
+        server.start(wait=False)
+        wait_for("its return", server.is_ready)
+        old = root.token
+        root.put(b"k", b"before")
+        lease = "%x" % root.lease_grant(6).ID
+        programs = [server.binary, *(path for version, path in t4test.etcdctl_binaries() if version.startswith("3.7"))]
+        watches = [Command(stack, server, program, "watch", "k", "--rev=1") for program in programs]
+        keepers = [Command(stack, server, program, "lease", "keep-alive", lease) for program in programs]
+        txns = [Command(stack, server, program, "txn", "--interactive") for program in programs]
+        assert all(c.says(text) for group, text in ((watches, "before"), (keepers, "keepalived"), (txns, "compares")) for c in group)
+        first.stop()
+        first.options.remove("--data-format=6")
+        first.start(wait=False)
+        wait_for("format 7", lambda: use(server, old) == BAD_TOKEN)
+        for command in txns:
+            command.process.communicate("\nput other 1\n\n\n", 120)
+        TAP.ok(all(command.says("SUCCESS") for command in txns), "the next request of t4 and of etcdctl logs in again",
+               *(command.path.read_text() for command in txns))
+        for when in "the raise", "a restart":
+            if when == "a restart":
+                server.stop()
+                server.start(wait=False)
+                wait_for("its return", server.is_ready)
+            retry(log_in(server, "root").put, b"k", when.encode())
+            TAP.equal([[c.says(when) for c in watches], [c.goes_on("keepalived") for c in keepers]], [[True] * len(programs)] * 2,
+                      "their watches and keepalives go on after " + when)
 
 
 def in_a_cluster():
@@ -143,7 +221,21 @@ def in_a_cluster():
         TAP.equal({use(server, token) for server in servers for token in tokens}, {OK}, "those outlast a crash of each server in turn")
 
 
-for part in (copies, every_copy, in_a_cluster):
+def without_a_leader():
+    with Cluster(FAST) as cluster:
+        leader, = cluster.start(1)
+        follower = cluster.add("--replica").start()
+        assert use(follower, enable(leader).token) == OK
+        follower.stop()
+        leader.stop()
+        follower.start(wait=False)
+        token = retry(log_in, follower, "root").token
+        leader.start(wait=False)
+        wait_for("its return", leader.is_ready)
+        TAP.ok(until(lambda: use(leader, token) == OK, 30), "a token from a server without a leader works everywhere later, without another login")
+
+
+for part in (copies, every_copy, fleet_backup, clients, in_a_cluster, without_a_leader):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

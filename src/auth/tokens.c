@@ -371,6 +371,12 @@ tokens_require_signatures(struct tokens *t, bool (*is_required)(void *arg), void
 }
 
 bool
+tokens_is_of_old_key(const struct tokens *t, struct t4_slice token)
+{
+    return requires_signatures(t) && token_without_signature(token).len == token.len;
+}
+
+bool
 tokens_find_unlisted_signer(struct tokens *t, const struct accounts *a,
                             struct token_signer *out)
 {

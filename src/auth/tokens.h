@@ -34,6 +34,8 @@ void tokens_set_salt(struct tokens *t, uint64_t salt);
  */
 void tokens_require_signatures(struct tokens *t, bool (*is_required)(void *arg),
                                void *arg);
+/* True if it lacks a signature that is now required. */
+bool tokens_is_of_old_key(const struct tokens *t, struct t4_slice token);
 /* True if this server signs with a key that the accounts lack.  Then *out is that key. */
 struct token_signer;
 bool tokens_find_unlisted_signer(struct tokens *t, const struct accounts *a,

@@ -20,6 +20,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "data/watch/recheck.h"
 #include "format/text.h"
 #include "log/replication/replication.h"
 #include "node/cluster.h"
@@ -342,6 +343,8 @@ identity_raise(struct core *c, uint32_t format, struct error *error)
         return status;
     /* Only now, because the engine thread starts to use the format as soon as it sees it. */
     c->identity.format = format;
+    if (c->hub != NULL) /* a format may end tokens */
+        watch_hub_recheck(c->hub);
     snprintf(number, sizeof number, "%u", format);
     LOG_INFO("raised the data format of the directory; earlier versions refuse it",
              "data_dir", c->data_dir, "data_format", number, NULL);

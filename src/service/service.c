@@ -106,6 +106,7 @@ service_stop(struct service *s)
     if (s->router != NULL)
         route_stop(s->router);
     password_queue_stop(s->passwords);
+    lazy_stop(&s->signing.retries);
 }
 
 void

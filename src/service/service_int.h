@@ -20,6 +20,7 @@
 
 #include "auth/tokens.h"
 #include "auth/trial.h"
+#include "base/env/lazy.h"
 #include "base/env/thread.h"
 #include "base/usage/overload.h"
 #include "format/servers.h"
@@ -43,6 +44,7 @@ struct service {
         struct mutex lock; /* a leaf */
         struct condition ended;
         uint64_t until_ns; /* [lock] logins wait for the write; 0: none is under way */
+        struct lazy_thread retries;
     } signing;
     const _Atomic bool *requires_auth; /* or NULL */
     struct trial *trial;               /* NULL without --auth-trial */

@@ -4,6 +4,7 @@
  *
  * A login must also work when nothing can be written, or an operator could not find out why.  So it
  * waits only briefly.  Its token then works on this server, and elsewhere once the key is listed.
+ * A thread retries until it is.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,6 +20,7 @@
 #include "service/service_int.h"
 
 #define WAIT_NS (3 * SECOND)
+#define RETRY_NS SECOND
 #define FORWARD_NS (30 * SECOND)
 
 struct announcement {
@@ -38,25 +40,6 @@ requires_signatures(void *arg)
             node_has_format(s->options.host->node, DATA_FORMAT_SIGNERS));
 }
 
-void
-service_signing_init(struct service *s)
-{
-    mutex_init(&s->signing.lock);
-    condition_init(&s->signing.ended);
-    tokens_require_signatures(s->tokens, requires_signatures, s);
-}
-
-void
-service_signing_free(struct service *s)
-{
-    mutex_lock(&s->signing.lock);
-    while (s->signing.until_ns != 0)
-        condition_wait(&s->signing.ended, &s->signing.lock);
-    mutex_unlock(&s->signing.lock);
-    condition_destroy(&s->signing.ended);
-    mutex_destroy(&s->signing.lock);
-}
-
 static const char *
 encode(struct service_request *r, struct chain *out)
 {
@@ -65,7 +48,6 @@ encode(struct service_request *r, struct chain *out)
     return "/etcdserverpb.Auth/UserChangePassword";
 }
 
-/* After a failure, the next login tries again. */
 static void
 announced(struct service_request *r)
 {
@@ -101,18 +83,25 @@ announce(struct service *s, const struct token_signer *signer, uint64_t now)
     service_submit(s, &a->request);
 }
 
-void
-service_list_signer(struct service *s)
+/* A mirror and a standby cannot list it, so their tokens work only where they were issued. */
+static bool
+find_unlisted(struct service *s, struct token_signer *out)
 {
     struct accounts *a = node_accounts(s->node);
-    struct env *env = node_env(s->node);
-    uint64_t now = env_now_ns(env);
-    struct token_signer signer;
-    bool is_first, is_unlisted = tokens_find_unlisted_signer(s->tokens, a, &signer);
+    bool is_unlisted = tokens_find_unlisted_signer(s->tokens, a, out);
 
     accounts_unref(a);
-    if (!is_unlisted || service_is_mirror(s) || node_is_standby(s->node) ||
-        !service_is_ready(s))
+    return is_unlisted && !service_is_mirror(s) && !node_is_standby(s->node);
+}
+
+/* Does nothing if an attempt is under way, or could only fail. */
+static void
+attempt(struct service *s, const struct token_signer *signer)
+{
+    uint64_t now = env_now_ns(node_env(s->node));
+    bool is_first;
+
+    if (!service_is_ready(s))
         return;
     mutex_lock(&s->signing.lock);
     is_first = s->signing.until_ns == 0;
@@ -120,10 +109,57 @@ service_list_signer(struct service *s)
         s->signing.until_ns = now + WAIT_NS;
     mutex_unlock(&s->signing.lock);
     if (is_first)
-        announce(s, &signer, now);
+        announce(s, signer, now);
+}
+
+static uint64_t
+retry(void *arg)
+{
+    struct token_signer signer;
+
+    if (!find_unlisted(arg, &signer))
+        return UNTIL_WOKEN;
+    attempt(arg, &signer);
+    return RETRY_NS;
+}
+
+void
+service_list_signer(struct service *s)
+{
+    struct env *env = node_env(s->node);
+    struct token_signer signer;
+    uint64_t now;
+
+    if (!find_unlisted(s, &signer))
+        return;
+    attempt(s, &signer);
     mutex_lock(&s->signing.lock);
     while ((now = env_now_ns(env)) < s->signing.until_ns)
         condition_wait_for(&s->signing.ended, &s->signing.lock,
                            s->signing.until_ns - now);
     mutex_unlock(&s->signing.lock);
+    if (find_unlisted(s, &signer))
+        lazy_wake(&s->signing.retries);
+}
+
+void
+service_signing_init(struct service *s)
+{
+    mutex_init(&s->signing.lock);
+    condition_init(&s->signing.ended);
+    lazy_init(&s->signing.retries);
+    lazy_start(&s->signing.retries, "t4-signer", retry, s);
+    tokens_require_signatures(s->tokens, requires_signatures, s);
+}
+
+void
+service_signing_free(struct service *s)
+{
+    lazy_destroy(&s->signing.retries);
+    mutex_lock(&s->signing.lock);
+    while (s->signing.until_ns != 0)
+        condition_wait(&s->signing.ended, &s->signing.lock);
+    mutex_unlock(&s->signing.lock);
+    condition_destroy(&s->signing.ended);
+    mutex_destroy(&s->signing.lock);
 }

@@ -63,6 +63,10 @@ refusal(struct watch_guard *guard, struct t4_slice key, struct t4_slice range_en
         error = admit_watcher(guard, &r);
     if (error == ETCD_OK)
         return NULL;
+    /* etcd's Go client never resumes a cancelled watcher, but it logs in for a new stream. */
+    if (running && error == ETCD_INVALID_TOKEN &&
+        tokens_is_of_old_key(w->service->tokens, w->caller->token))
+        guard->ends_with = ETCD_TOKEN_KEY_REPLACED;
     w->refusal = error;
     w->limit = r.node.refusal;
     return error == ETCD_OVER_LIMIT ? r.node.refusal->text : cancel_reason(error);
@@ -74,6 +78,7 @@ service_watch_open(struct service *s, struct service_watch *w,
 {
     w->service = s;
     w->guard.refusal = refusal;
+    w->guard.ends_with = 0;
     w->guard.account = service_account_of(s, w->caller);
     return watch_stream_open_guarded(node_watch_hub(s->node), &w->guard, transport, arg);
 }

@@ -204,6 +204,8 @@ watcher_new(struct watch_stream *s, const struct watch_create *c, int64_t id)
 
 /* --- permission --------------------------------------------------------------------- */
 
+static void end(struct watch_stream *s, int error);
+
 static const char *
 ask_guard(struct watch_stream *s, struct t4_slice key, struct t4_slice end, bool running)
 {
@@ -221,6 +223,10 @@ streams_ask_guards(struct watch_hub *h)
             next = w->stream_next;
             if (reason == NULL)
                 continue;
+            if (s->guard->ends_with != 0) {
+                end(s, s->guard->ends_with);
+                break;
+            }
             queue_answer(s, ITEM_REVOKED, w->id, h->done)->reason = reason;
             queue_orphan(w); /* it was entitled to the events that are queued */
             watcher_free(w);

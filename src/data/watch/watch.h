@@ -175,6 +175,8 @@ struct watch_guard {
     /* Returns NULL, or a static reason to cancel.  `running`: the watcher exists. */
     const char *(*refusal)(struct watch_guard *g, struct t4_slice key,
                            struct t4_slice range_end, bool running);
+    /* An enum etcd_error.  If refusal() sets it for a running watcher, the whole stream ends. */
+    int ends_with;
     /* Pays for the stream, and stays valid until closed().  refusal() may change it. */
     struct usage_account *_Atomic account;
 };
