@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import scantest
 import t4test
 from buckettest import Directory
+from calltest import PATIENT, Scripts, failure
 from clustertest import Cluster, retry, wait_for
 from etcdclient import Client, api
 from fleettest import FleetCluster
@@ -112,6 +113,29 @@ def quiet_database():
         yield until(lambda: not scantest.find(SECRET, store.path)), "without further writes, a stored response and a saved slot leave the bucket"
         yield SECRET not in swap(), "no retry gets that response"
         yield objects.list("probe/damaged-slot-") == [saved % 10 ** 6], "a saved slot stays as long as its part of the log"
+
+
+def replaced_module():
+    with DirStore() as store, on_store(store, "--checkpoint-interval=100ms", *QUICK, *PATIENT) as server:
+        def versions():
+            return {name: [n for n in (1, 2) if failure(scripts.ask, "Get", name=name, version=n) == "OK"] for name in ("new", "back")}
+
+        scripts = Scripts(server.start().address)
+        for name, values in ("new", (SECRET, b"")), ("back", (b"", SECRET)):
+            for value in values:
+                scripts.load(name, f'local token = "{value.decode()}" function f() return 1 end')
+        scripts.ask("Rollback", name="back")
+        assert Rest(server).post("/checkpoints").status == 200
+        server.restart()
+        scripts = Scripts(server.address)
+        scripts.put(b"kept")
+        yield versions() == {"new": [1, 2], "back": [1, 2]}, "replaced versions of modules stay within the retention"
+        server.options.append("--history-retention=1s")
+        server.restart()
+        scripts = Scripts(server.address)
+        yield until(lambda: versions() == {"new": [2], "back": [1]}), "after it, only the current ones are left, without further writes"
+        scripts.compact(scripts.put(b"kept").header.revision)
+        yield until(lambda: not scantest.find(SECRET, store.path, server.data_dir + "/wal")), "the others leave the bucket and the log like deleted values"
 
 
 def absent_servers():
@@ -236,7 +260,7 @@ def sleeper():
         yield until(lambda: not holders(leader.data_dir, absent.data_dir)), "a server that was off cleans the directory of a sleeping tenant"
 
 
-CASES = [retention, quiet_database, absent_servers, absent_voter, abandoned_request, unable_server, single_server, sleeper]
+CASES = [retention, quiet_database, replaced_module, absent_servers, absent_voter, abandoned_request, unable_server, single_server, sleeper]
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for future in [pool.submit(list, case()) for case in CASES]:
         for good, name in future.result():

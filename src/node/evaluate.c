@@ -232,6 +232,7 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
     case NODE_UNMARK: marks_remove(e, r); break;
     case NODE_FORGET: forget_evaluate(e, r); break;
     case NODE_INTERNAL_RECEIPTS: forget_expire_receipts(e, r); break;
+    case NODE_INTERNAL_MODULES: forget_expire_versions(e, r); break;
     case NODE_SCRIPT: scripts_evaluate(e, r); break;
     case NODE_MIRROR: mirroring_evaluate(e, r); break;
     default: leases_evaluate(e, r); break;

@@ -77,6 +77,8 @@ struct evaluation {
     uint64_t took_over_ns;          /* when it last continued from replayed entries */
     uint64_t boot_id;               /* 0: no receipt has needed it yet */
     _Atomic enum receipts_left receipts; /* at the last look; the keeper reads it */
+    _Atomic uint64_t
+        modules_swept; /* older changes of modules have left no replaced versions */
 
     struct lease_table *leases;
     uint64_t leases_index; /* the published index at the last lease request */
@@ -201,6 +203,7 @@ void marks_remove(struct evaluation *e, struct node_request *r);
 /* forget.c */
 void forget_evaluate(struct evaluation *e, struct node_request *r);
 void forget_expire_receipts(struct evaluation *e, struct node_request *r);
+void forget_expire_versions(struct evaluation *e, struct node_request *r);
 
 /* users.c */
 void users_evaluate(struct evaluation *e, struct node_request *r);

@@ -9,18 +9,36 @@
 #include <inttypes.h>
 
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/script/receipt.h"
 #include "node/erasure.h"
 #include "node/evaluation_int.h"
 
 /* --- modules ------------------------------------------------------------------------ */
 
-/* This includes the last version of a pruned module. */
+/* Finds the index of the entry that wrote a record. */
 static t4_status
-drop_replaced(struct evaluation *e, struct mvcc_reader *reader, struct forget_work *w,
+read_stamp(struct mvcc_reader *reader, struct t4_slice key, uint64_t *stamp)
+{
+    struct buffer ikey = {};
+    struct version record = {};
+    t4_status status;
+
+    buffer_append_u8(&ikey, SPACE_SYSTEM);
+    buffer_append_slice(&ikey, key);
+    status = mvcc_get(reader, buffer_slice(&ikey), STAMP_NEWEST, &record);
+    *stamp = record.stamp;
+    buffer_free(&ikey);
+    return status;
+}
+
+/* Of one module, or of all if `only` is NULL.  That includes the last version of a pruned one. */
+static t4_status
+drop_replaced(struct evaluation *e, struct mvcc_reader *reader,
+              const struct script_module *only, struct forget_work *w,
               struct catalog **next)
 {
-    struct buffer key = {0}, ikey = {0};
+    struct buffer key = {0};
     t4_status status = T4_OK;
     struct module_version v;
     struct t4_slice name;
@@ -28,22 +46,18 @@ drop_replaced(struct evaluation *e, struct mvcc_reader *reader, struct forget_wo
     for (size_t at = 0;
          status == T4_OK && catalog_next_version(e->catalog, &at, &name, &v);) {
         const struct script_module *m = catalog_module(e->catalog, name);
-        struct version record;
+        uint64_t loaded;
 
-        if (m != NULL && v.number == m->version.number)
+        if ((only != NULL && m != only) || (m != NULL && v.number == m->version.number))
             continue;
-        buffer_clear(&ikey);
-        buffer_append_u8(&ikey, SPACE_SYSTEM);
-        buffer_append_slice(&ikey, module_version_key(&key, name, v.number));
-        status = mvcc_get(reader, buffer_slice(&ikey), STAMP_NEWEST, &record);
+        status = read_stamp(reader, module_version_key(&key, name, v.number), &loaded);
         /* No record says when it was replaced, so the entry that loaded it decides. */
-        if (status != T4_OK || record.stamp > w->moment)
+        if (status != T4_OK || loaded > w->moment)
             continue;
         catalog_apply(next, buffer_slice(&key), NULL);
         buffer_printf(&w->versions, "%.*s@%" PRIu64 "%c", SLICE_ARGS(name), v.number,
                       '\0');
     }
-    buffer_free(&ikey);
     buffer_free(&key);
     return status;
 }
@@ -60,7 +74,7 @@ forget_versions(struct evaluation *e, struct forget_work *w, bool dry_run)
         return etcd_read_error(status);
     next = catalog_ref(e->catalog);
     buffer_clear(&w->versions);
-    status = drop_replaced(e, &reader, w, &next);
+    status = drop_replaced(e, &reader, NULL, w, &next);
     mvcc_read_end(&reader);
     catalog_seal(next);
     error = etcd_read_error(status);
@@ -151,5 +165,69 @@ forget_expire_receipts(struct evaluation *e, struct node_request *r)
                                  .urgent = true});
     e->receipts = error == ETCD_OK ? left : RECEIPTS_YOUNG;
     buffer_free(&records);
+    apply_answer(e, r, error);
+}
+
+/* Returns when the newest version was loaded, or 0 if there is only one. */
+static uint64_t
+last_replaced_ms(const struct catalog *c, const struct script_module *m)
+{
+    struct module_version v = {};
+    uint64_t time_ms = 0;
+
+    for (bool is_first = true;
+         v.number < INT64_MAX && catalog_version_from(c, m->name, v.number + 1, &v);
+         is_first = false)
+        time_ms = is_first ? 0 : v.time_ms;
+    return time_ms;
+}
+
+/*
+ * A rollback leaves no time, so any version may have been current until its module's last change.
+ * They go once the store has given up the entry of that change.  A fork or a re-seed gives up
+ * recent entries too, so the last load must also be old enough.  Data format 6 keeps them, as
+ * t4 0.6.0 does.
+ */
+void
+forget_expire_versions(struct evaluation *e, struct node_request *r)
+{
+    uint64_t retention_ms = e->core->options.checkpoint.retention_ns / MILLISECOND;
+    uint64_t now_ms = apply_next_time_ms(e);
+    struct forget_work w = {.moment = r->forget->index};
+    struct mvcc_reader reader;
+    struct buffer key = {};
+    struct catalog *next;
+    enum etcd_error error;
+    bool must_return = false;
+    t4_status status = mvcc_read_begin(e->core->mvcc, &reader);
+
+    if (status != T4_OK) {
+        apply_answer(e, r, etcd_read_error(status));
+        return;
+    }
+    next = catalog_ref(e->catalog);
+    for (size_t i = 0; status == T4_OK && i < e->catalog->n_modules; i++) {
+        const struct script_module *m = &e->catalog->modules[i];
+        uint64_t replaced_ms = last_replaced_ms(e->catalog, m), changed;
+
+        if (replaced_ms == 0)
+            continue;
+        status = read_stamp(&reader, module_key(&key, m->name), &changed);
+        if (status != T4_OK || changed > w.moment)
+            continue;
+        if (replaced_ms + retention_ms > now_ms ||
+            e->core->identity.format < DATA_FORMAT_MODULE_EXPIRY)
+            must_return = true;
+        else
+            status = drop_replaced(e, &reader, m, &w, &next);
+    }
+    mvcc_read_end(&reader);
+    catalog_seal(next);
+    error = status == T4_OK ? scripts_log_catalog(e, next) : etcd_read_error(status);
+    if (status == T4_OK && error == ETCD_OK && !must_return)
+        e->modules_swept = w.moment;
+    catalog_unref(next);
+    buffer_free(&key);
+    buffer_free(&w.versions);
     apply_answer(e, r, error);
 }

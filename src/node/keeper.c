@@ -400,25 +400,57 @@ receipts_done(struct node_request *r)
     own_request_over(&k->receipts);
 }
 
+/* How often to look for what has outlived this retention. */
+static uint64_t
+pause_for(uint64_t retention_ns)
+{
+    uint64_t ns = retention_ns / 4;
+
+    return ns < SECOND ? SECOND : ns < REST_NS ? ns : REST_NS;
+}
+
 /* New receipts delete expired ones.  This is for a database that gets no new ones. */
 static uint64_t
 expire_receipts(struct keeper *k, uint64_t now)
 {
     const struct node_options *o = &k->core->options;
     enum receipts_left left = atomic_load(k->receipts_left);
-    uint64_t pause_ns = (uint64_t)o->script.receipt_ns / 4;
+    uint64_t pause_ns = pause_for((uint64_t)o->script.receipt_ns);
 
     if (left == RECEIPTS_NONE || o->script.receipt_ns == RECEIPTS_STAY_NS)
         return REST_NS;
     if (own_request_is_under_way(&k->receipts))
         return LOOK_NS;
-    pause_ns = pause_ns < SECOND ? SECOND : pause_ns < REST_NS ? pause_ns : REST_NS;
     if ((left == RECEIPTS_YOUNG || atomic_load(&k->receipts_failed)) &&
         now - k->last_receipts_ns < pause_ns)
         return k->last_receipts_ns + pause_ns - now;
     k->last_receipts_ns = now;
     intake_submit_own(k->intake, &k->receipts, NODE_INTERNAL_RECEIPTS, receipts_done);
     return LOOK_NS;
+}
+
+static void
+modules_done(struct node_request *r)
+{
+    own_request_over(&container_of(r, struct keeper, modules.request)->modules);
+}
+
+static uint64_t
+expire_versions(struct keeper *k, uint64_t now)
+{
+    uint64_t index = erasure_given_up(k->core->erasure).index;
+
+    if (index <= atomic_load(k->modules_swept))
+        return REST_NS;
+    if (own_request_is_under_way(&k->modules))
+        return LOOK_NS;
+    if (now >= k->modules_after_ns) {
+        k->given_up.index = index;
+        k->modules.request.forget = &k->given_up;
+        k->modules_after_ns = now + pause_for(k->core->options.checkpoint.retention_ns);
+        intake_submit_own(k->intake, &k->modules, NODE_INTERNAL_MODULES, modules_done);
+    }
+    return k->modules_after_ns - now;
 }
 
 static void
@@ -464,7 +496,7 @@ static const struct chore {
     {count_prefixes, LEADING},     {flush_checkpointed, WITH_LOG},
     {follow_loss, ALWAYS},         {forecast_disk, WITH_LOG},
     {raise_format, ALWAYS},        {expire_receipts, LEADING},
-    {upload_for_readers, LEADING},
+    {upload_for_readers, LEADING}, {expire_versions, LEADING},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */
@@ -529,6 +561,7 @@ keeper_init(struct keeper *k)
     k->expire.request.origin = origin_of_task("lease-expiry");
     k->remainders.request.origin = origin_of_task("lease-checkpoint");
     k->receipts.request.origin = origin_of_task("idempotency-expiry");
+    k->modules.request.origin = origin_of_task("module-expiry");
     mutex_init(&k->lock);
 }
 

@@ -77,7 +77,8 @@ connect(struct node *n)
                                 .checkpoint_users = &n->lead.checkpoint_users,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns,
                                 .must_count = &n->evaluation.prefixes.is_unsettled,
-                                .receipts_left = &n->evaluation.receipts};
+                                .receipts_left = &n->evaluation.receipts,
+                                .modules_swept = &n->evaluation.modules_swept};
     n->erasure = (struct erasure){.core = core,
                                   .filling = &n->filling,
                                   .limits = &n->limits,

@@ -47,7 +47,7 @@ request_changes_data(const struct node_request *r)
 {
     return request_needs_revision(r) || r->op == NODE_COMPACT || r->op == NODE_MARK ||
            r->op == NODE_UNMARK || r->op == NODE_FORGET || r->op == NODE_LEASE_GRANT ||
-           (int)r->op == NODE_INTERNAL_RECEIPTS;
+           (int)r->op == NODE_INTERNAL_RECEIPTS || (int)r->op == NODE_INTERNAL_MODULES;
 }
 
 bool

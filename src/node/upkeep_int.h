@@ -50,12 +50,14 @@ struct keeper {
     const _Atomic uint64_t *next_expiry_ns; /* its only views of the evaluation */
     const _Atomic bool *must_count;
     const _Atomic enum receipts_left *receipts_left;
+    const _Atomic uint64_t *modules_swept;
 
     struct mutex lock;
     node_followers_heard *followers_heard; /* [lock], also held during the call */
     void *followers_arg;                   /* [lock] */
     struct own_request expire, remainders, count, receipts, compact, freeze, defragment;
-    struct own_request upload;
+    struct own_request upload, modules;
+    struct node_forget given_up;  /* `modules` has only its index */
     uint64_t reader;              /* the number of the request that `upload` is for */
     _Atomic bool expire_failed;   /* the last try found no space */
     _Atomic bool count_failed;    /* the same, or a prefix is still in the checkpoint */
@@ -67,7 +69,7 @@ struct keeper {
     /* [keeper thread] */
     struct outage outage;
     uint64_t last_remainders_ns, last_trim_ns, last_count_ns, last_receipts_ns;
-    uint64_t defragment_after_ns;
+    uint64_t defragment_after_ns, modules_after_ns;
     uint64_t stirred_ns;
     uint64_t flushed_for; /* the last checkpoint that had the memtable flushed */
     uint64_t last_index, last_look_ns; /* of the log, and when it was read */
