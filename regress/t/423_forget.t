@@ -58,7 +58,7 @@ def ways_back(at, revision, *words):
     """The requests that return the value, which that revision has."""
     lines = {"get": ["get", "password", f"--rev={revision}", "--consistency=s"], "get --at": ["get", "password", f"--at={revision}"],
              "history": ["inspect", "history", "password"], "log": ["log", "--decode", "--show-secrets"],
-             "diff": ["inspect", "diff", f"--from={revision}", "--json"],
+             "diff": ["inspect", "diff", f"--from-rev={revision}", "--decode", "--show-secrets"],
              "undo": ["undo", str(revision + 1), "--dry-run", "--show-secrets"],
              "restore": ["restore", "--in-place", f"--to={revision}", "--prefix=password", "--dry-run"]}
     return {name for name, line in lines.items() if SECRET in t4(at, *line, *words).stdout}
@@ -102,7 +102,7 @@ def two_sites():
         wait_for("the standby", lambda: OTHER in t4(standby, "get", "kept", "--consistency=s", ROOT).stdout)
         places = [east.store.path, west.store.path, *(one.data_dir for one in (leader, follower, standby, absent))]
         TAP.ok(all(wait_for("a copy", lambda: scantest.find(SECRET.encode(), place)) for place in places) and
-               ways_back(follower, had, ROOT) >= {"get", "get --at", "history", "undo", "restore"},
+               ways_back(follower, had, ROOT) == {"get", "get --at", "history", "log", "diff", "undo", "restore"},
                "a deleted value is in both buckets, on every disk, and in the answers")
         absent.stop()
         refused = t4(follower, "forget", "--before=now", "--yes", "--user=ann:" + authtest.password_of("ann"))

@@ -132,6 +132,39 @@ def history():
     TAP.equal(outcome(historian, "Branch/Read", key=b"/bank/pin", revision=written), DENIED, "but only for the user's own keys")
 
 
+def other_ways_back():
+    """The console has only REST. Root's answers show that each request would return the value."""
+    rest, key, secret = Rest(follower, root.token), "/app/token", "hunter3hunter"
+    written = root.put(key.encode(), json.dumps({"word": secret}).encode()).header.revision
+    assert command("root", "mark", "early")[0] == command("root", "branch", "fork", "early")[0] == 0
+    when = rest.get("/moment", at=written)["time"]
+    replaced = root.put(key.encode(), b"{}").header.revision
+    root.load("past", 'function get(a) return kv.value(a.key, {rev = a.rev}) end function all(a) return kv.history(a.key) end')
+    grant(root, "plain", CALL, b"past.", b"past/")
+    root.call("KV/Compact", request("KV/Compact", revision=replaced))
+    app, shown = {"prefix": "/app/"}, {"decode": "true", "show_secrets": "true"}
+    routes = [("/keys", dict(app, at=at)) for at in (written, "mark:early", when)] + [
+        ("/keys/" + key, {"at": written}), ("/history/" + key, {}), ("/revisions", dict(app, revs=replaced, **shown)),
+        ("/revisions", dict(app, after=written - 1, **shown))] + [("/diff", dict(app, preview=99) | sides) for sides in (
+            {"from": written}, {"from": written - 1, "to": written}, {"from": "mark:early"}, {"from_branch": "early"}, {"branch": "early", "from_branch": "main"})]
+    lines = [f"get {key} --at={written}", f"inspect diff --from-rev={written} --prefix=/app/ --decode --show-secrets", "log --prefix=/app/ --decode --show-secrets",
+             f"undo {replaced} --dry-run --show-secrets", "branch diff early main --prefix=/app/ --decode --show-secrets"]
+
+    def answers(user):
+        client = Rest(follower, log_in(follower, user).token)
+        return {f"{path} {query}": client.get(path, **query) for path, query in routes} | {line: command(user, *line.split()) for line in lines}
+
+    TAP.equal({way: answer for way, answer in answers("root").items() if secret not in str(answer)}, {}, "root reaches a compacted value by revision, time, mark and branch")
+    TAP.equal([way for way, answer in answers("plain").items() if secret in str(answer)], [], "an ordinary user does not")
+    plain = Scripts(follower.address, token=log_in(follower, "plain").token)
+    watch = plain.watch_stream()
+    watch.created(key.encode(), start_revision=replaced, prev_kv=True)
+    event = watch.next().events[0]
+    watch.cancel()
+    TAP.equal([event.prev_kv.value, [row["value"] for row in plain.run("past.all", {"key": key})],
+               "compacted" in failure(plain.run, "past.get", {"key": key, "rev": written})], [b"", ["{}"], True], "nor by a watch or a script")
+
+
 def trigger(prefix):
     return 'trigger {name = "t", after = "put", prefix = "%s", call = function(e) kv.put("/shop/copy", e.new.value) end}' % prefix
 
@@ -250,6 +283,6 @@ with Cluster("--election-timeout=60000", FAST, "--audit-log=audit.log", *PATIENT
     deploy = user_with("deploy", (READWRITE, b"/shop/", b"/shop0"), (CALL, b"shop.", b"shop/"),
                        (READ, b"/read-only/", b"/read-only0"), (WRITE, b"/write-only/", b"/write-only0"))
     USERS = {"monitor": monitor, "backup": backup, "deploy": deploy}
-    for test in (methods, monitoring, store_url, backups, deploying, latent_code, leases, escalation, revocation, audit, history):
+    for test in (methods, monitoring, store_url, backups, deploying, latent_code, leases, escalation, revocation, audit, history, other_ways_back):
         test()
 TAP.done()
