@@ -100,7 +100,7 @@ def snapshot(kube, client):
 
     The resourceVersion tells which key an object came from, so the plugin has no part in this.
     """
-    served = {}
+    served, revision = {}, client.status().header.revision
     for version in all_versions(kube):
         path, found = resources(kube, version)
         for resource in found:
@@ -110,6 +110,8 @@ def snapshot(kube, client):
     stored = []
     for row in client.prefix(b"/registry/").kvs:
         forms = served.get(row.mod_revision, [])
+        if not forms and row.mod_revision > revision and not row.key.startswith(NOT_COMPARED):
+            continue  # it was written after its list, as an Event may be
         if len(forms) > 1:
             forms = [each for each in forms if b"\n%c%s\x12" % (len(each["apiVersion"]), each["apiVersion"].encode()) in row.value[:80]
                      or b'"apiVersion":"%s"' % each["apiVersion"].encode() in row.value[:100]]

@@ -147,7 +147,8 @@ log_model_entry(struct log_model *m, struct chance *c)
     size_t n = 1 + (size_t)chance_below(c, 3);
     bool user = false;
 
-    if (chance_below(c, 20) == 0 && newest_revision(m) > 2) {
+    if (chance_below(c, 20) == 0 && newest_revision(m) > 2 &&
+        m->compacted[m->n - 1] < newest_revision(m)) {
         compaction(m, c);
         return;
     }
