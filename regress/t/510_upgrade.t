@@ -14,6 +14,7 @@ import glob
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -210,14 +211,14 @@ def features():
                     TAP.equal(client.values(b"k"), {"k": "abandoned"}, "its restore can be undone")
 
 
-def merged_before():
+def merged_before(name):
     with t4test.T4() as server:
-        expected = unpack(os.path.join(HERE, "..", "upgrade", "merges4.tar.xz"), server)
+        expected = unpack(os.path.join(HERE, "..", "upgrade", name + ".tar.xz"), server)
         server.options += ["--object-store=file://%s/store" % server.directory, "--history-retention=3650d"]
         with connect(server.start()) as client:
             call(client, "Merge", branch="a")
             TAP.equal({kv.key.decode(): kv.value.decode() for kv in client.range(b"a", b"z").kvs}, expected,
-                      "merges4: the next merge continues from the recorded one")
+                      name + ": the next merge continues from the recorded one")
 
 
 def outside_branch():
@@ -249,6 +250,35 @@ def forwarded_writes():
         with connect(server.start()) as client:
             TAP.equal((verified.returncode, client.range(b"n").kvs[0].value.decode()), (0, expected["n"]),
                       "forwarded7: entries with ids and results are read")
+
+
+def accounts_before():
+    with t4test.T4() as server:
+        token = unpack(os.path.join(HERE, "..", "upgrade", "accounts7.tar.xz"), server)["token"]
+        server.options.append("--object-store=file://%s/store" % server.directory)
+        with connect(server.start()) as client:
+            client.token = token
+            TAP.equal(authtest.outcome(client, "Auth/UserDelete", name="inherited"), authtest.OK, "accounts7: a token of the listed key works")
+        users = command("user", "list", "--branch=a", "--user=root:" + authtest.password_of("root"), "--endpoints=" + server.address)
+        TAP.equal(users.stdout.split(), ["own", "root"], "accounts7: the branch knows which users it has inherited")
+
+
+def probes_before():
+    with t4test.T4(["--wal-sync-upload=false"]) as server:
+        lost = unpack(os.path.join(HERE, "..", "upgrade", "probes7.tar.xz"), server)["lost"]
+        store = pathlib.Path(server.directory, "store")
+        server.options.append(f"--object-store=file://{store}")
+        pathlib.Path(server.directory, "lost").rename(store / lost)
+        repaired = command("store", "repair", server.options[-1])
+        TAP.ok("can be restored again" in repaired.stdout, "probes7: the history that was set aside returns with its object", repaired)
+
+        def asked():
+            return int(re.search(rb"asked (\d+)", (store / "probe+" / "uploads").read_bytes())[1])
+
+        before = asked()
+        put(server.start(), b"k", b"newest")
+        TAP.ok("newest" in command("inspect", "get", "k", server.options[-1]).stdout and asked() == before + 1,
+               "probes7: the next request for uploads continues the numbers", before, asked())
 
 
 def revoked_before():
@@ -542,7 +572,10 @@ def main():
     for number in range(2, FORMAT + 1):
         bucket(number)
     features()
-    merged_before()
+    merged_before("merges4")
+    merged_before("merged7")
+    accounts_before()
+    probes_before()
     outside_branch()
     revoked_before()
     deployed_before()

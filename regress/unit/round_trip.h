@@ -22,6 +22,8 @@
 
 #include "base/buffer.h"
 #include "engine_bed.h"
+#include "format/entry.h"
+#include "format/era.h"
 
 #define RUNS_AT_LEAST 300u /* so that two flags do not always agree by chance */
 
@@ -168,6 +170,52 @@ write_sentence(char *out, size_t size, size_t least)
 #define WORDS(array) write_sentence(array, sizeof(array), 1) /* never empty */
 #define TEXT() write_sentence(new_block("text", 30), 30, 1)
 
+#define SLICES(...) set_slices((struct t4_slice *[]){__VA_ARGS__, NULL})
+#define SLICE_LIST(s, list) ((s)->list = some_slices((s)->n_##list = ANY_OF(0, 3)))
+
+static void
+set_slices(struct t4_slice **slice)
+{
+    for (; *slice != NULL; slice++)
+        **slice = bytes_if(chance_below(&dice, 4) > 0);
+}
+
+static struct t4_slice *
+some_slices(size_t n)
+{
+    struct t4_slice *list = MANY(struct t4_slice, n);
+
+    while (n-- > 0)
+        SLICES(&list[n]);
+    return list;
+}
+
+static void
+fill_eras(struct era_list *l, uint32_t n, bool is_text)
+{
+    l->n = n;
+    USED(l->era, n);
+    ONLY_IF(n > 0 && !is_text, l->term);
+    ONLY_IF(n > 0 && !is_text, l->writer);
+    ONLY_IF(n > 0 && !is_text, l->epoch);
+    for (uint32_t i = 0; i < n; i++) {
+        l->era[i].cause = ANY_OF(ERA_FOUNDING, ERA_BACKUP);
+        l->era[i].after = l->era[i].after / 256 + (i > 0 ? l->era[i - 1].after : 0);
+        l->era[i].committed %= l->era[i].after;
+    }
+}
+
+static struct t4_slice
+record_key(const char *ikey)
+{
+    struct t4_slice key;
+
+    record_key_encode(&wire, slice_str(ikey), chance_next(&dice));
+    key = slice_of(memcpy(new_block("key", wire.len), wire.data, wire.len), wire.len);
+    buffer_clear(&wire);
+    return key;
+}
+
 /* --- comparing ---------------------------------------------------------------------- */
 
 static void
@@ -200,6 +248,20 @@ compare(const void *sent, const void *got)
     }
 }
 #define SAME(sent, got) compare(sent, true ? (got) : (sent))
+
+#define WIRE buffer_slice(&wire)
+#define OK(status) assert_int_equal(status, T4_OK)
+
+/* For a pair that follows the usual pattern.  `good` is what the decoder returns. */
+#define THERE_AND_BACK(name, sent, good, ...)                                            \
+    do {                                                                                 \
+        typeof(*(sent)) got = {0};                                                       \
+                                                                                         \
+        name##_encode(&wire, sent);                                                      \
+        assert_int_equal(name##_decode(WIRE, &got), good);                               \
+        SAME(sent, &got);                                                                \
+        __VA_ARGS__; /* frees `got` */                                                   \
+    } while (0)
 
 static void
 run_combinations(void **state)

@@ -23,6 +23,9 @@
   make.py T4 halted     makes halted6.tar.xz: the same for three members
   make.py T4 large      makes large7.tar.xz: a store with a segment of format 2
   make.py T4 forwarded  makes forwarded7.tar.xz: the store of a stopped cluster, with entries of format 3
+  make.py T4 accounts   makes accounts7.tar.xz: a re-seeded store with a signing key, and a branch with inherited users
+  make.py T4 merged     makes merged7.tar.xz: a store with an undone merge, and one that wrote no revision
+  make.py T4 probes     makes probes7.tar.xz: a store with history that is set aside, and an answered request for uploads
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -44,6 +47,7 @@ import struct
 import sys
 import tarfile
 import time
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -54,13 +58,14 @@ import outagetest  # noqa: E402
 import pasttest  # noqa: E402
 import resttest  # noqa: E402
 import t4test  # noqa: E402
-from branchtest import Family, ask, begin, end, must, start  # noqa: E402
+from branchtest import Family, ask, begin, checkpoint, end, must, start  # noqa: E402
 from calltest import PATIENT, Scripts, failure  # noqa: E402
 from clustertest import Cluster  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
 from fleettest import Fleet  # noqa: E402
 from largetest import LARGE, fill  # noqa: E402
 from outsidetest import Prefixes  # noqa: E402
+from reseedtest import await_loading, directories, reseed, wipe  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import JWT, SEAL_KEY, SEALED, everything, write_jwt_key  # noqa: E402
 
@@ -349,12 +354,63 @@ def make_quotas(name):
         pack(name, {"store": family.store.path}, expected)
 
 
+def century_ahead(store):
+    """The environment of a server whose receipts and tokens must not expire."""
+    clock = Path(store.folder, "clock")
+    clock.write_bytes(struct.pack("qq", 0, 100 * 365 * 86400))
+    return {"LD_PRELOAD": t4test.BUILD_DIR + "/regress/preload/late_clock.so", "LATE_CLOCK_FILE": str(clock)}
+
+
+def make_accounts(name):
+    with DirStore() as store, t4test.T4([NAME, authtest.FAST, "--object-store=" + store.plain_url], century_ahead(store)) as server:
+        root = authtest.enable(server.start())
+        authtest.add_user(root, "inherited")
+        on_branch = "--branch=a", "--user=root:" + authtest.password_of("root")
+        must(ask(server, "branch", "fork", "a", on_branch[1]))
+        must(ask(server, "user", "add", "own:" + authtest.password_of("own"), *on_branch))
+        await_loading([server])
+        server.stop()
+        wipe(store.path)
+        reseed(*directories([server]), "--to=" + store.plain_url)
+        token = authtest.log_in(server.start(), "root").token
+        server.stop()
+        pack(name, {"store": store.path}, {"token": token})
+
+
+def make_merged(name):
+    with Family() as family:
+        root = family.start("main")
+        must(ask(root, "branch", "fork", "a"))
+        branch = family.start("a")
+        for server in root, branch:
+            server.client.put(b"same", b"1")
+        must(ask(root, "branch", "merge", "a", "--into=main"))
+        root.client.delete(b"same")
+        branch.client.put(b"undone", b"1")
+        must(ask(root, "branch", "merge", "a", "--into=main"))
+        must(ask(root, "undo", str(root.client.status().header.revision)))
+        branch.stop()
+        root.stop()
+        pack(name, {"store": family.store.path}, {"undone": "1"})
+
+
+def make_probes(name):
+    with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url, "--checkpoint-interval=100ms", "--wal-sync-upload=false"]) as server:
+        start(server)
+        for _ in range(3):
+            checkpoint(server)
+        server.client.put(b"k", b"1")
+        must(end(begin("inspect", "get", "k", "--object-store=" + store.plain_url)))
+        server.stop()
+        lost = sorted(Path(store.path, "wal+").iterdir())[2]
+        away = lost.rename(Path(store.folder, "lost"))
+        assert "is set aside" in must(end(begin("store", "repair", "--object-store=" + store.plain_url)))
+        pack(name, {"store": store.path, "lost": str(away)}, {"lost": str(lost.relative_to(store.path))})
+
+
 def make_receipts(name):
-    """The server's clock is a century ahead, so that the receipts do not expire."""
-    with DirStore() as store, open(os.path.join(store.folder, "clock"), "wb", buffering=0) as clock:
-        clock.write(struct.pack("q", -100 * 365 * 86400))
-        with t4test.T4([authtest.FAST, "--object-store=" + store.plain_url, "--idempotency-max-bytes=4KiB", *PATIENT], {
-                "LD_PRELOAD": t4test.BUILD_DIR + "/regress/preload/late_clock.so", "LATE_CLOCK_FILE": clock.name}) as server:
+    with DirStore() as store:
+        with t4test.T4([authtest.FAST, "--object-store=" + store.plain_url, "--idempotency-max-bytes=4KiB", *PATIENT], century_ahead(store)) as server:
             root = Scripts(server.start().address, token=authtest.enable(server).token)
             root.load("m", "function f() return 1 end")
             for user in ("ann", "bob"):
@@ -446,7 +502,7 @@ def main():
               "counts4": lambda name: make(name, fill=write_counted),
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
-              "forwarded7": make_forwarded,
+              "forwarded7": make_forwarded, "accounts7": make_accounts, "merged7": make_merged, "probes7": make_probes,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():

@@ -50,8 +50,8 @@ static const struct text_line name_lines[] = {
     NAME_LINE("restore-previous", NUMBER, restore.previous),
 };
 
-static void
-encode(struct buffer *out, const struct aside *a)
+void
+aside_encode(struct buffer *out, const struct aside *a)
 {
     text_begin(out, KIND, 1);
     TEXT_LINES(out, head_lines, a);
@@ -64,8 +64,8 @@ encode(struct buffer *out, const struct aside *a)
     text_end(out);
 }
 
-static bool
-decode(struct t4_slice text, struct aside *a)
+bool
+aside_decode(struct t4_slice text, struct aside *a)
 {
     struct text_reader r;
     unsigned format;
@@ -111,7 +111,7 @@ aside_read(struct collector *g, const struct manifest_object *m, struct error *e
 
     if (status == T4_OK) {
         a = mem_zalloc(sizeof *a);
-        if (!decode(buffer_slice(&text), a) || !is_valid(a, m)) {
+        if (!aside_decode(buffer_slice(&text), a) || !is_valid(a, m)) {
             mem_free(a);
             a = nullptr;
         }
@@ -131,7 +131,7 @@ store(struct objectlog *log, const struct aside *a, struct error *error)
     struct buffer text = {0};
     t4_status status;
 
-    encode(&text, a);
+    aside_encode(&text, a);
     CHECK(text.len <= OBJECT_TEXT_MAX);
     status = objectlog_replace(log, ASIDE_KEY, buffer_slice(&text), error);
     buffer_free(&text);

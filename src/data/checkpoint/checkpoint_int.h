@@ -624,6 +624,8 @@ void publish_retirement_of_damaged(struct checkpointer *c);
 /* aside.c.  Sets g->aside.  `m` must have been read before. */
 t4_status aside_read(struct collector *g, const struct manifest_object *m,
                      struct error *error);
+void aside_encode(struct buffer *out, const struct aside *a);
+bool aside_decode(struct t4_slice text, struct aside *a);
 /* True if it has some that `m` lacks. */
 bool aside_has_checkpoints(const struct aside *a, const struct manifest_object *m);
 bool aside_has_history(const struct aside *a, const struct manifest_object *m);
