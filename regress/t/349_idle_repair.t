@@ -63,8 +63,9 @@ def survives(cluster, server, *options):
     assert contents(single(cluster, *options).start()) == expected
 
 
-def archived(cluster):
+def archived(cluster, first=lambda _: None):
     server = single(cluster, *SCRUB, OFTEN).start()
+    first(server)
     for i in range(70):
         durable_put(server, b"%d" % i).result()
     wait_for("the removal of segments", lambda: len(objects(cluster.store.path, "wal")) < 10)
@@ -86,10 +87,7 @@ def archive(cluster):
 
 def damaged_archive(cluster):
     """t4 verify --deep accepts a damaged archive that was set aside, also above an older checkpoint"""
-    server = single(cluster, *SCRUB, OFTEN).start()
-    checkpoint(server)
-    server.stop()
-    server = archived(cluster)
+    server = archived(cluster, checkpoint)
     server.stop()
     for path in objects(cluster.store.path, "log"):
         flip(path)
