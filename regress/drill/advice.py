@@ -137,7 +137,7 @@ class Operator:
         self.world.may_lack_users |= any(copy.get("relation") == "foreign" for copy in plan["copies"])  # a new database may be kept (I16)
         revisions = {"": kept.get("revision")} | {d["name"]: d.get("revision") for d in kept["databases"]}
         for name, book in self.ledger.books.items():
-            may_recur = self.ledger.revisions_may_recur or book.revisions_may_recur or book.forgotten
+            may_recur = self.ledger.revisions_may_recur or book.revisions_may_recur or book.has_recurred
             state = book.writes[book.meaning[revisions[name]]].state if revisions.get(name) in book.meaning else ()
             self.ledger.excuse("the choice", lambda write: may_recur or write.key not in state, name)
 

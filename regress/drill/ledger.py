@@ -44,6 +44,7 @@ class Book:
         self.meaning = {}
         self.revisions_may_recur = False  # in this one alone
         self.forgotten = set()  # no copy remembers these, so their revisions may recur
+        self.has_recurred = False  # one of them has, so a revision no longer names a state
         self.cluster_id = None  # of its last acknowledgement
         self.has_leader = True  # a server accepted a write at the last check
 
@@ -126,6 +127,7 @@ class Ledger:
             if not (self.revisions_may_recur or book.revisions_may_recur or former in book.forgotten):
                 raise Violation("3: " + both)
             self.world.say("  excused: " + both)
+            book.has_recurred = True
         if machine.store not in self.doomed:
             if book.promised - state:
                 raise Violation(f"2: {machine.name} accepts writes to '{database}' without {sorted(book.promised - state)}")

@@ -7,6 +7,7 @@ Each preview must change nothing, refuse what the real run refuses, and count wh
 SPDX-License-Identifier: Apache-2.0
 """
 
+import fcntl
 import os
 import pathlib
 import re
@@ -21,6 +22,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import storetest
 import t4test
 from branchtest import fill, must, start
+from clustertest import wait_for
 from commandlines import all_commands
 from fleettest import Fleet
 from resttest import Rest
@@ -131,8 +133,9 @@ def live_routes(server):
 
 def garbage(store, server):
     """Only the route collects it, because nobody leads that branch."""
+    others = set(pathlib.Path(store.path).glob("branches+/*/run+/*"))
     must(t4("branch fork idle --endpoints=" + server.address))
-    run, = pathlib.Path(store.path).glob("branches+/*/run+/*")
+    run, = set(pathlib.Path(store.path).glob("branches+/*/run+/*")) - others
     run.with_name("%064d-%s-%020d" % (0, run.name.split("-")[1], 1)).write_bytes(run.read_bytes())
     route("POST /gc", server, files(run.parent.parent), [("/gc", {}, {"branch": "none"})], ("/gc", {}, {"branch": "idle"}), "objects", "bytes")
     must(t4("branch unfork idle --endpoints=" + server.address))
@@ -142,11 +145,22 @@ def stored_commands(store, server):
     at, state = "--object-store=" + store.plain_url, files(store.path)
     must(t4(f"export --endpoints={server.address} all.ndjson"))
     server.stop()
-    counts = r"retir\w+ the checkpoint at index (\d+)"
+    counts = r"retir\w+ the checkpoint at index (\d+)|branch (\S+ with [1-9]\d*)|delet\w+ ((?:run|sst|checkpoint)/\S+)"
+    must(t4(f"branch fork old/child --expires=1ms {at}"))
+    must(t4(f"branch set old --expires=1ms {at}"))
+    wait_for("their age", lambda: t4(f"gc --dry-run {at}")[1].count("expired branch") == 2)
     command("gc", "", state, ["--retire --object-store=file://" + os.getcwd() + "/empty"], f"--retire --history-retention=0 {at}", counts)
     os.remove(store.path + "/manifest+/latest")
     command("store repair", "", state, ["--object-store=file://" + os.getcwd() + "/empty"], at, r"(?:needed|made): (\d+)")
-    os.mkdir("targets")
+    os.makedirs("targets/busy")
+    os.mkdir("targets/unwritable")
+    unwritable = f"fault+file://{os.getcwd()}/targets/unwritable --plugin-option=fault.control={store.control_path}"
+    for line in f"import all.ndjson --object-store={unwritable}", f"restore --from={store.plain_url} --into={unwritable}":
+        TAP.equal([t4(line + more)[0] for more in (" --dry-run", "")], [1, 1], line.split()[0] + ": both refuse a target that takes no writes")
+    with open("targets/busy/lock", "w", encoding="ascii") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        TAP.ok(all("another server uses" in t4("import all.ndjson --data-dir=targets/busy" + more)[1] for more in (" --dry-run", "")),
+               "import: both refuse a directory that is in use")
     command("import", "all.ndjson", files("targets", store.path), [at, "--data-dir=" + server.data_dir, "--object-store=file:///none/below"],
             f"--object-store=file://{os.getcwd()}/targets/imported", r"versions +(\d+)")
     command("restore", "--from=" + store.plain_url, files("targets"), [f"--into=file://{os.getcwd()}/targets/imported", "--into=file:///none/below"],
@@ -202,6 +216,7 @@ with tempfile.TemporaryDirectory() as home, storetest.DirStore() as STORE, \
     live_routes(SERVER)
     must(t4("branch unfork work --endpoints=" + SERVER.address))
     command("forget", "--endpoints=" + SERVER.address, served(SERVER), ["--before=999"], "--before=now", r"(?i)checkpoints.*?(\d+)", preview="", real="--yes")
+    must(t4("branch fork old --endpoints=" + SERVER.address))  # it keeps files that main gives up
     for _ in range(4):
         fill(SERVER)
         Rest(SERVER).post("/checkpoints")

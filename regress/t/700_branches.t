@@ -222,7 +222,7 @@ def expiry():
         must(family.run("gc", fault=["fault.skew_ms=-3600000"]))
         TAP.equal(len(family.branches()), 5, "one clock alone expires nothing")
         TAP.equal((re.findall(r"expired branch (\S+)", must(family.run("gc", "--dry-run"))), len(family.branches())),
-                  (["old", "used", "young/old"], 5), "a dry run names the expired branches, and keeps them")
+                  (["old", "young/old"], 5), "a dry run names the idle, expired branches, and keeps them")
         must(family.run("gc"))
         TAP.equal(list(family.branches()), ["main", "used", "young"], "t4 gc removes idle, expired branches")
         used.stop()

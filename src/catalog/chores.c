@@ -224,8 +224,6 @@ expire(struct expiry *e, const char *ages_key, bool is_complete)
         struct record *r = &d->record;
         struct work w = {.catalog = c};
 
-        if (r->state != RECORD_DROPPED && e->n_ages > AGES_MAX)
-            is_old = true; /* or records without an age would pile up */
         if (is_old && r->state == RECORD_DROPPED)
             purge_begin(c, r);
         else if (is_old && !c->is_stopping && keys_replace(&w, r, NULL, 0) != T4_OK &&

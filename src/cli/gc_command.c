@@ -61,15 +61,18 @@ print_checkpoint(void *arg, const struct checkpoint_name *c)
     printf(" (%s)\n", when_format(c->time_ms, time));
 }
 
-/* Whether it is still needed shows only in the attempt, so this may name too many. */
 static void
-print_if_expired(void *now_ms, const struct branch_info *b)
+print_branch(void *arg, const char *name, uint64_t objects, uint64_t bytes)
 {
-    if (b->expires_ms != 0 && b->expires_ms <= *(const uint64_t *)now_ms &&
-        !PRINT_FACTS(TEXT_FACT("expired_branch", b->name)))
-        printf("would remove the expired branch %s with its data, unless it is still in "
-               "use\n",
-               b->name);
+    const bool *dry_run = arg;
+
+    progress_hold(true);
+    if (!PRINT_FACTS(TEXT_FACT("expired_branch", name), NUMBER_FACT("objects", objects),
+                     NUMBER_FACT("bytes", bytes)))
+        printf("%s the expired branch %s with %" PRIu64 " objects, %s\n",
+               *dry_run ? "would remove" : "removed", name, objects,
+               size_or_number(bytes, " bytes").text);
+    progress_hold(false);
 }
 
 static void
@@ -103,10 +106,16 @@ collect(const struct invocation *v, const struct run_options *o,
 {
     const struct gc_flags *f = v->flags;
     bool dry_run = f->dry_run;
+    struct registry leaving = {};
+    struct branch_expiry expiry = {.deep = true,
+                                   .leaving = dry_run ? &leaving : NULL,
+                                   .removed = print_branch,
+                                   .arg = &dry_run};
     struct gc_options gc = {.env = env_posix(),
                             .store = store,
                             .timeout_ns = o->set.lead.timeout_ns,
                             .dry_run = dry_run,
+                            .leaving = expiry.leaving,
                             .retires = f->retire,
                             .retention_ns = o->set.checkpoint.retention_ns,
                             .arg = &dry_run,
@@ -126,17 +135,14 @@ collect(const struct invocation *v, const struct run_options *o,
         NULL);
     progress_show("looking for unneeded objects");
     status = f->drop_holds && !dry_run ? branch_drop_holds(&branches, &error) : T4_OK;
-    if (status == T4_OK && !dry_run) /* a damaged branch must not stop the collection */
-        expired = branch_expire(&branches, true, &expiry_error);
+    if (status == T4_OK) /* a damaged branch must not stop the collection */
+        expired = branch_expire(&branches, &expiry, &expiry_error);
     if (status == T4_OK)
         status = checkpoint_gc(&gc, &result, &error);
     progress_end();
+    registry_free(&leaving);
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
-    if (dry_run && (result.paused == GC_RUNS || result.paused == GC_HELD))
-        expired = branch_list(&branches, print_if_expired,
-                              &(uint64_t){gc.env->wall_ns(gc.env->state) / MILLISECOND},
-                              &expiry_error);
     print_result(&result, dry_run);
     if (!dry_run && result.objects > 0) {
         struct target t = target_of_store(v, store, NULL);

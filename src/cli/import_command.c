@@ -91,7 +91,8 @@ hold_directory(struct import *m, bool dry_run, struct error *error)
     t4_status status =
         data_dir_is_unused(dir) ? owner_check(dir, error) : not_empty(dir, error);
 
-    if (dry_run) /* the lock is a new file */
+    /* The lock would be a new file, so nobody holds it. */
+    if (dry_run && access(job_join(&m->job, dir, "/lock"), F_OK) != 0)
         return status;
     if (status == T4_OK)
         status = node_directory_hold(env_posix(), dir, &m->directory, error);

@@ -913,7 +913,7 @@ expire(struct branches *b, const char *name, struct error *error)
         status = branch_open(&o, parent, &above, error);
     if (above != NULL) {
         o.store = above;
-        status = branch_expire(&o, false, error);
+        status = branch_expire(&o, &(struct branch_expiry){}, error);
         object_close(above);
         o.store = family.store;
         if (strcmp(parent, BRANCH_MAIN) != 0) /* it may have expired first */

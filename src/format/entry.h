@@ -39,10 +39,10 @@
 #define MUTATION_RECREATES 4u
 /* This bit needs DATA_FORMAT_TRIGGER_MARKS, and is never alone.  Its meaning depends on the other. */
 #define MUTATION_MARKED 8u
-#define MUTATION_BY_TRIGGER                                                              \
-    MUTATION_MARKED /* with CREATES: only triggers wrote the key */
-#define MUTATION_KEEPS_DELETION                                                          \
-    MUTATION_MARKED /* with RECREATES: its version says so too */
+/* With CREATES: only triggers wrote the key. */
+#define MUTATION_BY_TRIGGER MUTATION_MARKED
+/* With RECREATES: its version gets VERSION_RECREATES. */
+#define MUTATION_KEEPS_DELETION MUTATION_MARKED
 
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The

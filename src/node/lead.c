@@ -334,7 +334,8 @@ on_tend_branches(void *arg, bool daily)
     struct branch_options branches = {
         .env = o->env, .store = o->store, .timeout_ns = o->lead.timeout_ns};
     struct error error = {0};
-    t4_status status = branch_expire(&branches, daily, &error);
+    t4_status status =
+        branch_expire(&branches, &(struct branch_expiry){.deep = daily}, &error);
 
     if (status != T4_OK && status != T4_E_CANCELLED)
         LOG_WARN("cannot remove expired branches", "reason", error.message, NULL);

@@ -191,6 +191,18 @@ t4_status branch_promote(const struct branch_options *o,
  * Removes the expired children of o->store, and finishes interrupted removals.  With
  * `deep`, it does so for all descendants.
  */
-t4_status branch_expire(const struct branch_options *o, bool deep, struct error *error);
+struct branch_expiry {
+    bool deep;
+    /*
+     * For a dry run, or NULL.  It then removes nothing, and gets the lines that would leave their
+     * registries.  Free it with registry_free().
+     */
+    struct registry *leaving;
+    /* May be NULL.  A branch that has children keeps its folder, so it counts no objects. */
+    void (*removed)(void *arg, const char *name, uint64_t objects, uint64_t bytes);
+    void *arg;
+};
+t4_status branch_expire(const struct branch_options *o,
+                        const struct branch_expiry *expiry, struct error *error);
 
 #endif

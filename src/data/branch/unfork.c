@@ -115,21 +115,29 @@ drop_holds(void *among, struct registry *r, struct error *error)
 
 /*
  * Reads the registry, copies its expired lines to *expired, and removes the holds among
- * them.  `expired` NULL: removes all holds.
+ * them, or only adds them to `leaving`.  `expired` NULL: removes all holds.
  */
 static t4_status
-read_without_holds(struct database *d, struct registry *expired,
+read_without_holds(struct database *d, struct registry *expired, struct registry *leaving,
                    const struct registry **r, struct error *error)
 {
     t4_status status = objectlog_read_registry(d->log, r, error);
 
-    if (status == T4_OK && expired != NULL)
+    if (status != T4_OK)
+        return status;
+    if (expired != NULL)
         status = database_find_expired(d, *r, expired, error);
+    if (status == T4_E_DENIED && leaving != NULL) /* it could only not store the ages */
+        status = T4_OK;
     if (status != T4_OK || count_holds(*r, expired) == 0)
         return status;
     status = database_check_role(d, USE_DROP_HOLDS, error);
-    return status == T4_OK ? objectlog_edit_registry(d->log, drop_holds, expired, error)
-                           : status;
+    if (status == T4_OK && leaving == NULL)
+        return objectlog_edit_registry(d->log, drop_holds, expired, error);
+    for (size_t i = 0; status == T4_OK && i < (*r)->n; i++)
+        if (is_hold(&(*r)->line[i], expired) && !is_hold(&(*r)->line[i], leaving))
+            registry_add(leaving, &(*r)->line[i]);
+    return status;
 }
 
 t4_status
@@ -140,7 +148,7 @@ branch_drop_holds(const struct branch_options *o, struct error *error)
     t4_status status = database_self(o, &d, error);
 
     if (status == T4_OK)
-        status = read_without_holds(&d, NULL, &r, error);
+        status = read_without_holds(&d, NULL, NULL, &r, error);
     database_close(&d);
     return status;
 }
@@ -181,7 +189,7 @@ finish(struct database *parent, struct database *d, struct error *error)
     const struct registry *r;
     char names[BRANCH_WORD_BYTES];
     /* A fork that began before the mark either loses its hold here, or is a child. */
-    t4_status status = read_without_holds(d, NULL, &r, error);
+    t4_status status = read_without_holds(d, NULL, NULL, &r, error);
 
     if (status == T4_OK && r->counter == 0) /* it may have children (I8) */
         return branch_registry_lost(d, error);
@@ -205,13 +213,14 @@ finish(struct database *parent, struct database *d, struct error *error)
 
 static t4_status
 check_unneeded(struct database *d, const struct branch_line *line,
-               const struct branch_unfork *u, struct error *error)
+               const struct branch_unfork *u, struct registry *leaving,
+               struct error *error)
 {
     enum move_state mark = objectlog_lock(d->log)->move;
     const struct registry *r;
     char names[300];
     struct registry expired = {0};
-    t4_status status = read_without_holds(d, &expired, &r, error);
+    t4_status status = read_without_holds(d, &expired, leaving, &r, error);
     size_t children = registry_names(r, names, sizeof names);
 
     registry_free(&expired);
@@ -250,7 +259,7 @@ check_unneeded(struct database *d, const struct branch_line *line,
         error_set(error, T4_E_PRECONDITION, "%s has replaced its parent", d->name);
         return error_hint(error, "add --force to delete it anyway");
     }
-    if (count_holds(r, NULL) > 0) {
+    if (count_holds(r, NULL) > (leaving != NULL ? count_holds(r, leaving) : 0)) {
         error_set(error, T4_E_PRECONDITION, "another command is reading %s", d->name);
         return error_hint(error, "wait for it; if it was killed, add --force");
     }
@@ -292,7 +301,7 @@ mark_removed(struct database *parent, struct branch_line *line, struct database 
              const struct branch_unfork *u, struct error *error)
 {
     const struct branch_line seen = *line;
-    t4_status status = check_unneeded(d, line, u, error);
+    t4_status status = check_unneeded(d, line, u, NULL, error);
 
     if (status != T4_OK)
         return status;
@@ -303,7 +312,7 @@ mark_removed(struct database *parent, struct branch_line *line, struct database 
         return error->status;
     status = read_child(parent, line, d, error);
     if (status == T4_OK && objectlog_lock(d->log)->move != MOVE_REMOVED) {
-        status = check_unneeded(d, line, u, error);
+        status = check_unneeded(d, line, u, NULL, error);
         if (status == T4_OK)
             status = commit_removal(parent, &seen, d, u, error);
     }
@@ -358,7 +367,7 @@ remove_damaged(struct database *parent, struct database *d, struct error *error)
     struct gc_options gc = gc_of(d);
     const struct registry *r;
     char names[300];
-    t4_status status = read_without_holds(d, NULL, &r, error);
+    t4_status status = read_without_holds(d, NULL, NULL, &r, error);
 
     if (status == T4_OK && registry_names(r, names, sizeof names) > 0) {
         error_set(error, T4_E_PRECONDITION, "%s is damaged, and has branches: %s",
@@ -479,13 +488,65 @@ age_of_claim(struct database *d)
     return age.ms;
 }
 
+struct folder_size {
+    uint64_t objects, bytes;
+};
+
+static t4_status
+add_object(void *folder_size, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct folder_size *size = folder_size;
+
+    if (!slice_has_prefix(key, slice_str(PROBE_PREFIX))) { /* a look may write these */
+        size->objects++;
+        size->bytes += info->length;
+    }
+    return T4_OK;
+}
+
+static bool
+keeps_children(const struct registry *own, const struct registry *leaving)
+{
+    for (const struct branch_line *line = own->line; line < own->line + own->n; line++)
+        if (line->name[0] != '\0' &&
+            (leaving == NULL || registry_find(leaving, line->id) == NULL))
+            return true;
+    return false;
+}
+
+/* `own` is the branch's registry. */
+static t4_status
+remove_expired(struct database *parent, struct branch_line *line, struct database *d,
+               const struct registry *own, const struct branch_unfork *u,
+               const struct branch_expiry *x, struct error *error)
+{
+    bool keeps_folder = keeps_children(own, x->leaving);
+    struct folder_size size = {};
+    t4_status status = x->removed == NULL || keeps_folder
+                           ? T4_OK
+                           : objectlog_walk(d->log, "", NULL, add_object, &size, error);
+
+    if (status == T4_OK)
+        status = x->leaving != NULL ? check_unneeded(d, line, u, x->leaving, error)
+                                    : remove_database(parent, line, d, u, error);
+    if (status != T4_OK)
+        return status;
+    if (x->leaving == NULL)
+        LOG_INFO("removed an expired branch", "branch", d->name, NULL);
+    else if (!keeps_folder)
+        registry_add(x->leaving, line);
+    if (x->removed != NULL)
+        x->removed(x->arg, d->name, size.objects, size.bytes);
+    return T4_OK;
+}
+
 /*
  * The store's clock must say too that the time has come.  A server that was
  * killed never releases its lock, so we claim the lock, and a later round sees the silence.
  */
 static t4_status
 expire(struct database *parent, struct branch_line *line, struct database *d,
-       struct error *error)
+       const struct branch_expiry *x, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(d->log);
     struct t4_object_info info;
@@ -498,7 +559,8 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
     if (status != T4_OK || (info.date_ms > 0 && (uint64_t)info.date_ms < line->until_ms))
         return status;
     if (lock->is_watched && lock->move == MOVE_NONE && lock->claimant == 0 &&
-        !lock_is_hosted(lock) && (status = objectlog_claim(d->log, error)) != T4_OK)
+        !lock_is_hosted(lock) && x->leaving == NULL &&
+        (status = objectlog_claim(d->log, error)) != T4_OK)
         return status;
     u.force = lock->is_watched && lock->claimant != 0 &&
               age_of_claim(d) > SILENT_MS + 2 * lock->lease_ms;
@@ -509,15 +571,13 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
         LOG_WARN("keeping an expired branch, because it has branches, and was re-seeded "
                  "or forked by an older release",
                  "branch", d->name, "branches", names, "hint", "unfork them", NULL);
-    status = remove_database(parent, line, d, &u, error);
-    if (status == T4_OK)
-        LOG_INFO("removed an expired branch", "branch", d->name, NULL);
-    return status;
+    return remove_expired(parent, line, d, own, &u, x, error);
 }
 
 static t4_status
 tend_child(struct database *parent, struct branch_line *line, struct database *d,
-           const struct registry *expired, struct error *error)
+           const struct registry *expired, const struct branch_expiry *x,
+           struct error *error)
 {
     t4_status status = line_has_expired(line, expired)
                            ? read_child(parent, line, d, error)
@@ -526,24 +586,24 @@ tend_child(struct database *parent, struct branch_line *line, struct database *d
     if (status != T4_OK)
         return status;
     if (objectlog_lock(d->log)->move == MOVE_REMOVED)
-        return finish(parent, d, error);
+        return x->leaving != NULL ? T4_OK : finish(parent, d, error);
     if (!line_has_expired(line, expired))
         return T4_OK;
-    status = expire(parent, line, d, error);
+    status = expire(parent, line, d, x, error);
     return status == T4_E_PRECONDITION ? T4_OK : status; /* it is still needed */
 }
 
 /* One damaged branch must not keep the others alive, so we go on after its error. */
 static t4_status
-tend(struct database *d, bool deep, struct error *error)
+tend(struct database *d, const struct branch_expiry *x, struct error *error)
 {
     struct registry due = {0}, expired = {0};
     const struct registry *r;
-    t4_status status = read_without_holds(d, &expired, &r, error);
+    t4_status status = read_without_holds(d, &expired, x->leaving, &r, error);
 
     for (size_t i = 0; status == T4_OK && i < r->n; i++)
         if (r->line[i].name[0] != '\0' &&
-            (deep || line_has_expired(&r->line[i], &expired)))
+            (x->deep || line_has_expired(&r->line[i], &expired)))
             registry_add(&due, &r->line[i]);
     for (size_t i = 0; i < due.n; i++) {
         struct error why = {0};
@@ -551,9 +611,9 @@ tend(struct database *d, bool deep, struct error *error)
         t4_status result;
 
         database_child(d, &due.line[i], &child);
-        result = tend(&child, deep, &why); /* its children may expire with it */
+        result = tend(&child, x, &why); /* its children may expire with it */
         if (result == T4_OK)
-            result = tend_child(d, &due.line[i], &child, &expired, &why);
+            result = tend_child(d, &due.line[i], &child, &expired, x, &why);
         database_close(&child);
         if (result == T4_OK)
             continue;
@@ -568,13 +628,14 @@ tend(struct database *d, bool deep, struct error *error)
 }
 
 t4_status
-branch_expire(const struct branch_options *o, bool deep, struct error *error)
+branch_expire(const struct branch_options *o, const struct branch_expiry *expiry,
+              struct error *error)
 {
     struct database d;
     t4_status status = database_self(o, &d, error);
 
     if (status == T4_OK)
-        status = tend(&d, deep, error);
+        status = tend(&d, expiry, error);
     database_close(&d);
     return status;
 }

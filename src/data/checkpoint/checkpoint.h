@@ -279,6 +279,8 @@ struct gc_options {
     struct object_store *store;
     uint64_t timeout_ns;
     bool dry_run;
+    const struct registry
+        *leaving; /* a dry run takes these branches and holds for removed */
     bool retires; /* the history that is older than retention_ns */
     /* With dry_run, shows which checkpoints this would retire. */
     uint64_t retention_ns;

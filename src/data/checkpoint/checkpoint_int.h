@@ -296,6 +296,7 @@ struct collector {
     struct objectlog *log;
     uint64_t term; /* only act on a manifest of this term */
     bool dry_run;
+    const struct registry *leaving; /* see gc_options */
     void *arg;
     /* May be NULL. */
     void (*removing)(void *arg, const char *key, uint64_t bytes);
@@ -332,6 +333,12 @@ struct collector {
 
     struct gc_result result; /* totals so far */
 };
+
+static inline bool
+collector_heeds(const struct collector *g, const struct branch_line *line)
+{
+    return g->leaving == NULL || registry_find(g->leaving, line->id) == NULL;
+}
 
 void collector_free(struct collector *g);
 /* After a round by this manifest.  False: it was paused, or a full store refused a fence. */

@@ -59,8 +59,8 @@ put_mark(struct store_claim *c, const struct restoring_object *reservation,
     uint64_t ids[3] = {0};
     t4_status status;
 
-    if (c->only_looks)
-        return T4_OK;
+    if (c->only_looks) /* its scratch objects show the right to write */
+        return object_probe(c->options.store, slice_str(PROBE_PREFIX), error);
     while (ids[0] == 0 || ids[1] == 0 || ids[2] == 0)
         env->random(env->state, ids, sizeof ids);
     m->cluster_id = ids[0];

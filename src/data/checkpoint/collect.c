@@ -281,7 +281,7 @@ find_needed(struct collector *g, const struct manifest_object *m,
     for (size_t i = 0; status == T4_OK && i < registry->n; i++) {
         const struct checkpoint_name *pin = &registry->line[i].checkpoint;
 
-        if (pin->index != 0)
+        if (pin->index != 0 && collector_heeds(g, &registry->line[i]))
             status = need_pin(g, pin, error);
         if (status == T4_E_CORRUPT && g->passes_lost_pins) {
             if (pin->index > g->lost_pin_index)
@@ -818,7 +818,10 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                                         .address = "",
                                         .timeout_ns = o->timeout_ns,
                                         .use = USE_MAINTAIN};
-    struct collector g = {.dry_run = o->dry_run, .arg = o->arg, .removing = o->removing};
+    struct collector g = {.dry_run = o->dry_run,
+                          .leaving = o->leaving,
+                          .arg = o->arg,
+                          .removing = o->removing};
     struct manifest_object planned;
     enum objectlog_found found;
     t4_status status = objectlog_open(&options, &g.log, &found, error);

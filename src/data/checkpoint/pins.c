@@ -147,7 +147,8 @@ pins_read(struct collector *g, bool thorough, const struct registry **out,
         status = sweep_folders(g, &lost, error);
     g->registry_is_trusted = status == T4_OK && !lost;
     for (size_t i = 0; i < (*out)->n; i++)
-        if ((*out)->line[i].state == BRANCH_MAKING)
+        if ((*out)->line[i].state == BRANCH_MAKING &&
+            collector_heeds(g, &(*out)->line[i]))
             g->result.paused = GC_HELD;
     if (lost)
         g->result.paused = GC_REGISTRY_LOST;
