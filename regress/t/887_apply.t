@@ -30,6 +30,7 @@ trigger{name = "count", after = "put", prefix = "t/item/", call = function(ev)
 end}
 trigger{name = "check", before = "put", prefix = "secret/", call = function(ev)
   if ev.new.value == "bad" then fail("INVALID_ARGUMENT", "not this value") end
+  if ev.new.value == "bug" then error("oops") end
 end}
 return {}
 """
@@ -199,7 +200,14 @@ def rights(main):
     if not HAS_LUA:
         return
     root.call("Script/Load", authtest.request("Script/Load", sources=[RULES]))
-    outcome(main, "item/1: x\nitem/2: y\ncount: 2\n", "t/", ann)
+    dry, real = (apply(main, "item/1: bad\nitem/2: bad\n", "t/", ann, *flags) for flags in (["--dry-run"], []))
+    TAP.ok(dry == real and real[0] == 1 and "not this value" in real[1] and "secret/" not in real[1],
+           "a user's dry run gets a trigger's refusal as the real one does", dry, real)
+    api = Rest(main).log_in("ann", authtest.password_of("ann"))
+    dry, real = (api.post("/keys:apply", {"item/1": "bug"}, prefix="t/", **flag) for flag in ({"dry_run": 1}, {}))
+    TAP.equal((dry.status, dry["detail"]), (500, real["detail"]), "and a trigger's bug")
+    dry, real = (outcome(main, "item/1: x\nitem/2: y\ncount: 2\n", "t/", ann, *flags) for flags in (["--dry-run"], []))
+    TAP.equal([[x["key"] for x in r["changes"]] for r in (dry, real)], [["t/count", "t/item/1", "t/item/2"]] * 2, "both list only the keys that the user may read")
     TAP.equal((under(root, b"t/")[b"count"], under(root, b"secret/")), (b"2", {b"last": b"y"}), "triggers run, and their counter does not count twice")
 
 

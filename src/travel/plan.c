@@ -666,6 +666,16 @@ describe_caller(struct node_request *r, struct evaluation *e, struct t4_caller *
 /* Triggers have their own rights, so they never ask about keys or leases. */
 static const struct node_guard guard = {.describe = describe_caller};
 
+static enum etcd_error
+deny(struct node_request *, uint32_t, struct t4_slice, struct t4_slice)
+{
+    return ETCD_PERMISSION_DENIED;
+}
+
+/* A dry run then words a refusal as a real write does.  stored.c filters the triggers' writes. */
+static const struct node_guard concealing_guard = {.describe = describe_caller,
+                                                   .keys = deny};
+
 struct node_request
 plan_request(const struct plan *p)
 {
@@ -750,6 +760,7 @@ admit(struct node_request *r, struct evaluation *e)
     struct target t = {.evaluation = e};
     int64_t revision, compacted;
     t4_status status = T4_OK;
+    bool must_conceal;
 
     if (refusal == ETCD_OK)
         refusal = node_evaluated_read(e, &t.reader, &revision, &compacted);
@@ -759,8 +770,11 @@ admit(struct node_request *r, struct evaluation *e)
     r->as_expiry = p->expiry.n_tried > 0;
     ASSERT(r->dry_run || !r->as_expiry);
     /* A dry run would show what triggers read and write with their own rights. */
+    must_conceal = r->dry_run && !p->triggers.is_probing && travel_is_limited(p->context);
     r->no_triggers = p->triggers.are_skipped =
-        r->dry_run && !p->triggers.is_probing && travel_is_limited(p->context);
+        must_conceal && p->request->op != TRAVEL_APPLY;
+    if (must_conceal)
+        r->guard = &concealing_guard;
     if (!p->context->progress->has_begun)
         p->report->target_revision = revision;
     if (restores_range(p) && !p->triggers.is_probing)
@@ -895,8 +909,10 @@ check_dry_run(struct t4_slice response, struct error *error)
 
     if (f.number == 0)
         return T4_OK;
-    return error_set(error, T4_E_REFUSED, "%.*s",
-                     SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
+    error_set(error, T4_E_REFUSED, "%.*s",
+              SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
+    return error_cause(error,
+                       failure_cause_named(field_of(f.bytes, PB_FAILURE_CAUSE).bytes));
 }
 
 static t4_status
