@@ -57,7 +57,7 @@ nav:
       - Decide: [guide/faq.md, guide/differences.md, guide/performance.md, guide/costs.md]
       - Use: [guide/console.md, guide/client.md, guide/branches.md, guide/fleet.md, guide/kubernetes-history.md]
       - Program: [guide/recipes.md, guide/watches.md, guide/rest.md, guide/gateway.md, guide/scripts.md,
-                  guide/triggers.md, guide/embedding.md]
+                  guide/triggers.md, guide/git.md, guide/embedding.md]
       - Deploy: [guide/deploy.md, guide/operator.md, guide/object-store-s3.md, guide/object-store-gcs.md, guide/object-store-azure.md,
                  guide/single-server.md]
       - Switch to t4: [guide/kubernetes.md, guide/integrations.md, guide/move-from-go.md]
