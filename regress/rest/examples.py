@@ -7,10 +7,11 @@ from document import required, resolve
 from resttest import ROOT
 
 # For routes whose required arguments alone would touch nothing.
-QUERIES = {"delete_keys": {"prefix": "a"}}
+QUERIES = {"delete_keys": {"prefix": "a"}, "apply_keys": {"prefix": "a/"}}
 BODIES = {"run_transaction": {"else": [{"get": {"key": "a"}}]},
           "restore_keys": {"keys": ["a"], "to_rev": 2},
           "undo": {"revision": 2},
+          "apply_keys": {"a": "1"},
           "check_permission": {"user": "root", "op": "read", "key": "a"}}
 
 

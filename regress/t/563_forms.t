@@ -31,7 +31,7 @@ ENVIRONMENT.update(ETCDCTL_COMMAND_TIMEOUT="100s", TZ="XST-2")
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}\+02:00"
 OTHER_STYLES = r"│|\d[KMG]?i?B\b|\d [kMG]B|\d bytes|bytes\D{1,22}\d+\n|\b0\.0 MiB|[A-Z]_[A-Z]|\b1\d{12}\b|\dZ\b"
 UNTRIED = set(all_commands(t4test.T4.binary)) - {"mirror status", "mirror promote", "mirror back"}  # see 900_mirror.t
-FILES = {"password": "secret\n", "key": "ab" * 32 + "\n",
+FILES = {"password": "secret\n", "keys.yaml": "a: 1\n", "key": "ab" * 32 + "\n",
          "m.lua": '#!t4 lua name=m\nfunction f() return 1 end\n',
          "m_test.lua": 'require("t4test").test("t", function() end)',
          "users.json": '{"users": {"root": {"roles": ["root"], "password_file": "password"}}}'}
@@ -99,8 +99,9 @@ def one_server(server):
         user grant-role ann r; user revoke-role ann r; role delete r
         usage list; usage keys; usage disconnect ann; usage revoke-tokens ann; user delete ann
         quota set prefix k --bytes=1536KiB; quota list => 1572864
+        apply keys.yaml --prefix=p/ --dry-run => "created": 1
         script lint m.lua => "ok": true; script test m_test.lua => "tests": 1; script load m.lua; script list
-        script show m; script log m; script call m.f; script running; script kill --all; script explain put k v
+        script show m; script log m; script call m.f; script errors; script running; script kill --all; script explain put k v
         log; activity; undo --since=here --prefix=m; restore list; status; doctor --ignore=same_disk => "findings"
         branch fork b; put n 1 --branch=b; branch list; branch diff b main; branch merge b --into=main
         branch set b --expires=1h; branch reset b; branch unfork b; branch fork c

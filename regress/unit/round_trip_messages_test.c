@@ -340,18 +340,19 @@ travel_request(void)
 {
     struct travel_request *q = SOME(struct travel_request), *got;
 
-    q->op = ANY_OF(TRAVEL_READ, TRAVEL_SET);
+    q->op = ANY_OF(TRAVEL_READ, TRAVEL_APPLY);
     UNSENT(q->selection);
     TEXTS(&q->branch, &q->other, &q->at_mark, &q->before_mark, &q->from_store,
           &q->change.accept, &q->text);
     SLICES(&q->key, &q->range_end, &q->object, &q->name_space, &q->etcd_prefix,
-           &q->manager, &q->labels, &q->root_password, &q->source_proof, &q->user);
+           &q->manager, &q->labels, &q->root_password, &q->source_proof, &q->user,
+           &q->content);
     FLAGS(&q->keys_only, &q->count_only, &q->count_writes, &q->skip_same, &q->dry_run,
           &q->with_users, &q->keep_scripts, &q->force, &q->abort, &q->keep_files,
           &q->deleted_only, &q->change.one_revision, &q->change.no_dependents,
           &q->oldest_first, &q->with_changes, &q->skip_routine, &q->with_managers,
           &q->with_origins, &q->with_sizes, &q->moment_only, &q->deep, &q->needs_endpoint,
-          &q->is_outside, &q->is_two_step, &q->never_expires);
+          &q->is_outside, &q->is_two_step, &q->never_expires, &q->prune);
     SLICE_LIST(q, keys), SLICE_LIST(q, ours), SLICE_LIST(q, theirs);
     SLICE_LIST(q, listen), SLICE_LIST(q, certificate_names);
     NUMBERS(q, revisions), NUMBERS(q, ranges);
