@@ -8,6 +8,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import fcntl
+import json
 import os
 import pathlib
 import re
@@ -85,6 +86,8 @@ def route(name, server, state, refused, good, *counted):
             reply = Rest(server).call(name.split()[0], case[0], case[1], **(case[2] if len(case) > 2 else {}), **flag)
             if "failure" in reply:  # a call's dry run reports its refusal together with its log
                 return True, reply["failure"]
+            if name.endswith(":apply") and not reply.problem and reply["unresolved"]:  # its dry run lists the conflicts instead
+                return True, 412
             if reply.problem:
                 return True, reply["detail"] if name.endswith(":call") else reply.status
             return False, reply
@@ -107,6 +110,19 @@ def live_commands(server):
     pathlib.Path("bad.lua").write_text(MODULE % "bad" + "end")
     command("script load", at, state, ["bad.lua", "m.lua --expect-version=5"], "m.lua", r"version \d+")
     command("script call", at, state, ["m.none"], "m.put", r"\b7\b")
+    command("script rollback", at, state, ["--load=999"], "--load=last", r"(\w+: version \d+) (?:would be|is) (\w+)")
+    put(b"app/old", b"1")
+    pathlib.Path("app.yml").write_text("old: 2\n")
+    command("apply", "app.yml --prefix=app/ --prune " + at, state, [f"--if-revision={first}"], "--json", counts)
+
+
+def users(server):
+    at = f"--endpoints={server.address} --user=root:secret"
+    root = {"roles": ["root"], "password_file": "password"}
+    pathlib.Path("password").write_text("secret")
+    pathlib.Path("users.json").write_text(json.dumps({"users": {"root": root}}))
+    pathlib.Path("roleless.json").write_text(json.dumps({"users": {"root": root, "web": {"roles": ["none"]}}}))
+    command("auth apply", at, lambda: t4("auth status " + at), ["roleless.json"], "users.json", r"(?:User|Role) \w+")
 
 
 def live_routes(server):
@@ -128,6 +144,9 @@ def live_routes(server):
     route("PUT /scripts/{module}", server, state, [("/scripts/o", {"source": MODULE % "other"})], ("/scripts/o", {"source": MODULE % "o"}), "version")
     route("POST /scripts/{module}/functions/{name}:call", server, state, [("/scripts/o/functions/none:call", {})],
           ("/scripts/o/functions/put:call", {}), "result")
+    route("POST /loads:rollback", server, state, [("/loads:rollback", {"load": 999})], ("/loads:rollback", {"last": True}), "items")
+    route("POST /keys:apply", server, state, [("/keys:apply", {"2": "1"}, {"prefix": "r/", "prune": 1, "if_rev": first})],
+          ("/keys:apply", {"2": "1"}, {"prefix": "r/", "prune": 1}), "count")
     route("POST /restore", server, state, [("/restore", {"to_rev": 999, "confirm": True})], ("/restore", {"to_rev": first, "confirm": True}))
 
 
@@ -226,6 +245,8 @@ with tempfile.TemporaryDirectory() as home, storetest.DirStore() as STORE, \
     stored_commands(STORE, SERVER)
     with Fleet() as FLEET:
         fleet_commands(FLEET)
+    with t4test.T4(["--bcrypt-cost=4"]) as OTHER:
+        users(OTHER.start())
     os.chdir("/")
 
 OFFERED = {name for name in all_commands(t4test.T4.binary)
