@@ -72,7 +72,8 @@ search_remains(void *arg, const char *name)
         mem_free(folder);
     } else if (strncmp(name, WAL_DIVERGED_PREFIX, strlen(WAL_DIVERGED_PREFIX)) == 0) {
         search_log(s, s->subject->dir, name, 0);
-    } else if (strcmp(name, WAL_INCOMPLETE) == 0 || strcmp(name, WAL_NEW) == 0) {
+    } else if (strcmp(name, WAL_INCOMPLETE) == 0 || strcmp(name, WAL_NEW) == 0 ||
+               strcmp(name, WAL_BEHIND) == 0) {
         s->extent.is_uncertain = true;
     }
 }
