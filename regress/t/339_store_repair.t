@@ -155,10 +155,12 @@ def without_server(cluster):
         TAP.ok(run.returncode == 0 and "is set aside" in run.stdout and first_kept_slot(cluster) > 0 and
                command(cluster, "gc").returncode == 0 and command(cluster, "verify", "--deep").returncode == 0,
                "t4 store repair %s leaves a store without a gap" % words, run.stdout, run.stderr)
+        command(cluster, "gc", "--retire", "--history-retention=0", "--dry-run")
+        command(cluster, "gc")
         away.rename(lost)
         run = command(cluster, "store", "repair")
         TAP.ok("can be restored again" in run.stdout and first_kept_slot(cluster) == 0 and
-               command(cluster, "verify", "--deep").returncode == 0, "and brings the history back with the object", run.stdout, run.stderr)
+               command(cluster, "verify", "--deep").returncode == 0, "and brings the history back with the object, even after a preview of its end", run.stdout, run.stderr)
         command(cluster, "gc")
         lost = objects(cluster, "log")[0]
         lost.rename(away)

@@ -11,6 +11,7 @@
  */
 #include "data/checkpoint/aside.h"
 
+#include "base/log.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "format/text.h"
@@ -97,26 +98,38 @@ is_valid(const struct aside *a, const struct manifest_object *m)
 
 /* --- the object --------------------------------------------------------------------- */
 
+#define READS_OF_DAMAGE 3
+
+static t4_status
+fetch(struct collector *g, struct buffer *text, struct error *error)
+{
+    /* A 404 may be wrong, so a listing confirms the first one. */
+    return g->aside_state == ASIDE_ABSENT
+               ? objectlog_fetch(g->log, ASIDE_KEY, OBJECT_TEXT_MAX, text, error)
+               : objectlog_fetch_version(g->log, ASIDE_KEY, OBJECT_TEXT_MAX, text,
+                                         &(struct t4_object_info){}, error);
+}
+
 t4_status
 aside_read(struct collector *g, const struct manifest_object *m, struct error *error)
 {
-    struct buffer text = {0};
-    struct aside *a = nullptr;
-    /* A 404 may be wrong, so a listing confirms the first one. */
-    t4_status status =
-        g->aside_state == ASIDE_ABSENT
-            ? objectlog_fetch(g->log, ASIDE_KEY, OBJECT_TEXT_MAX, &text, error)
-            : objectlog_fetch_version(g->log, ASIDE_KEY, OBJECT_TEXT_MAX, &text,
-                                      &(struct t4_object_info){}, error);
+    struct aside *a = mem_alloc(sizeof *a);
+    t4_status status = T4_E_CORRUPT;
 
-    if (status == T4_OK) {
-        a = mem_zalloc(sizeof *a);
-        if (!aside_decode(buffer_slice(&text), a) || !is_valid(a, m)) {
-            mem_free(a);
-            a = nullptr;
-        }
+    /* Without the record its history is deleted, so one bad read must not decide (I8). */
+    for (int i = 0; i < READS_OF_DAMAGE && status == T4_E_CORRUPT; i++) {
+        *a = (struct aside){};
+        status = fetch(g, &g->aside_text, error);
+        if (status == T4_OK && !aside_decode(buffer_slice(&g->aside_text), a))
+            status = T4_E_CORRUPT;
     }
-    buffer_free(&text);
+    if (status == T4_E_CORRUPT)
+        LOG_WARN("the history that was set aside is lost, because its record is damaged",
+                 "object", ASIDE_KEY, NULL);
+    if (status != T4_OK || !is_valid(a, m)) {
+        mem_free(a);
+        a = nullptr;
+    }
     if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
     mem_free(g->aside);
@@ -126,15 +139,32 @@ aside_read(struct collector *g, const struct manifest_object *m, struct error *e
 }
 
 static t4_status
-store(struct objectlog *log, const struct aside *a, struct error *error)
+store(struct objectlog *log, const struct aside *a, const struct buffer *old,
+      struct buffer *text, struct error *error)
 {
-    struct buffer text = {0};
-    t4_status status;
+    aside_encode(text, a);
+    CHECK(text->len <= OBJECT_TEXT_MAX);
+    return old != nullptr ? objectlog_exchange(log, ASIDE_KEY, buffer_slice(old),
+                                               buffer_slice(text), error)
+                          : objectlog_replace(log, ASIDE_KEY, buffer_slice(text), error);
+}
 
-    aside_encode(&text, a);
-    CHECK(text.len <= OBJECT_TEXT_MAX);
-    status = objectlog_replace(log, ASIDE_KEY, buffer_slice(&text), error);
+/* No store deletes on a condition, so this looks once more just before. */
+static t4_status
+remove_unchanged(struct collector *g, struct error *error)
+{
+    struct buffer text = {};
+    t4_status status = fetch(g, &text, error);
+
+    if (status == T4_OK &&
+        !slice_equal(buffer_slice(&text), buffer_slice(&g->aside_text)))
+        status = T4_E_PRECONDITION;
+    else if (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_NOTFOUND)
+        status =
+            objectlog_remove(g->log, (struct t4_slice[]){slice_str(ASIDE_KEY)}, 1, error);
     buffer_free(&text);
+    if (status == T4_OK)
+        g->aside_state = ASIDE_ABSENT;
     return status;
 }
 
@@ -148,15 +178,21 @@ aside_save(struct checkpointer *c, struct error *error)
     if (status != T4_OK)
         return status;
     c->dirty = true;
-    if (g->aside != nullptr && aside_has_history(g->aside, m))
-        return store(c->log, g->aside, error);
-    mem_free(g->aside);
-    g->aside = nullptr;
-    status =
-        objectlog_remove(c->log, (struct t4_slice[]){slice_str(ASIDE_KEY)}, 1, error);
-    if (status == T4_OK)
-        g->aside_state = ASIDE_ABSENT;
-    return status;
+    if (g->aside != nullptr && aside_has_history(g->aside, m)) {
+        struct buffer old = g->aside_text;
+
+        g->aside_text = (struct buffer){};
+        status = store(c->log, g->aside, &old, &g->aside_text, error);
+        buffer_free(&old);
+    } else {
+        mem_free(g->aside);
+        g->aside = nullptr;
+        status = remove_unchanged(g, error);
+    }
+    /* A leader has set more history aside since we read the record. */
+    return status == T4_E_PRECONDITION
+               ? error_set(error, T4_E_UNAVAILABLE, "a server has changed " ASIDE_KEY)
+               : status;
 }
 
 /* --- adding ------------------------------------------------------------------------- */
@@ -243,8 +279,10 @@ aside_add(struct objectlog *log, const struct manifest_object *before,
     struct collector g = {.log = log};
     t4_status status = aside_read(&g, before, error);
 
-    if (status != T4_OK)
+    if (status != T4_OK) {
+        collector_free(&g);
         return status;
+    }
     if (g.aside == nullptr) {
         g.aside = mem_zalloc(sizeof *g.aside);
         g.aside->history.lineage = next->lineage;
@@ -253,7 +291,8 @@ aside_add(struct objectlog *log, const struct manifest_object *before,
     }
     add_history(g.aside, before, next);
     add_lost(g.aside, gap_end, lost_files);
-    status = store(log, g.aside, error);
+    buffer_free(&g.aside_text);
+    status = store(log, g.aside, nullptr, &g.aside_text, error);
     collector_free(&g);
     return status;
 }
@@ -298,28 +337,37 @@ begin_with(struct manifest_object *h, const struct checkpoint_object *first)
 }
 
 t4_status
-aside_retire(struct checkpointer *c, const struct window *w, bool needs_room,
-             struct error *error)
+aside_shorten(struct checkpointer *c, const struct window *w, bool needs_room,
+              bool *changed, struct error *error)
 {
     struct collector *g = &c->collector;
     struct checkpoint_object first = {};
-    t4_status status = T4_OK;
 
+    *changed = false;
     if (g->aside_state != ASIDE_STORED)
         return T4_OK;
     if (g->aside != nullptr && !needs_room && w->length_ms > 0) {
-        status = find_first(c, objectlog_manifest(c->log), w, &first, error);
+        t4_status status = find_first(c, objectlog_manifest(c->log), w, &first, error);
+
         if (status == T4_OK)
             status = find_first(c, &g->aside->history, w, &first, error);
         if (status != T4_OK)
             return status;
         if (first.index < g->aside->until_index) {
-            if (begin_with(&g->aside->history, &first))
-                status = aside_save(c, error);
-            return status == T4_E_NOSPACE ? T4_OK : status; /* retiring makes room */
+            *changed = begin_with(&g->aside->history, &first);
+            return T4_OK;
         }
     }
     mem_free(g->aside);
     g->aside = nullptr;
-    return aside_save(c, error);
+    *changed = true;
+    return T4_OK;
+}
+
+t4_status
+aside_save_shorter(struct checkpointer *c, struct error *error)
+{
+    t4_status status = aside_save(c, error);
+
+    return status == T4_E_NOSPACE ? T4_OK : status; /* retiring makes room */
 }

@@ -319,6 +319,8 @@ struct collector {
     /* As of aside_read().  A record that is stored may be void, and `aside` is NULL then. */
     enum { ASIDE_UNREAD, ASIDE_ABSENT, ASIDE_STORED } aside_state;
     struct aside *aside;
+    struct buffer aside_text; /* as the store has it */
+    bool aside_is_assumed;    /* a dry run has shortened `aside` */
 
     struct known_run *known;
     struct known_pin *pins;
@@ -640,9 +642,11 @@ bool aside_names_file(const struct aside *a, const uint8_t hash[SHA256_BYTES]);
 bool aside_may_return(const struct aside *a, const struct manifest_object *m);
 /* Stores the collector's record, or deletes it if the manifest has all of it. */
 [[nodiscard]] t4_status aside_save(struct checkpointer *c, struct error *error);
-/* Drops what has left the window, or everything if the disk needs the room. */
-[[nodiscard]] t4_status aside_retire(struct checkpointer *c, const struct window *w,
-                                     bool needs_room, struct error *error);
+/* Drops, in memory, what has left the window, or everything if the disk needs the room. */
+[[nodiscard]] t4_status aside_shorten(struct checkpointer *c, const struct window *w,
+                                      bool needs_room, bool *changed,
+                                      struct error *error);
+[[nodiscard]] t4_status aside_save_shorter(struct checkpointer *c, struct error *error);
 
 /* --- repairs ------------------------------------------------------------------------ */
 

@@ -731,7 +731,8 @@ collect(struct collector *g, bool all_slots, struct error *error)
     status = pins_read(g, all_slots, &registry, error); /* after the manifest: fork.pml */
     if (status != T4_OK || g->result.paused != GC_RUNS)
         return status;
-    if (!g->is_standby) /* it keeps everything for a while anyway */
+    /* A standby keeps everything for a while anyway. */
+    if (!g->is_standby && !g->aside_is_assumed)
         status = aside_read(g, &m, error);
     if (status == T4_OK)
         status = find_needed(g, &m, registry, &needed, error);
@@ -771,6 +772,7 @@ collector_free(struct collector *g)
     }
     forget_pins(g);
     mem_free(g->slot);
+    buffer_free(&g->aside_text);
     mem_free(g->aside);
     *g = (struct collector){0};
 }

@@ -359,7 +359,7 @@ publish_retirement(struct checkpointer *c, struct window *w, struct error *error
 {
     struct manifest_object next;
     uint64_t bytes = history_bytes(c, objectlog_manifest(c->log));
-    bool is_over_limit = bytes > c->space.history_bytes, changed;
+    bool is_over_limit = bytes > c->space.history_bytes, changed, is_shorter = false;
     bool had_aside = c->collector.aside != NULL;
     t4_status status;
 
@@ -371,7 +371,9 @@ publish_retirement(struct checkpointer *c, struct window *w, struct error *error
     if (status == T4_OK)
         status = window_archive(c, w, false, error);
     if (status == T4_OK)
-        status = aside_retire(c, w, is_over_limit, error);
+        status = aside_shorten(c, w, is_over_limit, &is_shorter, error);
+    if (status == T4_OK && is_shorter)
+        status = aside_save_shorter(c, error);
     if (status != T4_OK)
         return status;
     next = *objectlog_manifest(c->log);
@@ -456,7 +458,7 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     struct manifest_object before, next;
     const struct registry *registry;
     struct window w = {0};
-    bool changed = false, again = true;
+    bool changed = false, again = true, is_shorter = false;
     t4_status status = pins_read(g, false, &registry, error);
 
     c->log = c->collector.log = g->log;
@@ -469,7 +471,7 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     if (status == T4_OK && g->result.paused == GC_RUNS && !o->dry_run)
         status = window_archive(c, &w, true, error);
     if (status == T4_OK && g->result.paused == GC_RUNS)
-        status = aside_retire(c, &w, false, error);
+        status = aside_shorten(c, &w, false, &is_shorter, error);
     before = next = *objectlog_manifest(g->log);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
         again = list_retire(&next, w.end_ms, w.length_ms);
@@ -478,7 +480,7 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
         changed |= again;
     }
     /* Without a server's disk, only the history can bring back a lost file (I16). */
-    if (status == T4_OK && changed)
+    if (status == T4_OK && (changed || is_shorter))
         status = window_read_newest(c, 0, NULL, error);
     if (status == T4_OK && objectlog_manifest(g->log)->counter != before.counter)
         status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
@@ -486,6 +488,13 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
          i++)
         o->retiring(o->arg, &before.checkpoint[i]);
     *planned = next;
+    if (o->dry_run) { /* the preview of the removal goes by the shorter record */
+        g->aside = c->collector.aside;
+        c->collector.aside = nullptr;
+        g->aside_is_assumed = true;
+    } else if (status == T4_OK && is_shorter) {
+        status = aside_save_shorter(c, error);
+    }
     if (status == T4_OK && changed && !o->dry_run)
         status = publish_in_full_store(c, g, &next, error);
     c->log = NULL;
