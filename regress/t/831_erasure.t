@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import scantest
 import t4test
 from buckettest import Directory
-from calltest import PATIENT, Scripts, failure
+from calltest import PATIENT, Scripts, failure, source
 from clustertest import Cluster, retry, wait_for
 from etcdclient import Client, api
 from fleettest import FleetCluster
@@ -121,6 +121,8 @@ def replaced_module():
             return {name: [n for n in (1, 2) if failure(scripts.ask, "Get", name=name, version=n) == "OK"] for name in ("new", "back")}
 
         scripts = Scripts(server.start().address)
+        scripts.load("pruned", f'return "{SECRET.decode()}"')
+        scripts.ask("Load", sources=[source("first", "return {}")], prune=True)
         for name, values in ("new", (SECRET, b"")), ("back", (b"", SECRET)):
             for value in values:
                 scripts.load(name, f'local token = "{value.decode()}" function f() return 1 end')
@@ -135,7 +137,7 @@ def replaced_module():
         scripts = Scripts(server.address)
         yield until(lambda: versions() == {"new": [2], "back": [1]}), "after it, only the current ones are left, without further writes"
         scripts.compact(scripts.put(b"kept").header.revision)
-        yield until(lambda: not scantest.find(SECRET, store.path, server.data_dir + "/wal")), "the others leave the bucket and the log like deleted values"
+        yield until(lambda: not scantest.find(SECRET, store.path, server.data_dir + "/wal")), "the others and a pruned module leave the bucket and the log like deleted values"
 
 
 def absent_servers():

@@ -35,8 +35,7 @@ read_stamp(struct mvcc_reader *reader, struct t4_slice key, uint64_t *stamp)
 /* Of one module, or of all if `only` is NULL.  That includes the last version of a pruned one. */
 static t4_status
 drop_replaced(struct evaluation *e, struct mvcc_reader *reader,
-              const struct script_module *only, struct forget_work *w,
-              struct catalog **next)
+              const struct t4_slice *only, struct forget_work *w, struct catalog **next)
 {
     struct buffer key = {0};
     t4_status status = T4_OK;
@@ -48,7 +47,8 @@ drop_replaced(struct evaluation *e, struct mvcc_reader *reader,
         const struct script_module *m = catalog_module(e->catalog, name);
         uint64_t loaded;
 
-        if ((only != NULL && m != only) || (m != NULL && v.number == m->version.number))
+        if ((only != NULL && !slice_equal(name, *only)) ||
+            (m != NULL && v.number == m->version.number))
             continue;
         status = read_stamp(reader, module_version_key(&key, name, v.number), &loaded);
         /* No record says when it was replaced, so the entry that loaded it decides. */
@@ -168,18 +168,52 @@ forget_expire_receipts(struct evaluation *e, struct node_request *r)
     apply_answer(e, r, error);
 }
 
-/* Returns when the newest version was loaded, or 0 if there is only one. */
-static uint64_t
-last_replaced_ms(const struct catalog *c, const struct script_module *m)
-{
-    struct module_version v = {};
-    uint64_t time_ms = 0;
+/* What is known of the last change of a module. */
+struct last_change {
+    uint64_t index, time_ms;
+    bool has_replaced; /* versions */
+};
 
-    for (bool is_first = true;
-         v.number < INT64_MAX && catalog_version_from(c, m->name, v.number + 1, &v);
-         is_first = false)
-        time_ms = is_first ? 0 : v.time_ms;
-    return time_ms;
+static bool
+names_module(const struct module_load *load, struct t4_slice name)
+{
+    struct load_change change;
+
+    for (struct byte_reader r = reader_of(load->changes); load_read_change(&r, &change);)
+        if (slice_equal(change.name, name))
+            return true;
+    return false;
+}
+
+/* A pruned module has no record of its own, so those of its loads count. */
+static t4_status
+find_last_change(const struct catalog *c, struct mvcc_reader *reader,
+                 struct t4_slice name, struct last_change *out)
+{
+    const struct script_module *m = catalog_module(c, name);
+    struct buffer key = {};
+    t4_status status = T4_OK;
+
+    *out = (struct last_change){};
+    for (struct module_version v = {};
+         v.number < INT64_MAX && catalog_version_from(c, name, v.number + 1, &v);) {
+        out->time_ms = v.time_ms;
+        out->has_replaced |= m == NULL || v.number != m->version.number;
+    }
+    if (m != NULL && out->has_replaced)
+        status = read_stamp(reader, module_key(&key, name), &out->index);
+    for (struct module_load load = {.number = UINT64_MAX};
+         m == NULL && status == T4_OK && catalog_load_below(c, load.number, &load);) {
+        uint64_t index;
+
+        if (!names_module(&load, name))
+            continue;
+        status = read_stamp(reader, load_key(&key, load.number), &index);
+        out->index = index > out->index ? index : out->index;
+        out->time_ms = load.time_ms > out->time_ms ? load.time_ms : out->time_ms;
+    }
+    buffer_free(&key);
+    return status;
 }
 
 /*
@@ -194,8 +228,9 @@ forget_expire_versions(struct evaluation *e, struct node_request *r)
     uint64_t retention_ms = e->core->options.checkpoint.retention_ns / MILLISECOND;
     uint64_t now_ms = apply_next_time_ms(e);
     struct forget_work w = {.moment = r->forget->index};
+    struct t4_slice name, previous = slice_str("");
     struct mvcc_reader reader;
-    struct buffer key = {};
+    struct module_version v;
     struct catalog *next;
     enum etcd_error error;
     bool must_return = false;
@@ -206,20 +241,21 @@ forget_expire_versions(struct evaluation *e, struct node_request *r)
         return;
     }
     next = catalog_ref(e->catalog);
-    for (size_t i = 0; status == T4_OK && i < e->catalog->n_modules; i++) {
-        const struct script_module *m = &e->catalog->modules[i];
-        uint64_t replaced_ms = last_replaced_ms(e->catalog, m), changed;
+    for (size_t at = 0;
+         status == T4_OK && catalog_next_version(e->catalog, &at, &name, &v);) {
+        struct last_change last;
 
-        if (replaced_ms == 0)
+        if (slice_equal(name, previous))
             continue;
-        status = read_stamp(&reader, module_key(&key, m->name), &changed);
-        if (status != T4_OK || changed > w.moment)
+        previous = name;
+        status = find_last_change(e->catalog, &reader, name, &last);
+        if (status != T4_OK || !last.has_replaced || last.index > w.moment)
             continue;
-        if (replaced_ms + retention_ms > now_ms ||
+        if (last.time_ms + retention_ms > now_ms ||
             e->core->identity.format < DATA_FORMAT_MODULE_EXPIRY)
             must_return = true;
         else
-            status = drop_replaced(e, &reader, m, &w, &next);
+            status = drop_replaced(e, &reader, &name, &w, &next);
     }
     mvcc_read_end(&reader);
     catalog_seal(next);
@@ -227,7 +263,6 @@ forget_expire_versions(struct evaluation *e, struct node_request *r)
     if (status == T4_OK && error == ETCD_OK && !must_return)
         e->modules_swept = w.moment;
     catalog_unref(next);
-    buffer_free(&key);
     buffer_free(&w.versions);
     apply_answer(e, r, error);
 }
