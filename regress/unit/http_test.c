@@ -41,6 +41,11 @@ node_status(struct node *n, struct node_status *out)
 }
 
 void
+node_script_metrics(struct node *, struct buffer *)
+{
+}
+
+void
 node_refresh_metrics(struct node *n)
 {
     metric_set(&n->metrics, METRIC_REVISION, 4711);
