@@ -83,6 +83,7 @@ VALUES = {"N": NUMBERS, "R": NUMBERS, "K": NUMBERS, "ID": NUMBERS, "INDEX": ["2"
 
 # The effect of these needs more than one short run. The named test must use the flag.
 ELSEWHERE = {
+    "script load --prune": "767_deployments.t",  # here it would remove the module of later commands
     "activity --skip-routine": "643_object_history.t",
     "branch detach --parent-store": "716_outside_branch.t",
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",

@@ -136,6 +136,7 @@ def replaced_module():
         server.restart()
         scripts = Scripts(server.address)
         yield until(lambda: versions() == {"new": [2], "back": [1]}), "after it, only the current ones are left, without further writes"
+        yield until(lambda: "no longer stored" in failure(scripts.ask, "RollbackLoad", load=2, dry_run=True)), "the rollback of a load says so"
         scripts.compact(scripts.put(b"kept").header.revision)
         yield until(lambda: not scantest.find(SECRET, store.path, server.data_dir + "/wal")), "the others and a pruned module leave the bucket and the log like deleted values"
 

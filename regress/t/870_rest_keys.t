@@ -109,7 +109,7 @@ def transactions():
     ], "the else branch runs in order, with a nested transaction")
     GRPC.load("m", """trigger {name = "t", after = "put", key = "n", call = function(ev) kv.incr("sum", ev.new.value + 0) end}""")
     TAP.equal([e["key"] for e in R.put("/keys/n", b"1", dry_run=1)["effects"]], ["n", "sum"], "a dry run shows a trigger's write")
-    TAP.ok("failure" in R.put("/keys/n", b"x", dry_run=1) and R.put("/keys/n", b"x").problem == "conflict", "and its refusal")
+    TAP.ok("failure" in R.put("/keys/n", b"x", dry_run=1) and R.put("/keys/n", b"x").problem == "script-error", "and its failure")
     TAP.equal((R.delete("/keys", prefix="t/", dry_run=1)["deleted"], R.get("/keys")["revision"]), ("1", done["revision"]),
               "dry runs write nothing")
 
