@@ -157,6 +157,19 @@ erasure_given_up(struct erasure *x)
     return now;
 }
 
+bool
+erasure_has_outlived_retention(struct erasure *x)
+{
+    const struct node_options *o = &x->core->options;
+    uint64_t began_ms;
+
+    mutex_lock(&x->lock);
+    began_ms = x->began_ms;
+    mutex_unlock(&x->lock);
+    return began_ms != 0 && began_ms * MILLISECOND + o->checkpoint.retention_ns <=
+                                o->env->wall_ns(o->env->state);
+}
+
 /* Invariant (1). */
 static uint64_t
 last_unwanted(struct erasure *x)
@@ -211,6 +224,9 @@ erasure_read_manifest(struct erasure *x)
             news.request = m->forgetting;
         mutex_lock(&x->lock);
         x->checkpointed = m->newest.index;
+        for (uint32_t i = 0; i < m->n_checkpoints; i++)
+            if (x->began_ms == 0 || m->checkpoint[i].time_ms < x->began_ms)
+                x->began_ms = m->checkpoint[i].time_ms;
         mutex_unlock(&x->lock);
         erasure_hear(x, &news);
         mem_free(m);

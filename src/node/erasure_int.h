@@ -63,6 +63,7 @@ struct erasure {
     struct given_up given_up; /* [lock] as last heard */
     uint64_t seen;            /* [lock] the last manifest that was read */
     uint64_t checkpointed;    /* [lock] the index of its newest checkpoint */
+    uint64_t began_ms;        /* [lock] of the oldest checkpoint that was seen; 0: none */
     uint32_t tag;             /* [lock] of the newest request; 0: none */
     bool is_open;             /* [lock] that one is not reported yet */
     bool has_heard;           /* [lock] any news since the start */
@@ -89,6 +90,8 @@ void erasure_free(struct erasure *x);
 void erasure_read_manifest(struct erasure *x);
 void erasure_hear(struct erasure *x, const struct given_up *news);
 struct given_up erasure_given_up(struct erasure *x);
+/* False while the store's history is younger than the retention, as after a restored snapshot. */
+bool erasure_has_outlived_retention(struct erasure *x);
 /* False if the engine keeps files, but has no way to rewrite them. */
 bool erasure_can_defragment(const struct core *c);
 /* Says why no part of the log may go, or returns NULL. */

@@ -442,6 +442,8 @@ expire_versions(struct keeper *k, uint64_t now)
 
     if (index <= atomic_load(k->modules_swept))
         return REST_NS;
+    if (!erasure_has_outlived_retention(k->core->erasure))
+        return pause_for(k->core->options.checkpoint.retention_ns);
     if (own_request_is_under_way(&k->modules))
         return LOOK_NS;
     if (now >= k->modules_after_ns) {
