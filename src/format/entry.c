@@ -129,6 +129,20 @@ entry_decode_head(struct byte_reader *r, struct entry *e)
     return !r->bad;
 }
 
+static bool
+is_put(uint8_t flags)
+{
+    switch (flags) {
+    case MUTATION_CREATES:
+    case MUTATION_CREATES | MUTATION_BY_TRIGGER:
+    case MUTATION_RECREATES:
+    case MUTATION_RECREATES | MUTATION_KEEPS_DELETION:
+    case MUTATION_RECREATES | MUTATION_KEEPS_DELETION | MUTATION_TRIGGER_UPDATES:
+    case MUTATION_TRIGGER_UPDATES: return true;
+    default: return false;
+    }
+}
+
 bool
 entry_next(struct byte_reader *r, struct mutation *m)
 {
@@ -139,9 +153,7 @@ entry_next(struct byte_reader *r, struct mutation *m)
     if (m->space != SPACE_KEYS && m->space != SPACE_SYSTEM &&
         m->space != SPACE_ATTACHMENTS)
         r->bad = true;
-    if (m->flags > MUTATION_TOMBSTONE &&
-        (m->space != SPACE_KEYS || ((m->flags & ~MUTATION_MARKED) != MUTATION_CREATES &&
-                                    (m->flags & ~MUTATION_MARKED) != MUTATION_RECREATES)))
+    if (m->flags > MUTATION_TOMBSTONE && (m->space != SPACE_KEYS || !is_put(m->flags)))
         r->bad = true;
     if (!(m->flags & MUTATION_TOMBSTONE)) {
         m->value = reader_counted(r);
@@ -174,9 +186,11 @@ change_of(const struct mutation *m)
 static uint8_t
 version_flags(const struct mutation *m)
 {
-    if (m->flags == (MUTATION_RECREATES | MUTATION_KEEPS_DELETION))
-        return VERSION_RECREATES;
-    return m->flags & MUTATION_TOMBSTONE ? VERSION_TOMBSTONE : 0;
+    uint8_t flags = m->flags & MUTATION_TRIGGER_UPDATES ? VERSION_BY_TRIGGER : 0;
+
+    if (m->flags & MUTATION_MARKED)
+        flags |= m->flags & MUTATION_CREATES ? VERSION_BY_TRIGGER : VERSION_RECREATES;
+    return m->flags & MUTATION_TOMBSTONE ? VERSION_TOMBSTONE : flags;
 }
 
 void

@@ -43,6 +43,8 @@
 #define MUTATION_BY_TRIGGER MUTATION_MARKED
 /* With RECREATES: its version gets VERSION_RECREATES. */
 #define MUTATION_KEEPS_DELETION MUTATION_MARKED
+/* Only triggers wrote the key, which existed before.  It needs DATA_FORMAT_TRIGGER_MARKS too. */
+#define MUTATION_TRIGGER_UPDATES 16u
 
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The

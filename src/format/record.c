@@ -135,7 +135,7 @@ record_value_decode(struct t4_slice value, struct version *v)
     v->version = (int64_t)reader_varint(&r);
     v->lease = (int64_t)reader_varint(&r);
     v->value = slice_of(r.next, reader_left(&r));
-    return !r.bad && (v->flags & ~VERSION_RECREATES) == 0;
+    return !r.bad && (v->flags & ~(VERSION_RECREATES | VERSION_BY_TRIGGER)) == 0;
 }
 
 bool

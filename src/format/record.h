@@ -17,6 +17,8 @@
 #define VERSION_TOMBSTONE 1u
 /* Its revision has deleted the key first.  Once that is the compacted one, nothing else shows it. */
 #define VERSION_RECREATES 2u
+/* Only triggers wrote it.  This outlasts the log, so an apply can leave their keys alone. */
+#define VERSION_BY_TRIGGER 4u
 
 /* What a version does to the number of keys.  The log says it; records do not. */
 enum key_change { CHANGE_UNKNOWN, CHANGE_NONE, CHANGE_CREATES, CHANGE_DELETES };
@@ -25,7 +27,7 @@ enum key_change { CHANGE_UNKNOWN, CHANGE_NONE, CHANGE_CREATES, CHANGE_DELETES };
 struct version {
     uint64_t stamp; /* revision in space 'k', log index elsewhere */
     uint32_t sub;   /* position within its entry */
-    uint8_t flags;  /* one of those two, or none */
+    uint8_t flags;  /* VERSION_...; a tombstone has no other */
     uint8_t change; /* enum key_change */
     int64_t create_revision, version, lease;
     struct t4_slice value;

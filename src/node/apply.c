@@ -59,7 +59,7 @@ static struct mutation
 as_logged(const struct evaluation *e, struct mutation m)
 {
     if (e->core->identity.format < DATA_FORMAT_TRIGGER_MARKS)
-        m.flags &= (uint8_t)~MUTATION_MARKED;
+        m.flags &= (uint8_t) ~(MUTATION_MARKED | MUTATION_TRIGGER_UPDATES);
     return m;
 }
 

@@ -250,6 +250,12 @@ cause_of(const grpc_metadata_array *trailers)
 }
 
 void
+client_skip_trigger_keys(struct client *c)
+{
+    c->skips_trigger_keys = true;
+}
+
+void
 client_select_database(struct client *c, const char *name)
 {
     c->options.database = name;
@@ -342,6 +348,8 @@ send_headers(const struct client *c, grpc_op *op, grpc_metadata storage[CLIENT_H
     n += add_header(&storage[n], "t4-via", c->options.via);
     n += add_header(&storage[n], "t4-database", c->options.database);
     n += add_header(&storage[n], "t4-branch", c->options.branch);
+    n += add_header(&storage[n], "t4-skip-trigger-keys",
+                    c->skips_trigger_keys ? "1" : NULL);
     op->op = GRPC_OP_SEND_INITIAL_METADATA;
     op->data.send_initial_metadata.count = n;
     op->data.send_initial_metadata.metadata = storage;

@@ -71,6 +71,8 @@ void client_free(struct client *c);                  /* after all its calls and 
 const char *client_endpoint(const struct client *c); /* as given */
 /* For later calls.  The name must outlive the client. */
 void client_select_database(struct client *c, const char *name);
+/* Later ranges leave out the keys that triggers maintain.  etcd has none. */
+void client_skip_trigger_keys(struct client *c);
 /* Most likely a slip: cmd.exe's "echo secret > file" writes one. */
 bool password_has_outer_blank(const char *password);
 /* Connects, unless the connection is up.  DENIED: TLS failed, and will fail again. */
@@ -147,7 +149,7 @@ grpc_byte_buffer *client_stream_take(struct client_stream *s);
 
 /* --- many calls at once, after client_connect(); these do not log in ---------------- */
 
-#define CLIENT_HEADERS 4
+#define CLIENT_HEADERS 5
 
 /* The caller provides the memory, and keeps it until client_call_end(). */
 struct client_call {

@@ -35,6 +35,7 @@ struct client {
     bool broken;           /* a call has failed: do not reuse the tunnel */
     grpc_channel *channel; /* with TLS, NULL until connected */
 
+    bool skips_trigger_keys;
     bool logged_in;
     grpc_slice token; /* empty: none */
 };

@@ -496,12 +496,11 @@ admit(struct call *c)
     return refusal == NULL;
 }
 
-/* Importers and mirrors send this header.  The service checks their permission. */
-static bool
-skips_triggers(const struct call *c)
+bool
+call_has_switch(const struct call *c, const char *header)
 {
-    for (size_t i = 0; c->method->write && i < c->metadata.count; i++)
-        if (grpc_slice_str_cmp(c->metadata.metadata[i].key, "t4-skip-triggers") == 0)
+    for (size_t i = 0; i < c->metadata.count; i++)
+        if (grpc_slice_str_cmp(c->metadata.metadata[i].key, header) == 0)
             return grpc_slice_str_cmp(c->metadata.metadata[i].value, "1") == 0;
     return false;
 }
@@ -662,7 +661,9 @@ on_requested(struct tag *tag, bool ok)
     c->request.node.idempotency = NULL;
     c->request.node.record = NULL;
     c->request.node.dry_run = c->request.node.as_expiry = false;
-    c->request.node.no_triggers = skips_triggers(c);
+    /* Importers and mirrors send this header.  The service checks their permission. */
+    c->request.node.no_triggers =
+        c->method->write && call_has_switch(c, "t4-skip-triggers");
     c->request.object_durable = c->request.may_keep_thread = c->request.in_order = false;
     c->late = !queue_serves(q);
     if (!take_message(c, &message))

@@ -491,6 +491,8 @@ void call_refuse_formatted(struct call *c, grpc_status_code code, const char *fo
     __attribute__((format(printf, 3, 4)));
 /* Submits c->request, whose arguments are filled in, and sends the response. */
 void call_submit(struct call *c, enum service_op op);
+/* Does the call have this header with the value 1? */
+bool call_has_switch(const struct call *c, const char *header);
 
 /* --- forward.c ---------------------------------------------------------------------- */
 

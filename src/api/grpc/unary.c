@@ -15,6 +15,8 @@ void
 kv_range(struct call *c, const ProtobufCMessage *m)
 {
     decode_range(m, &c->request.range);
+    c->request.range.skips_trigger_keys =
+        c->request.range.range_end.len > 0 && call_has_switch(c, "t4-skip-trigger-keys");
     call_submit(c, SERVICE_RANGE);
 }
 

@@ -364,8 +364,9 @@ finish(struct txn *t)
             t->mutations[i].flags = t->previous[i].existed
                                         ? MUTATION_RECREATES | MUTATION_KEEPS_DELETION
                                         : MUTATION_CREATES;
-        if (!t->previous[i].existed && t->previous[i].is_by_trigger)
-            t->mutations[i].flags |= MUTATION_BY_TRIGGER;
+        if (t->previous[i].is_by_trigger && !(t->mutations[i].flags & MUTATION_TOMBSTONE))
+            t->mutations[i].flags |=
+                t->previous[i].existed ? MUTATION_TRIGGER_UPDATES : MUTATION_BY_TRIGGER;
         t->mutations[keys] = t->mutations[i];
         t->previous[keys++] = t->previous[i];
     }

@@ -109,7 +109,8 @@ static bool
 has_filters(const struct range_request *r)
 {
     return r->min_mod_revision != 0 || r->max_mod_revision != 0 ||
-           r->min_create_revision != 0 || r->max_create_revision != 0;
+           r->min_create_revision != 0 || r->max_create_revision != 0 ||
+           r->skips_trigger_keys;
 }
 
 static bool
@@ -351,7 +352,8 @@ pass(const struct range_source *source, const struct range_request *r,
 
     while (fits && !(limited && *matched > r->limit) && range_walk_next(walk, &key, &v)) {
         struct key_value kv = key_value_of(key, &v, source->newest);
-        bool matches = passes_filters(r, &kv);
+        bool matches = passes_filters(r, &kv) &&
+                       !(r->skips_trigger_keys && v.flags & VERSION_BY_TRIGGER);
 
         seen++;
         *matched += matches;

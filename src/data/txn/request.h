@@ -24,6 +24,7 @@ struct range_request {
     int64_t limit, revision;
     int32_t sort_order, sort_target; /* unchecked until validated */
     bool serializable, keys_only, count_only;
+    bool skips_trigger_keys; /* a filter, for a range outside a transaction */
     int64_t min_mod_revision, max_mod_revision, min_create_revision, max_create_revision;
 };
 

@@ -176,7 +176,7 @@ note_entries(struct reading *g, const struct segment *o)
             s->data_format = DATA_FORMAT_LARGE_ENTRIES;
         while (s->data_format < DATA_FORMAT_TRIGGER_MARKS && e.mutations-- > 0 &&
                entry_next(&reader, &m))
-            if (m.flags & MUTATION_BY_TRIGGER)
+            if (m.flags & (MUTATION_MARKED | MUTATION_TRIGGER_UPDATES))
                 s->data_format = DATA_FORMAT_TRIGGER_MARKS;
             else if (m.flags > MUTATION_TOMBSTONE && s->data_format < DATA_FORMAT_COUNTS)
                 s->data_format = DATA_FORMAT_COUNTS;
