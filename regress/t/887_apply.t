@@ -17,7 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import authtest
 import fleettest
 import t4test
-from branchtest import Family, ask, must
+from branchtest import Family, ask, must, start
 from pasttest import call, refusal, write
 from resttest import Rest
 
@@ -33,6 +33,14 @@ trigger{name = "check", before = "put", prefix = "secret/", call = function(ev)
   if ev.new.value == "bug" then error("oops") end
 end}
 return {}
+"""
+INDEX = b"""#!t4 lua name=index
+trigger{name = "index", after = "put", prefix = "m/item/", call = function(ev)
+  kv.incr("m/count")
+  kv.delete("m/last")
+  kv.put("m/last", ev.key)
+  kv.put("m/log/" .. ev.new.value, "")
+end}
 """
 
 
@@ -97,7 +105,23 @@ def reviews(main):
             status, said = apply(main, text, "r/", "--prune", f"--if-revision={seen}")
             TAP.ok((status, under(c, b"r/").get(b"b"), "conflict r/" in said) == ((1, None, True) if title else (0, b"2", False)),
                    f"after the review{' and a compaction' * compacts}, " + (f"{title} prevents the write" if title else "other keys may change"), said)
-    fails(apply(main, text, "r/", "--if-revision=999999"), "does not exist yet", "a future revision is no condition")
+    fails(apply(main, text, "r/", "--if-revision=999999"), "does not exist yet", "a future revision is not a condition")
+    plan = must(apply(main, text, "r/", "--dry-run"))
+    c.put(b"r/a", b"a later fix")
+    fails(apply(main, text, "r/", "--if-revision=" + plan.partition("--if-revision=")[2].strip()), "conflict r/a", "a plan without differences is a condition too")
+    fails(apply(main, text, "r/", "--if-revision="), "needs a value", "a missing plan stops the job", 2)
+    TAP.equal(Rest(main).post("/keys:apply", text.encode(), prefix="r/", if_rev="").status, 400, "also over REST")
+
+
+def dangers(main):
+    c, objects = main.client, "configmaps/shop/a: 1\nsecrets/shop/a: 1\n"
+    c.put(b"d/leader", b"pg1", lease=lease(c))
+    for prefix, text, name in (("d/", "leader: pg1\n", "leased-key"), ("/registry/", objects + "configmaps/shop/b: 1\n", "missed-objects")):
+        revision = c.range(b"d/").header.revision
+        fails(apply(main, text, prefix, "--dry-run"), f"[danger: {name}]", f"a dry run lists the danger {name}", 0)
+        fails(apply(main, text, prefix), "--accept=" + name, "it stops the real run")
+        TAP.equal(outcome(main, text, prefix, "--accept=" + name)["revision"], revision + 1, "until it is accepted")
+    fails(apply(main, objects.replace("1", "2") + "configmaps/shop/b: 1\n", "/registry/"), "2 updated", "one object of each kind is safe", 0)
 
 
 def files(main):
@@ -115,7 +139,8 @@ def files(main):
               {"a/b": b"1.10", "a/c": b"true", "d": "😀\0".encode(), "e": b"\xff"}, "so does JSON")
     bomb = "a0: &a0 {x: 1}\n" + "".join(f"a{i + 1}: &a{i + 1} {{x: *a{i}, y: *a{i}, z: *a{i}}}\n" for i in range(25))
     for bad, words in (("a: 1\nb: 2\na: hunter2\n", "line 3: the name \"a\" is already on line 1"), ("a/b: 1\na: {b: hunter2}\n", "lines 1 and 2"),
-                       ("a: 1\nb:\n", "line 2: a value or a name is missing"), ("a: #fff\n", "missing"), ("a: [hunter2]\n", "a list"),
+                       ("a: 1\nb:\n", "line 2: a value or a name is missing"), ("a: #fff\n", "missing"),
+                       ("a: 1\nb: {}\n", "line 2: an empty mapping"), ('{"a": {"b": {}}}', "an empty mapping"), ("a: [hunter2]\n", "a list"),
                        ("a: !vault hunter2\n", "tag"), ("a: {{ hunter2 }}\n", "line 1"), ("A=hunter2\n", "not a mapping"), ("a: &a {b: *a}\n", "anchor"),
                        (b"a: 1\nb: caf\xe9s\n", "line 2"), ("a: " + "{a: " * 99999, "levels"), (bomb, "grow too much"),
                        ('{"a": 1,\n"a": 2}', "line 2"), ('{"a": null}', "null"), ('{"a": 1, // hunter2\n"b": 2}', "invalid JSON"), ('{"a": 1}\n{"b": 2}', "NDJSON")):
@@ -142,24 +167,67 @@ def exports(main):
               "no file is outside the folder, and no two differ only in case")
     write(c, {b"e/\xff": b"1", b"e/db/host": None, b"e/db/": None, b"e/db//": None})
     fails(ask(main, "export", "--prefix=e/", "--format=json", "-"), "not UTF-8", "JSON refuses a binary name")
-    for path in ("x/e/.git/config", "x/e/port~", "elsewhere/x"):
+    for path in ("x/e/.git/config", "x/e/.hg/hgrc", "x/e/.env", "x/e/port~", "elsewhere/x", "x/e.yaml.new"):
         os.makedirs(os.path.dirname(path), exist_ok=True)
         pathlib.Path(path).write_text("mine")
-    fails(ask(main, "export", "--prefix=e/", "x/e/"), "--prune", "an export neither keeps nor deletes stale files unasked")
+    fails(ask(main, "export", "--prefix=e/", "x/e/"), "has 4 files", "an export neither keeps nor deletes stale files unasked")
+    fails(ask(main, "export", "--prefix=e/", "elsewhere/", "--prune"), "another folder", "it does not prune a folder that has none of the keys")
+    pathlib.Path("elsewhere/x").write_text("mine")
+    fails(ask(main, "export", "--prefix=typo/", "x/e.yaml"), "has no keys", "a mistyped prefix does not empty a file")
+    must(ask(main, "export", "--prefix=e/", "x/e.yaml"))
+    TAP.equal(sorted(os.listdir("x")), ["e", "e.json", "e.yaml", "e.yaml.new"], "an export to a file touches no other")
     fails(ask(main, "export", "--prefix=typo/", "x/e/", "--prune"), "has no keys", "a mistyped prefix does not empty the folder")
     write(c, {b"e/link/x": b"new"})
     os.symlink("../../elsewhere", "x/e/link")
-    must(ask(main, "export", "--prefix=e/", "x/e/", "--prune"))
+    fails(ask(main, "export", "--prefix=e/", "x/e/", "--prune"), 'Deleted "db/host"', "pruning names the files", 0)
     TAP.equal([pathlib.Path(p).read_text() for p in ("x/e/.git/config", "elsewhere/x")], ["mine"] * 2, "it spares .git, and does not write through a link")
     status, said = ask(main, "apply", "x/e", "--prefix=e/", "--prune")
-    TAP.ok(status == 0 and "Nothing to change" in said and "skipped 1 " in said, "the new export matches, without an editor's file", said)
-    for target, wanted in (("port", 0), ("../../elsewhere/x", 1), (".git/config", 1), ("missing", 1), (".", 1)):
+    TAP.ok(status == 0 and "Nothing to change" in said and "skipped 2 " in said, "the new export matches, without an editor's file", said)
+    for target, wanted in (("port", 0), ("../../elsewhere/x", 1), (".git/config", 1), (".hg/hgrc", 1), (".env", 1), ("missing", 1), (".", 1)):
         os.symlink(target, "x/e/alias")
         status, said = ask(main, "apply", "x/e", "--prefix=e/", "--dry-run")
         TAP.ok(status == wanted and "alias" in said and "mine" not in said, f"a link to {target} is {'refused' if wanted else 'followed'}", said)
         os.remove("x/e/alias")
     pathlib.Path("x/e/.t4-export-unfinished").touch()
     fails(ask(main, "apply", "x/e", "--prefix=e/", "--prune"), "has not finished", "an interrupted export is not applied")
+
+
+def links(main):
+    """A commit can turn any part of PATH into a link."""
+    for path in ("repo/.git/config", "repo/src/a", "repo/src/b", "mount/..2027/app.yaml", "mount/..2027/sub/b"):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        pathlib.Path(path).write_text("a: hunter2\n" if path.startswith("repo") else "a: 1\n")
+    for link, target in {"repo/keys": ".git", "repo/keys.yaml": ".git/config", "repo/out": "src", "repo/..data": ".git", "repo/k8s": "..data",
+                         "mount/..data": "..2027", "mount/app.yaml": "..data/app.yaml", "mount/sub": "..data/sub"}.items():
+        os.symlink(target, link)
+    for path in ("repo/keys", "repo/keys/", "repo/keys/config", "repo/keys.yaml", "repo/k8s", os.path.abspath("repo/keys")):
+        status, said = ask(main, "apply", path, "--prefix=l/", "--dry-run")
+        TAP.ok(status == 1 and "is a link" in said and "hunter2" not in said, f"{path[-16:]} is not followed", said)
+    main.client.put(b"l/a", b"1")
+    for words in (["repo/out/", "--prune"], ["repo/out/a", "--format=yaml"]):
+        fails(ask(main, "export", "--prefix=l/", *words), "is a link", f"nor does an export write through {words[0]}")
+    for path, key in (("mount", "l/sub/b"), ("mount/app.yaml", "Nothing to change"), ("mount/sub", "l/b"), ("mount/..data", "l/app.yaml")):
+        fails(ask(main, "apply", path, "--prefix=l/", "--dry-run"), key, f"{path} of a Kubernetes volume is read", 0)
+
+
+def maintained(main):
+    if not HAS_LUA:
+        return
+    c = main.client
+    c.call("Script/Load", authtest.request("Script/Load", sources=[INDEX]))
+    c.put(b"m/count", b"0")
+    for text in ("item/1: x\nitem/2: y\n", "item/1: x\nitem/2: z\n"):
+        must(apply(main, text, "m/"))
+    c.put(b"m/stale", b"")
+    c.compact(c.put(b"m/log/by hand", b"").header.revision, physical=True)
+    call(c, "Checkpoint")
+    main.stop()
+    start(main)
+    c = main.client
+    status, said = ask(main, "export", "--prefix=m/", "--format=json", "-")
+    TAP.ok(status == 0 and "Exported 4 keys" in said and "5 that triggers" in said and "count" not in said, "an export leaves out what triggers maintain", said)
+    TAP.equal([x["key"] for x in outcome(main, text, "m/", "--prune")["changes"]], ["m/log/by hand", "m/stale"], "and so does --prune, also after a compaction")
+    TAP.equal(outcome(main, "count: 7\n", "m/")["updated"], 1, "a file can still name such a key")
 
 
 def rest(main):
@@ -226,7 +294,7 @@ def run():
     with Family() as family, tempfile.TemporaryDirectory() as folder:
         main = family.start("main")
         os.chdir(folder)
-        for part in (changes, reviews, files, exports, rest, elsewhere, large, rights):
+        for part in (changes, reviews, dangers, files, exports, links, maintained, rest, elsewhere, large, rights):
             part(main)
         os.chdir("/")
     TAP.done()

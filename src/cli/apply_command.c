@@ -41,6 +41,8 @@ read_input(const struct invocation *v, struct keyfile *k, struct error *error)
 
     if (strcmp(path, "-") == 0)
         return keyfile_read(k, stdin, "the standard input", KEYFILE_EITHER, error);
+    if (key_path_check(path, error) != T4_OK)
+        return error->status;
     if (stat(path, &st) == 0 && S_ISDIR(st.st_mode))
         return key_folder_read(v, path, k, error);
     if ((in = fopen(path, "re")) == NULL)
@@ -153,17 +155,19 @@ print_text(struct travel_link *l, const struct travel_request *q, const t4_repor
     travel_print_warnings(l, r);
     if (r->unresolved > 0)
         return;
-    if (r->count == 0) {
-        printf("Nothing to change at revision %" PRId64 "\n",
+    if (r->count == 0)
+        printf("Nothing to change at revision %" PRId64,
                r->revision > 0 ? r->revision : r->target_revision);
-        return;
-    }
-    printf("%" PRId64 " created, %" PRId64 " updated, %" PRId64 " deleted", r->created,
-           r->updated, r->deleted);
+    else
+        printf("%" PRId64 " created, %" PRId64 " updated, %" PRId64 " deleted",
+               r->created, r->updated, r->deleted);
+    /* A plan without differences must also stop a job from overwriting a later change. */
     if (q->dry_run) {
         printf("\nNothing was written. To write only this, add --if-revision=%" PRId64
                "\n",
                r->target_revision);
+    } else if (r->count == 0) {
+        putchar('\n');
     } else {
         struct target t = travel_target(l);
 
@@ -298,8 +302,9 @@ run_apply(struct invocation *v)
 static const struct flag apply_flags[] = {
     FLAG(apply_flags, prefix, "prefix", NAME, "PREFIX",
          "where the keys belong, such as /app/; it precedes each name in PATH"),
-    SWITCH(apply_flags, prune, "prune",
-           "delete the other keys under the prefix, except those with a lease"),
+    SWITCH(
+        apply_flags, prune, "prune",
+        "delete the other keys under the prefix, unless a lease or a trigger owns them"),
     SWITCH(apply_flags, dry_run, "dry-run",
            "show the differences, run the triggers, and write nothing"),
     SWITCH(apply_flags, exit_code, "exit-code",
@@ -312,7 +317,7 @@ static const struct flag apply_flags[] = {
     FLAG(apply_flags, limit, "limit", NUMBER, "N", "list at most N keys; 0: all",
          .default_text = "1000"),
     FLAG(apply_flags, accept, "accept", LIST, "DANGER",
-         "go ahead despite this danger, such as trigger-writes; may be repeated"),
+         "go ahead despite this danger, such as leased-key; may be repeated"),
     SWITCH(apply_flags, json, "json",
            "print the changes and the totals as one JSON object"),
     FLAGS_END,

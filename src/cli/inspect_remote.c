@@ -81,6 +81,7 @@ remote_count(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t r
     set_range(lo, hi, &request.key, &request.range_end);
     request.revision = revision;
     request.count_only = 1;
+    request.serializable = r->serializable;
     answer = range(r, &request, error);
     if (answer == NULL)
         return error->status;

@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <jansson.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -54,6 +55,84 @@ terminated(struct buffer *b)
     return (char *)b->data;
 }
 
+/* --- links -------------------------------------------------------------------------- */
+
+/*
+ * A commit must not be able to publish a file of the machine that deploys it, or a hidden one such
+ * as .git/config.  Kubernetes links a volume's files to a folder whose name begins with two dots.
+ * Both paths are real ones.
+ */
+static bool
+is_visible_in(const char *folder, const char *target)
+{
+    size_t n = strlen(folder);
+    char rest[PATH_MAX], *next = rest, *name;
+
+    if (strncmp(target, folder, n) != 0 || target[n] != '/')
+        return false;
+    snprintf(rest, sizeof rest, "%s", target + n + 1);
+    while ((name = strsep(&next, "/")) != NULL)
+        if (strncmp(name, "..", 2) != 0 && is_skipped(name))
+            return false;
+    return true;
+}
+
+/* A checkout from an archive has no .git, but a job normally runs in it. */
+static bool
+is_in_checkout(const char *folder)
+{
+    static const char *const marks[] = {".git", ".hg", ".svn"};
+    char above[PATH_MAX], mark[PATH_MAX + 8], here[PATH_MAX] = "", *slash;
+
+    if (getcwd(here, sizeof here) == NULL)
+        return true;
+    snprintf(above, sizeof above, "%s", folder);
+    for (; (slash = strrchr(above, '/')) != NULL && above[1] != '\0'; *slash = '\0') {
+        if (strcmp(above, here) == 0)
+            return true;
+        for (size_t i = 0; i < sizeof marks / sizeof *marks; i++) {
+            snprintf(mark, sizeof mark, "%s/%s", above, marks[i]);
+            if (access(mark, F_OK) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Even a link within a checkout could lead to a job's credentials, or let --prune delete sources. */
+static bool
+may_follow(const char *link)
+{
+    char copy[PATH_MAX], folder[PATH_MAX], target[PATH_MAX];
+
+    snprintf(copy, sizeof copy, "%s", link);
+    if (realpath(dirname(copy), folder) == NULL)
+        return false;
+    if (link[0] == '/' && !is_in_checkout(folder)) /* such as /dev/stdin or /var/run */
+        return true;
+    return realpath(link, target) != NULL && is_visible_in(folder, target) &&
+           strncmp(target + strlen(folder), "/..", 3) == 0;
+}
+
+t4_status
+key_path_check(const char *path, struct error *error)
+{
+    char part[PATH_MAX];
+    struct stat st;
+
+    for (size_t end = 0; path[end] != '\0';) {
+        end += 1 + strcspn(path + end + 1, "/");
+        snprintf(part, sizeof part, "%.*s", (int)end, path);
+        if (lstat(part, &st) == 0 && S_ISLNK(st.st_mode) && !may_follow(part)) {
+            error_set(error, T4_E_INVALID,
+                      "%s is a link, which a commit could have pointed at any file",
+                      part);
+            return error_hint(error, "name its target instead, if that is what you mean");
+        }
+    }
+    return T4_OK;
+}
+
 /* --- walking ------------------------------------------------------------------------ */
 
 struct walk {
@@ -86,18 +165,15 @@ refuse(struct walk *w, const char *what, const char *hint)
     return error_hint(w->error, "%s", hint);
 }
 
-/* A commit must not be able to publish a file of the machine that deploys it, or .git/config. */
 static t4_status
 follow_link(struct walk *w, struct stat *st)
 {
     char link[2 * PATH_MAX], target[PATH_MAX];
-    size_t n = strlen(w->real_root);
 
     snprintf(link, sizeof link, "%s/%s", w->real_root, terminated(&w->path));
     if (realpath(link, target) == NULL || stat(target, st) != 0)
         return fail(w, FILE_OP_OPEN, "follow the link");
-    if (strncmp(target, w->real_root, n) != 0 || target[n] != '/' ||
-        strstr(target + n, "/.git") != NULL)
+    if (!is_visible_in(w->real_root, target))
         return refuse(w, "is a link that leaves the folder's keys",
                       "replace it with a copy");
     return T4_OK;
@@ -260,6 +336,11 @@ struct layout {
     json_t
         *spellings; /* from a path in lower case to its spelling, or to null if several */
     json_t *files;  /* has each final path */
+
+    /* What the folder already has. */
+    size_t n_wanted, n_others;
+    struct excerpt first_other;
+    struct buffer *deleted;
 };
 
 static void
@@ -413,26 +494,50 @@ is_wanted(struct walk *w)
 }
 
 static t4_status
-refuse_other(struct walk *w, const struct stat *)
+count_file(struct walk *w, const struct stat *)
 {
+    struct layout *l = w->arg;
+
     if (is_wanted(w))
+        l->n_wanted++;
+    else if (l->n_others++ == 0)
+        l->first_other = excerpt_of(buffer_slice(&w->path));
+    return T4_OK;
+}
+
+/* A mistyped prefix or path must not empty a folder, so pruning needs a sign of an earlier export. */
+static t4_status
+check_others(const struct walk *w, const struct keyfile *k, bool prunes)
+{
+    const struct layout *l = w->arg;
+
+    if (l->n_others == 0 || (prunes && l->n_wanted > 0))
         return T4_OK;
-    refuse(w, "is not one of the keys, and t4 apply would add it",
-           "nothing was written; add --prune to delete all such files, or use another "
-           "folder");
-    return w->error->status = T4_E_PRECONDITION;
+    error_set(w->error, T4_E_PRECONDITION, "%s has %zu %s not among the keys, such as %s",
+              w->root, l->n_others, l->n_others == 1 ? "file that is" : "files that are",
+              l->first_other.text);
+    return error_hint(
+        w->error, "nothing was written; %s",
+        k->pairs.len == 0
+            ? "the prefix has no keys, so check it, or delete the files yourself"
+        : l->n_wanted == 0
+            ? "none of its files is a key, so use another folder, or delete the files "
+              "yourself"
+            : "add --prune to delete all such files, or use another folder");
 }
 
 /* That includes links to folders, so no later write can leave the root through one. */
 static t4_status
 remove_other(struct walk *w, const struct stat *)
 {
+    const struct layout *l = w->arg;
     char path[PATH_MAX], *slash;
 
     if (is_wanted(w))
         return T4_OK;
     if (unlinkat(w->root_fd, terminated(&w->path), 0) != 0)
         return fail(w, FILE_OP_WRITE, "remove");
+    buffer_append_counted(l->deleted, buffer_slice(&w->path));
     snprintf(path, sizeof path, "%s", terminated(&w->path));
     while ((slash = strrchr(path, '/')) != NULL) {
         *slash = '\0';
@@ -506,10 +611,10 @@ write_files(struct walk *w, const struct keyfile *k, const char *path)
 
 t4_status
 key_folder_write(const char *path, const struct keyfile *k, bool prunes,
-                 struct error *error)
+                 struct buffer *deleted, struct error *error)
 {
-    struct layout l = {json_object(), json_object(), json_object()};
-    struct walk w = {path, -1, .visit = refuse_other, .arg = &l, .error = error};
+    struct layout l = {json_object(), json_object(), json_object(), .deleted = deleted};
+    struct walk w = {path, -1, .visit = count_file, .arg = &l, .error = error};
     struct buffer paths = {};
     t4_status status = choose_paths(&l, k, &paths, error);
 
@@ -517,12 +622,10 @@ key_folder_write(const char *path, const struct keyfile *k, bool prunes,
         status = fail(&w, FILE_OP_CREATE, "create");
     if (status == T4_OK)
         status = open_root(&w);
-    /* A mistyped prefix must not empty the folder. */
-    if (status == T4_OK && (!prunes || k->pairs.len == 0))
+    if (status == T4_OK)
         status = walk_folder(&w);
-    if (status == T4_E_PRECONDITION && k->pairs.len == 0)
-        error_hint(error, "nothing was written; the prefix has no keys, so check it, or "
-                          "delete the files yourself");
+    if (status == T4_OK)
+        status = check_others(&w, k, prunes);
     if (status == T4_OK)
         status = write_files(&w, k, terminated(&paths));
     end_walk(&w);

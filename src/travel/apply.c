@@ -7,6 +7,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "base/encode.h"
 #include "base/memory.h"
@@ -30,7 +32,8 @@ struct comparison {
 
     struct buffer lo, hi;
     struct mvcc_walk walk;
-    t4_kv stored; /* version 0: the end */
+    t4_kv stored;     /* version 0: the end */
+    bool is_prunable; /* it belongs to neither a lease nor a trigger */
 };
 
 static void
@@ -50,6 +53,7 @@ step(struct comparison *c, struct error *error)
 
     c->stored =
         status == T4_OK ? past_kv(slice_of(ikey.data + 1, ikey.len - 1), &v) : (t4_kv){};
+    c->is_prunable = status == T4_OK && v.lease == 0 && !(v.flags & VERSION_BY_TRIGGER);
     return plan_engine_status(status, error);
 }
 
@@ -123,13 +127,13 @@ pass_others(struct comparison *c, const t4_kv *wanted, struct error *error)
             break;
         if (!q->prune && steps == STEPS_BEFORE_SEEK)
             return seek(c, wanted->key, error);
-        if (q->prune && c->stored.lease == 0 && q->content.len == 0) {
+        if (q->prune && c->is_prunable && q->content.len == 0) {
             error_set(error, T4_E_PRECONDITION,
                       "the input has no keys, so pruning would delete all of them");
             return error_hint(error, "nothing was written; if you want that, use t4 del "
                                      "--prefix");
         }
-        if (q->prune && c->stored.lease == 0)
+        if (q->prune && c->is_prunable)
             status = add(c, c->stored.key, NULL, error);
         if (status == T4_OK)
             status = step(c, error);
@@ -204,6 +208,84 @@ spare_leased(struct plan *p, struct t4_slice, const t4_kv *now, t4_kv *wanted,
     return T4_OK;
 }
 
+/* --- dangers ------------------------------------------------------------------------ */
+
+/* Only root could give the key its lease back, so a deployer's undo would not. */
+static t4_status
+check_leases(const struct plan *p, t4_report *report, struct error *error)
+{
+    size_t n;
+    const struct item *item = items(p, &n);
+    char text[400];
+
+    for (size_t i = 0; i < n; i++) {
+        if (!item[i].is_written || !item[i].is_leased)
+            continue;
+        snprintf(text, sizeof text,
+                 "%s has a lease, as a lock or a registration does, and would become "
+                 "permanent",
+                 excerpt_of(item[i].wanted.key).text);
+        return plan_add_danger(p->context, p->request, report, "leased-key", text, error);
+    }
+    return T4_OK;
+}
+
+static int
+compare_kinds(const void *left, const void *right)
+{
+    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+
+    return (a > b) - (a < b);
+}
+
+/* An apply is one revision, so it cannot write objects in turn as parts.c does. */
+static t4_status
+check_kinds(const struct plan *p, t4_report *report, struct error *error)
+{
+    size_t n, m = 0;
+    const struct item *item = items(p, &n);
+    uint64_t *kinds = mem_alloc((n + 1) * sizeof *kinds);
+    bool repeats = false;
+
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_written && item[i].turn.is_object)
+            kinds[m++] = item[i].turn.kind;
+    qsort(kinds, m, sizeof *kinds, compare_kinds);
+    for (size_t i = 1; i < m; i++)
+        repeats |= kinds[i] == kinds[i - 1];
+    mem_free(kinds);
+    if (!repeats)
+        return T4_OK;
+    return plan_add_danger(
+        p->context, p->request, report, "missed-objects",
+        "one revision would change several objects of a kind, so their "
+        "watchers may miss some; use kubectl, or restart the API "
+        "servers and the controllers afterwards",
+        error);
+}
+
+static t4_status
+add_dangers(const struct plan *p, t4_report *report, struct error *error)
+{
+    if (p->report->count == 0)
+        return T4_OK;
+    return check_leases(p, report, error) == T4_OK ? check_kinds(p, report, error)
+                                                   : error->status;
+}
+
+/* A report of its own makes a danger new each time that the node asks. */
+t4_status
+apply_check_dangers(const struct plan *p, struct error *error)
+{
+    t4_report *report = travel_report_new();
+    t4_status status = add_dangers(p, report, error);
+
+    owned_free(report);
+    return status;
+}
+
+/* --- the request -------------------------------------------------------------------- */
+
 t4_status
 travel_apply(const struct travel_context *c, const struct travel_request *given,
              t4_report *report, struct error *error)
@@ -230,6 +312,8 @@ travel_apply(const struct travel_context *c, const struct travel_request *given,
         a.plan.failure = *error = (struct error){};
         status = plan_apply(&a.plan, q.branch, &database, error);
     }
+    if (status == T4_OK) /* the transaction has already refused what it had to */
+        (void)add_dangers(&a.plan, report, &(struct error){});
     plan_free(&a.plan);
     travel_close(&database);
     return status;

@@ -500,6 +500,7 @@ settle(struct plan *p, struct target *t, struct error *error)
         lease = own_lease(p, t, wanted->lease);
         item[i].lease = wanted->lease;
         item[i].found = revision_if_exists(&now);
+        item[i].is_leased = now.lease != 0;
         item[i].is_written = item[i].is_reviewed = item[i].has_successor = false;
         item[i].differs = !past_same(&now, wanted) && !plan_spares(p, &now, wanted);
         item[i].has_diverged = q->op == TRAVEL_MERGE &&
@@ -788,6 +789,9 @@ admit(struct node_request *r, struct evaluation *e)
     p->triggers.needs_probes = status == T4_OK && plan_needs_probes(p);
     if (status == T4_OK && !p->triggers.needs_probes && !r->dry_run)
         status = plan_check_triggers(p, &p->failure);
+    if (status == T4_OK && !p->triggers.needs_probes && !r->dry_run &&
+        p->request->op == TRAVEL_APPLY)
+        status = apply_check_dangers(p, &p->failure);
     if (p->triggers.needs_probes)
         buffer_clear(&p->operations);
     else if (status == T4_OK && p->write_record != NULL && !r->dry_run)

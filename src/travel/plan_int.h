@@ -33,6 +33,7 @@ struct item {
     bool is_in_conflict;  /* it changed between the first transaction and its own */
     bool lacks_lease;     /* which ended in that time */
     bool is_new;          /* the target lacks the key */
+    bool is_leased;       /* the target's key has a lease */
     bool has_successor;   /* the target has created it again, so it is not written */
     bool differs;         /* from the target's, which the plan may replace */
     bool has_diverged;    /* the target of a merge has changed it too */
@@ -177,6 +178,11 @@ int64_t plan_take_response(struct node_request *r, struct buffer *copy);
 /* A dry run that the caller does not see. */
 t4_status plan_submit_unseen(struct plan *p, struct buffer *response,
                              struct error *error);
+
+/* --- apply.c ------------------------------------------------------------------------ */
+
+/* [commit role] After a real transaction's comparison: refuses the dangers of an apply. */
+t4_status apply_check_dangers(const struct plan *p, struct error *error);
 
 /* --- expiry.c ----------------------------------------------------------------------- */
 

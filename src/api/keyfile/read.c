@@ -202,6 +202,9 @@ flatten(struct reader *r, struct node mapping, unsigned depth)
         buffer_append_slice(&r->path, m->name);
         if (!spend(r, &r->visited, r->path.len + m->node.text.len))
             return false;
+        if (m->node.text.data == NULL && m->node.n_members == 0)
+            return fail(r, "write \"{}\" in quotes to store that text, or remove it",
+                        "an empty mapping is neither a value nor a set of keys");
         if (m->node.text.data == NULL && r->path.len <= KEY_BYTES_MAX) {
             if (!flatten(r, m->node, depth + 1))
                 return false;

@@ -95,7 +95,7 @@ const struct rest_route rest_apply_routes[] = {
           .access = REST_RIGHTS, .dry_run = true, .takes_document = true,
           .params = FIELDS(
               REQUIRED("prefix", BYTES, "It precedes each name in the file, and ends in a separator such as `/`.", .min = 1),
-              OPTIONAL("prune", BOOL, "Delete the other keys under the prefix, except those with a lease."),
+              OPTIONAL("prune", BOOL, "Delete the other keys under the prefix, except those that have a lease or that triggers maintain."),
               OPTIONAL("if_rev", INT64, "Fail with 412 if a key to be written changed after this revision.", .min = 1),
               OPTIONAL("accept", TEXT, "The `dangers` that do not stop it, separated by commas.", .max = 1024),
               INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
