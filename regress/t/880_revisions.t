@@ -146,8 +146,8 @@ def failover(main):
         main.client.put(key, value, lease=lease)
         return lease
 
-    def shown(key):
-        return [deleted for _, _, deleted, _ in revisions(main.client, key=key, after_revision=start, skip_routine=True, oldest_first=True)]
+    def shown(key, **more):
+        return [deleted for _, _, deleted, _ in revisions(main.client, key=key, after_revision=start, skip_routine=True, oldest_first=True, **more)]
 
     start = main.client.range(b"ha/").header.revision
     main.client.put(b"ha/leader", b"pg1", lease=hold(b"ha/leader", b"pg1", 2))
@@ -157,6 +157,13 @@ def failover(main):
     hold(b"ha/leader", b"pg2", 600)
     TAP.equal(shown(b"ha/leader"), [0, 1, 0], "a failover is not routine, but the leader's heartbeat is")
     TAP.equal(shown(b"ha/lock").count(0), 10, "taking a lock becomes routine")
+    for _ in range(15):
+        lease = main.client.call("Lease/LeaseGrant", authtest.request("Lease/LeaseGrant", TTL=600)).ID
+        main.client.put(b"ha/mutex/%x" % lease, lease=lease)
+    TAP.equal(len(shown(b"ha/mutex/", range_end=b"ha/mutex0")), 10, "also with a new session each time")
+    start = main.client.range(b"ha/").header.revision
+    main.client.put(b"ha/leader", b"pg3", lease=hold(b"ha/leader", b"pg3", 600))
+    TAP.equal(shown(b"ha/leader"), [0], "taking over a live key is not routine")
 
 
 def users(main):
@@ -179,6 +186,16 @@ def users(main):
               "a user's restore joins no lease, and its dry run hides what triggers write")
     call(ann, "Restore", revision=first, keys=[b"a/x"])
     TAP.equal(values(root).get(b"secret/roles"), b"ann" if HAS_LUA else None, "triggers see the user's roles")
+
+    def beats(client, n):
+        start = root.range(b"a/").header.revision
+        for i in range(n):
+            client.put(b"a/ha/status", b"%d" % i)
+        return len(revisions(root, after_revision=start, skip_routine=True, **A))
+
+    beats(root, 12)
+    ann.put(b"a/ha/leader", lease=ann.call("Lease/LeaseGrant", authtest.request("Lease/LeaseGrant", TTL=600)).ID)
+    TAP.equal([beats(ann, 12), beats(root, 5)], [1, 5], "a new leader continues the heartbeats of the old one, but another user does not")
 
 
 def run():

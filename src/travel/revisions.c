@@ -116,6 +116,8 @@ summarize(struct reading *g, const struct entry *e, struct byte_reader *r,
 {
     struct summary s = {0};
 
+    if (g->routine != NULL)
+        routine_begin_entry(g->routine);
     for (uint32_t i = 0; i < e->mutations && g->status == T4_OK; i++) {
         bool is_routine = false;
         struct mutation m;
@@ -127,7 +129,7 @@ summarize(struct reading *g, const struct entry *e, struct byte_reader *r,
         if (!changes_selects_key(g->request, &m))
             continue;
         if (g->routine != NULL)
-            g->status = routine_judge(g->routine, e, &m, &is_routine, g->error);
+            g->status = routine_judge(g->routine, e, &m, *r, &is_routine, g->error);
         s.routine += is_routine;
         if (!is_routine && passes_filter(&g->filtered, m.key, e->revision))
             add_to_summary(&s, &m);

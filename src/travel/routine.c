@@ -9,6 +9,8 @@
  */
 #include "travel/routine.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/hash_table.h"
@@ -17,13 +19,23 @@
 #define MEMORY_MAX (16u << 20)
 #define PREFIX_MAX 256u
 
+/* What a record is about.  All but the first are named by a directory, up to its last slash. */
+enum subject {
+    OF_KEY,
+    OF_LOCK_CREATIONS, /* of keys that are named after their lease, as etcd's locks are */
+    OF_LOCK_EXPIRIES,
+    OF_LEADER, /* the user who last took a leased key */
+};
+
 struct recent {
     struct hash_link link;
     struct recent *older, *newer;
+    enum subject subject;
     int64_t create_revision, mod_revision, version;
     uint64_t time_ms;
     uint64_t user;    /* a hash of the name */
     bool is_leased;   /* so the updates are its creations and expiries, by any user */
+    bool is_lock;     /* its name ends in its lease's ID */
     uint64_t updates; /* by that user; the times of the last ones are in a ring */
     uint64_t update_ms[ROUTINE_UPDATES];
     uint64_t tool; /* a hash of the program that made the last of them, once it matters */
@@ -38,6 +50,9 @@ struct routine {
     struct hash_table by_key;
     struct recent *oldest, *newest;
     size_t bytes, max_bytes, held;
+    struct buffer
+        attached; /* an array: the keys that join a lease in the present entry */
+    bool knows_attached;
 };
 
 /* --- recent writes ------------------------------------------------------------------ */
@@ -48,15 +63,23 @@ key_of(const struct recent *k)
     return slice_of(k->bytes, k->key_length);
 }
 
-/* Removes the key from the table.  The caller frees the result, which may be NULL. */
 static struct recent *
-take(struct routine *r, struct t4_slice key)
+find(const struct routine *r, enum subject subject, struct t4_slice key)
 {
     struct recent *k =
         hash_table_find(&r->by_key, hash_bytes(r->seed, key.data, key.len));
 
-    while (k != NULL && !slice_equal(key_of(k), key))
+    while (k != NULL && (k->subject != subject || !slice_equal(key_of(k), key)))
         k = hash_table_find_next(&k->link);
+    return k;
+}
+
+/* Removes the record from the table.  The caller frees the result, which may be NULL. */
+static struct recent *
+take(struct routine *r, enum subject subject, struct t4_slice key)
+{
+    struct recent *k = find(r, subject, key);
+
     if (k != NULL) {
         hash_table_remove(&r->by_key, &k->link);
         *(k->older != NULL ? &k->older->newer : &r->oldest) = k->newer;
@@ -70,7 +93,7 @@ static void
 shrink(struct routine *r, size_t bytes)
 {
     while (r->bytes > bytes)
-        mem_free(take(r, key_of(r->oldest)));
+        mem_free(take(r, r->oldest->subject, key_of(r->oldest)));
 }
 
 /* The links of `head` are NULL. */
@@ -128,10 +151,44 @@ routine_free(struct routine *r)
     routine_forget(r);
     past_hold(r->past, &r->held, 0, NULL);
     hash_table_free(&r->by_key, NULL);
+    buffer_free(&r->attached);
     mem_free(r);
 }
 
 /* --- the rules ---------------------------------------------------------------------- */
+
+static struct t4_slice
+directory_of(struct t4_slice key)
+{
+    while (key.len > 0 && key.data[key.len - 1] != '/')
+        key.len--;
+    return key;
+}
+
+static uint64_t
+user_of(const struct routine *r, const struct entry *e)
+{
+    return hash_bytes(r->seed, e->origin.user.data, e->origin.user.len);
+}
+
+/* After a failover, the new leader writes the heartbeats beside the leader's key. */
+static bool
+is_new_leader(const struct routine *r, struct t4_slice key, uint64_t user)
+{
+    const struct recent *leader = find(r, OF_LEADER, directory_of(key));
+
+    return leader != NULL && leader->user == user;
+}
+
+/* `last` may be NULL. */
+static void
+inherit_updates(struct recent *k, const struct recent *last)
+{
+    if (last == NULL)
+        return;
+    k->updates = last->updates;
+    memcpy(k->update_ms, last->update_ms, sizeof k->update_ms);
+}
 
 /* Notes an update.  True: the key is rewritten all the time. */
 static bool
@@ -173,8 +230,7 @@ judge_put(struct routine *r, const struct entry *e, const struct mutation *m,
                        .mod_revision = e->revision,
                        .version = m->version,
                        .time_ms = e->time_ms,
-                       .user =
-                           hash_bytes(r->seed, e->origin.user.data, e->origin.user.len)};
+                       .user = user_of(r, e)};
     struct t4_write write;
     bool is_known;
 
@@ -190,14 +246,13 @@ judge_put(struct routine *r, const struct entry *e, const struct mutation *m,
     /* Most keys are written once, and some kinds are routine whatever they were before. */
     if (is_known ? *is_routine && last == NULL : m->version == 1)
         return T4_OK;
-    if (last != NULL && last->user == k.user) {
-        k.updates = last->updates;
+    if (last != NULL && (last->user == k.user || is_new_leader(r, m->key, k.user))) {
+        inherit_updates(&k, last);
         k.tool = last->tool;
-        memcpy(k.update_ms, last->update_ms, sizeof k.update_ms);
     }
     /* Frequent status updates must not hide a change of the rest, so they do not count. */
     if (!*is_routine && m->version > 1) {
-        *is_routine = count_update(&k);
+        *is_routine = count_update(&k) && last->user == k.user;
         if (is_known && k.updates >= ROUTINE_UPDATES && !repeats_tool(r, &change, &k))
             *is_routine = false;
     }
@@ -222,32 +277,104 @@ is_expiry(const struct entry *e, const struct mutation *m)
            slice_equal(e->origin.name, slice_str("lease-expiry"));
 }
 
+void
+routine_begin_entry(struct routine *r)
+{
+    r->knows_attached = false;
+}
+
+/* Does an update give the key another lease?  The entry's attachments follow its keys. */
+static bool
+changes_lease(struct routine *r, struct t4_slice key, struct byte_reader rest)
+{
+    size_t n;
+
+    if (!r->knows_attached) {
+        struct mutation m;
+
+        buffer_clear(&r->attached);
+        while (reader_left(&rest) > 0 && entry_next(&rest, &m))
+            if (m.space == SPACE_ATTACHMENTS && !(m.flags & MUTATION_TOMBSTONE) &&
+                m.key.len > sizeof m.lease) {
+                struct t4_slice attached =
+                    slice_of(m.key.data + sizeof m.lease, m.key.len - sizeof m.lease);
+
+                buffer_append(&r->attached, &attached, sizeof attached);
+            }
+    }
+    if ((n = r->attached.len / sizeof key) > 0 && !r->knows_attached)
+        qsort(r->attached.data, n, sizeof key, slice_order);
+    r->knows_attached = true;
+    return n > 0 && bsearch(&key, r->attached.data, n, sizeof key, slice_order) != NULL;
+}
+
+static bool
+is_named_after_lease(const struct mutation *m)
+{
+    size_t n = directory_of(m->key).len;
+    char id[24];
+
+    snprintf(id, sizeof id, "%" PRIx64, (uint64_t)m->lease);
+    return slice_equal(slice_of(m->key.data + n, m->key.len - n), slice_str(id));
+}
+
+/* Each session has its own key for a lock, so all keys of that lock count together. */
+static t4_status
+count_lock(struct routine *r, const struct entry *e, const struct mutation *m,
+           bool *is_frequent, struct error *error)
+{
+    struct recent k = {.subject = m->flags & MUTATION_TOMBSTONE ? OF_LOCK_EXPIRIES
+                                                                : OF_LOCK_CREATIONS,
+                       .time_ms = e->time_ms};
+    struct recent *last = take(r, k.subject, directory_of(m->key));
+
+    inherit_updates(&k, last);
+    mem_free(last);
+    *is_frequent = count_update(&k);
+    return keep(r, &k, directory_of(m->key), slice_of("", 0), error);
+}
+
+static t4_status
+note_leader(struct routine *r, const struct entry *e, struct t4_slice key,
+            struct error *error)
+{
+    mem_free(take(r, OF_LEADER, directory_of(key)));
+    return keep(r, &(struct recent){.subject = OF_LEADER, .user = user_of(r, e)},
+                directory_of(key), slice_of("", 0), error);
+}
+
 /*
- * The expiry of a leader's key, and its creation by the next leader, are a failover.  A lock
- * that is taken all the time is not.  `last` is NULL unless it is about a leased key.
+ * The expiry of a leader's key, and its creation or takeover by the next leader, are a failover.
+ * A lock that is taken all the time is not.  `last` is NULL unless it is about a leased key.
  */
 static t4_status
 judge_leased(struct routine *r, const struct entry *e, const struct mutation *m,
-             const struct recent *last, bool *is_routine, struct error *error)
+             struct byte_reader rest, const struct recent *last, bool *is_routine,
+             struct error *error)
 {
     bool is_deleted = m->flags & MUTATION_TOMBSTONE, is_known;
-    struct recent k = {.is_leased = true, .time_ms = e->time_ms};
-    t4_kv kv = {.key = m->key, .value = m->value, .version = m->version};
+    struct recent k = {.is_leased = true,
+                       .is_lock = is_deleted ? last != NULL && last->is_lock
+                                             : is_named_after_lease(m),
+                       .time_ms = e->time_ms};
+    t4_kv kv = {.key = m->key, .value = m->value, .version = 1};
+    t4_status status = T4_OK;
 
-    if (last != NULL) {
-        k.updates = last->updates;
-        memcpy(k.update_ms, last->update_ms, sizeof k.update_ms);
-    }
-    if (!is_deleted && m->version > 1) {
-        *is_routine = true;
-    } else {
-        *is_routine = is_routine_by_format(
+    inherit_updates(&k, last);
+    *is_routine =
+        (m->version > 1 && !changes_lease(r, m->key, rest)) ||
+        is_routine_by_format(
             r->formats, &(t4_difference){.key = m->key, .after = is_deleted ? NULL : &kv},
             &is_known);
-        if (!*is_routine && (!is_deleted || is_expiry(e, m)))
-            *is_routine = count_update(&k);
+    if (!*is_routine && (!is_deleted || is_expiry(e, m))) {
+        *is_routine = count_update(&k);
+        if (k.is_lock)
+            status = count_lock(r, e, m, is_routine, error);
+        if (status == T4_OK && !*is_routine && !is_deleted)
+            status = note_leader(r, e, m->key, error);
     }
-    return k.updates > 0 ? keep(r, &k, m->key, slice_of("", 0), error) : T4_OK;
+    return status == T4_OK && k.updates > 0 ? keep(r, &k, m->key, slice_of("", 0), error)
+                                            : status;
 }
 
 bool
@@ -260,18 +387,18 @@ routine_is_upkeep(const struct entry *e, const struct mutation *m)
 
 t4_status
 routine_judge(struct routine *r, const struct entry *e, const struct mutation *m,
-              bool *is_routine, struct error *error)
+              struct byte_reader rest, bool *is_routine, struct error *error)
 {
-    struct recent *last = take(r, m->key);
+    struct recent *last = take(r, OF_KEY, m->key);
     t4_status status = T4_OK;
     bool was_leased = last != NULL && last->is_leased, is_known;
 
     if (m->lease != 0 || is_expiry(e, m))
-        status = judge_leased(r, e, m, was_leased ? last : NULL, is_routine, error);
+        status = judge_leased(r, e, m, rest, was_leased ? last : NULL, is_routine, error);
     else if (routine_is_upkeep(e, m))
         *is_routine = true;
     else if ((m->flags & MUTATION_TOMBSTONE) && was_leased)
-        status = judge_leased(r, e, m, last, is_routine, error);
+        status = judge_leased(r, e, m, rest, last, is_routine, error);
     else if (m->flags & MUTATION_TOMBSTONE)
         *is_routine =
             is_routine_by_format(r->formats, &(t4_difference){.key = m->key}, &is_known);

@@ -19,9 +19,14 @@ struct routine;
 struct routine *routine_new(const struct formats *formats, struct past *p);
 void routine_forget(struct routine *r);
 void routine_free(struct routine *r); /* NULL is allowed */
-/* Takes the mutations in the order of the log.  NOMEM: the account has no room. */
+void routine_begin_entry(struct routine *r);
+/*
+ * Takes the mutations in the order of the log.  `rest` has those of the entry that follow `m`.
+ * NOMEM: the account has no room.
+ */
 t4_status routine_judge(struct routine *r, const struct entry *e,
-                        const struct mutation *m, bool *is_routine, struct error *error);
+                        const struct mutation *m, struct byte_reader rest,
+                        bool *is_routine, struct error *error);
 
 /* The same for the net change of a key in `period_ms`, which is 0 if it is unknown. */
 bool routine_is_difference(const struct formats *formats, const t4_difference *d,
