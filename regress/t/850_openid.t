@@ -157,7 +157,8 @@ def bad_tokens():
 
 def scripts_and_watches():
     ann = Scripts(server.address, token=token())
-    root.load("m", 'function put(key) kv.put(key, caller.user .. " " .. caller.roles[1]) end')
+    root.load("m", 'function put(key) kv.put(key, caller.user .. " " .. caller.roles[1]) end\n'
+                   'function take() if kv.exists("/shop/job") then kv.delete("/shop/job") else kv.wait() end end')
     fails(TAP, failure(ann.run, "m.put", "/shop/w"), "PERMISSION_DENIED", "", "a call needs CALL")
     watch = ann.watch_stream()
     watch.created(b"/shop/w")
@@ -173,10 +174,14 @@ def scripts_and_watches():
     TAP.ok(DENIED in watch.next().cancel_reason, "the watch ends with the role's permission")
     watch.cancel()
     grant(root, "shop", READWRITE, b"/shop/", b"/shop0")
+    grant(root, "shop", 100, b"m.take")
     brief = token(exp=time.time() + 3)
     watch = Scripts(server.address, token=brief).watch_stream()
     watch.created(b"/shop/w")
+    call = Scripts(server.address, token=brief).start("m.take", wait_ms=250000)
     eventually(brief, BAD_TOKEN, "use does not extend a cached token")
+    root.put(b"/shop/job")
+    TAP.equal((failure(call.result).split(":")[0], root.range(b"/shop/job").count), ("UNAUTHENTICATED", 1), "a waiting call ends with its token")
     root.put(b"/shop/w")
     TAP.ok(watch.next().events, "a watch outlives its token")
     auth(root, "RoleAdd", name="any change")

@@ -22,6 +22,7 @@
  */
 #include <stdlib.h>
 
+#include "auth/foreign.h"
 #include "base/env/timer.h"
 #include "base/hash.h"
 #include "base/memory.h"
@@ -36,6 +37,7 @@
 #define WIDTH_MAX 64u    /* calls of one line that run at once */
 #define CALL_BYTES 1024u /* of a call, its line and its stream */
 #define LATEST_US (SERVICE_WAIT_MS_MAX * UINT64_C(1000))
+#define CLOCK_SLACK_MS 500u
 #define NEVER UINT64_MAX
 
 enum { LINKED = 1, CANCELLED = 2, FINISHED = 4 }; /* of service_request.wait_state */
@@ -506,6 +508,29 @@ charge(struct waiting_call *c, const struct finding *found)
     return true;
 }
 
+/* We do not learn when another issuer revokes a token, so its expiry must end a wait. */
+static const struct foreign_identity *
+foreign_of(const struct service_request *r)
+{
+    return r->caller != NULL ? r->caller->foreign : NULL;
+}
+
+/* The last run must find the token expired, also by a coarser clock. */
+static void
+limit_to_token(struct waiting_call *c, uint64_t now)
+{
+    const struct foreign_identity *id = foreign_of(c->request);
+    struct env *env = node_env(c->waiting->service->node);
+    uint64_t now_ms, left_ms;
+
+    if (id == NULL)
+        return;
+    now_ms = env->wall_ns(env->state) / MILLISECOND;
+    left_ms = (id->expires_ms > now_ms ? id->expires_ms - now_ms : 0) + CLOCK_SLACK_MS;
+    if (left_ms < SERVICE_WAIT_MS_MAX && now + left_ms * MILLISECOND < c->until_ns)
+        c->until_ns = now + left_ms * MILLISECOND;
+}
+
 /* [lock] Hands the call to its line. */
 static void
 rest(struct waiting_call *c, const struct finding *found)
@@ -529,6 +554,7 @@ rest(struct waiting_call *c, const struct finding *found)
         l->epoch = c->epoch;
         arm(w, l, found);
     }
+    limit_to_token(c, now);
     timer_set(&w->timer, c->until_ns > now ? c->until_ns - now : 0);
     advance(l);
 }
@@ -606,7 +632,7 @@ run_again(struct job *job)
         r->node.put = c->put;
     else if (c->op == SERVICE_TXN)
         r->node.txn = c->txn;
-    r->running = true; /* the wait may outlast the token */
+    r->running = foreign_of(r) == NULL; /* the wait may outlast one of our own tokens */
     r->may_keep_thread = false;
     metric_add(c->waiting->service->metrics, METRIC_SCRIPT_WAKEUPS, 1);
     submit(c);
