@@ -16,9 +16,11 @@ import t4test
 from calltest import Scripts, command, fails, failure, source
 from resttest import Rest
 from restoretest import t4
+from storetest import until
 
 TAP = t4test.Tap()
 GUARD = 'trigger {name = "t", before = "put", prefix = "/shop/", call = function(ev) fail("closed") end}'
+ERASED = "(the message is no longer kept)"
 SHOP = """function broken(args) log("info", "so far") return helper(args) + 1 end
 function helper(args) error("bad " .. args.card) end
 function spin()
@@ -93,6 +95,14 @@ def whole_loads(server, folder):
               "REST lists the loads")
     TAP.ok("guard: version 1 pruned" in script(server, "log")[1], "and so does t4 script log")
     TAP.equal(rest.post("/loads:rollback", {}).status, 400, "an empty request rolls nothing back")
+
+    script(server, "trigger", "guard/t", "off")
+    for back in (["--load=last"], ["guard", "1"]):
+        for what, text in (("renamed", GUARD.replace('"t"', '"u"')), ("made log-only", GUARD.replace('"t",', '"t", enabled = "log",'))):
+            c.load("guard", text)
+            script(server, "rollback", *back)
+            TAP.equal([(t.name, t.mode) for t in c.ask("Get", name="guard").modules[0].triggers], [("guard/t", 1)],
+                      "after rollback %s, a trigger that a load had %s is still off" % (back[0], what))
 
     rest.post("/scripts", {"sources": [source("same", "").decode()], "prune": True})
     TAP.equal(loaded(c), {"same": 1}, "REST prunes")
@@ -220,6 +230,23 @@ def deployers(server):
     TAP.equal([m["name"] for m in reply["items"]], ["shop"], "a deployer prunes nobody else's modules")
     root.put("/scripts/hello", source("hello", ""))
     TAP.equal([m["name"] for m in ci.post("/loads:rollback", {"last": True})["items"]], ["shop"], "nor rolls back their loads")
+    root.put("/scripts/shop", source("shop", 'function f() error(kv.value("/secret/key")) end'))
+    call(root, "f")
+    root.delete("/scripts/shop")
+    ci.put("/scripts/shop", source("shop", 'function f() error("mine") end', "keys=/shop/"))
+    TAP.equal([[e["message"] for e in who.get("/script-errors", name="shop.f")["items"]] for who in (ci, root)], [[], ["secret"]],
+              "a deployer who reuses a name does not see the errors of a module with more rights")
+    call(ci, "f")
+    TAP.ok("mine" in str(ci.get("/script-errors", name="shop.f")["items"]), "but sees their own")
+    t4("forget", "--before=now", "--yes", "--user=root:r", "--endpoints=" + server.address)
+    TAP.equal({e["message"] for e in root.get("/script-errors")["items"]}, {ERASED}, "t4 forget erases the messages")
+
+
+def expired_messages(server):
+    c = Scripts(server.address)
+    c.load("m", 'function f() error("secret") end')
+    failure(c.run, "m.f")
+    TAP.ok(until(lambda: [e.message for e in c.ask("Errors").errors] == [ERASED]), "a message lasts only for the retention")
 
 
 def tests_can_log(folder):
@@ -236,8 +263,9 @@ def main():
     with t4test.T4() as server, tempfile.TemporaryDirectory() as folder:
         whole_loads(server.start(), folder)
         tests_can_log(folder)
-    with t4test.T4(["--data-format=6"]) as server:
+    with t4test.T4(["--data-format=6", "--history-retention=1s"]) as server:
         older_format(server.start())
+        expired_messages(server)
     with t4test.T4(["--bcrypt-cost=4"]) as server:
         server.start()
         for part in (saved_files, broken_scripts, drafts, deployers):

@@ -105,7 +105,8 @@ log_entry(void)
     is_user = m->space == SPACE_KEYS;
     has_value = OPTION();
     m->flags = !has_value ? MUTATION_TOMBSTONE
-               : is_user  ? ONE_OF(0u, MUTATION_CREATES, MUTATION_RECREATES)
+               : is_user  ? ONE_OF(0u, MUTATION_CREATES, MUTATION_RECREATES,
+                                   MUTATION_TRIGGER_UPDATES)
                           : 0;
     m->key = BYTES();
     m->value = bytes_if(has_value && OPTION());
@@ -370,7 +371,7 @@ module_load(void)
     struct buffer key = {0}, changes = {0};
     struct byte_reader r;
 
-    SLICES(&change->name, &change->pruned_record, &load->author, &load->changes);
+    SLICES(&change->name, &change->old_record, &load->author, &load->changes);
     load_add_change(&changes, change);
     load->number %= INT64_MAX;
     load->rolled_back = OPTION();

@@ -544,6 +544,7 @@ adopt(struct erasure *x, const struct forgetting *request)
         list_unapplied(x->core,
                        &(struct listing){.names = r->doomed, .size = sizeof r->doomed});
     }
+    script_erase_messages(x->scripting->runtime); /* even if the rest gets stuck */
     r->request = *request;
     enter(x, x->holds_clients ? ERASURE_HOLDS_CLIENTS : ERASURE_BEGUN);
     x->is_defragmenting = x->is_defragmented = false;
@@ -717,6 +718,8 @@ carry_out(struct erasure *x)
     }
     let_clients_in(x);
     if (status == T4_OK && r->phase >= ERASURE_BEGUN) {
+        /* Until the compaction reached this server, a script could still read old values. */
+        script_erase_messages(x->scripting->runtime);
         r->doomed[0] = '\0';
         enter(x, ERASURE_CLEAN);
         save_record(x, &ignored);

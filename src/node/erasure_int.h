@@ -49,6 +49,7 @@ struct erasure {
     struct limits *limits;
     struct publication *publication;
     struct intake *intake;
+    struct scripting *scripting;
     struct object_store
         *store; /* a view with its own object_cancel(); NULL: no erasure */
     struct lazy_thread thread;

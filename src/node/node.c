@@ -83,7 +83,8 @@ connect(struct node *n)
                                   .filling = &n->filling,
                                   .limits = &n->limits,
                                   .publication = &n->publication,
-                                  .intake = &n->intake};
+                                  .intake = &n->intake,
+                                  .scripting = &n->scripting};
     n->replacement = (struct replacement){
         .sync = &n->sync, .engine_thread = &n->engine_thread, .keeper = &n->keeper};
     n->lead = (struct lead){.core = core,

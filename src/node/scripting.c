@@ -97,9 +97,9 @@ scripting_init(struct scripting *s)
     usage_set_capacity(usage_clients(s->core->usage, s->core->options.guest),
                        USAGE_MODULE_REQUESTS, MODULE_REQUESTS_MAX);
     o->env->random(o->env->state, &s->hash_seed, sizeof s->hash_seed);
-    s->runtime = script_runtime_new(
-        &(struct script_options){o->env, &s->core->metrics, o->plugin_dir, o->script,
-                                 o->requests.max_bytes, o->formats, o->forbids_scripts});
+    s->runtime = script_runtime_new(&(struct script_options){
+        o->env, &s->core->metrics, o->plugin_dir, o->script, o->requests.max_bytes,
+        o->formats, o->forbids_scripts, o->checkpoint.retention_ns});
 }
 
 static struct workers *

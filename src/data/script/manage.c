@@ -730,11 +730,12 @@ note_change(struct change *c, struct t4_slice name, struct buffer *changes)
 
     if (is_same_version(change.before, change.after))
         return;
-    if (change.after.number == 0) { /* the record has the modes of its triggers */
+    if (old != NULL) { /* a rollback needs the modes of its triggers */
         module_begin(&c->value, old->version.number);
         for (size_t i = 0; i < old->n_items; i++)
-            module_declare(&c->value, &old->items[i].is);
-        change.pruned_record = buffer_slice(&c->value);
+            if (old->items[i].is.kind == DECLARES_TRIGGER)
+                module_declare(&c->value, &old->items[i].is);
+        change.old_record = buffer_slice(&c->value);
     }
     load_add_change(changes, &change);
 }
@@ -823,6 +824,46 @@ find_load(struct change *c, struct module_load *load)
                      number);
 }
 
+/*
+ * Makes a stored version current.  A trigger whose mode would not survive that, because it is gone
+ * or its source has another mode, gets the one in `old_record`.  The first declaration counts.
+ */
+static void
+put_earlier_module(struct change *c, struct t4_slice name, uint64_t version,
+                   struct t4_slice old_record)
+{
+    const struct script_module *m = catalog_module(c->old, name);
+    struct byte_reader r = reader_of(old_record);
+    bool has_record = module_read_begin(&r, &(uint64_t){});
+    struct declaration d;
+
+    module_begin(&c->value, version);
+    while (has_record && module_read_next(&r, &d)) {
+        const struct script_item *now = module_item(m, d.kind, d.name);
+
+        if (now == NULL ||
+            ((now->is.flags ^ d.flags) & (T4_TRIGGER_OFF | T4_TRIGGER_LOG_ONLY)))
+            module_declare(&c->value, &d);
+    }
+    for (size_t i = 0; m != NULL && i < m->n_items; i++)
+        module_declare(&c->value, &m->items[i].is);
+    put(c, module_key(&c->key, name));
+}
+
+/* Returns the record that a version had when a load last replaced it.  It may be empty. */
+static struct t4_slice
+last_record_of(const struct catalog *catalog, struct t4_slice name, struct version_id id)
+{
+    struct load_change change;
+
+    for (struct module_load load = {.number = UINT64_MAX}; older_load(catalog, &load);)
+        for (struct byte_reader r = reader_of(load.changes);
+             load_read_change(&r, &change);)
+            if (slice_equal(change.name, name) && is_same_version(change.before, id))
+                return change.old_record;
+    return slice_str("");
+}
+
 static enum etcd_error
 undo_change(struct change *c, const struct module_load *load,
             const struct load_change *change)
@@ -851,13 +892,7 @@ undo_change(struct change *c, const struct module_load *load,
                          " of the module %.*s is no longer stored; load the old files "
                          "instead",
                          load->number, change->before.number, SLICE_ARGS(change->name));
-    if (m != NULL) {
-        put_module(c, change->name, v.number, NULL);
-    } else {
-        buffer_clear(&c->value);
-        buffer_append_slice(&c->value, change->pruned_record);
-        put(c, module_key(&c->key, change->name));
-    }
+    put_earlier_module(c, change->name, v.number, change->old_record);
     return ETCD_OK;
 }
 
@@ -1056,7 +1091,11 @@ use_version(struct change *c, const struct script_module *m)
         describe(c, m, &v);
         return ETCD_OK;
     }
-    put_module(c, m->name, number, NULL);
+    put_earlier_module(
+        c, m->name, number,
+        number == m->version.number
+            ? slice_str("")
+            : last_record_of(c->old, m->name, (struct version_id){number, v.time_ms}));
     error = compile_changes(c);
     if (error == ETCD_OK)
         describe_changes(c, &m->name, 1);
@@ -1104,12 +1143,26 @@ set_trigger(struct change *c)
     return error;
 }
 
-/* A message may quote whatever the module can see. */
+/* A message may quote whatever the version that failed could see. */
 static bool
-wants_errors_of(void *change, struct t4_slice title)
+may_see_reach(struct script_work *w, const struct error_origin *e)
+{
+    struct change question = {w, .only_asks = true};
+    bool allowed;
+
+    need_prefixes(&question, e->title, 0, e->keys);
+    allowed =
+        question.lacks.len == 0 && (e->key.len + e->range_end.len == 0 ||
+                                    may(&question, T4_ACCESS_READ, e->key, e->range_end));
+    change_free(&question);
+    return allowed;
+}
+
+static bool
+wants_errors_of(void *change, const struct error_origin *e)
 {
     struct change *c = change;
-    struct t4_slice wanted = c->request->name, module = title;
+    struct t4_slice wanted = c->request->name, title = e->title, module = title;
     const struct script_module *m;
 
     for (module.len = 0; module.len < title.len; module.len++)
@@ -1118,7 +1171,8 @@ wants_errors_of(void *change, struct t4_slice title)
     if (wanted.len > 0 && !slice_equal(wanted, title) && !slice_equal(wanted, module))
         return false;
     m = catalog_module(c->old, module);
-    return m != NULL ? may_change(c->work, m) : !is_deployer(c);
+    return m != NULL ? may_change(c->work, m) && may_see_reach(c->work, e)
+                     : !is_deployer(c);
 }
 
 static enum etcd_error

@@ -105,7 +105,7 @@ load_add_change(struct buffer *changes, const struct load_change *change)
     buffer_append_varint(changes, change->before.time_ms);
     buffer_append_varint(changes, change->after.number);
     buffer_append_varint(changes, change->after.time_ms);
-    buffer_append_counted(changes, change->pruned_record);
+    buffer_append_counted(changes, change->old_record);
 }
 
 /* True if the key is the prefix, a module's name, and `suffix` more bytes. */
@@ -212,7 +212,7 @@ load_read_change(struct byte_reader *r, struct load_change *out)
     out->before.time_ms = reader_varint(r);
     out->after.number = reader_varint(r);
     out->after.time_ms = reader_varint(r);
-    out->pruned_record = reader_counted(r);
+    out->old_record = reader_counted(r);
     return !r->bad;
 }
 
@@ -245,7 +245,7 @@ script_record_is_valid(struct t4_slice key, struct t4_slice value)
         return module_version_decode(key, value, &v);
     for (r = reader_of(load.changes); load_read_change(&r, &change);)
         if (!script_name_is_valid(change.name) ||
-            (change.after.number == 0 && !module_record_is_valid(change.pruned_record)))
+            (change.old_record.len > 0 && !module_record_is_valid(change.old_record)))
             return false;
     return !r.bad;
 }

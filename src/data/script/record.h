@@ -57,7 +57,7 @@ struct version_id {
 struct load_change {
     struct t4_slice name;
     struct version_id before, after;
-    struct t4_slice pruned_record;
+    struct t4_slice old_record; /* of the module, with only its triggers; may be empty */
 };
 
 struct module_load {

@@ -29,6 +29,7 @@ struct script_options {
     uint64_t max_value_bytes;
     const struct formats *formats; /* may be NULL */
     bool is_forbidden;             /* no language may be loaded */
+    uint64_t retention_ns;         /* of the messages of errors */
 };
 
 struct script_runtime *script_runtime_new(const struct script_options *o);
@@ -45,5 +46,7 @@ void script_runtime_list(struct script_runtime *rt, const struct script_request 
 
 /* Appends the metrics of each function and trigger (tally.c). */
 void script_runtime_render(struct script_runtime *rt, struct buffer *out);
+/* Erases the messages of recent errors, which may quote old values (tally.c). */
+void script_erase_messages(struct script_runtime *rt);
 
 #endif

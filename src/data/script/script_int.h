@@ -138,10 +138,15 @@ void runtime_free_program(struct interpreter *i, struct program *p);
 void tally_run(const struct t4_session *s);
 /* Counts, keeps and logs the failure of a broken script. */
 void tally_error(const struct t4_session *s);
+/* A function or a trigger, as it was when it failed. */
+struct error_origin {
+    struct t4_slice title, keys;    /* the latter from its module's header */
+    struct t4_slice key, range_end; /* of a trigger; both are empty for a function */
+};
 /* Appends ErrorsResponse.errors for the wanted functions and triggers. */
 void tally_list_errors(struct script_runtime *rt,
-                       bool (*is_wanted)(void *arg, struct t4_slice title), void *arg,
-                       struct chain *out);
+                       bool (*is_wanted)(void *arg, const struct error_origin *),
+                       void *arg, struct chain *out);
 /* False if scripts have written too many lines to the server's log lately. */
 bool runtime_may_log(struct script_runtime *rt);
 void tallies_free(struct script_runtime *rt);

@@ -1,8 +1,8 @@
 /*
  * tally.c - counts the calls, errors and time of each function and trigger, and reports errors.
  *
- * A message may quote a user's value, so it stays in memory, for those who may change the
- * module.  The server's log gets only the place and the kind of an error.
+ * A message may quote a user's value, so it stays in memory, for the retention at most, and for
+ * those who may read what the script could.  The server's log gets only the place and the kind of an error.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,6 +20,7 @@
 
 #define TALLIES_MAX 500u /* later names share one more */
 #define SHARED_NAME "other"
+#define ERASED "(the message is no longer kept)"
 #define ERRORS_MAX 10u /* of one tally */
 #define LOG_LINES_PER_SECOND 20u
 #define SHOWN_BYTES 400
@@ -30,7 +31,10 @@ struct recent_error {
     struct recent_error *older;
     uint64_t version, time_ms, count, quiet_until_ns;
     enum failure_code code;
-    char *name, *stack, *message;
+    char *name, *stack;
+    char *message; /* NULL once it is erased */
+    struct buffer
+        reach; /* of the run that left it: counted keys=, and a trigger's counted range */
 };
 
 struct script_tally {
@@ -116,6 +120,7 @@ free_errors(struct recent_error **list)
         mem_free(e->name);
         mem_free(e->stack);
         mem_free(e->message);
+        buffer_free(&e->reach);
         mem_free(e);
     }
 }
@@ -149,6 +154,39 @@ remember(struct script_tally *t, const struct t4_session *s, const char *stack)
     }
     e->older = t->newest;
     return t->newest = e;
+}
+
+/* A later module of the same name may have other keys, and another author. */
+static void
+note_reach(struct recent_error *e, const struct t4_session *s)
+{
+    const struct declaration *d = &s->item->is;
+
+    buffer_clear(&e->reach);
+    buffer_append_counted(&e->reach, s->module->header.keys);
+    buffer_append_counted(&e->reach,
+                          d->kind == DECLARES_TRIGGER ? d->key : slice_str(""));
+    buffer_append_counted(&e->reach,
+                          d->kind == DECLARES_TRIGGER ? d->range_end : slice_str(""));
+}
+
+static void
+erase_messages(struct script_runtime *rt, uint64_t before_ms)
+{
+    mutex_lock(&rt->lock);
+    for (struct script_tally *t = rt->tallies; t != NULL; t = t->next)
+        for (struct recent_error *e = t->newest; e != NULL; e = e->older)
+            if (e->time_ms < before_ms) {
+                mem_free(e->message);
+                e->message = NULL;
+            }
+    mutex_unlock(&rt->lock);
+}
+
+void
+script_erase_messages(struct script_runtime *rt)
+{
+    erase_messages(rt, UINT64_MAX);
 }
 
 static const char *
@@ -187,6 +225,7 @@ tally_error(const struct t4_session *s)
     e = remember(t, s, stack.text);
     mem_free(e->message);
     e->message = mem_strdup(message.text);
+    note_reach(e, s);
     e->time_ms = env->wall_ns(env->state) / MILLISECOND;
     snprintf(count, sizeof count, "%" PRIu64, ++e->count);
     logs = !is_muted && now >= e->quiet_until_ns && runtime_may_log(rt);
@@ -204,11 +243,15 @@ tally_error(const struct t4_session *s)
 }
 
 void
-tally_list_errors(struct script_runtime *rt, bool (*is_wanted)(void *, struct t4_slice),
-                  void *arg, struct chain *out)
+tally_list_errors(struct script_runtime *rt,
+                  bool (*is_wanted)(void *, const struct error_origin *), void *arg,
+                  struct chain *out)
 {
+    struct env *env = rt->options.env;
+    uint64_t now = env->wall_ns(env->state), retention = rt->options.retention_ns;
     struct buffer all = {0};
 
+    erase_messages(rt, now > retention ? (now - retention) / MILLISECOND : 0);
     mutex_lock(&rt->lock);
     for (const struct script_tally *t = rt->tallies; t != NULL; t = t->next) {
         for (const struct recent_error *e = t->newest; e != NULL; e = e->older) {
@@ -219,20 +262,26 @@ tally_list_errors(struct script_runtime *rt, bool (*is_wanted)(void *, struct t4
             wire_varint_field(&one, PB_SCRIPT_ERROR_VERSION, e->version);
             wire_varint_field(&one, PB_SCRIPT_ERROR_TIME_MS, e->time_ms);
             wire_varint_field(&one, PB_SCRIPT_ERROR_COUNT, e->count);
-            wire_bytes_field(&one, PB_SCRIPT_ERROR_MESSAGE, slice_str(e->message));
+            wire_bytes_field(&one, PB_SCRIPT_ERROR_MESSAGE,
+                             slice_str(e->message != NULL ? e->message : ERASED));
             wire_bytes_field(&one, PB_SCRIPT_ERROR_STACK, slice_str(e->stack));
             buffer_append_counted(&all, slice_str(e->name));
+            buffer_append_slice(&all, buffer_slice(&e->reach));
             work_add_field(&all, PB_ERRORS_RESPONSE_ERRORS, &one);
         }
     }
     mutex_unlock(&rt->lock);
     /* The callback must not run under the lock. */
     for (struct byte_reader r = reader_of(buffer_slice(&all)); reader_left(&r) > 0;) {
-        struct t4_slice name = reader_counted(&r), error;
+        struct error_origin origin = {.title = reader_counted(&r)};
+        struct t4_slice error;
 
+        origin.keys = reader_counted(&r);
+        origin.key = reader_counted(&r);
+        origin.range_end = reader_counted(&r);
         reader_varint(&r);
         error = reader_counted(&r);
-        if (is_wanted(arg, name))
+        if (is_wanted(arg, &origin))
             wire_bytes_field(out, PB_ERRORS_RESPONSE_ERRORS, error);
     }
     buffer_free(&all);
