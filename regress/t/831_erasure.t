@@ -123,6 +123,8 @@ def replaced_module():
         scripts = Scripts(server.start().address)
         scripts.load("pruned", f'return "{SECRET.decode()}"')
         scripts.ask("Load", sources=[source("first", "return {}")], prune=True)
+        scripts.load("undone", f'return "{SECRET.decode()}"')
+        scripts.ask("RollbackLoad")
         for name, values in ("new", (SECRET, b"")), ("back", (b"", SECRET)):
             for value in values:
                 scripts.load(name, f'local token = "{value.decode()}" function f() return 1 end')
