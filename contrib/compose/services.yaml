@@ -35,6 +35,7 @@ services:
       T4_S3_SECRET_ACCESS_KEY: *secret
       # Docker's port forwarding does not come from loopback, so t4 would accept any Host.
       T4_HOST_WHITELIST: localhost
+      T4_INITIAL_ACCESS: ${T4_INITIAL_ACCESS:-closed}
       T4_ENDPOINTS: 127.0.0.1:3379
     healthcheck:
       # This request needs a leader, but no user.

@@ -88,8 +88,10 @@ tls:
     certManager:
       enabled: false # creates a CA for the peers alone
 
-# The servers apply these users before they first listen. A Job runs t4 auth apply after each install, upgrade and rollback.
+# By default, a new database gets the user root with a generated password. The release's notes say how to get it.
 auth:
+  open: false # creates the database without a login, so every pod can read and change it. An existing one does not change
+  # Applies your own users instead, before the servers first listen. A Job runs t4 auth apply after each install, upgrade and rollback.
   enabled: false
   existingSecret: "" # has each user's password under the user's name, including root
   clientSecretName: "" # the Job's tls.crt and tls.key, for tls.clientCertAuth with tls.secretName

@@ -30,7 +30,7 @@ CMD ["/usr/local/bin/etcd"]
 FROM scratch AS t4
 COPY --from=build /image /
 USER 65532:65532
-ENV PATH=/usr/bin T4_LISTEN=:3379 T4_METRICS_ADDR=:3381
+ENV PATH=/usr/bin T4_LISTEN=:3379 T4_METRICS_ADDR=:3381 T4_INITIAL_ACCESS=closed
 EXPOSE 3379/tcp 3380/tcp 3381/tcp
 VOLUME /var/lib/t4
 LABEL org.opencontainers.image.title=t4 org.opencontainers.image.licenses=Apache-2.0

@@ -157,6 +157,8 @@ spec:
             # Without this key the pod must not start: it would keep its data only on the volume.
             - name: T4_OBJECT_STORE
               valueFrom: {secretKeyRef: {name: "t4-store", key: T4_OBJECT_STORE}}
+            # The server generates the password, so rendering the chart again cannot change it.
+            - {name: T4_INITIAL_ACCESS, value: closed}
           envFrom:
             - secretRef: {name: "t4-store"}
           ports:

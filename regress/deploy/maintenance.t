@@ -24,7 +24,7 @@ CONFIG = {"dataDir": "/srv/t4", "logLevel": "info", "logFormat": "text", "walSyn
           "quotaBackendBytes": 8 << 30, "dataFormat": 6, "segmentMaxSizeMb": 0, "segmentMaxAgeSec": 10,
           "checkpointIntervalMin": 15, "grpcKeepaliveMinTime": "5s", "grpcKeepaliveInterval": "2h",
           "grpcKeepaliveTimeout": "20s", "grpcKeepalivePermitWithoutStream": False}
-VALUES = example("Other flags") | {"objectStoreSecret": "t4-store", "config": CONFIG}
+VALUES = example("Other flags") | {"objectStoreSecret": "t4-store", "config": CONFIG, "auth": {"open": True}}
 
 
 def start(*pods):

@@ -194,6 +194,10 @@ class Pod(t4test.Server):
     def passes(self, probe="readinessProbe"):
         return wait_for(probe + " of " + self.name, lambda: self.get(self.container[probe]["httpGet"]))
 
+    def root(self):
+        """The flag that logs in with the password that this pod has generated."""
+        return "--user=root:" + self.exec("auth", "initial-password", "--data-dir=%s" % self.volume("data")).strip()
+
     def exec(self, *words):
         """Like kubectl exec POD -- t4 WORDS. Returns the output, including errors."""
         outside = {name: value for name, value in os.environ.items() if not name.startswith(("T4_", "ETCD"))}

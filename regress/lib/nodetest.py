@@ -136,6 +136,12 @@ def users():
     return example("Users")
 
 
+def generated_root():
+    """Moves the generated password into a Secret as the guide says, and returns the flag that logs in with it."""
+    sh("\n".join(commands("Root's password")))
+    return "--user=root:" + secret("t4-passwords")["root"]
+
+
 def install(values, verb="install", chart="contrib/helm", wait=True):
     save("values.yaml", values)
     command = commands("Helm")[0].replace("install", verb).replace("contrib/helm", chart) + " -f values.yaml --timeout=10m"

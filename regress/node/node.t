@@ -16,7 +16,7 @@ from deploytest import output, run
 
 TAP = t4test.Tap()
 UP = [Path(__file__).with_name("up"), "containerd"]
-CONTAINER = """ctr run --detach --read-only --net-host --memory-limit=1073741824 --cgroup=/limited \\
+CONTAINER = """ctr run --detach --read-only --net-host --memory-limit=1073741824 --cgroup=/limited --env=T4_INITIAL_ACCESS=open \\
         --mount=type=tmpfs,src=tmpfs,dst=/var/lib/t4,options=uid=65532 "$(ctr images list -q | grep library/t4)" t4
     timeout 300 sh -c 'until t4 put k v >/dev/null; do sleep 1; done'
     t4 get k --command-timeout=1m

@@ -64,7 +64,7 @@ def use_image(suite, root, debian):
         umoci unpack --image /oci:t4:{VERSION} /image; chmod 755 /image/rootfs; mkdir /image/rootfs/{{proc,dev}}""")
     process = json.loads(Path(root, "image/config.json").read_text())["process"]
     program, *arguments = process["args"]
-    t4 = ["env", "-i", *process["env"], "/usr/sbin/chroot", "--userspec={uid}:{gid}".format(**process["user"]), ".", program]
+    t4 = ["env", "-i", *process["env"], "T4_INITIAL_ACCESS=open", "/usr/sbin/chroot", "--userspec={uid}:{gid}".format(**process["user"]), ".", program]
     isolated(debian).check(f"{suite}: the image serves a put and a get",
                            "cd /image/rootfs; mount -t proc proc proc; mount --rbind /dev dev\n" +
                            put_and_get(shlex.join(t4), shlex.join(arguments)), "hello")

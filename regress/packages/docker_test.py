@@ -15,6 +15,7 @@ from deploytest import commands
 
 DOCKER = os.environ.get("DOCKER", "docker")
 NAME = f"t4-test-{os.getpid()}"
+LOGIN = "--user=root --password-file=/var/lib/t4/initial-password"
 
 
 def serve(image):
@@ -24,8 +25,8 @@ def serve(image):
                                         ("finds it in a new container", "get k", "kept")):
             HOST.run(f"{DOCKER} run -d --name={NAME} --pull=never --read-only --cap-drop=ALL --network=none "
                      f"-v {NAME}:/var/lib/t4 {image}")
-            HOST.wait(t4 + " endpoint health")
-            HOST.check(f"{image} {name}", f"{t4} {command}", expected)
+            HOST.wait(f"{t4} endpoint health {LOGIN}")
+            HOST.check(f"{image} {name}", f"{t4} {command} {LOGIN}", expected)
             HOST.check("it stops cleanly", f"{DOCKER} stop {NAME}; test $({DOCKER} wait {NAME}) = 0; {DOCKER} rm {NAME}")
     finally:
         HOST.attempt(f"{DOCKER} rm -f {NAME} || true; {DOCKER} volume rm {NAME}")
@@ -37,7 +38,8 @@ serve("t4:" + VERSION)
 if "NODE_DIR" in os.environ:
     guide = "\n".join(commands("Container image", page="install.md")[1:]).replace("build/", BUILD + "/").replace("amd64", ARCH)
     HOST.check("the guide's commands work", guide, "OK")
-    HOST.check("so does the published port", "t4 get greeting --endpoints=127.0.0.1:3379", "hello")
+    HOST.check("so does the published port", f"t4 get greeting --endpoints=127.0.0.1:3379 --user=root:$({DOCKER} exec t4 t4 auth initial-password)", "hello")
+    HOST.check("it needs the login", "! t4 get greeting --endpoints=127.0.0.1:3379", "user name is empty")
     TAP.diag("docker build needs a registry: add DOCKER=docker to run it on this machine's engine")
     TAP.done()
 HOST.run(f"cd {SRC}; {DOCKER} build --network=host --build-arg CFLAGS=-O0 -f contrib/image/Dockerfile -t {NAME} .")

@@ -51,16 +51,24 @@ def serving(t4, arguments):
         arguments += " --plugin-option=lmdb.map_size=1GB"
     server = subprocess.Popen(shlex.split(f"{t4} {arguments} --log-level=error"))
     try:
-        HOST.wait(t4 + " endpoint health")
+        HOST.wait("curl -f --noproxy '*' 127.0.0.1:3381/readyz")
         yield server
     finally:
         server.kill()
         server.wait()
 
 
+def first_start(t4, run):
+    """Returns a command that logs in."""
+    with serving(t4, run):
+        HOST.check("a new database needs a login", f"! {t4} get greeting", "user name is empty")
+        return t4.replace("env -i", "env -i T4_USER=root:" + HOST.run(t4 + " auth initial-password").strip())
+
+
 def one_disk(t4, run):
     HOST.check("t4 runs", t4 + " version", VERSION)
     HOST.check("all plugins load", t4 + " plugin list", "openid")
+    t4 = first_start(t4, run)
     with serving(t4, run):
         HOST.check("put and get work", f"{t4} put greeting hello; {t4} get greeting", "hello")
         HOST.check("the ports are open on all addresses", "curl -f --noproxy '*' 127.0.0.2:{3379,3381}/readyz --fail-early")
@@ -82,6 +90,8 @@ def bucket(t4, run):
     s3.make_bucket("bucket")
     run += f" --object-store=s3://bucket/t4 --s3-endpoint=https://localhost:{s3.port} --s3-region=us-east-1"
     t4 = t4.replace("env -i", "env -i T4_S3_ACCESS_KEY_ID=%s T4_S3_SECRET_ACCESS_KEY=%s" % s3.keys)
+    HOST.run("rm -r volume/*")
+    t4 = first_start(t4, run)
     for name, command, expected in (("it writes to S3 over HTTPS", "put k remote", "OK"),
                                     ("it recovers on an empty volume", "get k", "remote")):
         HOST.run("rm -r volume/*")

@@ -42,6 +42,7 @@ def refusals():
     for values, reason in (("replicas=3", "replicas"),
                            ("settings.log-level=debug", "use config.logLevel"), ("settings.fleet=true", "set by the chart"),
                            ("settings.s3-secret-access-key=x", "is a secret"),
+                           ("auth.open=true,auth.enabled=true,auth.existingSecret=s", "only one of auth.open"),
                            ("replicaCount=3", "needs a bucket"),
                            ("replicaCount=2,s3.bucket=b,config.elections=majority", "at least 3"),
                            ("replicaCount=4,s3.bucket=b,config.elections=majority,podDisruptionBudget.maxUnavailable=2",
@@ -69,10 +70,30 @@ def container():
 
 
 def one_server(what, objects, evidence, **platform):
+    """The stores' tests share their data between releases, so they create it open."""
+    objects["StatefulSet/t4"]["spec"]["template"]["spec"]["containers"][0]["args"].append("--initial-access=open")
     with Release(objects, **platform) as release:
         pod, = release.pods
         pod.create().passes()
         TAP.ok(pod.exec("put", "k", "v", PATIENT) == "OK\n" and evidence(pod), what, pod.log())
+
+
+def access():
+    TAP.ok(template({}).stdout == template({}).stdout, "a second rendering is the same")
+    with Release(render({})) as release:
+        pod = release.pods[0].create()
+        TAP.ok(pod.passes() and "user name is empty" in pod.exec("put", "k", "v", PATIENT), "by default, a client needs a login")
+        root = pod.root()
+        pod.stop()
+        pod.create().passes()
+        TAP.equal(pod.exec("put", "k", "v", root, PATIENT), "OK\n", "root's password outlives the pod")
+    with Release(render({"auth": {"open": True}})) as release, Release(render({})) as upgraded:
+        pod = release.pods[0].create()
+        pod.passes()
+        pod.stop()
+        pod.container = upgraded.pods[0].container
+        pod.create().passes()
+        TAP.equal(pod.exec("put", "k", "v", PATIENT), "OK\n", "auth.open needs none, and an upgrade leaves that database open")
 
 
 def annotations(objects):
@@ -152,12 +173,13 @@ def online_move(store):
             Release(render({"s3": store | {"prefix": "new"}})) as after:
         pod = before.pods[0].create()
         pod.passes()
-        pod.exec("put", "k", "v", PATIENT)
-        said = pod.exec("store", "move", "--online", "--to=" + values["url"])
+        root = pod.root()
+        pod.exec("put", "k", "v", root, PATIENT)
+        said = pod.exec("store", "move", "--online", "--to=" + values["url"], root)
         pod.stop()
         pod.container = after.pods[0].container
         pod.create().passes()
-        TAP.ok(pod.exec("get", "k", PATIENT) == "k\nv\n", "a pod and its volume follow an online move", said)
+        TAP.ok(pod.exec("get", "k", root, PATIENT) == "k\nv\n", "a pod and its volume follow an online move", said)
 
 
 def fleet(store):
@@ -175,7 +197,7 @@ def fleet(store):
         pod = release.pods[0].create()
         pod.passes()
         TAP.ok("--quota-backend-bytes=8589934592" in pod.log_tail(1000), "the server reads the settings file", pod.log_tail())
-        created = pod.exec("database", "create", "blue", "--no-auth", PATIENT)
+        created = pod.exec("database", "create", "blue", "--no-auth", pod.root(), PATIENT)
 
         def at(name, *words):
             release.publish(pod, name + ".db.svc")
@@ -184,7 +206,7 @@ def fleet(store):
 
         TAP.ok("https://blue.db.svc:" in created and at("blue", "put", "k", "v") == "OK\n",
                "a fleet serves a database under its host name and the wildcard certificate", created, pod.log_tail())
-        TAP.ok("blue" in at("many", "database", "list"), "the release's own Service selects no database")
+        TAP.ok("blue" in at("many", "database", "list", pod.root()), "the release's own Service selects no database")
 
 
 def served_certificate(pod):
@@ -253,6 +275,7 @@ def cluster(release):
 manifests()
 refusals()
 container()
+access()
 stores()
 azure()
 with object_servers.Amazon() as amazon:

@@ -71,8 +71,10 @@ for file in ("one.yaml", "three.yaml"):
                "the Dockerfile exists")
         servers = [Container(name, service).start(wait=False) for name, service in services.items()]
         TAP.ok(all(server.healthy() for server in servers), "the servers get healthy")
-        servers[0].succeeds("t4", "put", "greeting", "hello")
-        TAP.equal(servers[-1].succeeds("t4", "get", "greeting").stdout, "greeting\nhello\n", "they serve one database")
+        TAP.ok(all("user name is empty" in server.exec("t4", "get", "k").stderr for server in servers), "a client needs a login")
+        root = ["--user=root", "--password=" + "".join(server.exec("t4", "auth", "initial-password").stdout for server in servers).strip()]
+        servers[0].succeeds("t4", "put", "greeting", "hello", *root)
+        TAP.equal(servers[-1].succeeds("t4", "get", "greeting", *root).stdout, "greeting\nhello\n", "they serve one database")
         TAP.ok(os.listdir(s3.data_dir + "/buckets/t4-data"), "they use the bucket")
         TAP.equal(os.path.exists(s3.data_dir + "/meta/t4-data"), file == "one.yaml",
                   "only an old volume keeps its metadata in a folder")

@@ -119,6 +119,8 @@ so they need mode 0440 (288). A mount with subPath would never see a renewed cer
 {{- with .gcs.existingSecret }}
 - {name: T4_GCS_CREDENTIALS_FILE, value: /etc/t4/gcs/key.json}
 {{- end }}
+# The server generates the password, so rendering the chart again cannot change it.
+- {name: T4_INITIAL_ACCESS, value: {{ empty .auth.open | ternary "closed" "open" }}}
 {{- if .auth.enabled }}
 # Turns authentication on before the server listens. As a flag, it would stop an older image.
 - {name: T4_INITIAL_USERS, value: /etc/t4/auth/users/users.json}

@@ -83,6 +83,8 @@
   {{- if or .auth.existingSecret .auth.users .auth.roles }}
     {{- fail "auth has settings, but is off: set auth.enabled" }}
   {{- end }}
+{{- else if .auth.open }}
+  {{- fail "set only one of auth.open and auth.enabled" }}
 {{- else if not .auth.existingSecret }}
   {{- fail "auth needs passwords: set auth.existingSecret" }}
 {{- else if hasKey .auth.users "root" }}

@@ -1,6 +1,6 @@
 {{- with .Values.settings }}
 {{- /* The chart's flags and variables would override these, or the pods would not match them. */}}
-{{- $own := "^(name|node-id|listen.*|(initial-)?advertise-.*|metrics-addr|peer-(listen|tls-.*)|client-tls-(cert|key|ca)|client-cert-auth|fleet|database-key-dir|standby-of|object-store|(s3|gcs)-(bucket|prefix|region|endpoint)|initial-users)$" }}
+{{- $own := "^(name|node-id|listen.*|(initial-)?advertise-.*|metrics-addr|peer-(listen|tls-.*)|client-tls-(cert|key|ca)|client-cert-auth|fleet|database-key-dir|standby-of|object-store|(s3|gcs)-(bucket|prefix|region|endpoint)|initial-(users|access))$" }}
 {{- range $key, $_ := . }}
 {{- $name := replace "_" "-" $key }}
 {{- if regexMatch "^s3-(secret|session)-" $name }}

@@ -42,7 +42,7 @@ def in_service():
 
 
 with Scenario(TAP, "failures") as scenario:
-    node.install(node.three_servers() | example("Maintenance"))
+    node.install(node.three_servers() | example("Maintenance") | {"auth": {"open": True}})
     with Witness(TAP, scenario.endpoint) as witness:
         kubectl("delete", "pod", node.leader())
         node.settle()

@@ -12,8 +12,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import nodetest as node
 import t4test
-from deploytest import commands, example
-from nodetest import PASSWORDS, ROOT, Scenario, Witness, get, inline, sh
+from deploytest import example
+from nodetest import PASSWORDS, ROOT, Scenario, Witness, get, inline, kubectl
 
 TAP = t4test.Tap()
 
@@ -52,8 +52,9 @@ with Scenario(TAP, "fleet"):
 
 with Scenario(TAP, "domain"):
     node.install({"extraArgs": ["--database-domain=db.example"]})
-    sh(commands("Helm")[1])
+    root = node.generated_root()
+    kubectl("exec", "t4-0", "--", "t4", "put", "greeting", "hello", root)
     for host in ("t4.domain", "t4.domain.svc", "t4.domain.svc.cluster.local", "t4-headless.domain.svc", "t4-0.t4-headless.domain.svc",
                  get("service/t4")["spec"]["clusterIP"]):
-        TAP.equal(node.client("get", "greeting", "--endpoints=%s:3379" % host), "greeting\nhello\n", "without a fleet, %s reaches main" % host)
+        TAP.equal(node.client("get", "greeting", "--endpoints=%s:3379" % host, root), "greeting\nhello\n", "without a fleet, %s reaches main" % host)
 TAP.done()

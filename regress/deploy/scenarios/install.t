@@ -13,18 +13,29 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import nodetest as node
 import t4test
-from deploytest import commands, example
+from deploytest import commands, example, run
 from nodetest import WEB, Scenario, Witness, inline, kubectl, sh, until
 
 TAP = t4test.Tap()
 
 with Scenario(TAP, "first") as first:
-    install, put = commands("Helm")
+    install, show, put = commands("Helm")
     notes = sh(install)
-    TAP.equal(sh(put), "OK\n", "the guide's first two commands work")
+    password = sh(show).strip()
+    TAP.ok("OK" in node.typed(put, password), "the guide's first commands work")
     for command in re.findall(r"^  (kubectl .*)", notes, re.M):
-        TAP.ok(node.typed(command), "so does the note's " + command)
-    with Witness(TAP, first.endpoint) as witness:
+        TAP.ok(node.typed(command, password), "so does the note's " + command)
+    TAP.equal(sh(re.search(r"^  for .*", notes, re.M)[0]).strip(), password, "the note's loop prints the password")
+    TAP.ok(password not in notes + kubectl("logs", "t4-0") + sh("helm get all t4"), "neither the log nor the release has it")
+    root = node.generated_root()
+    node.client("get", "greeting", first.endpoint, root)
+    TAP.ok("user name is empty" in run("t4", "get", "greeting", first.endpoint).stderr, "a client without a login is refused")
+    with Witness(TAP, first.endpoint, root) as witness:
+        sh("helm template t4 contrib/helm --set image.repository=registry.example.com/t4 | kubectl apply -f- && kubectl delete pod t4-0")
+        node.settle()
+        witness.check("rendered again without the cluster, as Argo CD does")
+        node.upgrade({"auth": {"enabled": True, "existingSecret": "t4-passwords"}})
+        witness.check("auth.enabled takes over with that password")
         sh(inline("Maintenance", "helm uninstall"))
         until("the pod's end", lambda: not node.pods())
         sh(install)
@@ -45,7 +56,7 @@ for size in ("one", "three"):
         node.save("kustomization.yaml", kustomization)
         sh(inline("Without Helm", "kubectl apply"))
         node.settle()
-        with Witness(TAP, plain.endpoint) as witness:
+        with Witness(TAP, plain.endpoint, node.generated_root()) as witness:
             kubectl("delete", "pvc/data-t4-0", "pod/t4-0")
             node.settle()
             witness.check(size + ".yaml loses a volume")

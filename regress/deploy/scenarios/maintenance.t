@@ -35,8 +35,9 @@ with Scenario(TAP, "maintenance") as scenario:
     node.create_secret("t4-seal", {"keys": "one:" + secrets.token_hex(32)})
     values = node.three_servers() | example("Other flags") | {"replicaCount": 1}
     node.install(values)
-    TAP.ok("leading" in sh(inline("Maintenance", "kubectl exec t4-0 -- t4 status")), "look at a server")
-    with Witness(TAP, scenario.endpoint) as witness:
+    root = node.generated_root()
+    TAP.ok("leading" in node.typed(inline("Maintenance", "kubectl exec -it t4-0 -- t4 status"), root.split(":")[1]), "look at a server")
+    with Witness(TAP, scenario.endpoint, root) as witness:
         change(clustered=True)
         change(replicaCount=3)
 
@@ -56,9 +57,9 @@ with Scenario(TAP, "maintenance") as scenario:
 
         change(replicaCount=2)
         change(replicaCount=1)
-        for member in re.findall(r"^(\w+), \w+, t4-[12],", sh("kubectl exec t4-0 -- t4 member list"), re.M):
-            sh("kubectl exec t4-0 -- t4 member remove " + member)
+        for member in re.findall(r"^(\w+), \w+, t4-[12],", sh("kubectl exec t4-0 -- t4 member list " + root), re.M):
+            kubectl("exec", "t4-0", "--", "t4", "member", "remove", member, root)
         kubectl("delete", "pvc/data-t4-1", "pvc/data-t4-2")
-        TAP.equal(re.findall(r", (t4-\d),", sh("kubectl exec t4-0 -- t4 member list")), ["t4-0"], "one member is left")
+        TAP.equal(re.findall(r", (t4-\d),", sh("kubectl exec t4-0 -- t4 member list " + root)), ["t4-0"], "one member is left")
         change(clustered=False)
 TAP.done()

@@ -12,13 +12,15 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import nodetest as node
 import t4test
+from deploytest import run
 from nodetest import Scenario, inline, kubectl, sh, until
 
 TAP = t4test.Tap()
 
 with Scenario(TAP, "recover") as scenario:
     node.install(node.three_servers())
-    node.client("put", "k", "uploaded", scenario.endpoint)
+    root = node.generated_root()
+    node.client("put", "k", "uploaded", scenario.endpoint, root)
     recover = inline("Maintenance", "kubectl exec t4-0 -- t4 recover")
     until("the upload", lambda: re.search(r"revision:? +2\b", sh("kubectl exec t4-0 -- t4 status")))
     # Stopped servers cannot hand over or upload.
@@ -26,9 +28,11 @@ with Scenario(TAP, "recover") as scenario:
         sh("ctr tasks kill --signal=SIGSTOP " + node.container(pod)["containerID"].split("/")[-1])
     kubectl("delete", "pvc,pods", "--all", "--grace-period=1")
     until("the new pods", lambda: [node.container(pod).get("started") for pod in node.pods().values()] == [True] * 3)
-    TAP.ok("--accept-loss" in sh(recover + " 2>&1"), "t4 recover finds the bucket, and says how to go on")
+    plan = sh(recover + " 2>&1")
+    TAP.ok("--accept-loss" in plan, "t4 recover finds the bucket, and says how to go on", plan)
     TAP.ok(not any(node.container(pod)["ready"] for pod in node.pods().values()), "no server serves until then")
     sh(recover + " --accept-loss")
     node.settle()
-    TAP.equal(node.client("get", "k", scenario.endpoint), "k\nuploaded\n", "the cluster goes on with what the bucket has")
+    TAP.equal(node.client("get", "k", scenario.endpoint, root), "k\nuploaded\n", "the cluster goes on with what the bucket has")
+    TAP.ok("user name is empty" in run("t4", "get", "k", scenario.endpoint).stderr, "it still needs a login")
 TAP.done()

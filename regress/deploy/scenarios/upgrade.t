@@ -26,8 +26,14 @@ def expect(version, data_format):
     TAP.equal(node.client("alarm", "list", scenario.endpoint, ROOT), "", "there is no alarm")
 
 
-with Scenario(TAP, "upgrade") as scenario:
+with Scenario(TAP, "upgrade-open") as scenario:
     node.push("t4:" + OLD)
+    node.install({}, chart="%s/packaging/chart-%s.tgz" % (t4test.BUILD_DIR, OLD))
+    with Witness(TAP, scenario.endpoint) as witness:
+        node.upgrade({})
+        witness.check("a release without a login locks nobody out")
+
+with Scenario(TAP, "upgrade") as scenario:
     values = node.three_servers() | node.users() | {"extraArgs": ["--data-format=6"]}
     node.install(values, chart="%s/packaging/chart-%s.tgz" % (t4test.BUILD_DIR, OLD))
     expect(OLD, 6)
