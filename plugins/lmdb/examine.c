@@ -7,7 +7,8 @@
  *  - No page number leads to a free page.  One that leads to another live page is out of bounds
  *    there (tree.c).
  *  - In `keys`, each key matches its record's checksum, or its copy in the pack.
- * The host verifies the records in `layers` itself, because only a search knows their whole keys.
+ *  - So does each key in `layers`.  Only the links above a record know its whole key, and nothing
+ *    leads back to them.  So all leaves there are examined together, by following every link.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -96,6 +97,7 @@ examine_link(const struct view *v, struct t4_slice part, MDB_val value)
     int rc = whole != NULL ? 0 : ENOMEM;
 
     cursor_init(&layers, v, TABLE_LAYERS);
+    layers.skips_records = true;
     while (rc == 0 && part.len == LINK_SIZE) {
         struct record r;
         uint64_t layer;
@@ -159,8 +161,97 @@ request_records(struct cursor *packs, const struct page *p)
     }
 }
 
+/* --- the records of `layers` -------------------------------------------------------- */
+
+struct layers_walk {
+    struct cursor layers;
+    size_t unseen; /* records in that table */
+    uint8_t key[MAX_KEY + LINK_SIZE];
+};
+
+/*
+ * Examines the records below a link, whose bytes follow the first `len` of w->key.  It leaves out
+ * leaves with a checksum, unless a link above them is in doubt.
+ */
+static int
+examine_layer(struct layers_walk *w, size_t len, MDB_val link, bool is_in_doubt)
+{
+    struct cursor *c = &w->layers;
+    const struct environment *environment = c->view->environment;
+    struct record first;
+    MDB_val key, value;
+    uint64_t layer;
+    int rc;
+
+    if (link.mv_size != ID_SIZE || w->key[len + CHUNK] != 0 || len + CHUNK > MAX_KEY)
+        return MDB_CORRUPTED;
+    len += CHUNK;
+    layer = load_u64(link.mv_data);
+    record_set(&first, 1, layer, w->key, 0);
+    key = first.key;
+    for (rc = cursor_get(c, &key, &value, MDB_SET_RANGE);
+         rc == 0 && record_in_layer(&key, layer);
+         rc = cursor_get(c, &key, &value, MDB_NEXT)) {
+        size_t n = key.mv_size - ID_SIZE, leaf = c->level[c->verified - 1].page->number;
+        bool examines = is_in_doubt || sums_get(environment, leaf) % 2 == 0;
+
+        if (w->unseen-- == 0)
+            return MDB_CORRUPTED;
+        memcpy(w->key + len, (const uint8_t *)key.mv_data + ID_SIZE, n);
+        if (n == LINK_SIZE && (rc = examine_layer(w, len, value, examines)) == 0)
+            rc = must_exist(cursor_get(c, &key, &value, MDB_SET));
+        else if (n != LINK_SIZE && examines)
+            rc = record_examine(environment->engine, (struct t4_slice){w->key, len + n},
+                                slice_of_val(&value));
+        if (rc != 0)
+            return rc;
+    }
+    return rc == MDB_NOTFOUND ? 0 : rc;
+}
+
+/* A record that no link leads to has a damaged id. */
+static int
+follow_links(struct layers_walk *w, const struct view *v)
+{
+    struct cursor keys;
+    MDB_val key, value;
+    int rc = 0;
+
+    w->unseen = v->tree[TABLE_LAYERS].entries;
+    cursor_init(&w->layers, v, TABLE_LAYERS);
+    cursor_init(&keys, v, TABLE_KEYS);
+    w->layers.skips_records = keys.skips_records = true;
+    for (MDB_cursor_op op = MDB_FIRST; rc == 0 && w->unseen > 0; op = MDB_NEXT) {
+        rc = must_exist(cursor_get(&keys, &key, &value, op));
+        if (rc == 0 && key.mv_size == LINK_SIZE) {
+            memcpy(w->key, key.mv_data, LINK_SIZE);
+            rc = examine_layer(w, 0, value, false);
+        }
+    }
+    return rc;
+}
+
+/* Gives every page of `layers` a checksum, so this is needed at most once after a start. */
+static int
+examine_layers(const struct view *v)
+{
+    struct layers_walk *w = malloc(sizeof *w);
+    int rc = w != NULL ? follow_links(w, v) : ENOMEM;
+    struct cursor c;
+    MDB_val key, value;
+
+    free(w);
+    cursor_init(&c, v, TABLE_LAYERS);
+    c.trusts_records = true;
+    for (MDB_cursor_op op = MDB_FIRST; rc == 0; op = MDB_NEXT)
+        rc = cursor_get(&c, &key, &value, op);
+    return rc == MDB_NOTFOUND ? 0 : rc;
+}
+
+/* --- a page ------------------------------------------------------------------------- */
+
 int
-page_examine(const struct cursor *c, const struct page *p)
+page_examine(const struct cursor *c, const struct page *p, bool with_records)
 {
     const struct environment *environment = c->view->environment;
     struct cursor packs;
@@ -170,8 +261,10 @@ page_examine(const struct cursor *c, const struct page *p)
         return MDB_CORRUPTED;
     for (unsigned i = 0; rc == 0 && i < page_nodes(p); i++)
         rc = examine_node(c, p, i);
-    if (rc != 0 || c->table != TABLE_KEYS || p->kind != PAGE_LEAF || c->skips_records)
+    if (rc != 0 || p->kind != PAGE_LEAF || c->trusts_records || !with_records)
         return rc;
+    if (c->table != TABLE_KEYS)
+        return c->table == TABLE_LAYERS ? examine_layers(c->view) : 0;
     cursor_init(&packs, c->view, TABLE_PACKS);
     request_records(&packs, p);
     for (unsigned i = 0; rc == 0 && i < page_nodes(p); i++)

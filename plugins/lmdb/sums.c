@@ -110,6 +110,7 @@ page_verify(const struct cursor *c, size_t number, unsigned height,
 {
     struct environment *environment = c->view->environment;
     uint32_t known, sum;
+    bool with_records;
     int rc;
 
     prefetch_page(c->view, number);
@@ -135,8 +136,11 @@ page_verify(const struct cursor *c, size_t number, unsigned height,
          !view_may_touch(c->view, environment->map,
                          c->view->pages * environment->page_bytes)))
         return NOT_IN_MEMORY;
-    rc = page_examine(c, *out);
-    if (rc == 0 && !c->skips_records)
+    /* Ahead of sums_follow(), each new page of `layers` would cause a walk through all links. */
+    with_records = !c->skips_records &&
+                   (c->table != TABLE_LAYERS || c->view->txn <= environment->summed_txn);
+    rc = page_examine(c, *out, with_records);
+    if (rc == 0 && with_records)
         sums_set(environment, number, sum);
     return rc;
 }

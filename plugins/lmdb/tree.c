@@ -14,7 +14,7 @@ cursor_init(struct cursor *c, const struct view *v, enum table table)
 {
     c->view = v;
     c->table = table;
-    c->skips_records = false;
+    c->skips_records = c->trusts_records = false;
     c->verified = 0;
     c->below.data = NULL;
 }

@@ -61,7 +61,9 @@ struct cursor {
     enum table table;
     bool
         skips_records; /* examines only the structure of pages, and records no checksums */
-    unsigned verified;     /* levels, from the root */
+    bool
+        trusts_records; /* they were just examined, so it records checksums without that */
+    unsigned verified;  /* levels, from the root */
     struct t4_slice below; /* if known: the key before the current one, in another leaf */
     struct level {
         const struct page *page;
@@ -84,7 +86,7 @@ int cursor_verify_overflow(const struct cursor *c);
 int view_get(const struct view *v, enum table table, MDB_val key, MDB_val *value);
 
 /* examine.c: checks a page that has no matching checksum.  Its head is already checked. */
-int page_examine(const struct cursor *c, const struct page *p);
+int page_examine(const struct cursor *c, const struct page *p, bool with_records);
 
 /* view.c */
 

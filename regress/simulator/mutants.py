@@ -214,7 +214,7 @@ SERVER_MUTANTS = {
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
         ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "(!keys_ascend(c->table, p) && p->kind == PAGE_BRANCH)"),
         ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), *NO_SWEEP],
-    "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| c->skips_records)", "|| true)"), *NO_SWEEP],
+    "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| !with_records)", "|| true || !with_records)"), *NO_SWEEP],
     "damaged-index-page": [
         ("plugins/lmdb/tree.c", "first < n && !encloses(", "false && !encloses("),
         ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "false"), *NO_SWEEP],

@@ -336,6 +336,61 @@ test_flipped_keys_without_a_seal(void **unused)
 }
 
 static t4_status
+put_long_keys(uint64_t flushed, size_t n, struct buffer *keys)
+{
+    t4_status status;
+    struct buffer records[KEYS] = {0};
+    struct t4_op ops[KEYS];
+
+    for (size_t i = 0; i < n; i++) {
+        record_value_encode(&records[i], buffer_slice(&keys[i]),
+                            &(struct version){.version = 1});
+        ops[i] = (struct t4_op){.kind = T4_OP_PUT,
+                                .key = buffer_slice(&keys[i]),
+                                .value = buffer_slice(&records[i])};
+    }
+    status = engine_write(bed.engine, ops, n, flushed, &(struct error){0});
+    for (size_t i = 0; i < n; i++)
+        buffer_free(&records[i]);
+    return status;
+}
+
+/* Both flips keep the order of the records, and leave the key with intact neighbours. */
+static void
+test_a_damaged_long_key_does_not_vanish(void **unused)
+{
+    (void)unused;
+    buffer_printf(&names[0], "a%0479da-first", 0);
+    buffer_printf(&names[1], "a%0479db-victim", 0);
+    buffer_printf(&names[2], "b");
+    buffer_printf(&names[3], "c%0479dc-in-the-next-layer", 0);
+    buffer_printf(&names[4], "a%0479db-vj", 0);
+    bed_init(&bed, "lmdb", NULL);
+    assert_true(open_engine());
+    assert_int_equal(put_long_keys(1, 4, names), T4_OK);
+    close_and_keep_image();
+    for (int in_id = 0; in_id < 2; in_id++) {
+        uint8_t *victim = memmem(image.data, image.len, "b-victim", 8);
+        uint8_t *byte = in_id ? victim - 1 : victim + 3;
+        uint8_t good = *byte;
+        struct t4_slice value;
+        struct t4_snap *s;
+
+        *byte = in_id ? good + 1 : 'k';
+        restore();
+        *byte = good;
+        assert_true(open_engine());
+        if (!in_id) /* a newer key comes between it and its right place */
+            works(put_long_keys(2, 1, &names[4]));
+        assert_int_equal(engine_snap(bed.engine, &s), T4_OK);
+        assert_int_equal(engine_get(bed.engine, s, buffer_slice(&names[1]), &value),
+                         T4_E_CORRUPT);
+        engine_snap_end(bed.engine, s);
+        bed_close(&bed);
+    }
+}
+
+static t4_status
 open_image(void)
 {
     restore();
@@ -418,6 +473,7 @@ main(void)
         cmocka_unit_test_teardown(test_flips_in_a_closed_file, end),
         cmocka_unit_test_teardown(test_flips_in_pages_that_were_read, end),
         cmocka_unit_test_teardown(test_flipped_keys_without_a_seal, end),
+        cmocka_unit_test_teardown(test_a_damaged_long_key_does_not_vanish, end),
         cmocka_unit_test_teardown(test_a_newer_format_needs_its_seal, end),
         cmocka_unit_test_teardown(test_the_host_verifies_an_older_plugin, end),
         cmocka_unit_test_teardown(test_checksums_spare_the_values, end),
