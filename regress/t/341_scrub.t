@@ -106,6 +106,35 @@ def is_reported(cluster, pattern):
         wait_for("the end of the loss", lambda: "store_loss" not in server.status(), 60)
 
 
+def is_refused(server):
+    error = server.client.begin("KV/Put", api.PutRequest(key=b"refused")).exception()
+    return error is not None and "not applied" in error.details() and "t4 recover" in error.details()
+
+
+def refuses_writes(cluster, *options):
+    """only a server that promises the upload refuses writes until its repair, and it keeps the leases"""
+    server = single(cluster, *FAST, *options).start()
+    checkpoint(server)
+    lease = server.client.lease_grant(60).ID
+    server.store.control(*NO_REPAIR)
+    for file in objects(cluster.store.path, "sst+/*"):
+        file.unlink()
+    says(server, "is missing")
+    if options:
+        assert not is_refused(server) and server.page("/health")[0] == 200
+        return
+    assert is_refused(server) and not server.client.range(b"refused").kvs
+    code, text = server.page("/health")
+    assert code == 503 and "writes are refused" in text and "t4 recover" in text, text
+    assert "writes are refused" in findings(server, "store_lost")[""]["text"]
+    assert server.client.keep_alive().ask(lease).TTL == 60
+    assert is_refused(server) and server.client.time_to_live(lease).TTL >= 59
+    server.store.control()
+    is_ok(server)
+    server.client.put(b"accepted")
+    assert server.page("/health")[0] == 200
+
+
 def unreadable(cluster):
     """a file that the store refuses is a loss until it is readable again, but a refusal of everything is none"""
     server = single(cluster, ASYNC, *FAST)
@@ -272,7 +301,7 @@ def resumes(cluster):
 
 
 def failover(cluster):
-    """followers report a loss, and the next leader keeps holding durable requests"""
+    """followers report a loss, and the next leader refuses writes while it has no other member"""
     cluster.options += FAST
     leader, follower = cluster.start(2)
     checkpoint(leader)
@@ -281,9 +310,11 @@ def failover(cluster):
     with lost(objects(cluster.store.path, "sst+/*")[0], "damaged"):
         says(follower, "is damaged, so only the servers' disks")
         assert "could not be replaced" in follower.status()["at_stake"] and not follower.client.status().errors
+        follower.client.put(b"on both disks")
         leader.stop()
-        retry(follower.client.put, b"ordinary")
-        held = durable_put(follower, b"key")
+        wait_for("the refusal", lambda: "writes are refused" in follower.page("/health")[1], 60)
+        assert is_refused(follower)
+        held = durable_read(follower)
         passes(follower, 2)
         assert not held.done()
     held.result()
@@ -433,4 +464,4 @@ def built_in(_):
 
 run_cases([(stuck,), (short_terms,), (unreadable,), (unreadable_sleeper,), (unreadable_hints,),
            (sealed_fleet,), (built_in,), (eviction,), (unlisted_branch,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
-           (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])
+           (refuses_writes,), (refuses_writes, ASYNC), (old_manifest,), *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

@@ -399,6 +399,58 @@ test_the_built_in_store_may_be_full(void **unused)
 }
 
 static void
+client_put_begin(struct call *c, unsigned key)
+{
+    put_prepare(c, key, 10);
+    c->request.origin.via = VIA_API;
+    call_start(&here, c);
+}
+
+static void
+set_loss(enum loss_level level)
+{
+    store_loss_set(&here.node->core, &(struct store_loss){level, "sst/1 is missing"});
+}
+
+static void
+test_writes_await_the_repair_of_the_store(void **unused)
+{
+    struct call first, second;
+    uint64_t index, lease_clock;
+
+    (void)unused;
+    prepare(RULE_OBJECT);
+    start();
+    write_key(1, 10);
+    store_control("hold put wal/");
+    client_put_begin(&first, 2); /* it is on its way when the loss is found */
+    AWAIT(status_now().leadership.synced_index == 2);
+    set_loss(LOSS_OF_RECOVERY);
+    store_control("");
+    assert_int_equal(put(&here, 3, 10, 0), ETCD_OK); /* the server's own */
+    assert_false(call_is_done(&first));
+    index = status_now().index;
+
+    client_put_begin(&second, 4);
+    AWAIT(here.node->core.repair_clock.until_ns != UINT64_MAX);
+    lease_clock = core_lease_now(&here.node->core);
+    pass(3 * SECOND);
+    assert_int_equal(call_end(&second), ETCD_STORE_IS_INCOMPLETE);
+    assert_int_equal(core_lease_now(&here.node->core), lease_clock);
+    assert_int_equal(status_now().index, index);
+
+    client_put_begin(&second, 4);
+    set_loss(LOSS_OF_HISTORY);
+    assert_int_equal(call_end(&first), ETCD_OK);
+    assert_int_equal(call_end(&second), ETCD_OK);
+    set_loss(LOSS_OF_RECOVERY);
+    client_put_begin(&second, 5);
+    stop();
+    assert_int_equal(call_end(&second), ETCD_STOPPED);
+    clean_up(0);
+}
+
+static void
 test_segments_of_the_log_end_by_age(void **unused)
 {
     (void)unused;
@@ -459,6 +511,7 @@ main(void)
         cmocka_unit_test(test_the_log_is_removed_before_its_upload),
         cmocka_unit_test(test_the_log_is_removed_before_its_next_segment),
         cmocka_unit_test(test_the_built_in_store_may_be_full),
+        cmocka_unit_test(test_writes_await_the_repair_of_the_store),
         cmocka_unit_test(test_segments_of_the_log_end_by_age),
         cmocka_unit_test(test_a_write_waits_for_its_disk),
     };

@@ -160,7 +160,7 @@ report_failing_store(struct exam *e)
 }
 
 static void
-examine_store(struct exam *e, bool uses_store)
+examine_store(struct exam *e, const struct node_health *h, bool uses_store)
 {
     const struct node_status *s = &e->status;
     json_t *f;
@@ -179,7 +179,8 @@ examine_store(struct exam *e, bool uses_store)
     }
     if (s->loss.level == LOSS_OF_RECOVERY) {
         f = finding_add(e, FOUND_STORE_LOST, s->loss.what,
-                        "No server could start from the object store.");
+                        "No server could start from the object store%s.",
+                        h->refuses_writes ? ", so writes are refused" : "");
         advise_on_unreadable(e, f);
         finding_command(f, "t4 recover");
     } else if (uses_store && s->leadership.degraded) {
@@ -318,9 +319,10 @@ examine_database(struct exam *e)
                 "The log was removed from the data directory, so writes are refused."),
             "t4 snapshot save rescue.db");
     else
-        examine_store(e, node_is_standby(node) ||
-                             (node_is_clustered(node) ? v.leader == e->status.member_id
-                                                      : node_leads(node)));
+        examine_store(e, &h,
+                      node_is_standby(node) ||
+                          (node_is_clustered(node) ? v.leader == e->status.member_id
+                                                   : node_leads(node)));
     examine_standby(e);
     /* Whatever /readyz reports must be listed, even if it has no check of its own. */
     if (json_array_size(e->findings) == 0 && h.why[0] != '\0' && !h.blames_clock)

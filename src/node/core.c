@@ -43,7 +43,7 @@ core_init(struct core *c, const struct node_options *o)
     lazy_init(&c->divergence.rebuilder);
     lazy_init(&c->keeper);
     mutex_init(&c->lease_lock);
-    c->lease_clock.until_ns = UINT64_MAX;
+    c->lease_clock.until_ns = c->repair_clock.until_ns = UINT64_MAX;
 }
 
 void
@@ -152,7 +152,8 @@ core_lease_now(struct core *c)
     uint64_t now;
 
     mutex_lock(&c->lease_lock);
-    now = lease_clock_read(&c->lease_clock, core_now(c));
+    now = lease_clock_read(&c->repair_clock,
+                           lease_clock_read(&c->lease_clock, core_now(c)));
     mutex_unlock(&c->lease_lock);
     return now;
 }
@@ -162,6 +163,15 @@ core_run_lease_clock(struct core *c, uint64_t ns)
 {
     mutex_lock(&c->lease_lock);
     lease_clock_run(&c->lease_clock, core_now(c), ns);
+    mutex_unlock(&c->lease_lock);
+}
+
+void
+core_pause_leases(struct core *c, bool pauses)
+{
+    mutex_lock(&c->lease_lock);
+    lease_clock_run(&c->repair_clock, lease_clock_read(&c->lease_clock, core_now(c)),
+                    pauses ? 0 : UINT64_MAX);
     mutex_unlock(&c->lease_lock);
 }
 

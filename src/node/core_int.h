@@ -86,7 +86,8 @@ struct core {
     _Atomic bool stopped; /* it only waits for the workers, or has returned */
     _Atomic bool failed;  /* core_fatal() has been called */
     _Atomic bool hub_stopped;
-    _Atomic bool is_mirror; /* and not promoted; mirroring_set() */
+    _Atomic bool leads_alone; /* in a cluster: no other member shares its commits */
+    _Atomic bool is_mirror;   /* and not promoted; mirroring_set() */
     struct lazy_thread keeper;
     _Atomic enum keeper_mode keeper_mode;
     _Atomic uint32_t n_unseen; /* core_note_write() calls since keeper_tick() acted */
@@ -107,6 +108,8 @@ struct core {
     } lead_change;
     struct mutex lease_lock;        /* a leaf below all other locks */
     struct lease_clock lease_clock; /* [lease_lock] */
+    struct lease_clock
+        repair_clock; /* [lease_lock] runs on that one; see core_pause_leases() */
 };
 
 void core_init(struct core *c, const struct node_options *o);
@@ -130,6 +133,16 @@ void core_look_at_clock(struct core *c, struct clock_view *out);
 /* The time by which leases expire, and lease_clock_run() for it. */
 uint64_t core_lease_now(struct core *c);
 void core_run_lease_clock(struct core *c, uint64_t ns);
+/* Stops that time while writes await a repair, because a script's renewal is a write too. */
+void core_pause_leases(struct core *c, bool pauses);
+
+/* True if only the store would make a write durable, but no server could recover it from there. */
+static inline bool
+core_writes_await_repair(const struct core *c)
+{
+    return c->loss.level == LOSS_OF_RECOVERY && c->leading &&
+           (c->member != NULL ? c->leads_alone : c->options.commit_rule == RULE_OBJECT);
+}
 
 /* Call it after anything that may give the keeper work.  It then looks for a few seconds. */
 static inline void

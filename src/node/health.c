@@ -126,7 +126,6 @@ look_at_self_test(struct node *n, struct node_health *h)
         explain(h, test.blames == BLAMES_STORE ? "object store: " : "", test.why);
 }
 
-/* Only requests that ask for the store's durability wait, so this holds no writes either. */
 static void
 look_at_losses(struct node *n, struct node_health *h)
 {
@@ -217,6 +216,10 @@ node_health(struct node *n, struct node_health *out)
         explain(out, "the log was removed from the data directory: ",
                 "writes are refused; run t4 snapshot save before you stop this server");
     out->refuses_writes |= disk.is_gone;
+    if (out->is_ready && !disk.is_gone && core_writes_await_repair(&n->core)) {
+        out->refuses_writes = true;
+        look_at_losses(n, out);
+    }
     out->leads = out->leader == n->core.identity.member_id;
     if (out->is_ready && atomic_load(&n->restoring.is_stalled)) {
         out->is_ready = false;

@@ -19,6 +19,7 @@
 #include "base/usage/guests.h"
 #include "node/evaluation_int.h"
 
+#define REPAIR_WAIT_NS (3 * SECOND) /* less than the usual deadline of a client */
 #define TURN_REQUESTS 256
 #define SHARED_TURN_REQUESTS 4 /* on a thread that also serves other databases */
 #define TURN_NS 1000000u
@@ -603,11 +604,65 @@ must_be_filled(struct intake *in, struct node_request *r)
     return answer != HYDRATION_READY;
 }
 
+/* [lock] Returns true if the write now awaits a repair, or follows others that have. */
+static bool
+is_held(struct intake *in, struct node_request *r)
+{
+    if ((in->held == NULL && !core_writes_await_repair(in->core)) ||
+        !request_is_client_write(r))
+        return false;
+    r->wait.until_ns = core_now(in->core) + REPAIR_WAIT_NS;
+    *in->held_tail = r;
+    in->held_tail = &r->next;
+    return true;
+}
+
+/* [lock] */
+static struct node_request *
+take_held(struct intake *in)
+{
+    struct node_request *r = in->held;
+
+    in->held = r->next;
+    if (in->held == NULL)
+        in->held_tail = &in->held;
+    r->next = NULL;
+    return r;
+}
+
+bool
+intake_release_held(struct intake *in, uint64_t now)
+{
+    struct node_request *refused = NULL, **end = &refused;
+    bool admits, any;
+
+    mutex_lock(&in->lock);
+    admits = in->held != NULL && !core_writes_await_repair(in->core);
+    while (in->held != NULL && (admits || in->held->wait.until_ns <= now)) {
+        struct node_request *r = take_held(in);
+
+        if (!admits) {
+            give_back_room(in, r);
+            metric_add(&in->core->metrics, METRIC_REQUESTS_FAILED, 1);
+            *end = r;
+            end = &r->next;
+        } else if (!is_paced(in, r)) {
+            fair_push(&in->queue, &r->queued, r->account, false);
+        }
+    }
+    any = in->held != NULL;
+    mutex_unlock(&in->lock);
+    if (admits)
+        wake_worker(in);
+    request_answer_all(refused, ETCD_STORE_IS_INCOMPLETE);
+    return any;
+}
+
 /* On ETCD_OK the queue owns the request, and another thread may free it at any time. */
 static enum etcd_error
 enqueue(struct intake *in, struct node_request *r)
 {
-    bool is_keepalive = r->op == NODE_LEASE_KEEPALIVE;
+    bool is_keepalive = r->op == NODE_LEASE_KEEPALIVE, waits = false;
     enum etcd_error error = ETCD_OK;
 
     if (needs_room(r) &&
@@ -626,13 +681,15 @@ enqueue(struct intake *in, struct node_request *r)
         in->own_bytes += cost_of(r);
     if (error != ETCD_OK) {
         give_back_room(in, r);
-    } else if (!is_paced(in, r)) {
+    } else if (!(waits = is_held(in, r)) && !is_paced(in, r)) {
         /* Without an account it shares the lane of the expiry, so it is in order anyway. */
         fair_push(&in->queue, &r->queued, r->account, is_keepalive && r->account != NULL);
         if (is_keepalive)
             in->keepalives_coming--;
     }
     mutex_unlock(&in->lock);
+    if (waits)
+        core_stir(in->core);
     return error;
 }
 
@@ -713,6 +770,7 @@ intake_init(struct intake *in)
     /* With the pool's reserve, this leaves a little for the entries that wait for the disk. */
     usage_set_capacity(usage_clients(in->core->usage, in->core->options.guest),
                        USAGE_BACKLOG, in->core->options.backlog_bytes / 4 * 3);
+    in->held_tail = &in->held;
     in->drain.run = drain_job;
     in->batch.run = drain_batch;
 }
@@ -756,6 +814,10 @@ intake_stop(struct intake *in)
     for (; (l = fair_next(&in->queue)) != NULL; end = &(*end)->next) {
         *end = request_of(fair_take(&in->queue, l, &l->head));
         fair_done(&in->queue, l, 0);
+        give_back_room(in, *end);
+    }
+    for (; in->held != NULL; end = &(*end)->next) {
+        *end = take_held(in);
         give_back_room(in, *end);
     }
     mutex_unlock(&in->lock);

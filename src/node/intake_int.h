@@ -16,6 +16,8 @@
  *      the engine thread or the sync thread calls intake_resume().
  *  (2) A client's keepalive never stalls, is never paced, and is never refused for lack of room.
  *  (3) No lease expires while a keepalive that arrived in time waits here.
+ *  (4) While core_writes_await_repair(), no client's write enters the queue.  It waits briefly,
+ *      because most repairs are quick, and is then refused.
  *
  * Threads: any.
  * Lock: only the locks of the worker pool and of the accounts' table may be taken under it.
@@ -43,8 +45,9 @@ struct intake {
     struct deferred batch;   /* evaluates the requests of a batch */
 
     struct mutex lock;
-    struct fair_queue queue;            /* [lock] */
-    struct pacing pacing;               /* [lock] writes on their way to the queue */
+    struct fair_queue queue;                /* [lock] */
+    struct pacing pacing;                   /* [lock] writes on their way to the queue */
+    struct node_request *held, **held_tail; /* [lock] writes that await a repair */
     uint64_t own_bytes;                 /* [lock] of the requests without an account */
     bool closed;                        /* [lock] stopping: refuse new requests */
     _Atomic uint32_t keepalives_coming; /* have arrived, but are not in the queue yet */
@@ -97,6 +100,8 @@ void intake_wake(struct intake *in);
 void intake_kick(struct intake *in);
 /* Restarts a stalled queue if the cause has gone. */
 void intake_resume(struct intake *in);
+/* Admits or refuses the writes that have awaited a repair.  True: some still wait. */
+bool intake_release_held(struct intake *in, uint64_t now);
 /* Requests wait for the flush or the log's disk. */
 bool intake_is_stalled(const struct intake *in);
 uint32_t intake_length(struct intake *in);

@@ -81,8 +81,13 @@ watch_disk(struct keeper *k, uint64_t now)
 static uint64_t
 follow_loss(struct keeper *k, uint64_t now)
 {
+    bool waits = core_writes_await_repair(k->core);
+
+    core_pause_leases(k->core, waits);
     store_loss_save(k->core);
-    return publication_release_held(k->publication, now) ? LOOK_NS : REST_NS;
+    waits |= intake_release_held(k->intake, now);
+    waits |= publication_release_held(k->publication, now);
+    return waits ? LOOK_NS : REST_NS;
 }
 
 static uint64_t

@@ -645,6 +645,20 @@ follow_own_lock(struct member *m)
     m->must_raise = true;
 }
 
+/* Voters upload in the background, even if there is only one. */
+static void
+note_solitude(struct member *m)
+{
+    bool is_alone = m->machine.role == CLUSTER_LEADER && !m->machine.by_votes &&
+                    cluster_set_is_empty(&m->machine.set);
+
+    if (m->core->leads_alone == is_alone)
+        return;
+    m->core->leads_alone = is_alone;
+    if (m->core->loss.level == LOSS_OF_RECOVERY)
+        core_stir(m->core);
+}
+
 void
 member_step(struct member *m, struct cluster_event event, const struct peer_message *from)
 {
@@ -662,6 +676,7 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
                   (struct cluster_event){.kind = EV_TRIMMED, .index = m->machine.commit},
                   NULL);
     }
+    note_solitude(m);
     offer_for_upload(m);
     member_update_view(m);
     ask_for_read_index(m);

@@ -276,15 +276,19 @@ held_size(const struct node_request *r)
 
 /*
  * An upload makes nothing durable while no server could recover it.  Uploads go on, because
- * the repair may need them, so the backlog does not limit these requests.
+ * the repair may need them, so the backlog does not limit these requests.  The intake holds back
+ * ordinary writes, except those that were already on their way.
  */
 static bool
 waits_for_repair(struct publication *p, struct node_request *r)
 {
     bool fits;
 
-    if (!r->object_durable || r->ignores_loss || r->error != ETCD_OK ||
-        p->core->loss.level != LOSS_OF_RECOVERY || p->core->options.store_is_built_in)
+    if (p->core->loss.level != LOSS_OF_RECOVERY || r->error != ETCD_OK ||
+        p->core->options.store_is_built_in)
+        return false;
+    if (!(r->object_durable && !r->ignores_loss) &&
+        !(core_writes_await_repair(p->core) && request_is_client_write(r)))
         return false;
     r->next = NULL;
     r->wait.until_ns = core_now(p->core) + HELD_NS;

@@ -5,6 +5,7 @@
  */
 #include "node/request_int.h"
 
+#include "data/accounts/signers.h"
 #include "format/wire/fields.h"
 #include "node/scripting_int.h"
 
@@ -48,6 +49,21 @@ request_changes_data(const struct node_request *r)
     return request_needs_revision(r) || r->op == NODE_COMPACT || r->op == NODE_MARK ||
            r->op == NODE_UNMARK || r->op == NODE_FORGET || r->op == NODE_LEASE_GRANT ||
            (int)r->op == NODE_INTERNAL_RECEIPTS || (int)r->op == NODE_INTERNAL_MODULES;
+}
+
+bool
+request_is_client_write(const struct node_request *r)
+{
+    if (r->origin.via == VIA_NONE || r->origin.via == VIA_SERVER)
+        return false;
+    switch ((int)r->op) {
+    case NODE_TXN: return r->record != NULL || !txn_is_read_only(&r->txn);
+    case NODE_SCRIPT: return !script_op_only_reads(r->script.op);
+    case NODE_ACCOUNTS:
+        return r->accounts.op >= ACCOUNTS_ENABLE &&
+               !accounts_request_adds_signer(&r->accounts);
+    default: return request_changes_data(r);
+    }
 }
 
 bool

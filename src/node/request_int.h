@@ -27,6 +27,8 @@ bool request_needs_revision(const struct node_request *r);
 bool request_needs_space(const struct node_request *r);
 /* True if CORRUPT refuses it. Reads, keepalives and alarms still work, as in etcd. */
 bool request_changes_data(const struct node_request *r);
+/* True if it may write, and is not the server's own work, a login, a keepalive or an alarm. */
+bool request_is_client_write(const struct node_request *r);
 /* True if its response is valid only while this server leads. */
 bool request_needs_proof(const struct node_request *r);
 /* True if it judges leases by the time of its arrival. */

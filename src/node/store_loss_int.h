@@ -2,7 +2,7 @@
  * store_loss_int.h - keeps what the store is known to have lost, also across a restart.
  *
  * During a LOSS_OF_RECOVERY nothing is acknowledged as durable in the store, and the
- * local log is kept.  Only leadership.lock is taken inside the lock.
+ * local log is kept.  See also core_writes_await_repair().  Only leadership.lock is taken inside the lock.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -428,9 +428,7 @@ script_is(const struct service_request *r, enum operation_flag flag)
     enum script_op op = r->node.script.op;
 
     switch (flag) {
-    case OP_READ_ONLY:
-        return op == SCRIPT_LIST || op == SCRIPT_GET || op == SCRIPT_RUNNING ||
-               op == SCRIPT_LOADS || op == SCRIPT_ERRORS;
+    case OP_READ_ONLY: return script_op_only_reads(op);
     case OP_READS_KEYS:
     case OP_KEYS_ONLY: return op == SCRIPT_CALL;
     case OP_THEN_LEADER:

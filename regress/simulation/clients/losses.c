@@ -120,7 +120,8 @@ expect_notice(const struct loss *l)
 static void
 expect_no_upload(const struct loss *l)
 {
-    struct call c = {server_leader(), .wants_upload = true};
+    /* A synchronous server promises the upload without being asked. */
+    struct call c = {server_leader(), .wants_upload = !world.commits_by_upload};
     int64_t n_losses;
     const char *manifest = text_of("%s/" MANIFEST_KEY, l->database);
 

@@ -42,6 +42,13 @@ enum script_op {
     SCRIPT_KILL
 };
 
+static inline bool
+script_op_only_reads(enum script_op op)
+{
+    return op == SCRIPT_LIST || op == SCRIPT_GET || op == SCRIPT_RUNNING ||
+           op == SCRIPT_LOADS || op == SCRIPT_ERRORS;
+}
+
 /* These numbers are stored. */
 enum trigger_mode { TRIGGER_ON, TRIGGER_OFF, TRIGGER_LOG_ONLY };
 
