@@ -79,6 +79,18 @@ def command(name, place, state, refused, good, counted, preview="--dry-run", rea
     compare(name, state, run(preview), run(real), refused, good, lambda said: re.findall(counted, said))
 
 
+def needs_rights(line, store, *faults):
+    """Credentials that cannot write see the whole preview, and then hear that the real run would fail."""
+    plan = t4(line + " --dry-run")[1].splitlines()
+    for fault in faults:
+        store.control(fault)
+        status, said = t4(line + " --dry-run")
+        TAP.ok(status == 1 and len(plan) > 1 and plan[-1] in said.partition("the real run would be refused")[0] and "would be refused" in said,
+               f"{' '.join(line.split()[:2])}: the preview tells of '{fault}'", said)
+        TAP.equal(t4(line)[0], 1, "... and the real run is refused")
+    store.control()
+
+
 def route(name, server, state, refused, good, *counted):
     """A case is a path, a body and perhaps parameters."""
     def run(**flag):
@@ -164,12 +176,20 @@ def stored_commands(store, server):
     at, state = "--object-store=" + store.plain_url, files(store.path)
     must(t4(f"export --endpoints={server.address} all.ndjson"))
     server.stop()
-    counts = r"retir\w+ the checkpoint at index (\d+)|branch (\S+ with [1-9]\d*)|delet\w+ ((?:run|sst|checkpoint)/\S+)"
+    counts = r"retir\w+ the checkpoint at index (\d+)|branch (\S+ with [1-9]\d*)|delet\w+ (wal/\S+|(?:run|sst|checkpoint|log)/\S+|\d+ objects.*)|left (.*)"
     must(t4(f"branch fork old/child --expires=1ms {at}"))
     must(t4(f"branch set old --expires=1ms {at}"))
     wait_for("their age", lambda: t4(f"gc --dry-run {at}")[1].count("expired branch") == 2)
+    faulty = f"--object-store=fault+{store.plain_url} --plugin-option=fault.control={store.control_path}"
+    needs_rights(f"gc --retire --history-retention=0 {faulty}", store, "readonly")
+    store.control("fail remove * 1000000 denied")
+    TAP.equal(t4(f"gc --dry-run {faulty}")[0], 1, "gc: the preview also tests the right to delete")
+    store.control("full")
+    TAP.equal(t4(f"gc --dry-run {faulty}")[0], 0, "gc: a full bucket is not a refusal")
     command("gc", "", state, ["--retire --object-store=file://" + os.getcwd() + "/empty"], f"--retire --history-retention=0 {at}", counts)
     os.remove(store.path + "/manifest+/latest")
+    needs_rights("store repair " + faulty, store, "readonly")
+    store.control("readonly")
     command("store repair", "", state, ["--object-store=file://" + os.getcwd() + "/empty"], at, r"(?:needed|made): (\d+)")
     os.makedirs("targets/busy")
     os.mkdir("targets/unwritable")
@@ -224,6 +244,9 @@ def fleet_commands(fleet):
     fleet.create("rival", no_auth=True, listen=[address])
     seen, done = (t4(f"backup restore {backup} --only=red {at} {more}") for more in ("--dry-run", ""))
     TAP.ok(all(status == 1 and "rival" in said for status, said in (seen, done)), "backup restore: both refuse an address that is taken", seen, done)
+    with storetest.DirStore() as rights:
+        options = f"--plugin-option=fault.control={rights.control_path} --backup-plugin-option=fault.control={rights.control_path}"
+        needs_rights(f"backup restore fault+{backup} --only=one {options} {at}", rights, "fail put restores/ 1000000 denied", "readonly")
     command("backup restore", f"{backup} {at}", state, ["--only=none", "--only=one --as=two"], "--only=one", r"the live database one with the id (\w+)")
 
 
@@ -241,7 +264,6 @@ with tempfile.TemporaryDirectory() as home, storetest.DirStore() as STORE, \
         Rest(SERVER).post("/checkpoints")
     garbage(STORE, SERVER)
     DOCUMENT = Rest(SERVER).get("/openapi.json")
-    STORE.control("readonly")
     stored_commands(STORE, SERVER)
     with Fleet() as FLEET:
         fleet_commands(FLEET)

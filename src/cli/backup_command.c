@@ -254,6 +254,8 @@ print_outcome(const struct backup_job *j, enum backup_action action,
         printf("Revisions continue above %" PRId64 "\nStart the servers with this "
                "--object-store and empty data directories\n",
                r->revision);
+    if (j->one.refusal.status != T4_OK)
+        return complain(j->v, &j->one.refusal, EXIT_FAILED);
     return n->failed > 0 && action != RESTORE ? EXIT_FAILED : EXIT_OK;
 }
 

@@ -23,6 +23,7 @@
 #include "cli/target.h"
 #include "data/branch/branch.h"
 #include "data/checkpoint/checkpoint.h"
+#include "plugin/object/probe.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -31,31 +32,38 @@ struct gc_flags {
     const char *keep;
 };
 
+struct gc_output {
+    bool dry_run, retires;
+    bool has_changes; /* or a real run would have */
+};
+
 /* --- output ------------------------------------------------------------------------------- */
 
 static void
 print_object(void *arg, const char *key, uint64_t bytes)
 {
-    const bool *dry_run = arg;
+    struct gc_output *out = arg;
 
+    out->has_changes = true;
     progress_hold(true);
     if (!PRINT_FACTS(TEXT_FACT("object", key), NUMBER_FACT("bytes", bytes)))
-        printf("%s %s\n", *dry_run ? "would delete" : "deleting", key);
+        printf("%s %s\n", out->dry_run ? "would delete" : "deleting", key);
     progress_hold(false);
 }
 
 static void
 print_checkpoint(void *arg, const struct checkpoint_name *c)
 {
-    const bool *dry_run = arg;
+    struct gc_output *out = arg;
     char time[WHEN_BYTES];
 
+    out->has_changes |= out->retires;
     if (PRINT_FACTS(NUMBER_FACT("checkpoint", c->index),
                     NUMBER_FACT("revision", c->revision),
                     NUMBER_FACT("time_ms", c->time_ms)))
         return;
     printf("%s the checkpoint at index %" PRIu64 ", revision %" PRId64,
-           *dry_run ? "would retire" : "retiring", c->index, c->revision);
+           out->dry_run ? "would retire" : "retiring", c->index, c->revision);
     if (!for_people())
         printf(", unix ms %" PRIu64, c->time_ms);
     printf(" (%s)\n", when_format(c->time_ms, time));
@@ -64,13 +72,14 @@ print_checkpoint(void *arg, const struct checkpoint_name *c)
 static void
 print_branch(void *arg, const char *name, uint64_t objects, uint64_t bytes)
 {
-    const bool *dry_run = arg;
+    struct gc_output *out = arg;
 
+    out->has_changes = true;
     progress_hold(true);
     if (!PRINT_FACTS(TEXT_FACT("expired_branch", name), NUMBER_FACT("objects", objects),
                      NUMBER_FACT("bytes", bytes)))
         printf("%s the expired branch %s with %" PRIu64 " objects, %s\n",
-               *dry_run ? "would remove" : "removed", name, objects,
+               out->dry_run ? "would remove" : "removed", name, objects,
                size_or_number(bytes, " bytes").text);
     progress_hold(false);
 }
@@ -106,11 +115,12 @@ collect(const struct invocation *v, const struct run_options *o,
 {
     const struct gc_flags *f = v->flags;
     bool dry_run = f->dry_run;
+    struct gc_output out = {.dry_run = dry_run, .retires = f->retire};
     struct registry leaving = {};
     struct branch_expiry expiry = {.deep = true,
                                    .leaving = dry_run ? &leaving : NULL,
                                    .removed = print_branch,
-                                   .arg = &dry_run};
+                                   .arg = &out};
     struct gc_options gc = {.env = env_posix(),
                             .store = store,
                             .timeout_ns = o->set.lead.timeout_ns,
@@ -118,7 +128,7 @@ collect(const struct invocation *v, const struct run_options *o,
                             .leaving = expiry.leaving,
                             .retires = f->retire,
                             .retention_ns = o->set.checkpoint.retention_ns,
-                            .arg = &dry_run,
+                            .arg = &out,
                             .removing = print_object,
                             .retiring = print_checkpoint};
     struct branch_options branches = {
@@ -144,6 +154,9 @@ collect(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     print_result(&result, dry_run);
+    if (dry_run && out.has_changes &&
+        object_check_rights(store, PROBE_PREFIX, true, &error) != T4_OK)
+        return complain(v, &error, EXIT_FAILED);
     if (!dry_run && result.objects > 0) {
         struct target t = target_of_store(v, store, NULL);
 

@@ -18,6 +18,7 @@
 #include "cli/words.h"
 #include "data/branch/branch.h"
 #include "node/node.h"
+#include "plugin/object/probe.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/repair/repair.h"
@@ -112,6 +113,7 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
     struct repair_result result = {0};
     struct error error = {0};
     t4_status status = hold_owner(v, &options, &held, &error);
+    int exit_status = EXIT_FAILED;
 
     if (status == T4_OK)
         status = object_open(url, &objects, &store, &error);
@@ -123,12 +125,15 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
         status = repair_store(&options, store, &result, &error);
         progress_end();
     }
+    if (status == T4_OK)
+        exit_status = print_result(&result, f->dry_run);
+    if (status == T4_OK && f->dry_run && result.changes > 0)
+        status = object_check_rights(store, PROBE_PREFIX, false, &error);
     object_close(store);
     if (held.lock != NULL)
         node_directory_release(&held);
     buffer_free(&last_database);
-    return status == T4_OK ? print_result(&result, f->dry_run)
-                           : complain(v, &error, EXIT_FAILED);
+    return status == T4_OK ? exit_status : complain(v, &error, EXIT_FAILED);
 }
 
 static int

@@ -12,6 +12,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/memory.h"
 #include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "log/objectlog/own_segments.h"
@@ -79,7 +80,7 @@ archive_place_after(void *arg, uint64_t slot)
 static const struct checkpoint_name *
 find_boundary(const struct checkpointer *c, uint64_t most)
 {
-    const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct manifest_object *m = collector_manifest(&c->collector);
     uint32_t present = list_find_present(m, c->changed), i = m->n_checkpoints;
     uint64_t until_ms;
 
@@ -112,6 +113,23 @@ find_end(struct checkpointer *c, uint64_t most, struct chain_floor *end,
     return status == T4_E_CORRUPT && most == UINT64_MAX ? T4_OK : status;
 }
 
+static t4_status
+plan_archive(struct checkpointer *c, const struct chain_floor *end, struct error *error)
+{
+    struct retirement_plan *plan = c->collector.plan;
+    struct planned_archive p = {.next = plan->archives};
+    t4_status status = objectlog_plan_archive(c->log, &plan->manifest.floor, end,
+                                              MOST_SLOTS, &p.archive, &p.bytes, error);
+
+    if (status != T4_OK)
+        return status;
+    archive_key(p.key, p.archive.begin.next_slot, p.archive.end.next_slot - 1);
+    plan->manifest.floor = p.archive.end;
+    plan->archives = mem_alloc(sizeof p);
+    *plan->archives = p;
+    return T4_OK;
+}
+
 t4_status
 archive_up_to(struct checkpointer *c, uint64_t index, struct error *error)
 {
@@ -123,6 +141,8 @@ archive_up_to(struct checkpointer *c, uint64_t index, struct error *error)
     t4_status status = find_end(c, index, &end, error);
 
     objectlog_know_own_segments(c->log, archive_place_after, c);
+    if (status == T4_OK && c->collector.plan != NULL)
+        return plan_archive(c, &end, error);
     if (status == T4_OK)
         status = objectlog_archive(c->log, &end, MOST_SLOTS, &a, &bytes, error);
     /* `t4 gc --retire` may have archived these slots, and deleted them. */

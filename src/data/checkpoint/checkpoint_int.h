@@ -292,11 +292,25 @@ struct aside {
     uint32_t n_slots, n_files;
 };
 
+struct planned_archive {
+    struct planned_archive *next;
+    struct archive archive;
+    uint64_t bytes;
+    char key[ARCHIVE_KEY_BYTES];
+};
+
+/* What a dry run of `t4 gc --retire` has in memory, and the real run would have in the store. */
+struct retirement_plan {
+    struct manifest_object manifest;
+    struct planned_archive *archives;
+};
+
 struct collector {
     struct objectlog *log;
     uint64_t term; /* only act on a manifest of this term */
     bool dry_run;
     const struct registry *leaving; /* see gc_options */
+    struct retirement_plan *plan;   /* usually NULL */
     void *arg;
     /* May be NULL. */
     void (*removing)(void *arg, const char *key, uint64_t bytes);
@@ -340,6 +354,13 @@ static inline bool
 collector_heeds(const struct collector *g, const struct branch_line *line)
 {
     return g->leaving == NULL || registry_find(g->leaving, line->id) == NULL;
+}
+
+/* The stored manifest, or the one that a dry run has planned. */
+static inline const struct manifest_object *
+collector_manifest(const struct collector *g)
+{
+    return g->plan != NULL ? &g->plan->manifest : objectlog_manifest(g->log);
 }
 
 void collector_free(struct collector *g);
@@ -627,7 +648,6 @@ void publish_retirement_of_damaged(struct checkpointer *c);
  */
 [[nodiscard]] t4_status publish_retirement_by_hand(struct collector *g,
                                                    const struct gc_options *o,
-                                                   struct manifest_object *planned,
                                                    struct error *error);
 
 /* aside.c.  Sets g->aside.  `m` must have been read before. */

@@ -490,6 +490,17 @@ first_at(const struct slots *s, uint64_t slot)
 }
 
 static t4_status
+walk_archives(struct collector *g, t4_list_fn *fn, void *arg, struct error *error)
+{
+    const struct planned_archive *p = g->plan != NULL ? g->plan->archives : NULL;
+    t4_status status = objectlog_walk_archives(g->log, fn, arg, error);
+
+    for (; status == T4_OK && p != NULL; p = p->next)
+        status = fn(arg, slice_str(p->key), &(struct t4_object_info){.length = p->bytes});
+    return status;
+}
+
+static t4_status
 take_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
     struct slots *s = arg;
@@ -511,33 +522,47 @@ take_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
 }
 
 /* Marks the listed slots for removal whose accepted segments the archive holds. */
+static void
+doom_slots_of(struct slots *s, const struct archive *a, struct doomed *d)
+{
+    for (size_t i = 0; i < a->n; i++) {
+        char name[SLOT_KEY_BYTES];
+        size_t at = first_at(s, a->slot[i].slot);
+
+        if (a->slot[i].skipped || at == s->n || s->at[at] != a->slot[i].slot ||
+            s->bytes[at] == UINT64_MAX)
+            continue;
+        slot_key(name, a->slot[i].slot);
+        doom(d, slice_str(name), s->bytes[at]);
+        s->bytes[at] = UINT64_MAX; /* another archive may have it, too */
+    }
+}
+
+/* The same for the archive with this key. */
 static t4_status
 doom_held(struct collector *g, struct slots *s, const char *key, struct buffer *object,
           struct doomed *d, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(g->log);
+    const struct planned_archive *p = g->plan != NULL ? g->plan->archives : NULL;
     struct archive a;
-    t4_status status = objectlog_fetch(g->log, key, ARCHIVE_OBJECT_MAX, object, error);
+    t4_status status;
 
+    for (; p != NULL; p = p->next)
+        if (strcmp(p->key, key) == 0) {
+            doom_slots_of(s, &p->archive, d);
+            return T4_OK;
+        }
+    status = objectlog_fetch(g->log, key, ARCHIVE_OBJECT_MAX, object, error);
     if (status == T4_OK && archive_decode(buffer_slice(object), &a) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
         return error_hint(error, LOST_OBJECT_HINT);
     }
     if (status != T4_OK)
         return status;
-    if (a.cluster_id != m->cluster_id || a.lineage != m->lineage)
-        a.n = 0; /* it tells nothing about our slots */
-    for (size_t i = 0; i < a.n; i++) {
-        char name[SLOT_KEY_BYTES];
-        size_t at = first_at(s, a.slot[i].slot);
-
-        if (a.slot[i].skipped || at == s->n || s->at[at] != a.slot[i].slot ||
-            s->bytes[at] == UINT64_MAX)
-            continue;
-        slot_key(name, a.slot[i].slot);
-        doom(d, slice_str(name), s->bytes[at]);
-        s->bytes[at] = UINT64_MAX; /* another archive may have it, too */
-    }
+    /* An archive of another database tells nothing about our slots. */
+    if (a.cluster_id == m->cluster_id && a.lineage == m->lineage)
+        doom_slots_of(s, &a, d);
     archive_free(&a);
     return T4_OK;
 }
@@ -552,7 +577,7 @@ is_below_archives(const struct collector *g, const char *key)
     uint64_t first, last;
 
     return archive_key_parse(slice_str(key), &first, &last) &&
-           last < objectlog_manifest(g->log)->archive.next_slot;
+           last < collector_manifest(g)->archive.next_slot;
 }
 
 /* Compares everything in wal/ below the floor with all archives. */
@@ -565,7 +590,7 @@ find_all_slots(struct collector *g, struct slots *s, struct doomed *d,
     t4_status status = objectlog_walk(g->log, "wal/", NULL, take_slot, s, error);
 
     if (status == T4_OK && s->n > 0)
-        status = objectlog_walk_archives(g->log, take_archive, s, error);
+        status = walk_archives(g, take_archive, s, error);
     key = (const char *)s->archives.data;
     end = key + s->archives.len;
     for (; status == T4_OK && key < end; key += strlen(key) + 1) {
@@ -659,7 +684,7 @@ static t4_status
 remove_slots(struct collector *g, const struct manifest_object *m, bool all,
              struct error *error)
 {
-    const struct manifest_object *stored = objectlog_manifest(g->log);
+    const struct manifest_object *stored = collector_manifest(g);
     struct slots s = {.floor = stored->floor.next_slot, .begins = first_kept_slot(g, m)};
     struct doomed d = {0};
     t4_status status = T4_OK;
@@ -710,7 +735,7 @@ sweep(struct collector *g, struct sweep *s, struct error *error)
         n = 1;
     for (size_t i = 0; i < n && status == T4_OK; i++)
         status = strcmp(prefix[i], "log/") == 0
-                     ? objectlog_walk_archives(g->log, look_at, s, error)
+                     ? walk_archives(g, look_at, s, error)
                      : objectlog_walk(g->log, prefix[i], NULL, look_at, s, error);
     return status;
 }
@@ -726,8 +751,8 @@ collect(struct collector *g, bool all_slots, struct error *error)
 
     if (status != T4_OK)
         return status;
-    m = *(g->assumed != NULL ? g->assumed : objectlog_manifest(g->log));
-    s.doomed.basis = g->assumed == NULL ? &m : NULL;
+    m = *(g->assumed != NULL ? g->assumed : collector_manifest(g));
+    s.doomed.basis = g->assumed == NULL && g->plan == NULL ? &m : NULL;
     status = pins_read(g, all_slots, &registry, error); /* after the manifest: fork.pml */
     if (status != T4_OK || g->result.paused != GC_RUNS)
         return status;
@@ -824,7 +849,7 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                           .leaving = o->leaving,
                           .arg = o->arg,
                           .removing = o->removing};
-    struct manifest_object planned;
+    struct retirement_plan plan = {0};
     enum objectlog_found found;
     t4_status status = objectlog_open(&options, &g.log, &found, error);
 
@@ -842,15 +867,21 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
         g.spares_any_fold =
             lock->term < g.term ||
             (!lock->released && lock->data_format >= DATA_FORMAT_LONG_FOLDS);
+        if (o->retires && o->dry_run) {
+            plan.manifest = *objectlog_manifest(g.log);
+            g.plan = &plan;
+        }
         if (o->retires)
-            status = publish_retirement_by_hand(&g, o, &planned, error);
+            status = publish_retirement_by_hand(&g, o, error);
         else if (o->dry_run)
             show_retirements(o, objectlog_manifest(g.log));
-        if (o->retires && o->dry_run)
-            g.assumed = &planned;
         if (status == T4_OK)
             status = collect_beside_server(&g, error);
         *result = g.result;
+    }
+    for (struct planned_archive *p; (p = plan.archives) != NULL; mem_free(p)) {
+        plan.archives = p->next;
+        archive_free(&p->archive);
     }
     objectlog_close(g.log);
     g.log = NULL;

@@ -451,7 +451,7 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
 
 t4_status
 publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
-                           struct manifest_object *planned, struct error *error)
+                           struct error *error)
 {
     struct checkpointer *c = checkpointer_new(&(struct checkpointer_options){
         .env = o->env, .term = g->term, .set.retention_ns = o->retention_ns});
@@ -462,17 +462,18 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     t4_status status = pins_read(g, false, &registry, error);
 
     c->log = c->collector.log = g->log;
+    c->collector.plan = g->plan;
     if (status == T4_OK)
         status = aside_read(&c->collector, objectlog_manifest(g->log), error);
     if (status == T4_OK)
         status = window_measure(c, &w, error);
     if (status == T4_E_DENIED && o->dry_run) /* it could only not store the ages */
         status = T4_OK;
-    if (status == T4_OK && g->result.paused == GC_RUNS && !o->dry_run)
+    if (status == T4_OK && g->result.paused == GC_RUNS)
         status = window_archive(c, &w, true, error);
     if (status == T4_OK && g->result.paused == GC_RUNS)
         status = aside_shorten(c, &w, false, &is_shorter, error);
-    before = next = *objectlog_manifest(g->log);
+    before = next = *collector_manifest(g);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
         again = list_retire(&next, w.end_ms, w.length_ms);
         if (!again && list_oldest_serves(&next, w.end_ms, w.length_ms))
@@ -487,8 +488,8 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     for (uint32_t i = next.n_checkpoints; status == T4_OK && i < before.n_checkpoints;
          i++)
         o->retiring(o->arg, &before.checkpoint[i]);
-    *planned = next;
     if (o->dry_run) { /* the preview of the removal goes by the shorter record */
+        g->plan->manifest = next;
         g->aside = c->collector.aside;
         c->collector.aside = nullptr;
         g->aside_is_assumed = true;

@@ -160,7 +160,7 @@ t4_status
 window_archive(struct checkpointer *c, struct window *w, bool is_hurried,
                struct error *error)
 {
-    const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct manifest_object *m = collector_manifest(&c->collector);
     uint32_t i = w->length_ms == 0; /* then the newest two stay */
     const struct chain_floor floor = m->floor;
     struct checkpoint_name left;

@@ -475,6 +475,24 @@ objectlog_archive(struct objectlog *c, const struct chain_floor *newest, uint64_
 }
 
 t4_status
+objectlog_plan_archive(struct objectlog *c, const struct chain_floor *floor,
+                       const struct chain_floor *newest, uint64_t slots,
+                       struct archive *a, uint64_t *bytes, struct error *error)
+{
+    struct making m = {0};
+    t4_status status;
+
+    *a = (struct archive){0};
+    status = make(c, floor, newest, slots, a, &m, error);
+    *bytes = m.bytes.len;
+    object_ahead_end(c->options.store);
+    buffer_free(&m.bytes);
+    if (status != T4_OK)
+        archive_free(a);
+    return status;
+}
+
+t4_status
 objectlog_archive_again(struct objectlog *c, uint64_t term,
                         const struct chain_floor *begin, const struct chain_floor *end,
                         struct archive *a, struct error *error)

@@ -315,6 +315,10 @@ struct archive;
                                           const struct chain_floor *newest,
                                           uint64_t slots, struct archive *a,
                                           uint64_t *bytes, struct error *error);
+/* The same from `floor` on, for a dry run: it stores nothing. */
+t4_status objectlog_plan_archive(struct objectlog *c, const struct chain_floor *floor,
+                                 const struct chain_floor *newest, uint64_t slots,
+                                 struct archive *a, uint64_t *bytes, struct error *error);
 
 /* The same below the floor, for the leader of `term`.  It replaces an archive of that name. */
 [[nodiscard]] t4_status objectlog_archive_again(struct objectlog *c, uint64_t term,

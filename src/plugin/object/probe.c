@@ -432,3 +432,25 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
 
     return object_find_flaw(s, prefix, &worst, error);
 }
+
+t4_status
+object_check_rights(struct object_store *s, const char *prefix, bool deletes,
+                    struct error *error)
+{
+    struct error why = {0};
+    struct probe p = {.store = s, .error = &why};
+    struct buffer key = {0};
+    bool is_denied;
+
+    name_object(s, slice_str(prefix), "probe", &key);
+    p.key = buffer_slice(&key);
+    is_denied = put(&p, T4_PUT_IF_ABSENT, "preview", NULL, 0) == T4_E_DENIED ||
+                (object_remove(s, &p.key, 1, &p.policy, &why) == T4_E_DENIED && deletes);
+    buffer_free(&key);
+    if (!is_denied)
+        return T4_OK;
+    *error = why;
+    error_wrap(error, "the real run would be refused, because it cannot change %s",
+               object_url(s));
+    return error_hint(error, "run it with credentials that may write there");
+}

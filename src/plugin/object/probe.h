@@ -23,6 +23,13 @@ enum store_flaw {
     FLAW_IGNORES_ABSENT
 };
 
+/*
+ * For a preview: writes and removes a scratch object below `prefix`.  Returns DENIED if the store
+ * refuses the write, or with `deletes` the removal.  Other failures say nothing about rights.
+ */
+t4_status object_check_rights(struct object_store *s, const char *prefix, bool deletes,
+                              struct error *error);
+
 /* Works like object_probe().  If it returns UNSUPPORTED, *worst is the flaw that it reports. */
 t4_status object_find_flaw(struct object_store *s, struct t4_slice prefix,
                            enum store_flaw *worst, struct error *error);

@@ -98,7 +98,8 @@ struct backup_one {
 
     /* The rest is the outcome. */
     int64_t saved_revision;
-    bool was_restored; /* an earlier run has made the database `as` from this backup */
+    struct error refusal; /* after a dry run: why the real one could not write, if so */
+    bool was_restored;    /* an earlier run has made the database `as` from this backup */
     struct {
         uint64_t id;       /* 0: no database had the name */
         uint64_t until_ms; /* when its data is deleted; 0: not known */

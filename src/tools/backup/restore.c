@@ -12,6 +12,7 @@
 #include "format/servers.h"
 #include "log/objectlog/store_role.h"
 #include "plugin/object/clock.h"
+#include "plugin/object/probe.h"
 #include "tools/backup/backup_int.h"
 
 #define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
@@ -486,7 +487,13 @@ rehearse(struct restoration *z, struct backup_one *one, struct backup_pair *save
     status = reserve_revisions(z, error);
     if (status == T4_OK)
         status = copier_repeat(saved->copier, &saved->image, error);
-    return status == T4_OK ? one->attach(b->options.arg, r, error) : status;
+    if (status != T4_OK || (status = one->attach(b->options.arg, r, error)) != T4_OK)
+        return status;
+    /* --above-revision does without the note in the backup. */
+    if (object_check_rights(b->catalog, PROBE_PREFIX, false, &one->refusal) == T4_OK &&
+        b->options.above_revision == 0)
+        object_check_rights(b->indexes, RESTORES_PREFIX, false, &one->refusal);
+    return T4_OK;
 }
 
 static t4_status
