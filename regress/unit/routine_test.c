@@ -45,8 +45,9 @@ put(struct bed *b, const char *key, int64_t version)
     struct mutation m = {.space = SPACE_KEYS, .key = slice_str(key), .version = version};
     bool is_routine = false;
 
-    assert_int_equal(
-        routine_judge(b->routine, &b->entry, &m, &is_routine, &(struct error){0}), T4_OK);
+    assert_int_equal(routine_judge(b->routine, &b->entry, &m, (struct byte_reader){},
+                                   &is_routine, &(struct error){0}),
+                     T4_OK);
     return is_routine;
 }
 
