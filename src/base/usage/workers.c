@@ -330,3 +330,39 @@ workers_free(struct workers *w)
     mutex_destroy(&w->lock);
     mem_free(w);
 }
+
+struct each_job {
+    struct job job;
+    void (*fn)(void *arg, size_t i);
+    void *arg;
+    size_t i;
+};
+
+static void
+run_one(struct job *job)
+{
+    struct each_job *j = container_of(job, struct each_job, job);
+
+    j->fn(j->arg, j->i);
+}
+
+void
+workers_each(const char *name, uint32_t threads, size_t n,
+             void (*fn)(void *arg, size_t i), void *arg)
+{
+    struct each_job *jobs;
+    struct workers *w;
+
+    if (n == 1)
+        fn(arg, 0);
+    if (n <= 1)
+        return;
+    w = workers_new(name, threads);
+    jobs = mem_zalloc(n * sizeof *jobs);
+    for (size_t i = 0; i < n; i++) {
+        jobs[i] = (struct each_job){{.run = run_one}, fn, arg, i};
+        workers_submit(w, &jobs[i].job);
+    }
+    workers_free(w);
+    mem_free(jobs);
+}

@@ -59,6 +59,13 @@ void workers_submit_express(struct workers *w, struct job *job,
 const struct usage_refusal *workers_offer(struct workers *w, struct job *job,
                                           struct usage_account *account);
 
+/*
+ * Calls fn(arg, i) for each i below n, on up to `threads` threads at once, and waits for all.  Use
+ * it for independent requests to a store, which mostly wait.  The calls begin in order.
+ */
+void workers_each(const char *name, uint32_t threads, size_t n,
+                  void (*fn)(void *arg, size_t i), void *arg);
+
 /* For whom the calling thread works, or NULL. */
 struct usage_account *workers_account(void);
 
