@@ -7,9 +7,9 @@
 
 #include <stdlib.h>
 
-#include "base/env/thread.h"
 #include "base/hints.h"
 #include "base/log.h"
+#include "base/usage/workers.h"
 #include "catalog/stored.h"
 #include "log/leadership/recovery.h"
 
@@ -22,8 +22,7 @@ struct tenant_walk {
     void *fn_arg;
     struct buffer *uncopied; /* or NULL: log them */
     struct stored_records records;
-    _Atomic size_t next;
-    _Atomic bool has_failed;
+    _Atomic bool has_failed, gives_up;
     struct error first; /* whoever sets has_failed writes it */
 };
 
@@ -57,36 +56,30 @@ reach_tenant(const struct tenant_walk *w, const struct record *r, struct error *
     return status;
 }
 
-static void *
-walk_tenants(void *walk)
+static void
+walk_tenant(void *walk, size_t i)
 {
     struct tenant_walk *w = walk;
+    const struct record *r = &w->records.at[i].record;
+    struct error error = {0};
 
-    for (size_t i; (i = w->next++) < w->records.n;) {
-        const struct record *r = &w->records.at[i].record;
-        struct error error = {0};
-
-        if (!w->records.at[i].is_valid || !stored_is_at_both_sites(r))
-            continue;
-        if (is_lost(error.status = reach_tenant(w, r, &error))) /* I8 */
-            error.status = reach_tenant(w, r, &error);
-        if (is_lost(error.status) && w->uncopied != NULL) {
-            w->records.at[i].is_changed = true;
-        } else if (is_lost(error.status) && w->side == SIDE_OWN) {
-            /* One that was created just before a disaster must not keep the others closed. */
-            LOG_WARN("this site lacks a complete copy of a database, and cannot serve it",
-                     "name", r->name, "reason", error.message, "hint", RECOVER_HINT,
-                     NULL);
-        } else if (error.status != T4_OK) {
-            error_wrap(&error, "database %s", r->name);
-            if (!atomic_exchange(&w->has_failed, true))
-                w->first = error;
-            if (!is_lost(error.status) &&
-                error.status != T4_E_INVALID) /* all would fail */
-                w->next = w->records.n;
-        }
+    if (w->gives_up || !w->records.at[i].is_valid || !stored_is_at_both_sites(r))
+        return;
+    if (is_lost(error.status = reach_tenant(w, r, &error))) /* I8 */
+        error.status = reach_tenant(w, r, &error);
+    if (is_lost(error.status) && w->uncopied != NULL) {
+        w->records.at[i].is_changed = true;
+    } else if (is_lost(error.status) && w->side == SIDE_OWN) {
+        /* One that was created just before a disaster must not keep the others closed. */
+        LOG_WARN("this site lacks a complete copy of a database, and cannot serve it",
+                 "name", r->name, "reason", error.message, "hint", RECOVER_HINT, NULL);
+    } else if (error.status != T4_OK) {
+        error_wrap(&error, "database %s", r->name);
+        if (!atomic_exchange(&w->has_failed, true))
+            w->first = error;
+        if (!is_lost(error.status) && error.status != T4_E_INVALID) /* all would fail */
+            w->gives_up = true;
     }
-    return NULL;
 }
 
 /* Returns 0 if it is not known. */
@@ -122,15 +115,11 @@ static t4_status
 walk_catalog(struct tenant_walk *w, struct error *error)
 {
     t4_status status = read_records(w, 0, error);
-    struct thread thread[WALKERS];
-    size_t n = 0;
 
     if (status == T4_E_CORRUPT && w->side == SIDE_OWN && w->sites->accepts_loss)
         status = read_records(w, last_intact_entry(w->sites), error);
-    while (status == T4_OK && n < WALKERS && n < w->records.n)
-        thread_start_or_run(&thread[n++], "t4-site-db", walk_tenants, w);
-    while (n > 0)
-        thread_join(&thread[--n]);
+    if (status == T4_OK)
+        workers_each("t4-site-db", WALKERS, w->records.n, walk_tenant, w);
     for (size_t i = 0; w->uncopied != NULL && i < w->records.n; i++) {
         const struct record *r = &w->records.at[i].record;
 

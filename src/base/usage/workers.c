@@ -331,38 +331,40 @@ workers_free(struct workers *w)
     mem_free(w);
 }
 
-struct each_job {
-    struct job job;
+/* --- many calls at once ------------------------------------------------------------- */
+
+struct each {
     void (*fn)(void *arg, size_t i);
     void *arg;
-    size_t i;
+    struct usage_account *account; /* the caller's */
+    size_t n;
+    _Atomic size_t next;
 };
 
-static void
-run_one(struct job *job)
+static void *
+each_main(void *each)
 {
-    struct each_job *j = container_of(job, struct each_job, job);
+    struct each *e = each;
 
-    j->fn(j->arg, j->i);
+    current = e->account;
+    for (size_t i; (i = e->next++) < e->n;)
+        e->fn(e->arg, i);
+    return NULL;
 }
 
 void
 workers_each(const char *name, uint32_t threads, size_t n,
              void (*fn)(void *arg, size_t i), void *arg)
 {
-    struct each_job *jobs;
-    struct workers *w;
+    struct each e = {fn, arg, current, n, 0};
+    struct thread *helper = mem_alloc((threads + 1) * sizeof *helper);
+    size_t started = 0;
 
-    if (n == 1)
-        fn(arg, 0);
-    if (n <= 1)
-        return;
-    w = workers_new(name, threads);
-    jobs = mem_zalloc(n * sizeof *jobs);
-    for (size_t i = 0; i < n; i++) {
-        jobs[i] = (struct each_job){{.run = run_one}, fn, arg, i};
-        workers_submit(w, &jobs[i].job);
-    }
-    workers_free(w);
-    mem_free(jobs);
+    while (started + 1 < threads && started + 1 < n && e.next < n &&
+           thread_try_start(&helper[started], name, each_main, &e, THREAD_STACK_BYTES))
+        started++;
+    each_main(&e);
+    while (started > 0)
+        thread_join(&helper[--started]);
+    mem_free(helper);
 }

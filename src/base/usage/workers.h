@@ -61,7 +61,8 @@ const struct usage_refusal *workers_offer(struct workers *w, struct job *job,
 
 /*
  * Calls fn(arg, i) for each i below n, on up to `threads` threads at once, and waits for all.  Use
- * it for independent requests to a store, which mostly wait.  The calls begin in order.
+ * it for independent requests to a store, which mostly wait.  The calls begin in order, and work
+ * for the caller's account.  The caller is one of the threads, so a shortage only makes it slower.
  */
 void workers_each(const char *name, uint32_t threads, size_t n,
                   void (*fn)(void *arg, size_t i), void *arg);

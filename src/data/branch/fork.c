@@ -12,6 +12,7 @@
 #include "base/env/thread.h"
 #include "base/hints.h"
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/fork.h"
 #include "data/branch/outside.h"
@@ -234,18 +235,16 @@ struct creation {
     const char *key;
     struct buffer text;
     struct objectlog *log;
-    struct thread thread;
     t4_status status;
     struct error error;
 };
 
-static void *
-create_main(void *arg)
+static void
+create_object(void *all, size_t i)
 {
-    struct creation *c = arg;
+    struct creation *c = (struct creation *)all + i;
 
     c->status = objectlog_create(c->log, c->key, buffer_slice(&c->text), &c->error);
-    return NULL;
 }
 
 /* Nobody can find the folder yet, so these objects need no order. */
@@ -257,6 +256,7 @@ write_database(struct fork *f, struct error *error)
     struct creation all[] = {{.key = CLUSTER_KEY},  {.key = LOCK_KEY},
                              {.key = MANIFEST_KEY}, {.key = REGISTRY_KEY},
                              {.key = INHERITS_KEY}, {.key = key}};
+    const uint32_t n = sizeof all / sizeof all[0];
     struct manifest_object manifest;
     struct lock_object lock;
     t4_status status = T4_OK;
@@ -272,12 +272,10 @@ write_database(struct fork *f, struct error *error)
     registry_encode(&all[3].text,
                     &(struct registry){.counter = 1, .line = &f->kept, .n = 1});
     buffer_append_slice(&all[4].text, buffer_slice(&f->ancestry));
-    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
+    for (size_t i = 0; i < n; i++)
         all[i].log = objectlog_new(objectlog_options(f->branch.log));
-        thread_start_or_run(&all[i].thread, "t4-fork", create_main, &all[i]);
-    }
-    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
-        thread_join(&all[i].thread);
+    workers_each("t4-fork", n, n, create_object, all);
+    for (size_t i = 0; i < n; i++) {
         objectlog_close(all[i].log);
         buffer_free(&all[i].text);
         if (all[i].status != T4_OK) {

@@ -14,6 +14,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "data/hydrate/hydrate_int.h"
 #include "format/entry.h"
 #include "format/record.h"
@@ -79,17 +80,15 @@ fetch_confirm_damage(struct hydration *h, struct error *error)
 
 struct run_read {
     struct hydration *h;
-    uint32_t i;
-    struct thread thread;
     t4_status status;
     struct error error;
 };
 
-static void *
-read_run(void *arg)
+static void
+read_run(void *all, size_t i)
 {
-    struct run_read *r = arg;
-    const struct checkpoint_run *run = &r->h->checkpoint.run[r->i];
+    struct run_read *r = (struct run_read *)all + i;
+    const struct checkpoint_run *run = &r->h->checkpoint.run[i];
     /* One failure among many requests must not fail a start or a restore, not even a 404. */
     const struct object_policy policy = {.timeout_ns = r->h->options.timeout_ns,
                                          .doubts_loss = true};
@@ -103,13 +102,11 @@ read_run(void *arg)
             r->status =
                 error_set(&r->error, T4_E_CORRUPT, "its content does not match its name");
         else
-            r->status =
-                run_index_decode(buffer_slice(&object), &r->h->run[r->i], &r->error);
+            r->status = run_index_decode(buffer_slice(&object), &r->h->run[i], &r->error);
         if (r->status != T4_OK)
             damaged(key, &r->error);
     }
     buffer_free(&object);
-    return NULL;
 }
 
 t4_status
@@ -119,13 +116,10 @@ fetch_runs(struct hydration *h, struct error *error)
     struct run_read *read = mem_zalloc((n + 1) * sizeof *read);
     t4_status status = T4_OK;
 
-    for (uint32_t i = 0; i < n; i++) {
+    for (uint32_t i = 0; i < n; i++)
         read[i].h = h;
-        read[i].i = i;
-        thread_start_or_run(&read[i].thread, "t4-run", read_run, &read[i]);
-    }
+    workers_each("t4-run", CHECKPOINT_RUNS_MAX, n, read_run, read);
     for (uint32_t i = 0; i < n; i++) {
-        thread_join(&read[i].thread);
         if (read[i].status != T4_OK && status == T4_OK) {
             status = read[i].status;
             *error = read[i].error;

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/usage/workers.h"
 #include "tools/backup/backup_int.h"
 
 #define THREADS 16
@@ -11,7 +12,6 @@ struct team {
     struct backup *backup;
     backup_entry_fn *fn;
     void *arg;
-    _Atomic size_t next;
     bool is_second;
 };
 
@@ -24,40 +24,31 @@ backup_tell(struct backup *b, const char *database, const struct error *what)
     mutex_unlock(&b->lock);
 }
 
-static void *
-take_entries(void *team)
+static void
+take_entry(void *team, size_t database)
 {
     struct team *t = team;
     struct backup *b = t->backup;
+    size_t i = database + 1; /* the catalog comes first */
+    struct error error = {0};
 
-    for (size_t i; (i = t->next++) < b->index.n;) {
-        struct error error = {0};
-
-        if (t->is_second && !b->locks[i].is_put_off)
-            continue;
-        error.status = t->fn(t->arg, &b->index.at[i], &error);
-        if (error.status != T4_OK)
-            backup_tell(b, b->index.at[i].name, &error);
-        mutex_lock(&b->lock);
-        b->result.counts.done +=
-            t->is_second || b->locks == NULL || !b->locks[i].is_put_off;
-        b->options.progress(b->options.arg, &b->result.counts);
-        mutex_unlock(&b->lock);
-    }
-    return NULL;
+    if (t->is_second && !b->locks[i].is_put_off)
+        return;
+    error.status = t->fn(t->arg, &b->index.at[i], &error);
+    if (error.status != T4_OK)
+        backup_tell(b, b->index.at[i].name, &error);
+    mutex_lock(&b->lock);
+    b->result.counts.done += t->is_second || b->locks == NULL || !b->locks[i].is_put_off;
+    b->options.progress(b->options.arg, &b->result.counts);
+    mutex_unlock(&b->lock);
 }
 
 static void
 run_team(struct backup *b, backup_entry_fn *fn, void *arg, bool is_second)
 {
-    struct team t = {b, fn, arg, 1, is_second};
-    struct thread thread[THREADS];
-
     b->result.counts.all = b->index.n - 1;
-    for (size_t i = 0; i < THREADS; i++)
-        thread_start_or_run(&thread[i], "t4-backup", take_entries, &t);
-    for (size_t i = 0; i < THREADS; i++)
-        thread_join(&thread[i]);
+    workers_each("t4-backup", THREADS, b->index.n - 1, take_entry,
+                 &(struct team){b, fn, arg, is_second});
 }
 
 void
