@@ -9,7 +9,7 @@ import { count, labelOf, num, selectionName } from "./format.js";
 import { accepting, kubectlTools, PLAN_QUERY, planPreview } from "./plan.js";
 import { momentName, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
-import { mayWrite, me, where } from "./session.js";
+import { mayWrite, me, server, where } from "./session.js";
 import { ask, button, choice, code, field, select, toast } from "./ui.js";
 
 export const ESCAPE_HINT = "Write \\xNN for any byte, and \\\\ for a backslash.";
@@ -200,11 +200,11 @@ export const downloadButton = (item, moment) =>
 
 // Without a moment, the branch starts from the present.
 export async function createBranch(moment) {
-  const { self } = await get("/branches");
+  const from = server.branch ?? (await get("/branches")).self.name;
   const suggestion = moment && `at-${momentName(moment).toLowerCase().replace(/[:,]/g, "").replaceAll(" ", "-")}`;
   ask({
     heading: moment ? `Branch from ${momentName(moment)}` : "New branch",
-    text: `The branch starts with all keys ${moment ? `of revision ${moment.revision}` : "as they are now"}. This does not change ${self.name}.`,
+    text: `The branch starts with all keys ${moment ? `of revision ${moment.revision}` : "as they are now"}. This does not change ${from}.`,
     fields: [
       field("Name", "name", suggestion, { required: true }),
       select("Inherited leases", "leases", [
@@ -216,7 +216,7 @@ export async function createBranch(moment) {
     action: "Create branch",
     async submit({ name, leases }) {
       const source = moment?.id ? { checkpoint: moment.id } : { rev: moment?.revision };
-      const branch = await post("/branches", { name, leases, from: self.name, ...source });
+      const branch = await post("/branches", { name, leases, from, ...source });
       toast(`Created ${branch.name}.`);
       announceChange();
       const { openBranch } = await import("./switcher.js");

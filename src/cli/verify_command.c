@@ -233,7 +233,8 @@ static const struct flag verify_flags[] = {
          "with --deep: directory for the temporary files that sort the log",
          .default_text = "/tmp", .variable = "TMPDIR", .only_with = "deep"),
     FLAG(verify_flags, parallel, "parallel", NUMBER, "N",
-         "concurrent requests to the store", .default_text = "4", .valid = "1 to 64"),
+         "concurrent requests to the store, of which four may be for objects above 1 MiB",
+         .default_text = "32", .valid = "1 to 64"),
     SWITCH(verify_flags, json, "json", "print one JSON object"),
     FLAGS_END,
 };

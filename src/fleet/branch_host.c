@@ -352,7 +352,7 @@ forked(void *arg, const struct travel_request *q, t4_report *report, struct erro
 
 /* The list begins with the database that was asked, and lacks the expiry of that one. */
 static void
-listed(void *arg, t4_report *report)
+listed(void *arg, t4_report *report, bool is_complete)
 {
     const struct family_host *h = arg;
     char name[FLEET_NAME_BYTES];
@@ -365,10 +365,10 @@ listed(void *arg, t4_report *report)
 
         if (!table_name(h, b->name, name))
             continue;
-        if (i == 0)
+        if (i == 0 && is_complete)
             branches_doubt_missing(
                 h->fleet, name[0] == '\0' && b->id == 0 ? h->database : name, report);
-        else if (!is_gone && strcmp(b->state, "damaged") != 0)
+        else if (i > 0 && !is_gone && strcmp(b->state, "damaged") != 0)
             adopt(h->fleet, &(struct hosted_branch){.name = name}, b);
         if (!is_gone)
             show_endpoints(h->fleet, name, report, b);

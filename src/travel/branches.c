@@ -108,13 +108,14 @@ travel_branches(const struct travel_context *c, const struct travel_request *q,
     if (named != NULL)
         o.store = named;
     is_main = object_folder(o.store).id == 0;
-    status = branch_list(
-        &o, is_in_fleet(c) && c->host->is_hosted ? add_branch_of_tenant : add_branch,
-        report, error);
+    status = branch_list_path(&o, q->only_branch,
+                              is_in_fleet(c) && c->host->is_hosted ? add_branch_of_tenant
+                                                                   : add_branch,
+                              report, error);
     if (named != NULL)
         object_close(named);
     if (status == T4_OK && c->host != NULL)
-        c->host->listed(c->host->branches.arg, report);
+        c->host->listed(c->host->branches.arg, report, q->only_branch == NULL);
     if (status != T4_E_NOTFOUND || !is_main || (c->node == NULL && c->wal_dir == NULL))
         return status;
     /* A built-in store is empty until its first upload. */

@@ -35,7 +35,7 @@ struct travel_host {
     t4_status (*forked)(void *arg, const struct travel_request *q, t4_report *report,
                         struct error *error);
     /* Adds the endpoints to a list of branches. */
-    void (*listed)(void *arg, t4_report *report);
+    void (*listed)(void *arg, t4_report *report, bool is_complete);
     /* The branch may have been removed or replaced. */
     void (*retired)(void *arg, const char *name);
 };

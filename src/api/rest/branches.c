@@ -98,7 +98,10 @@ show_named(struct rest_call *c, const t4_report *r)
 static void
 get_branch(struct rest_call *c)
 {
-    report_ask(c, (struct travel_request){.op = TRAVEL_LIST}, show_named);
+    report_ask(c,
+               (struct travel_request){.op = TRAVEL_LIST,
+                                       .only_branch = rest_text(c->in, "name")},
+               show_named);
 }
 
 static void

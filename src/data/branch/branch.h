@@ -120,6 +120,9 @@ typedef void branch_info_fn(void *arg, const struct branch_info *info);
 /* Reports o->store and its descendants, parents first and siblings by name. */
 t4_status branch_list(const struct branch_options *o, branch_info_fn *fn, void *arg,
                       struct error *error);
+/* The same, but only the descendants on the way to that branch, if it exists.  NULL: all. */
+t4_status branch_list_path(const struct branch_options *o, const char *name,
+                           branch_info_fn *fn, void *arg, struct error *error);
 
 /* A fork holds its parent's files, which pauses garbage collection.  This ends all holds. */
 t4_status branch_drop_holds(const struct branch_options *o, struct error *error);

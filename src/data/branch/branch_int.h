@@ -10,6 +10,8 @@
 #include "data/branch/branch.h"
 
 /* One database of the family.  Start with zeros, and close it even after a failure. */
+#define BRANCHES_AT_ONCE 16u /* that a walk through a family reads side by side */
+
 struct database {
     const struct branch_options *options;
     struct object_store *store;

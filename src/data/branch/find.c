@@ -7,6 +7,8 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/owned.h"
+#include "base/usage/workers.h"
 #include "data/branch/branch_int.h"
 #include "format/branch_limits.h"
 #include "format/removals.h"
@@ -545,31 +547,152 @@ by_name(const void *a, const void *b)
     return strcmp(x->name, y->name);
 }
 
-static t4_status
-list_from(struct database *d, const struct branch_line *line, branch_info_fn *fn,
-          void *arg, struct error *error)
+/* One database of a list.  It is the root of its memory. */
+struct relative {
+    struct relative *parent; /* NULL: the first one */
+    struct branch_line line; /* in the parent's registry */
+    struct database d;       /* stays open only if it has children */
+    struct registry children;
+    size_t first_child; /* in the family */
+    struct branch_info info;
+};
+
+/* The databases of one generation are read side by side. */
+struct family {
+    const char *only;
+    struct buffer relatives; /* an array of pointers */
+    size_t generation;       /* where the present one begins */
+    _Atomic bool has_failed;
+    struct error failure; /* whoever sets has_failed writes it */
+};
+
+static struct relative *
+relative_at(const struct family *f, size_t i)
 {
-    const struct registry *r;
-    t4_status status = objectlog_read_registry(d->log, &r, error);
+    return ((struct relative **)f->relatives.data)[i];
+}
+
+static size_t
+family_size(const struct family *f)
+{
+    return f->relatives.len / sizeof(struct relative *);
+}
+
+static struct relative *
+add_relative(struct family *f)
+{
+    struct relative *r = owned_new(sizeof *r, NULL);
+
+    buffer_append(&f->relatives, &r, sizeof r);
+    return r;
+}
+
+static void
+keep_info(void *relative, const struct branch_info *info)
+{
+    struct relative *r = relative;
+    const char **text[] = {&r->info.name, &r->info.parent, &r->info.server,
+                           &r->info.warning};
+
+    r->info = *info;
+    for (size_t i = 0; i < sizeof text / sizeof text[0]; i++)
+        if (*text[i] != NULL)
+            *text[i] = (const char *)owned_copy(owned_of(r), slice_str(*text[i])).data;
+}
+
+/* A child of the first database also has its short name. */
+static bool
+leads_to(const char *name, const struct relative *r, const struct branch_line *child)
+{
+    if (r->parent == NULL && strcmp(name, child->name) == 0)
+        return true;
+    return (object_folder(r->d.store).id == 0 || skip_ancestor(&name, r->d.name)) &&
+           skip_ancestor(&name, child->name);
+}
+
+static void
+read_relative(void *family, size_t i)
+{
+    struct family *f = family;
+    struct relative *r = relative_at(f, f->generation + i);
+    const struct registry *own;
+    struct error error = {0};
+    t4_status status;
+
+    if (f->has_failed)
+        return;
+    if (r->parent != NULL)
+        database_child(&r->parent->d, &r->line, &r->d);
+    status = objectlog_read_registry(r->d.log, &own, &error);
+    if (status == T4_OK)
+        status = objectlog_look_at_lock(r->d.log, &error);
+    if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT) {
+        error.status = status;
+        if (!atomic_exchange(&f->has_failed, true))
+            f->failure = error;
+        return;
+    }
+    database_report(&r->d, r->parent != NULL ? &r->line : registry_kept_line(own),
+                    status == T4_OK ? own : NULL, keep_info, r);
+    for (size_t k = 0; k < own->n; k++)
+        if (own->line[k].name[0] != '\0' &&
+            (f->only == NULL || leads_to(f->only, r, &own->line[k])))
+            registry_add(&r->children, &own->line[k]);
+    if (r->children.n > 0)
+        qsort(r->children.line, r->children.n, sizeof *r->children.line, by_name);
+    else
+        database_close(&r->d);
+}
+
+static t4_status
+read_family(struct family *f, struct error *error)
+{
+    while (f->generation < family_size(f) && !f->has_failed) {
+        size_t end = family_size(f);
+
+        workers_each("t4-branches", BRANCHES_AT_ONCE, end - f->generation, read_relative,
+                     f);
+        for (; f->generation < end; f->generation++) {
+            struct relative *r = relative_at(f, f->generation);
+
+            r->first_child = family_size(f);
+            for (size_t k = 0; k < r->children.n; k++)
+                *add_relative(f) =
+                    (struct relative){.parent = r, .line = r->children.line[k]};
+        }
+    }
+    return f->has_failed ? (*error = f->failure).status : T4_OK;
+}
+
+static void
+report_from(const struct family *f, const struct relative *r, branch_info_fn *fn,
+            void *arg)
+{
+    fn(arg, &r->info);
+    for (size_t k = 0; k < r->children.n; k++)
+        report_from(f, relative_at(f, r->first_child + k), fn, arg);
+}
+
+t4_status
+branch_list_path(const struct branch_options *o, const char *name, branch_info_fn *fn,
+                 void *arg, struct error *error)
+{
+    struct family f = {.only = name};
+    struct relative *first = add_relative(&f);
+    t4_status status = database_self(o, &first->d, error);
 
     if (status == T4_OK)
-        status = objectlog_look_at_lock(d->log, error);
-    if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
-        return status;
-    database_report(d, line != NULL ? line : registry_kept_line(r),
-                    status == T4_OK ? r : NULL, fn, arg);
-    status = T4_OK;
-    if (r->n > 1)
-        qsort(r->line, r->n, sizeof *r->line, by_name);
-    for (size_t i = 0; i < r->n && status == T4_OK; i++) {
-        struct database child;
-
-        if (r->line[i].name[0] == '\0')
-            continue;
-        database_child(d, &r->line[i], &child);
-        status = list_from(&child, &r->line[i], fn, arg, error);
-        database_close(&child);
+        status = database_read(&first->d, error);
+    if (status == T4_OK)
+        status = read_family(&f, error);
+    if (status == T4_OK)
+        report_from(&f, first, fn, arg);
+    for (size_t i = family_size(&f); i-- > 0;) {
+        database_close(&relative_at(&f, i)->d);
+        registry_free(&relative_at(&f, i)->children);
+        owned_free(relative_at(&f, i));
     }
+    buffer_free(&f.relatives);
     return status;
 }
 
@@ -577,13 +700,5 @@ t4_status
 branch_list(const struct branch_options *o, branch_info_fn *fn, void *arg,
             struct error *error)
 {
-    struct database d;
-    t4_status status = database_self(o, &d, error);
-
-    if (status == T4_OK)
-        status = database_read(&d, error);
-    if (status == T4_OK)
-        status = list_from(&d, NULL, fn, arg, error);
-    database_close(&d);
-    return status;
+    return branch_list_path(o, NULL, fn, arg, error);
 }

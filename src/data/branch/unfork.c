@@ -12,6 +12,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
 #include "format/removals.h"
@@ -593,11 +594,37 @@ tend_child(struct database *parent, struct branch_line *line, struct database *d
     return status == T4_E_PRECONDITION ? T4_OK : status; /* it is still needed */
 }
 
+struct survey {
+    const struct database *parent;
+    const struct registry *due, *expired;
+    bool *needs_nothing; /* for each line of `due` */
+};
+
+/* Most branches have no children or holds, and are neither expired nor removed. */
+static void
+survey_child(void *survey, size_t i)
+{
+    const struct survey *s = survey;
+    const struct registry *own;
+    struct error ignored = {0};
+    struct database child;
+
+    if (line_has_expired(&s->due->line[i], s->expired))
+        return;
+    database_child(s->parent, &s->due->line[i], &child);
+    s->needs_nothing[i] = objectlog_read_registry(child.log, &own, &ignored) == T4_OK &&
+                          own->n == 1 && registry_kept_line(own) != NULL &&
+                          database_read(&child, &ignored) == T4_OK &&
+                          objectlog_lock(child.log)->move != MOVE_REMOVED;
+    database_close(&child);
+}
+
 /* One damaged branch must not keep the others alive, so we go on after its error. */
 static t4_status
 tend(struct database *d, const struct branch_expiry *x, struct error *error)
 {
     struct registry due = {0}, expired = {0};
+    struct survey survey = {d, &due, &expired, NULL};
     const struct registry *r;
     t4_status status = read_without_holds(d, &expired, x->leaving, &r, error);
 
@@ -605,11 +632,16 @@ tend(struct database *d, const struct branch_expiry *x, struct error *error)
         if (r->line[i].name[0] != '\0' &&
             (x->deep || line_has_expired(&r->line[i], &expired)))
             registry_add(&due, &r->line[i]);
+    survey.needs_nothing = mem_zalloc(due.n + 1);
+    if (x->deep && due.n > 1)
+        workers_each("t4-branches", BRANCHES_AT_ONCE, due.n, survey_child, &survey);
     for (size_t i = 0; i < due.n; i++) {
         struct error why = {0};
         struct database child;
         t4_status result;
 
+        if (survey.needs_nothing[i])
+            continue;
         database_child(d, &due.line[i], &child);
         result = tend(&child, x, &why); /* its children may expire with it */
         if (result == T4_OK)
@@ -622,6 +654,7 @@ tend(struct database *d, const struct branch_expiry *x, struct error *error)
         if (result != T4_E_CORRUPT && result != T4_E_INVALID)
             break;
     }
+    mem_free(survey.needs_nothing);
     registry_free(&due);
     registry_free(&expired);
     return status;

@@ -336,6 +336,7 @@ struct collector {
     struct buffer aside_text; /* as the store has it */
     bool aside_is_assumed;    /* a dry run has shortened `aside` */
 
+    bool reads_ahead; /* someone is waiting; a server takes its time */
     struct known_run *known;
     struct known_pin *pins;
     uint64_t registry_counter; /* the highest one seen */

@@ -27,6 +27,8 @@
 
 #define REMOVE_KEYS 500u /* per request */
 #define ROUNDS_MAX 10u
+#define AHEAD_ARCHIVE_BYTES (4u << 20) /* a larger one is fetched when it is needed */
+#define AHEAD 16u /* checkpoints or archives that are requested together */
 
 /*
  * --- keys to remove
@@ -187,15 +189,36 @@ need_run(struct collector *g, const struct checkpoint_run *run, struct error *er
     return T4_OK;
 }
 
+/* Requests the checkpoints together, and then the runs that they add. */
 static t4_status
-need_checkpoint(struct collector *g, const struct checkpoint_name *name,
-                struct error *error)
+need_checkpoints(struct collector *g, const struct checkpoint_name *name, uint32_t n,
+                 struct error *error)
 {
-    struct checkpoint_object o;
-    t4_status status = objectlog_fetch_checkpoint(g->log, name, &o, error);
+    struct object_store *store = objectlog_options(g->log)->store;
+    struct checkpoint_object *o = mem_alloc(n * sizeof *o);
+    char key[CHECKPOINT_KEY_BYTES + SST_KEY_BYTES];
+    t4_status status = T4_OK;
 
-    for (uint32_t i = 0; status == T4_OK && i < o.n_runs; i++)
-        status = need_run(g, &o.run[i], error);
+    for (uint32_t i = 1; i < n; i++) {
+        checkpoint_key(key, name[i].term, name[i].revision, name[i].index);
+        object_ahead(store, slice_str(key), OBJECT_TEXT_MAX);
+    }
+    for (uint32_t i = 0; status == T4_OK && i < n; i++) {
+        status = objectlog_fetch_checkpoint(g->log, &name[i], &o[i], error);
+        /* Older runs are larger, and mostly shared with other checkpoints. */
+        if (status == T4_OK && n > 1 && o[i].n_runs > 0 &&
+            find_known(g, o[i].run) == NULL &&
+            !object_is_inherited(store, o[i].run->term)) {
+            run_key(key, o[i].run->sha256, o[i].run->term, o[i].run->index);
+            object_ahead(store, slice_str(key), RUN_OBJECT_MAX);
+        }
+    }
+    for (uint32_t i = 0; status == T4_OK && i < n; i++)
+        for (uint32_t r = 0; status == T4_OK && r < o[i].n_runs; r++)
+            status = need_run(g, &o[i].run[r], error);
+    if (n > 1)
+        object_ahead_end(store);
+    mem_free(o);
     return status;
 }
 
@@ -231,7 +254,8 @@ need_aside(struct collector *g, const struct manifest_object *aside, struct erro
     t4_status status = T4_OK;
 
     for (uint32_t i = 0; status == T4_OK && i < aside->n_checkpoints; i++)
-        if ((status = need_checkpoint(g, &aside->checkpoint[i], error)) == T4_E_CORRUPT)
+        if ((status = need_checkpoints(g, &aside->checkpoint[i], 1, error)) ==
+            T4_E_CORRUPT)
             g->lost_pin_index = aside->checkpoint[i].index;
     return status == T4_E_CORRUPT ? T4_OK : status;
 }
@@ -264,6 +288,7 @@ find_needed(struct collector *g, const struct manifest_object *m,
 {
     struct object_store *store = objectlog_options(g->log)->store;
     struct known_run **link = &g->known, *k;
+    uint32_t step = g->reads_ahead ? AHEAD : 1;
     t4_status status = T4_OK;
 
     for (k = g->known; k != NULL; k = k->next)
@@ -273,8 +298,9 @@ find_needed(struct collector *g, const struct manifest_object *m,
     if (object_folder(store).id == 0 && registry_kept_line(registry) != NULL)
         object_find_parent(store, OBJECT_ONCE(objectlog_options(g->log)->timeout_ns),
                            &(const struct object_parent *){0}, &(struct error){0});
-    for (uint32_t i = 0; status == T4_OK && i < m->n_checkpoints; i++)
-        status = need_checkpoint(g, &m->checkpoint[i], error);
+    for (uint32_t i = 0, n = m->n_checkpoints; status == T4_OK && i < n; i += step)
+        status =
+            need_checkpoints(g, &m->checkpoint[i], n - i < step ? n - i : step, error);
     g->lost_pin_index = 0;
     if (status == T4_OK && g->aside != NULL)
         status = need_aside(g, &g->aside->history, error);
@@ -586,18 +612,24 @@ find_all_slots(struct collector *g, struct slots *s, struct doomed *d,
                struct error *error)
 {
     struct buffer object = {0};
-    const char *key, *end;
+    struct object_store *store = objectlog_options(g->log)->store;
+    const char *key, *end, *ahead;
     t4_status status = objectlog_walk(g->log, "wal/", NULL, take_slot, s, error);
 
     if (status == T4_OK && s->n > 0)
         status = walk_archives(g, take_archive, s, error);
-    key = (const char *)s->archives.data;
+    ahead = key = (const char *)s->archives.data;
     end = key + s->archives.len;
     for (; status == T4_OK && key < end; key += strlen(key) + 1) {
+        for (; g->reads_ahead && ahead < end && ahead < key + AHEAD * (strlen(key) + 1);
+             ahead += strlen(ahead) + 1)
+            object_ahead(store, slice_str(ahead), AHEAD_ARCHIVE_BYTES);
         status = doom_held(g, s, key, &object, d, error);
         if (status == T4_E_CORRUPT && is_below_archives(g, key))
             status = T4_OK;
     }
+    if (g->reads_ahead)
+        object_ahead_end(store);
     buffer_free(&object);
     return status;
 }
@@ -846,6 +878,7 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                                         .timeout_ns = o->timeout_ns,
                                         .use = USE_MAINTAIN};
     struct collector g = {.dry_run = o->dry_run,
+                          .reads_ahead = true,
                           .leaving = o->leaving,
                           .arg = o->arg,
                           .removing = o->removing};

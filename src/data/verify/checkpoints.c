@@ -188,22 +188,26 @@ t4_status
 check_checkpoints(struct verify *v, struct error *error)
 {
     uint32_t n = v->manifest.n_checkpoints;
+    /* A checkpoint usually adds its own object, a run and a file. */
+    uint32_t group = v->options->parallel >= 6 ? (v->options->parallel - 1) / 3 : 1;
+    t4_status status = T4_OK;
 
     v->kept = mem_zalloc((n + 1) * sizeof *v->kept);
-    for (uint32_t i = 0; i < n; i++) {
+    for (uint32_t i = 0; i < n && status == T4_OK; i++) {
         const struct checkpoint_name *name = &v->manifest.checkpoint[i];
         struct kept *k = &v->kept[i];
-        t4_status status;
 
+        if (group > 1 && i % group == 0)
+            fetch_ahead(v, i + group < n ? name[group].index : 0, name->index);
         k->verdict = BAD;
         checkpoint_key(k->key, name->term, name->revision, name->index);
         verify_phase(v, PHASE);
         status = read_object(v, i, error);
         if (status == T4_OK && k->verdict == FINE)
             status = check_runs(v, i, error);
-        if (status != T4_OK)
-            return status;
-        v->result->checkpoints += k->verdict == FINE;
+        v->result->checkpoints += status == T4_OK && k->verdict == FINE;
     }
-    return T4_OK;
+    if (group > 1)
+        object_ahead_end(v->options->store);
+    return status;
 }

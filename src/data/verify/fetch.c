@@ -7,12 +7,15 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "data/verify/verify_int.h"
 #include "format/servers.h"
 #include "format/set_aside.h"
 #include "format/site.h"
 
 #define FIRST_PAUSE_NS UINT64_C(100000000)
+#define LARGE_AT_ONCE 4u
+#define SMALL_BYTES (UINT64_C(1) << 20)
 
 /* --- one object --------------------------------------------------------------------- */
 
@@ -57,16 +60,17 @@ fetch_object(struct verify *v, const char *key, size_t limit, struct buffer *out
 
 /*
  * Each thread takes the next number, fetches and checks its object, and then waits for
- * its turn to hand it over.  So no more objects are in memory than there are threads.
+ * its turn to hand it over.  So no more objects are in memory than there are threads, and
+ * only a few of them are large.
  */
 struct crew {
     struct verify *v;
     const struct fetch_plan *plan;
     struct mutex lock;
     struct condition turned;
-    size_t next, turn; /* [lock] next to be fetched, to be taken */
-    bool over;         /* [lock] */
-    t4_status status;  /* [lock] */
+    size_t turn;      /* [lock] the next to be taken */
+    bool over;        /* [lock] */
+    t4_status status; /* [lock] */
     struct error *error;
 };
 
@@ -82,7 +86,7 @@ take_in_turn(struct crew *c, struct fetched *f)
     bool over;
 
     mutex_lock(&c->lock);
-    while (c->turn != f->i)
+    while (!c->over && c->turn != f->i)
         condition_wait(&c->turned, &c->lock);
     over = c->over;
     mutex_unlock(&c->lock);
@@ -104,49 +108,72 @@ take_in_turn(struct crew *c, struct fetched *f)
     mutex_unlock(&c->lock);
 }
 
-static void *
-crew_main(void *arg)
+static void
+fetch_one(void *crew, size_t i)
 {
-    struct crew *c = arg;
-    struct fetched *f = mem_zalloc(sizeof *f);
+    struct crew *c = crew;
+    struct fetched f = {.i = i};
+    bool over;
 
-    for (;;) {
-        bool over;
-
-        mutex_lock(&c->lock);
-        over = c->over || c->next == c->plan->n;
-        f->i = over ? 0 : c->next++;
-        mutex_unlock(&c->lock);
-        if (over)
-            break;
-        f->error = (struct error){0};
-        c->plan->name(c->plan->arg, f);
-        f->status = fetch_object(c->v, f->key, f->limit, &f->object, &f->error);
-        if (f->status == T4_OK && c->plan->look != NULL)
-            c->plan->look(c->plan->arg, f);
-        take_in_turn(c, f);
-    }
-    buffer_free(&f->object);
-    mem_free(f);
-    return NULL;
+    c->plan->name(c->plan->arg, &f);
+    mutex_lock(&c->lock);
+    while (!c->over && f.bytes > SMALL_BYTES && i >= c->turn + LARGE_AT_ONCE)
+        condition_wait(&c->turned, &c->lock);
+    over = c->over;
+    mutex_unlock(&c->lock);
+    if (over)
+        return;
+    f.status = fetch_object(c->v, f.key, f.limit, &f.object, &f.error);
+    if (f.status == T4_OK && c->plan->look != NULL)
+        c->plan->look(c->plan->arg, &f);
+    take_in_turn(c, &f);
+    buffer_free(&f.object);
 }
 
 t4_status
 fetch_all(struct verify *v, const struct fetch_plan *plan, struct error *error)
 {
-    struct thread thread[VERIFY_PARALLEL_MAX];
     struct crew c = {.v = v, .plan = plan, .error = error};
-    size_t n = v->options->parallel < plan->n ? v->options->parallel : plan->n;
 
     mutex_init(&c.lock);
     condition_init(&c.turned);
-    for (size_t i = 0; i < n; i++)
-        thread_start_or_run(&thread[i], "t4-verify", crew_main, &c);
-    for (size_t i = 0; i < n; i++)
-        thread_join(&thread[i]);
+    workers_each("t4-verify", v->options->parallel, plan->n, fetch_one, &c);
     condition_destroy(&c.turned);
     mutex_destroy(&c.lock);
     return c.status;
+}
+
+void
+listed_key(char key[KEY_BYTES], const struct listed *o)
+{
+    if (o->kind == KIND_CHECKPOINT)
+        checkpoint_key(key, o->term, o->revision, o->index);
+    else if (o->kind == KIND_RUN)
+        run_key(key, o->sha256, o->term, o->index);
+    else
+        sst_key(key, o->sha256, o->term, o->index);
+}
+
+/* An object has the index of the checkpoint that wrote it in its name. */
+void
+fetch_ahead(struct verify *v, uint64_t after, uint64_t last)
+{
+    uint32_t room = v->options->parallel - 1;
+
+    object_ahead_end(v->options->store);
+    for (size_t i = 0; i < v->listing.n && room > 0; i++) {
+        const struct listed *o = &v->listing.object[i];
+        char key[KEY_BYTES];
+
+        if (o->index <= after || o->index > last || o->bytes > SMALL_BYTES ||
+            (o->kind != KIND_CHECKPOINT &&
+             name_set_find(o->kind == KIND_RUN ? &v->runs : &v->files, o->sha256, o->term,
+                           o->index) != NULL))
+            continue;
+        listed_key(key, o);
+        object_ahead(v->options->store, slice_str(key), SMALL_BYTES);
+        room--;
+    }
 }
 
 /* --- listing ------------------------------------------------------------------------ */
@@ -221,6 +248,7 @@ take_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
     if (slot_key_parse(key, &slot)) {
         l->slot = grown(l->slot, l->n_slots, &l->slot_capacity, sizeof *l->slot);
         l->slot[l->n_slots++] = slot;
+        buffer_append(&l->slot_bytes, &info->length, sizeof info->length);
     } else if (archive_key_parse(key, &a.first, &a.last)) {
         l->archive =
             grown(l->archive, l->n_archives, &l->archive_capacity, sizeof *l->archive);
@@ -287,11 +315,21 @@ fetch_archives(struct verify *v, struct listing *out, struct error *error)
     return list(v, "log/", out, error);
 }
 
+uint64_t
+listing_slot_bytes(const struct listing *l, uint64_t slot)
+{
+    size_t at;
+
+    return listing_has_slot(l, slot, &at) ? ((const uint64_t *)l->slot_bytes.data)[at]
+                                          : 0;
+}
+
 void
 listing_free(struct listing *l)
 {
     mem_free(l->object);
     mem_free(l->archive);
     mem_free(l->slot);
+    buffer_free(&l->slot_bytes);
     *l = (struct listing){0};
 }

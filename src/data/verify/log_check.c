@@ -23,6 +23,7 @@ name_held(void *arg, struct fetched *f)
 
     slot_key(f->key, l->held[f->i].slot.slot);
     f->limit = SEGMENT_OBJECT_MAX;
+    f->bytes = listing_slot_bytes(&l->walk.v->listing, l->held[f->i].slot.slot);
 }
 
 /*

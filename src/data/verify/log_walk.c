@@ -304,6 +304,7 @@ name_archive(void *arg, struct fetched *f)
 
     archive_key(f->key, a->first, a->last);
     f->limit = ARCHIVE_OBJECT_MAX;
+    f->bytes = a->bytes;
 }
 
 /*
@@ -503,8 +504,10 @@ static void
 name_raw(void *arg, struct fetched *f)
 {
     const struct log_walk *l = arg;
+    uint64_t slot = l->walk.v->listing.slot[l->chosen[f->i]];
 
-    slot_key(f->key, l->walk.v->listing.slot[l->chosen[f->i]]);
+    slot_key(f->key, slot);
+    f->bytes = listing_slot_bytes(&l->walk.v->listing, slot);
     f->limit = SEGMENT_OBJECT_MAX;
 }
 

@@ -36,7 +36,7 @@ name_file(void *arg, struct fetched *f)
     const struct run_sst *file = &c->index.sst[c->todo[f->i]];
 
     sst_key(f->key, file->info.sha256, file->term, file->index);
-    f->limit = file->info.object_bytes;
+    f->bytes = f->limit = file->info.object_bytes;
 }
 
 /* Compares an open file with the index. */

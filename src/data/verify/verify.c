@@ -299,12 +299,8 @@ name_orphan(void *arg, struct fetched *f)
     const struct listed *o = &v->listing.object[f->i];
 
     f->limit = STORE_OBJECT_MAX;
-    if (o->kind == KIND_CHECKPOINT)
-        checkpoint_key(f->key, o->term, o->revision, o->index);
-    else if (o->kind == KIND_RUN)
-        run_key(f->key, o->sha256, o->term, o->index);
-    else
-        sst_key(f->key, o->sha256, o->term, o->index);
+    f->bytes = o->bytes;
+    listed_key(f->key, o);
 }
 
 static void

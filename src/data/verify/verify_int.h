@@ -72,6 +72,7 @@ struct listing {
     size_t n_archives, archive_capacity;
     uint64_t *slot; /* ascending */
     size_t n_slots, slot_capacity;
+    struct buffer slot_bytes; /* an array of uint64_t, one for each slot */
     uint64_t all;
     uint64_t bytes; /* of the log and the checkpoints */
 };
@@ -159,6 +160,7 @@ struct fetched {
     size_t i;
     char key[KEY_BYTES];
     size_t limit;
+    uint64_t bytes; /* as expected */
     struct buffer object;
     t4_status status; /* of fetch_object(), then of look() */
     struct error error;
@@ -169,7 +171,7 @@ struct fetch_plan {
     size_t n;
     const char *phase; /* for the progress */
     void *arg;
-    /* Sets key and limit of f->i; any thread. */
+    /* Sets key, limit and bytes of f->i; any thread. */
     void (*name)(void *arg, struct fetched *f);
     /* After a fetch that worked; any thread; or NULL. */
     void (*look)(void *arg, struct fetched *f);
@@ -177,10 +179,14 @@ struct fetch_plan {
     t4_status (*take)(void *arg, struct fetched *f, struct error *error);
 };
 t4_status fetch_all(struct verify *v, const struct fetch_plan *plan, struct error *error);
+/* Begins to fetch the small, unchecked objects of the checkpoints between these indexes. */
+void fetch_ahead(struct verify *v, uint64_t after, uint64_t last);
+void listed_key(char key[KEY_BYTES], const struct listed *o);
 
 t4_status fetch_listing(struct verify *v, struct error *error);
 /* Lists the archives again: there may be new ones by now. */
 t4_status fetch_archives(struct verify *v, struct listing *out, struct error *error);
+uint64_t listing_slot_bytes(const struct listing *l, uint64_t slot); /* 0: not listed */
 void listing_free(struct listing *l);
 
 /* --- checkpoints.c, run_check.c ----------------------------------------------------- */

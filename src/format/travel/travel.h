@@ -135,6 +135,12 @@ struct travel_request {
     bool never_expires;                                /* SET */
     struct t4_slice content;                           /* APPLY: see content.h */
     bool prune;                                        /* APPLY */
+
+    /* These are not on the wire. */
+    const char *only_branch; /* LIST: only the branches on the way to this one; or NULL */
+    bool needs_no_time;      /* HISTORY: the report's `at` may lack its time */
+    bool
+        is_batch; /* it reads many pages, whose memory is charged already (travel/pages.c) */
 };
 
 /* What each branch in a report really is. */
