@@ -60,8 +60,9 @@ struct service {
         _Atomic bool stopping;
         struct workers *lane[3]; /* [lock] NULL until the first request */
         const struct travel_host *_Atomic host;
-        struct job finishing; /* of a change that a crash interrupted */
-        bool will_finish;     /* [lock] that job is queued */
+        struct travel_pages *pages; /* [lock] set with the first lane */
+        struct job finishing;       /* of a change that a crash interrupted */
+        bool will_finish;           /* [lock] that job is queued */
     } travel;
     struct mutex describing;      /* a leaf; for the limits of an account */
     struct mutex disconnecting;   /* a leaf */

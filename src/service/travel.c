@@ -159,6 +159,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     c.root_hash = root_hash;
     c.origin = r->node.origin;
     c.budget = &r->node.budget;
+    c.pages = s->travel.pages;
     c.is_confined = r->caller != NULL;
     c.admit = admit;
     c.admit_keys = r->caller != NULL ? admit_keys : NULL;
@@ -248,6 +249,8 @@ run(struct job *job)
 static struct workers *
 open_lane(struct service *s, enum travel_lane lane)
 {
+    if (s->travel.pages == NULL)
+        s->travel.pages = travel_pages_new();
     if (s->travel.lane[lane] == NULL) {
         usage_set_capacity(s->clients, (enum usage_pool)lanes[lane].waiting, WAITING_MAX);
         s->travel.lane[lane] = workers_new_shared(&lanes[lane]);
@@ -414,5 +417,6 @@ service_travel_free(struct service *s)
     for (size_t i = 0; i < sizeof s->travel.lane / sizeof s->travel.lane[0]; i++)
         if (s->travel.lane[i] != NULL)
             workers_free(s->travel.lane[i]);
+    travel_pages_free(s->travel.pages);
     mutex_destroy(&s->travel.lock);
 }

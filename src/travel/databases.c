@@ -44,6 +44,7 @@ travel_past(const struct travel_context *c)
                          .account = travel_account(c),
                          .refusal = c->limit,
                          .floor = c->floor,
+                         .scan_bytes = c->scan_bytes,
                          .graft = c->outside != NULL ? c->outside->source.graft : NULL,
                          .most_held = c->outside != NULL ? travel_outside_memory(c) : 0};
 }

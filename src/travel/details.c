@@ -69,8 +69,8 @@ note_manager(const struct search *s, t4_transaction *t, const t4_difference *d)
         t->manager = owned_copy(owned_of(s->report), slice_str(write.tool));
 }
 
-static t4_difference
-copy_difference(struct owned *memory, const t4_difference *d)
+t4_difference
+travel_copy_difference(struct owned *memory, const t4_difference *d)
 {
     t4_difference copy = {.key = owned_copy(memory, d->key), .revision = d->revision};
     t4_kv *kv = owned_add(memory, 2 * sizeof *kv);
@@ -108,7 +108,7 @@ note_values(struct search *s, size_t owner, const t4_difference *d)
 
     while (!slice_equal(t->keys[i], d->key))
         i++;
-    *copy = copy_difference(owned_of(copy), d);
+    *copy = travel_copy_difference(owned_of(copy), d);
     s->details[owner].change[i] = copy;
     s->details[owner].bytes += bytes;
     s->bytes += bytes;
@@ -159,7 +159,7 @@ list_values(const struct travel_context *c, const struct search *s, size_t n)
         for (size_t k = 0; k < TRAVEL_SAMPLE_KEYS; k++)
             if (detail->change[k] != NULL)
                 *travel_add_transaction_change(s->report, t) =
-                    copy_difference(owned_of(s->report), detail->change[k]);
+                    travel_copy_difference(owned_of(s->report), detail->change[k]);
     }
     return n;
 }

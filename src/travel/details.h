@@ -35,4 +35,7 @@ t4_status travel_add_details(const struct travel_context *c,
                              const struct past_database *d, struct buffer *writes,
                              t4_report *report, size_t *complete, struct error *error);
 
+/* Copies the key, the revision and both sides. */
+t4_difference travel_copy_difference(struct owned *memory, const t4_difference *d);
+
 #endif

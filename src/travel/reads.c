@@ -6,7 +6,6 @@
 #include "travel/routine.h"
 
 #define PAGE_BYTES (3 << 20) /* gRPC clients accept 4 MiB by default */
-#define ITEM_BYTES 256       /* memory of an item besides its keys and values */
 
 /* --- pages -------------------------------------------------------------------------- */
 
@@ -28,7 +27,7 @@ travel_page_bytes(const struct travel_request *q)
 static bool
 has_memory(struct budget *b, size_t bytes)
 {
-    return b == NULL || (budget_hold(b, ITEM_BYTES + 3 * (uint64_t)bytes) &&
+    return b == NULL || (budget_hold(b, TRAVEL_ITEM_BYTES + 3 * (uint64_t)bytes) &&
                          budget_respond(b, 1, bytes));
 }
 
@@ -43,9 +42,9 @@ travel_fits(struct travel_page *p, size_t n, size_t bytes)
 
     if (q->count_only)
         return false;
-    p->bytes += (int64_t)bytes + ITEM_BYTES;
+    p->bytes += (int64_t)bytes + TRAVEL_ITEM_BYTES;
     if ((int64_t)n != q->limit && p->bytes <= travel_page_bytes(q) &&
-        has_memory(p->budget, bytes))
+        (q->is_batch || has_memory(p->budget, bytes)))
         return true;
     if (n == 0)
         return true;

@@ -487,6 +487,17 @@ report_folded(struct listing *l)
     routine_report(&l->reading.groups, &l->pending, report);
 }
 
+int64_t
+travel_revisions_limit(const struct travel_request *q)
+{
+    int64_t most = q->with_changes ? LIMIT_WITH_CHANGES : TRAVEL_LIST_MAX;
+    int64_t limit = q->limit;
+
+    if (limit == 0)
+        limit = q->n_revisions > 0 ? (int64_t)q->n_revisions : DEFAULT_LIMIT;
+    return limit < most || q->is_batch ? limit : most;
+}
+
 t4_status
 travel_revisions(const struct travel_context *c, const struct travel_request *request,
                  t4_report *report, struct error *error)
@@ -503,16 +514,12 @@ travel_revisions(const struct travel_context *c, const struct travel_request *re
                                     report,
                                     .error = error},
                         .page = {&q, report, c->budget, 0}};
-    int64_t most = q.with_changes ? LIMIT_WITH_CHANGES : TRAVEL_LIST_MAX;
     int64_t *cut = &l.reading.scan.cut.revision;
     struct buffer revisions = {0};
     t4_moment *next = q.oldest_first ? &report->before : &report->at;
     t4_status status;
 
-    if (q.limit == 0)
-        q.limit = q.n_revisions > 0 ? (int64_t)q.n_revisions : DEFAULT_LIMIT;
-    if (q.limit > most)
-        q.limit = most;
+    q.limit = travel_revisions_limit(request);
     l.capacity = (size_t)q.limit + 1;
     l.ring = mem_zalloc(l.capacity * sizeof *l.ring);
     buffer_append(&revisions, q.revisions, q.n_revisions * sizeof *q.revisions);
@@ -621,11 +628,12 @@ compare_transactions(const void *a, const void *b)
 
 /* Looks only at the listed keys, because the caller may not be allowed to read others. */
 static t4_status
-add_managers(struct reading *g, struct buffer *writes)
+add_managers(struct reading *g, struct buffer *writes, int64_t *known_after)
 {
     struct past_write *w = (void *)writes->data;
     const t4_report *r = g->report;
     size_t n = writes->len / sizeof *w, owner = r->n_transactions - 1, complete;
+    t4_status status;
 
     qsort(w, n, sizeof *w, compare_writes); /* the limit on work cuts off the oldest */
     writes->len = 0;
@@ -637,13 +645,16 @@ add_managers(struct reading *g, struct buffer *writes)
         w[kept++] = (struct past_write){w[i].key, w[i].revision, owner};
         writes->len += sizeof *w;
     }
-    return travel_add_details(g->context, g->request, &g->database, writes, g->report,
-                              &complete, g->error);
+    status = travel_add_details(g->context, g->request, &g->database, writes, g->report,
+                                &complete, g->error);
+    if (complete < r->n_transactions)
+        *known_after = r->transactions[complete]->revision;
+    return status;
 }
 
 t4_status
 travel_origins(const struct travel_context *c, const struct travel_request *q,
-               t4_report *r, struct error *error)
+               t4_report *r, int64_t *known_after, struct error *error)
 {
     struct reading g = {{.entry = note_origin}, c, q, r, .error = error};
     struct buffer writes = {0}, revisions = {0};
@@ -664,11 +675,12 @@ travel_origins(const struct travel_context *c, const struct travel_request *q,
     if (revisions.len > 0)
         status =
             scan(&g, q->op == TRAVEL_MERGE ? q->other : q->branch, &revisions, false);
+    *known_after = g.scan.cut.revision;
     if (r->n_transactions > 1)
         qsort(r->transactions, r->n_transactions, sizeof *r->transactions,
               compare_transactions);
     if (status == T4_OK && q->with_managers && revisions.len > 0 && r->n_transactions > 0)
-        status = add_managers(&g, &writes);
+        status = add_managers(&g, &writes, known_after);
     travel_close(&g.database);
     buffer_free(&revisions);
     buffer_free(&writes);

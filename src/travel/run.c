@@ -256,6 +256,7 @@ dispatch(struct travel_context *c, const struct travel_request *q, t4_report *re
     struct travel_request limited = *q;
     struct travel_outside outside = {0};
     struct past_floor floor = {0};
+    bool is_from_batch = false;
     t4_status status;
 
     if (problem != NULL)
@@ -280,13 +281,16 @@ dispatch(struct travel_context *c, const struct travel_request *q, t4_report *re
     c->progress->request = *q;
     c->progress->request.at = limited.at;
     c->progress->request.before = limited.before;
-    if (status == T4_OK)
+    if (status == T4_OK &&
+        !(is_from_batch = travel_take_page(c, &limited, operations[q->op], report)))
         status = operations[q->op](c, &limited, report, error);
     if (floor.was_hit)
         status = explain_floor(c, &limited, report, status, error);
     /* Once something is written, nothing may fail. */
-    if (status == T4_OK && q->with_origins && report->revision == 0)
-        status = travel_origins(c, &limited, report, error);
+    if (status == T4_OK && limited.with_origins && report->revision == 0)
+        status = travel_origins(c, &limited, report, &(int64_t){0}, error);
+    if (status == T4_OK && !is_from_batch)
+        travel_note_page(c, &limited, report);
     if (status == T4_OK && q->op != TRAVEL_VERIFY)
         travel_check_times(c, q, report);
     report->selected = travel_selects(q);

@@ -16,6 +16,7 @@
 struct past_floor;
 struct travel_host;
 struct travel_outside;
+struct travel_pages;
 struct travel_progress;
 
 struct travel_server {
@@ -45,6 +46,7 @@ struct travel_context {
     /* Only for the service. */
     struct node *node;              /* the open database */
     const struct travel_host *host; /* NULL: this process serves no branches */
+    struct travel_pages *pages;
     struct budget *budget; /* for the report; its account also pays for the rest */
     bool is_confined; /* the request may only name this database and its descendants */
     /* Checks the caller's permission again, at the place `e` in the log if that is given. */
@@ -79,7 +81,12 @@ struct travel_context {
     struct travel_progress *progress;
     struct past_floor *floor;
     const struct travel_outside *outside; /* NULL unless the request has from_store */
+    uint64_t scan_bytes;                  /* as in struct past */
 };
+
+/* What a database has read ahead for clients that page through its past.  Any thread. */
+struct travel_pages *travel_pages_new(void);
+void travel_pages_free(struct travel_pages *p); /* NULL is allowed */
 
 /*
  * Sets q->selection, which the caller frees, and narrows the range to it.  The result depends

@@ -51,8 +51,25 @@ travel_fn travel_undo;
 /* apply.c */
 travel_fn travel_apply;
 
-/* revisions.c.  travel_origins() completes the report of another operation. */
-travel_fn travel_revisions, travel_activity, travel_origins;
+/* revisions.c */
+travel_fn travel_revisions, travel_activity;
+int64_t travel_revisions_limit(const struct travel_request *q);
+/*
+ * Completes the report of another operation.  If the limit on work ends the search, *known_after
+ * is the revision up to which origins may be missing.  Otherwise it is 0.
+ */
+t4_status travel_origins(const struct travel_context *c, const struct travel_request *q,
+                         t4_report *report, int64_t *known_after, struct error *error);
+
+/*
+ * pages.c.  Fills the report from a batch, which `read` supplies if necessary.  It clears
+ * q->with_origins if it has added them.  False: the caller must read the page itself.
+ */
+bool travel_take_page(const struct travel_context *c, struct travel_request *q,
+                      travel_fn *read, t4_report *report);
+/* Notes what a page has cost that the caller has read itself. */
+void travel_note_page(const struct travel_context *c, const struct travel_request *q,
+                      const t4_report *report);
 
 /* contents.c */
 travel_fn travel_contents;
@@ -330,6 +347,8 @@ t4_status travel_restore_node(const struct travel_context *c,
                               t4_report *report, struct error *error);
 
 /* --- reads.c ------------------------------------------------------------------------ */
+
+#define TRAVEL_ITEM_BYTES 256 /* memory of an item besides its keys and values */
 
 /* One list of a report, which grows up to the request's limits. */
 struct travel_page {

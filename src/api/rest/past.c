@@ -73,7 +73,8 @@ get_history(struct rest_call *c)
                                .key = rest_bytes(c->in, "key"),
                                .limit =
                                    rest_int(c->in, "limit") + rest_bool(c->in, "decode"),
-                               .with_origins = true};
+                               .with_origins = true,
+                               .needs_no_time = true};
     struct rest_page page;
 
     if (!rest_source(c, &q) || !rest_page(c, &page))

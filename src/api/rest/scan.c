@@ -25,6 +25,7 @@ read_store(struct key_scan *s, struct rest_range range, uint32_t max_keys)
     struct travel_request q = {.op = TRAVEL_READ,
                                .key = range.key,
                                .range_end = range.end,
+                               .limit = max_keys,
                                .keys_only = s->keys_only,
                                .count_only = max_keys == 0};
 

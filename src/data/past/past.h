@@ -43,6 +43,7 @@ struct past {
     const struct object_store *graft;
     uint64_t most_held;
     struct past_floor *floor; /* may be NULL */
+    uint64_t scan_bytes;      /* a lower limit for past_is_spent(), or 0 */
 
     uint64_t bytes_read;
     uint64_t held, charged, waited_ns;

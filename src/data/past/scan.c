@@ -26,6 +26,7 @@ bool
 past_is_spent(const struct past *p, uint64_t began_ns)
 {
     return p->bytes_read >= SCAN_BYTES ||
+           (p->scan_bytes > 0 && p->bytes_read >= p->scan_bytes) ||
            p->env->boot_ns(p->env->state) - began_ns >= SCAN_NS;
 }
 

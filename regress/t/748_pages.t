@@ -1,0 +1,88 @@
+#!/usr/bin/env python3
+"""748_pages.t - pages of the past cost about as much as one long read, and have the same items.
+
+The cost is the number of bytes that the server reads, most of which come from its log.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import pasttest
+import storetest
+import t4test
+from etcdclient import Client, api
+from resttest import Rest
+
+KEYS, PAGE = 1500, 25
+tap = t4test.Tap()
+
+
+def bytes_read(server):
+    with open("/proc/%d/io" % server.process.pid) as io:
+        return int(io.readline().split()[1])
+
+
+def measure(server, job):
+    before = bytes_read(server)
+    return job(), bytes_read(server) - before
+
+
+def put_all(client, keys):
+    for i in range(0, len(keys), 100):
+        for call in [client.begin("KV/Put", api.PutRequest(key=key, value=b"%400d" % k))
+                     for k, key in enumerate(keys[i:i + 100], i)]:
+            call.result()
+
+
+def grpc_diff(client, last, limit):
+    key, pages = b"", []
+    while not pages or pages[-1].more:
+        pages.append(pasttest.call(client, "Diff", before_revision=2, revision=last, key=key, range_end=key and b"\0",
+                                   limit=limit, count_writes=True, with_origins=True))
+        key = pages[-1].changes[-1].key + b"\0"
+    origins = {t.revision: t for page in pages for t in page.transactions}
+    return [(d, origins[d.revision]) for page in pages for d in page.changes]
+
+
+with storetest.DirStore() as store, storetest.server(store) as server:
+    client, rest = Client(server.start().address), Rest(server)
+    client.put(b"first")
+    put_all(client, [key for i in range(KEYS) for key in (b"k/%04d" % (i * 7 % KEYS), b"hot")])
+    client.delete(b"k/0100", b"k/0110")
+    last = client.put(b"last").header.revision
+    client.compact(last, physical=True)
+
+    for name, path, query in [
+            ("a diff", "/diff", {"from": 2, "preview": 500}),
+            ("a decoded diff of a prefix", "/diff", {"from": 500, "prefix": "k/", "decode": "true"}),
+            ("revisions", "/revisions", {}),
+            ("revisions of a prefix, oldest first", "/revisions", {"after": 2, "prefix": "k/"}),
+            ("decoded revisions", "/revisions", {"decode": "true", "after": 1000, "order": "desc"}),
+            ("a key's history", "/history/hot", {}),
+            ("keys at a compacted revision", "/keys", {"rev": last - 1})]:
+        whole, cost = measure(server, lambda: rest.items(path, limit=10000, **query))
+        paged, paged_cost = measure(server, lambda: rest.items(path, limit=PAGE, **query))
+        tap.ok(len(whole) >= KEYS * 0.8 and paged == whole, name + ": pages have the items of one long read")
+        tap.ok(paged_cost < 8 * cost, name + ": they cost a few such reads", paged_cost / cost)
+
+    whole, cost = measure(server, lambda: grpc_diff(client, last, 0))
+    paged, paged_cost = measure(server, lambda: grpc_diff(client, last, PAGE))
+    tap.ok(paged == whole and paged_cost < 8 * cost, "the same holds for gRPC", paged_cost / cost)
+
+    query = {"after": last - 3 * PAGE, "limit": PAGE}
+    second = rest.get("/revisions", token=rest.get("/revisions", **query)["next"], **query)
+    newest = client.put(b"later").header.revision
+    third = rest.get("/revisions", token=second["next"], **query)
+    tap.equal([item["revision"] for item in rest.get("/revisions", token=third["next"], **query)["items"]],
+              [str(newest)], "an ascending list includes what is written between its pages")
+
+    second = rest.get("/history/hot", limit=PAGE, token=rest.get("/history/hot", limit=PAGE)["next"])
+    pasttest.call(client, "Forget", revision=newest)
+    tap.equal(rest.get("/history/hot", limit=PAGE, token=second["next"]).get("items", []), [],
+              "after t4 forget, the next page has no old values")
+
+tap.done()
