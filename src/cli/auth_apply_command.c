@@ -14,9 +14,9 @@
 #include <unistd.h>
 
 #include "base/env/env.h"
-#include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "cli/endpoints.h"
 #include "cli/output.h"
 #include "cli/password.h"
@@ -24,6 +24,7 @@
 #include "cli/users_file.h"
 #include "data/accounts/accounts.h"
 #include "format/wire/etcd_error.h"
+#include "server/progress.h"
 #include "server/run.h"
 
 #define RETRY_US 500000
@@ -46,7 +47,6 @@ struct change {
     const char *user;          /* for an error's message, or NULL */
     struct error error;
     struct client_call call;
-    struct thread thread;
 };
 
 struct apply {
@@ -156,6 +156,8 @@ note(struct apply *a, size_t subject, const char *line)
 static void
 print_report(struct apply *a)
 {
+    if (a->session != NULL)
+        progress_end();
     for (struct buffer *lines = a->report; lines <= a->report + last_subject(a);
          lines++) {
         for (size_t at = 0; at < lines->len;) {
@@ -173,22 +175,18 @@ print_report(struct apply *a)
 
 /* --- batches ------------------------------------------------------------------------ */
 
-static void *
-send_in_server(void *change)
+static void
+send_in_server(void *batch, size_t i)
 {
-    struct change *c = change;
+    struct change *c = (struct change *)batch + i;
 
     client_free_answer(call_in_server(c->apply, c->request, &c->error));
-    return NULL;
 }
 
 static void
 send_batch_in_server(struct apply *a)
 {
-    for (struct change *c = a->batch; c < a->batch + a->n_batch; c++)
-        thread_start(&c->thread, "t4-users", send_in_server, c);
-    for (struct change *c = a->batch; c < a->batch + a->n_batch; c++)
-        thread_join(&c->thread);
+    workers_each("t4-users", (uint32_t)a->n_batch, a->n_batch, send_in_server, a->batch);
 }
 
 static struct t4_slice
@@ -670,7 +668,12 @@ apply(struct client_session *s)
         for (size_t k = 0; k < a.file.permissions[i].n; k++)
             warn_of_star(s->v,
                          (const char *)a.file.permissions[i].permission[k]->key.data);
-    while ((status = attempt(&a)) != T4_OK) {
+    for (;;) {
+        progress_begin_wait();
+        status = attempt(&a);
+        progress_end();
+        if (status == T4_OK)
+            return EXIT_OK;
         if ((status != T4_E_UNAVAILABLE && status != T4_E_TIMEOUT) ||
             env->boot_ns(env->state) >= deadline)
             return complain(s->v, &a.error, EXIT_FAILED);
@@ -679,7 +682,6 @@ apply(struct client_session *s)
         announced = true;
         usleep(RETRY_US);
     }
-    return EXIT_OK;
 }
 
 t4_status

@@ -1,7 +1,7 @@
 /*
  * client_command.c - flags, credentials and sessions of the client commands.
  *
- * Runs on: the main thread.
+ * Runs on: the main thread, unless a command that asks on other threads shows progress meanwhile.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -23,6 +23,7 @@
 #include "cli/target.h"
 #include "cli/unused.h"
 #include "cli/words.h"
+#include "server/progress.h"
 #include "server/run.h"
 #include "tools/cert/cert.h"
 
@@ -365,6 +366,20 @@ turns_to_catalog(const struct invocation *v, struct client *c, const struct erro
     return true;
 }
 
+static int
+ask_with_progress(struct client_session *s, struct client *c, const char *method,
+                  const void *request, const ProtobufCMessageDescriptor *answer,
+                  void *out, struct error *error)
+{
+    bool has_begun = progress_begin_wait();
+    int code = client_ask(c, method, request, answer,
+                          (uint64_t)s->v->client.command_timeout_ns, out, error);
+
+    if (has_begun)
+        progress_end();
+    return code;
+}
+
 int
 client_session_call(struct client_session *s, struct client *c, const char *method,
                     const void *request, const ProtobufCMessageDescriptor *answer,
@@ -372,13 +387,11 @@ client_session_call(struct client_session *s, struct client *c, const char *meth
 {
     struct env *env = env_posix();
     uint64_t began = env->boot_ns(env->state);
-    int code = client_ask(c, method, request, answer,
-                          (uint64_t)s->v->client.command_timeout_ns, out, error);
+    int code = ask_with_progress(s, c, method, request, answer, out, error);
 
     if (code != 0 && turns_to_catalog(s->v, c, error)) {
         error_clear(error);
-        code = client_ask(c, method, request, answer,
-                          (uint64_t)s->v->client.command_timeout_ns, out, error);
+        code = ask_with_progress(s, c, method, request, answer, out, error);
     }
     if (s->v->client.debug)
         fprintf(stderr, "t4 %s: debug: %s of %s: code %d after %.3f ms\n", s->v->name,

@@ -5,9 +5,11 @@
  */
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/encode.h"
 #include "base/env/env.h"
+#include "base/env/task.h"
 #include "base/env/when.h"
 #include "base/parse.h"
 #include "base/units.h"
@@ -21,6 +23,7 @@
 #include "cli/password.h"
 #include "cli/words.h"
 #include "pb/t4pb/database.pb-c.h"
+#include "server/progress.h"
 #include "server/run.h"
 
 #define PIECE_BYTES (512u << 10) /* fits with the smallest --max-request-bytes */
@@ -328,7 +331,13 @@ upload(struct client_session *s, const char *path, json_t *request)
     FILE *file = fopen(path, "re");
     int64_t offset = 0;
     int status = file != NULL ? EXIT_OK : unreadable(s->v, path);
+    struct stat about = {0};
 
+    if (file != NULL)
+        fstat(fileno(file), &about);
+    progress_begin(s->v->name, "nothing was changed", NULL);
+    task_step(task_current(), "sending the snapshot", TASK_BYTES,
+              (uint64_t)about.st_size);
     for (size_t n = PIECE_BYTES; status == EXIT_OK && n == PIECE_BYTES;
          offset += (int64_t)n) {
         json_t *next, *response;
@@ -345,7 +354,9 @@ upload(struct client_session *s, const char *path, json_t *request)
         status = response != NULL ? EXIT_OK : s->status;
         member_set_text(request, "snapshot", member_text(response, "snapshot"));
         json_decref(response);
+        task_advance(task_current(), TASK_BYTES, n);
     }
+    progress_end();
     if (file != NULL)
         fclose(file);
     return status;

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "base/env/env.h"
-#include "base/env/thread.h"
 #include "base/units.h"
+#include "base/usage/workers.h"
 #include "catalog/message.h"
 #include "catalog/record.h"
 #include "cli/client_command.h"
@@ -22,6 +22,7 @@
 #include "cli/target.h"
 #include "cli/words.h"
 #include "doctor/doctor.h"
+#include "server/progress.h"
 #include "server/run.h"
 
 #define INDENT "          "
@@ -39,7 +40,6 @@ struct doctor_flags {
 struct visit {
     struct invocation v; /* with only this endpoint */
     struct client_session session;
-    struct thread thread;
     T4__V1__DiagnoseResponse *response;
     struct error error;
     int code; /* of the call; 0 if it was not made */
@@ -235,10 +235,10 @@ add_visit(void *arg, const char *endpoint)
 }
 
 /* It must leave the invocation's pool alone. */
-static void *
-ask_endpoint(void *arg)
+static void
+ask_endpoint(void *visits, size_t i)
 {
-    struct visit *one = arg;
+    struct visit *one = (struct visit *)visits + i;
     struct client_session *s = &one->session;
     const struct doctor_flags *f = one->v.flags;
     T4__V1__DiagnoseRequest q = T4__V1__DIAGNOSE_REQUEST__INIT;
@@ -247,7 +247,7 @@ ask_endpoint(void *arg)
     q.details = f->report != NULL;
     q.fresh = true;
     if (endpoints_connect(s->v, s->queue, &s->client, &one->error) != T4_OK)
-        return NULL;
+        return;
     if (!flag_given(s->v, "command-timeout"))
         one->v.client.command_timeout_ns = DIAGNOSE_NS;
     one->code = client_session_call(s, s->client, "/t4.v1.Server/Diagnose", &q,
@@ -264,7 +264,6 @@ ask_endpoint(void *arg)
     } else if (one->code == CLIENT_TIMEOUT) {
         error_hint(&one->error, "%s did not respond in time", client_endpoint(s->client));
     }
-    return NULL;
 }
 
 static bool
@@ -377,10 +376,10 @@ run_doctor(struct client_session *s)
     for (struct visit *one = all.visit; one < all.visit + all.n; one++) {
         if (all.n > 1) /* then it applies, as for other commands */
             one->v.client_given |= client_flag_bit("dial-timeout");
-        thread_start_or_run(&one->thread, "t4-ask", ask_endpoint, one);
     }
-    for (struct visit *one = all.visit; one < all.visit + all.n; one++)
-        thread_join(&one->thread);
+    progress_begin_wait();
+    workers_each("t4-ask", (uint32_t)all.n, all.n, ask_endpoint, all.visit);
+    progress_end();
     status = judge_visits(&all, (int64_t)((posix_now_ns() - began_ns) / MILLISECOND));
     for (struct visit *one = all.visit; one < all.visit + all.n; one++) {
         client_free_answer(one->response);

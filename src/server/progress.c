@@ -179,6 +179,16 @@ progress_begin(const char *command, const char *interrupted, const char *unfinis
         begin(false);
 }
 
+bool
+progress_begin_wait(void)
+{
+    if (progress.running || isatty(STDERR_FILENO) != 1)
+        return false;
+    begin(false);
+    progress_show("waiting for the server");
+    return true;
+}
+
 void
 progress_begin_start(void)
 {
@@ -236,6 +246,7 @@ progress_end(void)
     if (last_words[0] != '\0') {
         catch_signal(SIGINT, SIG_DFL);
         catch_signal(SIGTERM, SIG_DFL);
+        last_words[0] = '\0';
     }
     if (!progress.running)
         return;

@@ -25,7 +25,12 @@
  * (may be NULL).
  */
 void progress_begin(const char *command, const char *interrupted, const char *unfinished);
-/* The same for a starting server. It writes log lines and leaves signals alone. */
+/*
+ * For one call to a server, in a command without a report of its own. It leaves signals alone.
+ * True: the caller must call progress_end().
+ */
+bool progress_begin_wait(void);
+/* For a starting server. It writes log lines and leaves signals alone. */
 void progress_begin_start(void);
 /* Sets the message, such as "120 of 400 objects". Cheap enough for every step. */
 void progress_show(const char *format, ...) __attribute__((format(printf, 1, 2)));
