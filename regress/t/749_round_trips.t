@@ -5,12 +5,12 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import concurrent.futures
+import fnmatch
 import os
 import pty
 import select
 import subprocess
 import sys
-import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -21,30 +21,34 @@ from fleettest import Fleet
 from resttest import Rest
 
 MANY, AT_ONCE = 12, 8
-HELD = "holding a request for "
 tap = t4test.Tap()
 
 
-def overlap(store, prefix, log, job):
-    """Holds the reads of a prefix until several have arrived. Returns whether they did, and the job's result."""
-    store.control("hold get " + prefix)
+def newest(store, pattern):
+    """The keys of the last objects that were written, oldest first."""
+    written = dict.fromkeys(line.split()[1] for line in store.requests() if line.startswith("put "))
+    return fnmatch.filter(written, pattern)[-MANY:]
+
+
+def overlap(store, keys, job):
+    """Holds the read of the first key. Returns whether the job reads the others meanwhile, and its result."""
+    def has_read_others():
+        return len({line.split()[1] for line in store.requests()[before:] if line.startswith("get ")} & set(keys)) >= AT_ONCE
+
+    before = len(store.requests())
+    store.control("hold get " + keys[0])
     with concurrent.futures.ThreadPoolExecutor() as pool:
         result = pool.submit(job)
-        arrived = storetest.until(lambda: len({line.partition(HELD)[2] for line in log().splitlines()
-                                               if HELD + prefix in line}) >= AT_ONCE or result.done(), 30)
-        arrived = arrived and not result.done()
+        has_read = storetest.until(has_read_others, 20) and not result.done()
         store.control()
-        return arrived, result.result()
+        return has_read, result.result()
 
 
-def check_command(store, words, prefix):
-    with tempfile.NamedTemporaryFile("a+") as log:
-        def run():
-            return subprocess.run([t4test.T4.binary, *words.split(), *store.options()], stdout=subprocess.DEVNULL, stderr=log,
-                                  env=dict(os.environ, T4_LOG_LEVEL="debug"), check=False).returncode
+def check_command(store, words, what, keys):
+    def run():
+        return subprocess.run([t4test.T4.binary, *words.split(), *store.options()], stdout=subprocess.DEVNULL, check=False).returncode
 
-        tap.equal(overlap(store, prefix, lambda: log.seek(0) or log.read(), run), (True, 0),
-                  "t4 %s reads %s side by side" % (words, prefix))
+    tap.equal(overlap(store, keys, run), (True, 0), "t4 %s reads %s side by side" % (words, what))
 
 
 def shows(store, text, *words):
@@ -61,23 +65,26 @@ def shows(store, text, *words):
     return text in said and command.returncode == 0
 
 
-with storetest.DirStore() as store, storetest.server(store, "--log-level=debug") as server:
+with storetest.DirStore() as store, storetest.server(store) as server:
     client, rest = Client(server.start().address), Rest(server)
     for i in range(MANY):
         client.put(b"%d" % i)
         rest.post("/checkpoints", {})
     for i in range(MANY):
         client.put(b"%d" % i)
-    for words, prefix in [("gc --dry-run", "checkpoint/"), ("gc --dry-run", "run/"), ("verify", "checkpoint/"), ("verify", "wal/")]:
-        check_command(store, words, prefix)
+    for words in "gc --dry-run", "verify":
+        check_command(store, words, "checkpoints", newest(store, "checkpoint/*")[::-1])
+    check_command(store, "gc --dry-run", "runs", newest(store, "run/*")[::-1])
+    check_command(store, "verify", "segments", newest(store, "wal/*"))
 
-    names = []
     for i in range(MANY):
-        names += ["b%02d" % i, "b%02d/child" % i]
-        rest.post("/branches", {"name": names[-2]})
-        rest.post("/branches", {"name": "child", "from": names[-2]})
-    check_command(store, "gc --dry-run", "branches/")
-    arrived, listed = overlap(store, "branches/", server.log, lambda: rest.get("/branches")["items"])
+        rest.post("/branches", {"name": "b%02d" % i})
+    locks = newest(store, "branches/*/leader-lock")
+    check_command(store, "gc --dry-run", "branches", locks)
+    for i in range(MANY):
+        rest.post("/branches", {"name": "child", "from": "b%02d" % i})
+    names = [name % i for i in range(MANY) for name in ("b%02d", "b%02d/child")]
+    arrived, listed = overlap(store, locks, lambda: rest.get("/branches")["items"])
     tap.ok(arrived, "a list reads the branches side by side")
     tap.equal([branch["name"] for branch in listed], names, "it has parents first, and siblings by name")
     before = len(store.requests())

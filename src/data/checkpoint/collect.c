@@ -27,8 +27,8 @@
 
 #define REMOVE_KEYS 500u /* per request */
 #define ROUNDS_MAX 10u
-#define AHEAD_ARCHIVE_BYTES (4u << 20) /* a larger one is fetched when it is needed */
-#define AHEAD 16u /* checkpoints or archives that are requested together */
+#define AHEAD_BYTES (4u << 20) /* a larger object is fetched when it is needed */
+#define AHEAD 16u              /* checkpoints or archives that are requested together */
 
 /*
  * --- keys to remove
@@ -205,12 +205,12 @@ need_checkpoints(struct collector *g, const struct checkpoint_name *name, uint32
     }
     for (uint32_t i = 0; status == T4_OK && i < n; i++) {
         status = objectlog_fetch_checkpoint(g->log, &name[i], &o[i], error);
-        /* Older runs are larger, and mostly shared with other checkpoints. */
-        if (status == T4_OK && n > 1 && o[i].n_runs > 0 &&
-            find_known(g, o[i].run) == NULL &&
-            !object_is_inherited(store, o[i].run->term)) {
-            run_key(key, o[i].run->sha256, o[i].run->term, o[i].run->index);
-            object_ahead(store, slice_str(key), RUN_OBJECT_MAX);
+        for (uint32_t r = 0; status == T4_OK && n > 1 && r < o[i].n_runs; r++) {
+            const struct checkpoint_run *run = &o[i].run[r];
+
+            run_key(key, run->sha256, run->term, run->index);
+            if (find_known(g, run) == NULL && !object_is_inherited(store, run->term))
+                object_ahead(store, slice_str(key), AHEAD_BYTES);
         }
     }
     for (uint32_t i = 0; status == T4_OK && i < n; i++)
@@ -623,7 +623,7 @@ find_all_slots(struct collector *g, struct slots *s, struct doomed *d,
     for (; status == T4_OK && key < end; key += strlen(key) + 1) {
         for (; g->reads_ahead && ahead < end && ahead < key + AHEAD * (strlen(key) + 1);
              ahead += strlen(ahead) + 1)
-            object_ahead(store, slice_str(ahead), AHEAD_ARCHIVE_BYTES);
+            object_ahead(store, slice_str(ahead), AHEAD_BYTES);
         status = doom_held(g, s, key, &object, d, error);
         if (status == T4_E_CORRUPT && is_below_archives(g, key))
             status = T4_OK;
