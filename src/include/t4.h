@@ -399,6 +399,12 @@ T4_API t4_status t4_iterator_open(t4_db *db, struct t4_slice key, struct t4_slic
  */
 T4_API t4_status t4_iterator_next(t4_iterator *iterator, const t4_kv **out,
                                   t4_error *error);
+/*
+ * The same for all keys that the iterator has fetched, which saves calls from another language.
+ * *out is an array of *n keys, at least one.  Their bytes lie in order in one block of memory.
+ */
+T4_API t4_status t4_iterator_next_batch(t4_iterator *iterator, const t4_kv **out,
+                                        size_t *n, t4_error *error);
 T4_API int64_t t4_iterator_revision(const t4_iterator *iterator);
 T4_API void t4_iterator_close(t4_iterator *iterator); /* NULL is allowed */
 

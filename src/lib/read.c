@@ -291,6 +291,16 @@ t4_iterator_next(t4_iterator *it, const t4_kv **out, t4_error *error)
     return T4_OK;
 }
 
+t4_status
+t4_iterator_next_batch(t4_iterator *it, const t4_kv **out, size_t *n, t4_error *error)
+{
+    t4_status st = t4_iterator_next(it, out, error);
+
+    *n = st == T4_OK ? it->n - it->next + 1 : 0;
+    it->next = it->n;
+    return st;
+}
+
 int64_t
 t4_iterator_revision(const t4_iterator *it)
 {

@@ -22,6 +22,7 @@ import json
 import math
 import os
 import select
+import struct
 import sys
 import time
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional, TypeVar, Union
@@ -149,19 +150,25 @@ def library_version() -> str:
 
 # ---- bytes, ranges, results -----------------------------------------------------------------
 
+_BYTE_ARRAY, _ERROR, _KV_OUT = (ffi.typeof(name) for name in ("uint8_t[]", "t4_error *", "t4_kv **"))
+
+
+def _argument(data: Bytes) -> tuple[Any, int]:
+    """A t4_slice that is only passed to a function. It is cheaper than _Call.slice()."""
+    buffer = ffi.from_buffer(_BYTE_ARRAY, data.encode() if isinstance(data, str) else data or b"")
+    return buffer, len(buffer)
+
+
 class _Call:
     """Keeps the C values of one call alive."""
 
     def __init__(self) -> None:
         self.kept: list[Any] = []
-        self.error = ffi.new("t4_error *")
+        self.error = ffi.new(_ERROR)
 
     def slice(self, data: Bytes) -> Any:
-        if isinstance(data, str):
-            data = data.encode()
-        buffer = ffi.from_buffer("uint8_t[]", data if data else b"")
-        self.kept.append(buffer)
-        return ffi.new("struct t4_slice *", {"data": buffer, "len": len(data)})[0]
+        self.kept.append(_argument(data))
+        return ffi.new("struct t4_slice *", self.kept[-1])[0]
 
     def slices(self, items: Iterable[Bytes]) -> Any:
         self.kept.append(ffi.new("struct t4_slice[]", [self.slice(item) for item in items]))
@@ -315,13 +322,30 @@ class Report(NamedTuple):
     missing: int = 0  # objects that do not come back
 
 
+# Reading a struct member by member through cffi costs more than the library's whole call.
+_KV = struct.Struct("PNPNqqqq")
+assert _KV.size == ffi.sizeof("t4_kv")
+_new_tuple = tuple.__new__
+
+
 def _bytes(s: Any) -> bytes:
     return ffi.buffer(s.data, s.len)[:] if s.len else b""
 
 
 def _kv(kv: Any) -> KeyValue:
-    return KeyValue(_bytes(kv.key), _bytes(kv.value), kv.create_revision, kv.mod_revision,
-                    kv.version, kv.lease)
+    return _new_tuple(KeyValue, (_bytes(kv.key), _bytes(kv.value), kv.create_revision, kv.mod_revision,
+                                 kv.version, kv.lease))
+
+
+def _batch(kvs: Any, n: int) -> list[KeyValue]:
+    """Converts the keys from t4_iterator_next_batch(), with one copy of their block of memory."""
+    rows = ffi.buffer(kvs, n * _KV.size)
+    base = _KV.unpack_from(rows)[0]
+    key, key_size, value, value_size, *_ = _KV.unpack_from(rows, (n - 1) * _KV.size)
+    block = ffi.buffer(kvs.key.data, (value + value_size if value_size else key + key_size) - base)[:]
+    return [_new_tuple(KeyValue, (block[(start := key - base):start + key_size],
+                                  block[(start := value - base):start + value_size], created, modified, version, lease))
+            for key, key_size, value, value_size, created, modified, version, lease in _KV.iter_unpack(rows)]
 
 
 _PERIODS = {_lib.T4_PERIOD_WINDOW: "window", _lib.T4_PERIOD_GAP: "gap",
@@ -373,9 +397,9 @@ def _report(r: Any) -> Report:
 
 
 def _result(r: Any) -> Result:
-    return Result(r.revision, bool(r.succeeded), r.count, bool(r.more),
-                  [_kv(r.kvs[i]) for i in range(r.n_kvs)],
-                  [_result(r.results[i]) for i in range(r.n_results)])
+    return _new_tuple(Result, (r.revision, r.succeeded != 0, r.count, r.more != 0,
+                               [_kv(kv) for kv in r.kvs[0:r.n_kvs]] if r.n_kvs else [],
+                               [_result(one) for one in r.results[0:r.n_results]] if r.n_results else []))
 
 
 def _take(pointer: Any, convert: Callable[[Any], T]) -> T:
@@ -467,8 +491,8 @@ def put(key: Bytes, value: Bytes, lease: Union[int, Lease] = 0, prev_kv: bool = 
     """A put for a transaction. See also get() and delete()."""
     def add(call: _Call, txn: Any, branch: int) -> None:
         options = call.struct("t4_write_options", lease=getattr(lease, "id", lease),
-                              flags=_lib.T4_PREV_KV if prev_kv else 0)
-        _lib.t4_txn_put(txn, branch, call.slice(key), call.slice(value), options)
+                              flags=_lib.T4_PREV_KV if prev_kv else 0) if lease or prev_kv else ffi.NULL
+        _lib.t4_txn_put(txn, branch, _argument(key), _argument(value), options)
     return add
 
 
@@ -688,15 +712,14 @@ class Database:
     def get(self, key: Bytes, revision: int = 0, default: Any = None,
             snapshot: Optional[Snapshot] = None) -> Any:
         """The KeyValue, or `default` if there is no such key."""
-        call = _Call()
-        out = ffi.new("t4_kv **")
-        options = call.struct("t4_read_options", revision=revision)
-        if snapshot is not None:
-            options.snapshot = snapshot._handle
-        status = _lib.t4_get(self._handle, call.slice(key), options, out, call.error)
+        out, error, options = ffi.new(_KV_OUT), ffi.new(_ERROR), ffi.NULL
+        if revision or snapshot is not None:
+            options = _Call().struct("t4_read_options", revision=revision,
+                                     snapshot=ffi.NULL if snapshot is None else snapshot._handle)
+        status = _lib.t4_get(self._handle, _argument(key), options, out, error)
         if status == _lib.T4_E_NOTFOUND:
             return default
-        call.check(status)
+        _check(status, error)
         return _take(out, _kv)
 
     def __getitem__(self, key: Bytes) -> bytes:
@@ -733,9 +756,9 @@ class Database:
 
     @staticmethod
     def _iterate(iterator: Any, call: _Call) -> Iterator[KeyValue]:
-        kv = ffi.new("t4_kv **")
-        while call.check(_lib.t4_iterator_next(iterator, kv, call.error)) != _lib.T4_DONE:
-            yield _kv(kv[0])
+        kvs, n = ffi.new("t4_kv **"), ffi.new("size_t *")
+        while call.check(_lib.t4_iterator_next_batch(iterator, kvs, n, call.error)) != _lib.T4_DONE:
+            yield from _batch(kvs[0], n[0])
 
     def __iter__(self) -> Iterator[KeyValue]:
         return self.range()
