@@ -15,7 +15,7 @@ import pasttest
 import storetest
 import t4test
 from etcdclient import Client, api
-from resttest import Rest
+from resttest import Rest, key_path
 
 KEYS, PAGE = 1500, 25
 tap = t4test.Tap()
@@ -79,6 +79,19 @@ with storetest.DirStore() as store, storetest.server(store) as server:
     third = rest.get("/revisions", token=second["next"], **query)
     tap.equal([item["revision"] for item in rest.get("/revisions", token=third["next"], **query)["items"]],
               [str(newest)], "an ascending list includes what is written between its pages")
+
+    leases = sorted(int(rest.post("/leases", {"ttl": 600})["id"], 16) for _ in range(30))
+    tap.equal([int(item["id"], 16) for item in rest.items("/leases", limit=4)], leases, "pages have each lease once, by id")
+
+    # A list writes most keys without the schema's help.
+    values = [b"", b"\xff\x00", "naïve \x7f \u0085 text".encode(), *(b"%s%c tail of the value" % (b"." * i, c)
+                                                                  for i in range(9) for c in b'"\\\n')]
+    for i, value in enumerate(values):
+        client.put(b"v/%02d" % i, value, lease=leases[0] if i == 2 else 0)
+    client.put(b"v/\xff")
+    listed = rest.items("/keys", prefix="v/", limit=7)
+    tap.ok(listed == [dict(rest.get(key_path(kv.key))) for kv in client.range(b"v/", b"v0").kvs] and
+           [item["value"].encode() for item in listed[2:-1]] == values[2:], "a listed key is the same as a single one")
 
     second = rest.get("/history/hot", limit=PAGE, token=rest.get("/history/hot", limit=PAGE)["next"])
     pasttest.call(client, "Forget", revision=newest)

@@ -25,12 +25,27 @@ utf8_length(const uint8_t *p, size_t n)
     return length > 0 && c <= 0x10ffff ? (size_t)length : 0;
 }
 
+/* Most text is ASCII, which we can skip a word at a time. */
+static bool
+starts_with_ascii_word(const uint8_t *p, size_t n)
+{
+    uint64_t word = UINT64_MAX;
+
+    if (n >= sizeof word)
+        memcpy(&word, p, sizeof word);
+    return (word & UINT64_C(0x8080808080808080)) == 0;
+}
+
 bool
 utf8_valid(struct t4_slice s)
 {
-    for (size_t at = 0, n; at < s.len; at += n)
-        if ((n = utf8_length(s.data + at, s.len - at)) == 0)
+    for (size_t at = 0, n; at < s.len; at += n) {
+        n = starts_with_ascii_word(s.data + at, s.len - at)
+                ? sizeof(uint64_t)
+                : utf8_length(s.data + at, s.len - at);
+        if (n == 0)
             return false;
+    }
     return true;
 }
 

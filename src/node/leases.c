@@ -628,11 +628,15 @@ leases_list(struct evaluation *e, struct node_request *r)
     uint64_t count = lease_table_count(e->leases);
     int64_t *ids;
 
+    if (r->lease.limit > 0 && r->lease.limit < count)
+        count = r->lease.limit;
     if (!budget_respond(e->budget, 0, count * LIST_ITEM_BYTES)) {
         apply_answer(e, r, ETCD_OVER_LIMIT);
         return;
     }
-    ids = lease_ids_by_expiry(e->leases, &count);
+    ids = r->lease.limit > 0
+              ? lease_ids_from(e->leases, r->lease.id, r->lease.limit, &count)
+              : lease_ids_by_expiry(e->leases, &count);
     wire_header_field(&r->response, PB_HEADER, &header);
     for (uint64_t i = 0; i < count; i++) {
         wire_message_head(&r->response, PB_LEASE_LEASES_RESPONSE_LEASES,

@@ -272,6 +272,7 @@ struct node_request {
             int64_t id;
             bool keys;
             bool is_ending; /* the node's: this revocation takes several revisions */
+            uint32_t limit; /* a list: only the lowest ids from `id` on; 0: all */
         } lease;
         struct {
             enum node_alarm_action action;

@@ -87,6 +87,8 @@ void
 lease_leases(struct call *c, const ProtobufCMessage *m)
 {
     (void)m;
+    if (!c->is_direct) /* only REST asks for pages */
+        c->request.node.lease.limit = 0;
     call_submit(c, SERVICE_LEASE_LEASES);
 }
 

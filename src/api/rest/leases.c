@@ -64,13 +64,17 @@ list_leases(struct rest_call *c)
 {
     Etcdserverpb__LeaseLeasesRequest q = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
     Etcdserverpb__LeaseLeasesResponse *all;
+    struct service_request r = {0};
     struct rest_page page;
     size_t i = 0, keys = 0;
 
     if (!rest_page(c, &page))
         return;
-    all = rest_rpc(c, "/etcdserverpb.Lease/LeaseLeases", &q.base,
-                   &etcdserverpb__lease_leases_response__descriptor);
+    /* The wire has no such fields, so a follower gets all leases from its leader. */
+    r.node.lease.id = page.other;
+    r.node.lease.limit = (uint32_t)rest_int(c->in, "limit") + 1;
+    all = rest_rpc_with(c, &r, "/etcdserverpb.Lease/LeaseLeases", &q.base,
+                        &etcdserverpb__lease_leases_response__descriptor);
     if (all == NULL || all->n_leases == 0)
         return;
     qsort(all->leases, all->n_leases, sizeof *all->leases, by_id);

@@ -26,6 +26,8 @@ struct listing {
     bool counts_selected;
 
     json_t *page;
+    struct buffer
+        written;    /* the wire form of the last items, which the page still lacks */
     json_t *folder; /* the last item, if it is a folder */
     int64_t room;   /* for more items */
     int64_t scanned, selected;
@@ -56,9 +58,18 @@ is_search(const struct listing *l)
     return l->match.len > 0 || l->selection != NULL;
 }
 
+static void
+add_written(struct listing *l)
+{
+    if (l->written.len > 0)
+        rest_add_bytes(l->page, "items", buffer_slice(&l->written));
+    buffer_clear(&l->written);
+}
+
 static json_t *
 add_item(struct listing *l, size_t bytes)
 {
+    add_written(l);
     l->room--;
     l->bytes += bytes;
     return rest_add(l->page, "items");
@@ -106,6 +117,11 @@ take_key(struct listing *l, const t4_kv *kv)
         l->folder = add_item(l, n);
         rest_set_bytes(l->folder, "prefix", slice_of(kv->key.data, n));
         rest_set_int(l->folder, "count", 1);
+    } else if (matches && rest_write_kv(&l->call->view, &l->written, kv)) {
+        size_t preview = l->call->view.preview;
+
+        l->room--;
+        l->bytes += kv->key.len + (kv->value.len < preview ? kv->value.len : preview);
     } else if (matches) {
         json_t *item = add_item(l, kv->key.len);
 
@@ -163,6 +179,7 @@ take_batch(struct listing *l)
         l->unread.key.len = 0;
     }
     owned_free(batch);
+    add_written(l);
     l->lacks_memory = !rest_hold(l->call, (uint64_t)(room - l->room), l->bytes - bytes);
     return l->folder == NULL || l->unread.key.len == 0 || skip_folder(l);
 }
@@ -231,6 +248,7 @@ read_page(struct listing *l, const struct rest_page *token)
     json_decref(l->page);
     buffer_free(&l->match);
     buffer_free(&l->name);
+    buffer_free(&l->written);
 }
 
 static void

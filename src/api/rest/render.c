@@ -65,7 +65,12 @@ render_value(struct buffer *out, const char *name, const struct rest_field *f,
     case REST_BYTES:
         (as_base64 ? jw_base64 : jw_string)(out, name, rest_slice(value));
         return;
-    case REST_OBJECT: render_object(out, name, f->of, value); return;
+    case REST_OBJECT:
+        if (json_is_string(value))
+            jw_raw(out, name, rest_slice(value));
+        else
+            render_object(out, name, f->of, value);
+        return;
     case REST_ID: buffer_printf(&text, "\"%016" PRIx64 "\"", (uint64_t)number); break;
     default: rest_dump(&text, value, JSON_COMPACT); break;
     }

@@ -288,6 +288,11 @@ bool rest_view_is_full(const struct rest_view *v);
 extern const struct rest_field rest_kv_fields[];
 #define REST_KV .of = rest_kv_fields, .title = "KeyValue"
 void rest_set_kv(struct rest_view *v, json_t *o, const t4_kv *kv);
+/*
+ * Appends the wire form of the same, without a tree, which would cost several times as much as
+ * reading the key.  False: it is an object or must be decoded, so use rest_set_kv().
+ */
+bool rest_write_kv(const struct rest_view *v, struct buffer *out, const t4_kv *kv);
 
 extern const struct rest_field rest_object_fields[]; /* object */
 /* `kv` may be NULL. */

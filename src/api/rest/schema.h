@@ -26,7 +26,7 @@ enum rest_type {
     REST_MOMENT, /* only in requests: a revision, a time or a label; see rest_moment() */
     REST_TEXT,   /* UTF-8 without NUL; in a response, other bytes become U+FFFD */
     REST_BYTES,  /* NAME if it is UTF-8, and otherwise NAME_base64 */
-    REST_OBJECT, /* has the members in `of` */
+    REST_OBJECT, /* has the members in `of`; in a response's list, a string is their wire form */
     REST_ANY,    /* any JSON, unchanged */
     REST_INCLUDE /* not a member: stands for all fields in `of` */
 };

@@ -5,6 +5,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "api/rest/route.h"
 #include "base/encode.h"
 #include "base/json_writer.h"
@@ -289,4 +291,32 @@ rest_set_kv(struct rest_view *v, json_t *o, const t4_kv *kv)
     rest_set_int(o, "version", kv->version);
     if (kv->lease != 0)
         rest_set_int(o, "lease", kv->lease);
+}
+
+static void
+write_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
+{
+    (utf8_valid(bytes) ? jw_string : jw_bytes)(out, name, bytes);
+}
+
+bool
+rest_write_kv(const struct rest_view *v, struct buffer *out, const t4_kv *kv)
+{
+    struct t4_name name;
+
+    if (v->decodes || formats_name(v->decoder.formats, kv->key, kv->value, &name) != NULL)
+        return false;
+    jw_object(out, NULL);
+    write_bytes(out, "key", kv->key);
+    if (v->preview != REST_NO_VALUE) {
+        write_bytes(out, "value", rest_shorten(kv->value, v->preview));
+        jw_unsigned(out, "size", kv->value.len);
+    }
+    jw_i64(out, "create_revision", kv->create_revision);
+    jw_i64(out, "mod_revision", kv->mod_revision);
+    jw_i64(out, "version", kv->version);
+    if (kv->lease != 0)
+        jw_printf(out, "lease", "%016" PRIx64, (uint64_t)kv->lease);
+    jw_object_end(out);
+    return true;
 }

@@ -104,6 +104,9 @@ int64_t lease_remaining_up(const struct lease *l, uint64_t now_ns);
 struct lease *lease_first(struct lease_table *t);
 /* Returns ids by expiry, soonest first; free the array with mem_free(). */
 int64_t *lease_ids_by_expiry(const struct lease_table *t, uint64_t *n);
+/* The same for the `most` lowest ids from `first` on, which are compared without a sign. */
+int64_t *lease_ids_from(const struct lease_table *t, int64_t first, uint32_t most,
+                        uint64_t *n);
 /*
  * Collects the leases whose remaining time must be logged now: their time to live is
  * above LEASE_REMAINDER_MIN, and the remaining time has changed by at least a quarter
