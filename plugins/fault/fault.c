@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -106,6 +107,16 @@ fault_log(struct t4_store *s, const char *what, struct t4_slice key, t4_status s
         s->host->log(s->host, T4_LOG_ERROR, "cannot write to the file of fault.log");
 }
 
+/* Requests that overlap share a round, because they began after the same number of rounds. */
+static void
+end_round(struct t4_store *s, uint64_t rounds_before)
+{
+    if (s->rounds_file >= 0 &&
+        atomic_compare_exchange_strong(&s->rounds, &rounds_before, rounds_before + 1) &&
+        write(s->rounds_file, ".", 1) != 1)
+        s->host->log(s->host, T4_LOG_ERROR, "cannot write to the file of fault.rounds");
+}
+
 /* --- one call ----------------------------------------------------------------------- */
 
 struct plan {
@@ -181,6 +192,7 @@ begin(struct t4_store *s, struct t4_call *call, unsigned kind, struct t4_slice k
     const struct fault_plugin *p = s->plugin;
     struct fault_script *script = s->host->alloc(s->host, sizeof *script);
     const struct fault_rule *rule;
+    uint64_t rounds_before = s->rounds;
     double d[DRAWS], ms;
     t4_status st;
 
@@ -222,6 +234,7 @@ begin(struct t4_store *s, struct t4_call *call, unsigned kind, struct t4_slice k
         ms += (double)p->stall_ms;
     if (ms > 0)
         st = fault_wait_ms(s, call, ms);
+    end_round(s, rounds_before);
     if (st == T4_OK && plan->mode >= FAULT_BEFORE && plan->mode <= FAULT_NOSPACE)
         st = refuse(s, call, plan->mode);
 done:
@@ -375,9 +388,18 @@ fault_close(struct t4_store *s)
     fault_stop(s);
     if (s->log >= 0)
         close(s->log);
+    if (s->rounds_file >= 0)
+        close(s->rounds_file);
     pthread_mutex_destroy(&s->mutex);
     pthread_cond_destroy(&s->changed);
     host->free(host, s);
+}
+
+static int
+open_to_append(const char *path)
+{
+    return path[0] != '\0' ? open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600)
+                           : -1;
 }
 
 static t4_status
@@ -400,16 +422,18 @@ fault_open(void *plugin, struct t4_call *call, const struct t4_store_open *argum
                            .inner_ops = arguments->inner_ops,
                            .inner = arguments->inner,
                            .random = (uint64_t)p->seed,
-                           .log = -1};
-    if (p->log[0] != '\0') {
-        s->log = open(p->log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-        if (s->log < 0) {
-            int number = errno;
+                           .log = open_to_append(p->log),
+                           .rounds_file = open_to_append(p->rounds)};
+    if ((s->log < 0 && p->log[0] != '\0') ||
+        (s->rounds_file < 0 && p->rounds[0] != '\0')) {
+        int number = errno, other = s->log >= 0 ? s->log : s->rounds_file;
 
-            p->host->free(p->host, s);
-            return p->host->fail(call, T4_E_INVALID, "cannot open the file of fault.log",
-                                 strerror(number), NULL);
-        }
+        if (other >= 0)
+            close(other);
+        p->host->free(p->host, s);
+        return p->host->fail(call, T4_E_INVALID,
+                             "cannot open the file of fault.log or fault.rounds",
+                             strerror(number), NULL);
     }
     pthread_mutex_init(&s->mutex, NULL);
     pthread_condattr_init(&attributes);
@@ -437,6 +461,7 @@ enum {
     SET_SKEW_MS,
     SET_CONTROL,
     SET_LOG,
+    SET_ROUNDS,
     OPTIONS
 };
 
@@ -471,6 +496,8 @@ static const struct t4_option options[OPTIONS] = {
                      "file that says what to do; it is read for each request"},
     [SET_LOG] = {"log", T4_OPTION_STRING, 0, NULL, NULL, NULL,
                  "file that gets one line for each request"},
+    [SET_ROUNDS] = {"rounds", T4_OPTION_STRING, 0, NULL, NULL, NULL,
+                    "file that gets one byte for each request in sequence"},
 };
 
 static bool
@@ -517,6 +544,10 @@ read_values(struct fault_plugin *p, struct t4_call *call, const struct t4_value 
         return wrong(p->host, call, SET_CONTROL, "use a shorter path");
     if (v[SET_LOG].text.len >= sizeof p->log)
         return wrong(p->host, call, SET_LOG, "use a shorter path");
+    if (v[SET_ROUNDS].text.len >= sizeof p->rounds)
+        return wrong(p->host, call, SET_ROUNDS, "use a shorter path");
+    if (v[SET_ROUNDS].text.len > 0)
+        memcpy(p->rounds, v[SET_ROUNDS].text.data, v[SET_ROUNDS].text.len);
     if (v[SET_CONTROL].text.len > 0)
         memcpy(p->control, v[SET_CONTROL].text.data, v[SET_CONTROL].text.len);
     if (v[SET_LOG].text.len > 0)

@@ -79,7 +79,7 @@ struct fault_plugin {
     double error_before, error_after, lost, late, stall, throttle;
     struct fault_latency latency;
     bool outage;
-    char control[FAULT_MAX_PATH], log[FAULT_MAX_PATH];
+    char control[FAULT_MAX_PATH], log[FAULT_MAX_PATH], rounds[FAULT_MAX_PATH];
 };
 
 struct fault_job; /* a late request, see late.c */
@@ -89,7 +89,8 @@ struct t4_store {
     const struct t4_host *host;            /* [const] */
     const struct t4_object_ops *inner_ops; /* [const] */
     struct t4_store *inner;                /* [const] */
-    int log;                               /* [const] -1: none */
+    int log, rounds_file;                  /* [const] -1: none */
+    _Atomic uint64_t rounds;
 
     pthread_mutex_t mutex;
     /* CLOCK_MONOTONIC: for new jobs, finished jobs, and stopping. */

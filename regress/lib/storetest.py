@@ -61,6 +61,15 @@ class Store:
         except FileNotFoundError:
             return []
 
+    def count_rounds(self):
+        """Call it before options(). Only requests with a latency can overlap."""
+        self.settings.append("fault.rounds=" + self.log_path + ".rounds")
+        return self
+
+    def rounds(self):
+        """The requests in sequence so far."""
+        return os.path.getsize(self.log_path + ".rounds")
+
     def close(self):
         shutil.rmtree(self.folder, ignore_errors=True)
 

@@ -180,6 +180,14 @@ def large():
            "contrib/bench/large runs on both servers, and gives each goal a verdict", done.stdout, done.stderr)
 
 
+def breadth():
+    done = subprocess.run([sys.executable, "-B", os.path.join(t4test.SRC_DIR, "contrib", "bench", "breadth"), t4test.BUILD_DIR],
+                          env=dict(os.environ, TRIAL="1", ONLY=".*" if t4test.EXHAUSTIVE else "apply|lua"),
+                          capture_output=True, text=True, check=False)
+    TAP.ok(done.returncode == 0 and "| pop_first" in done.stdout and "The gaps" in done.stdout,
+           "contrib/bench/breadth runs its jobs, and ranks the gaps", done.stdout, done.stderr)
+
+
 def main():
     if not os.path.exists(t4test.T4.binary) or not os.path.exists(CLIENT):
         TAP.skip_all("%s or %s was not built" % (t4test.T4.binary, CLIENT))
@@ -196,6 +204,7 @@ def main():
         what_is_wrong(server, client)
         client.close()
         TAP.equal(server.stop(), 0, "the server stops cleanly")
+    breadth()
     if shutil.which("go") and os.path.exists(os.path.join(t4test.ETCD_DIR, "etcd")):
         large()
     TAP.done()

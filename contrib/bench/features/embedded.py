@@ -1,0 +1,45 @@
+"""embedded.py - builds and runs the same jobs on libt4 in C, Python and Go.
+
+Each program takes a job and a number of keys, and prints the job's CPU time in milliseconds.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import bench
+from features.run import Run
+
+import gotest
+import t4test
+
+HERE, TOP = Path(__file__).parent, Path(t4test.SRC_DIR)
+
+
+def build(r: Run) -> dict[str, list[str]]:
+    """Returns the command of each language."""
+    include, link = "-I%s/src/include" % TOP, ["-L" + bench.BUILD, "-Wl,-rpath," + bench.BUILD, "-lt4"]
+    r.execute([os.environ.get("CC", "gcc"), t4test.C_STANDARD, "-O2", "-o", "jobs-c", str(HERE / "jobs.c"), include, *link])
+    shutil.copytree(TOP / "contrib/python", r.folder / "python")
+    r.execute([sys.executable, "python/build_t4.py", str(TOP / "src/include"), bench.BUILD])
+    programs = {"C": ["./jobs-c"], "Python": ["PYTHONPATH=python", sys.executable, str(HERE / "jobs.py")]}
+    if gotest.has_go():
+        r.file("t4.pc", "Name: t4\nDescription: t4\nVersion: 0\nCflags: %s\nLibs: %s\n" % (include, " ".join(link)))
+        r.execute(["env", "PKG_CONFIG_PATH=%s" % r.folder, "go", "build", "-C", str(TOP / "contrib/go"),
+                   "-o", str(r.folder / "jobs-go"), str(HERE / "go/jobs.go")])
+        programs["Go"] = ["./jobs-go"]
+    return programs
+
+
+def libt4(r: Run) -> None:
+    """20,000 keys of 200 bytes"""
+    n = r.count(20000)
+    for language, program in build(r).items():
+        for job in "transactions", "gets", "iterate":
+            def measure() -> None:
+                r.now.cpu_ms = float(r.execute(["env", "T4_PLUGIN_DIR=%s/plugins" % bench.BUILD, *program, job, str(n)]))
+
+            r.row(job, language, None, measure)
