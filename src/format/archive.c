@@ -186,11 +186,12 @@ archive_decode(struct t4_slice object, struct archive *a)
     a->begin = read_place(&r);
     if (r.bad || memcmp(bytes.data, magic, sizeof magic) != 0 || format == 0)
         return T4_E_CORRUPT;
+    /* Every format ends with this checksum, so a flipped bit cannot pass for a newer one. */
+    if (crc32c(0, object.data, object.len - 4) != get_u32le(object.data + object.len - 4))
+        return T4_E_CORRUPT;
     if (format > FORMAT)
         return T4_E_UNSUPPORTED;
-    /* Check the checksum first: it covers the index, whose offsets we follow next. */
-    if (zero != 0 || reader_left(&r) < TAIL_BYTES ||
-        crc32c(0, object.data, object.len - 4) != get_u32le(object.data + object.len - 4))
+    if (zero != 0 || reader_left(&r) < TAIL_BYTES)
         return T4_E_CORRUPT;
     tail = reader_of(slice_of(object.data + object.len - TAIL_BYTES, TAIL_BYTES - 4));
     a->end = read_place(&tail);
