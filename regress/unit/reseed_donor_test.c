@@ -506,6 +506,7 @@ a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
     static const char *const copies[] = {"rm -r data; cp -r early data",
                                          "rm -r data; cp -r late data"};
     struct era_list eras;
+    int reseeds = 0;
 
     (void)state;
     flush_engine(); /* the log may lose its first entry later */
@@ -519,8 +520,10 @@ a_copy_is_told_whether_a_reseeded_store_has_its_writes(void **state)
     serve(data, old, "6", 1, 1);
     shell("rm -r data/engine data/store-*; cp -r early/engine early/store-* data");
     assert_true(EXAMINE(old) == T4_OK && r->generation > 1 && r->lack[0] == '\0');
-    assert_true(eras_decode(slice_of(r->eras.data, r->eras.len), &eras) && eras.n > 1 &&
-                eras.era[1].cause == ERA_RESEED);
+    assert_true(eras_decode(slice_of(r->eras.data, r->eras.len), &eras));
+    for (size_t i = 0; i < eras.n; i++)
+        reseeds += eras.era[i].cause == ERA_RESEED;
+    assert_int_equal(reseeds, 1);
 
     for (int source = 1; source >= 0; source--) {
         shell(copies[source]);

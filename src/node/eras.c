@@ -136,16 +136,16 @@ core_era_writer(const struct core *c)
 /*
  * A leader that has neither written nor witnessed the last term knows only what the store or its
  * disk holds now, and that may have been set back.  If both were, it takes a term again, and only an
- * era keeps its peers from appending the new entries to their old ones.
+ * era tells the new entries from the old ones that a peer or a standby still has.
  */
 static bool
 adopts_history(const struct core *c)
 {
-    bool has_restarted_among_peers = c->member != NULL && c->options.guest == NULL &&
-                                     c->eras.list.term != c->eras.own_term;
+    bool has_restarted =
+        c->options.guest == NULL && c->eras.list.term != c->eras.own_term;
 
     return !c->eras.has_followed &&
-           (c->eras.list.writer != core_era_writer(c) || has_restarted_among_peers);
+           (c->eras.list.writer != core_era_writer(c) || has_restarted);
 }
 
 void
