@@ -8,7 +8,6 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
-import re
 import time
 from typing import TYPE_CHECKING
 
@@ -29,22 +28,6 @@ def listing(folder: str) -> dict:
             for stat in [os.lstat(os.path.join(root, name))]}
 
 
-def file_of(place: str) -> str:
-    """A directory store adds a plus sign to the folders of its keys."""
-    path = path_of(place).replace("/wal/", "/wal+/")
-    return re.sub(r"/branches/([^/]+)", r"/branches+/\1+", path) or place
-
-
-def move_away(path: str, aside: str) -> None:
-    """A store's own folder stays, because a server that has it open would follow it."""
-    if not os.path.isdir(path):
-        os.rename(path, aside)
-        return
-    os.mkdir(aside)
-    for name in set(os.listdir(path)) - {".lock", ".tmp"}:
-        os.rename(os.path.join(path, name), os.path.join(aside, name))
-
-
 class Operator:
     def __init__(self, drill: "Drill") -> None:
         self.drill, self.world, self.ledger, self.rng = drill, drill.world, drill.ledger, drill.rng
@@ -52,8 +35,6 @@ class Operator:
         self.waits = []
         self.repairs_in_vain = 0
         self.left_out = set()  # backups; the operations still need the first one
-        self.standbys = set()  # the copies that the last plan has shown as such
-        self.freed = None  # the disk whose file site he has just deleted
         self.types_commands = self.rng.random() < 0.3
 
     # --- looking ---
@@ -84,7 +65,6 @@ class Operator:
         if before is not None and before != (after := listing(world.folder)):
             raise Violation(f"5: looking has changed {sorted(set(before.items()) ^ set(after.items()))[:4]}")
         plan = json.loads(done.stdout)
-        self.standbys = {copy["name"] for copy in plan["copies"] if copy["role"] == "standby"}
         for copy in plan["copies"]:
             world.say("    " + " ".join(str(copy[name]) for name in ("name", "role", "state", "revision", "relation", "problem") if name in copy)
                       + "".join(f" [{d['name']} {d['state']} {d.get('revision')} {d['relation']} {d.get('problem', '')}]" for d in copy["databases"]))
@@ -100,9 +80,6 @@ class Operator:
             self.repairs_in_vain = 0
             return [copy["name"] for copy in real if copy["role"] == "backup"][-1]
         live = [copy for copy in real if copy["role"] != "backup"]
-        freed, self.freed = self.freed, None
-        if freed in plan["choices"]:
-            return freed
         if plan["choices"]:
             return self.rng.choice([copy["name"] for copy in live if copy["name"] in plan["choices"]] or plan["choices"])
         doubted = [step.get("copy") for step in plan["steps"] if step["action"] == "other"]
@@ -201,12 +178,8 @@ class Operator:
             if machine:
                 machine.swap_disk()
             self.forget(lambda disk: disk.path == place)
-        elif action == "clear" and os.path.exists(file_of(place)):
-            move_away(file_of(place), world.new_name("aside"))
-            if place == f"{step['copy']}/site":
-                self.freed = step["copy"]
-            if place in self.standbys or place == world.other.store != world.primary.store:
-                self.drill.forget_copies()
+        elif action == "clear" and os.path.exists(place):
+            os.rename(place, world.new_name("aside"))
         elif action == "wait":
             self.wait(step)
         elif action == "other" and step["standby"] and world.other is not world.primary:

@@ -38,6 +38,14 @@ def commands(plan):
     return [(step["action"], *step["words"][:2]) for step in plan["steps"] if step["action"] in ("run", "type")]
 
 
+def failed_checks(d):
+    """Runs t4 verify on each database in the primary's store."""
+    root = Path(path_of(d.world.primary.store))
+    folders = [*root.glob("catalog"), *root.glob("db/blue.*")] or [root]
+    checks = (d.world.t4("verify", f"--object-store=file://{folder}") for folder in folders)
+    return [done for done in checks if done.returncode != 0]
+
+
 def copies(plan, *members):
     return {copy["name"]: tuple(copy.get(member) for member in members) for copy in plan["copies"]}
 

@@ -250,7 +250,7 @@ SERVER_MUTANTS = {
     "empty-server-founds-second-database": [("src/log/leadership/prefix_guard.c",
         "objectlog_mark_prefix(l->options.store, own.cluster_id, own.lineage, TIMEOUT_NS);", ";")],
     "deleted-prefix-looks-healthy": [("src/log/leadership/store_check.c", "f->verdict = MISSING;", "f->verdict = INTACT;")],
-    "disks-cannot-replace-bucket": [("src/reseed/seed.c", "status = create(z, LOCK_KEY, error);", "")],
+    "disks-cannot-replace-bucket": [("src/reseed/seed.c", "status = replace(z, &z->found.lock, error);", "")],
     "lost-file-is-never-rewritten": [
         ("src/node/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
         ("src/data/checkpoint/repair.c", "status = checkpoint_anew(c, true, error);", ";")],

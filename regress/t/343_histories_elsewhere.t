@@ -283,8 +283,13 @@ def empty_log():
         session(single(site, "--take-over-now"))
         leader, _ = [site.add(*QUICK).start() for _ in range(2)]
         empty = begin_from_checkpoint(site, leader)
-        found = keys_after_reseed(site, longer, empty)
-        TAP.ok("covered" in found and "only here" not in found, "... and a newer, empty log to a longer one", list(found))
+        t4test.kill_together(site.servers)
+        wipe(site.path)
+        words = *directories([longer, empty]), "--to=" + site.url
+        TAP.ok("gone on with other writes" in reseed(*words, status=1), "a re-seed does not drop the writes of a fork unasked")
+        reseed(*words, "--accept-loss")
+        found = session(single(site))
+        TAP.ok("covered" in found and "only here" not in found, "... and then prefers a newer, empty log to a longer one", list(found))
 
 
 for case in (forked_voter, voter_of_other_reseed, backup_after_reseed, switchover_to_stuck_standby,

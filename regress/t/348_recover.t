@@ -43,8 +43,8 @@ def one_server(d):
     yield copies(plan, "revision", "relation") == {disk: (last, "best"), store: (last - 1, "behind")}, "the disk is ahead of the store", plan
     yield [(step["words"], step["gives_up"]) for step in plan["steps"]] == [(["--data-dir=" + disk, "--object-store=" + store], [])], "with it, a start loses nothing", plan
     plan = look(d, "--object-store=" + store)
-    step, = plan["steps"]
-    yield "--take-over-now" in step["words"] and step["gives_up"][0]["after_revision"] == last - 1 and machine.address in plan["unseen"][0], \
+    step, _ = plan["steps"]
+    yield "--accept-loss" in step["words"] and step["gives_up"][0]["after_revision"] == last - 1 and machine.address in plan["unseen"][0], \
         "without it, the plan names the loss and the server that was not seen", plan
 
     d.world.environment |= {"T4_ACCEPT_LOSS": "true", "T4_OBJECT_STORE": store}
@@ -130,7 +130,7 @@ def short_gap(d):
     machine, book = east.machines[0], d.ledger.books[""]
     machine.swap_disk()
     os.unlink(sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-2])
-    step, = look(d, east.store)["steps"]
+    step, _ = look(d, east.store)["steps"]
     yield "--accept-loss" in step["words"] and step["gives_up"][0]["after_revision"] == max(book.meaning) - 2, \
         "a gap that the next segment proves is a loss, however short", step
     last = sorted(glob.glob(path_of(east.store) + "/wal+/*"))[-1]
@@ -351,7 +351,9 @@ def damaged_witness(d):
     d.must("its refusal", lambda: not machine.runs)
     damage_last_write(machine.disk)
     plan = look(d, machine.disk.path)
-    yield commands(plan) == [("run", "store", "reseed")], "revisions jump if only a damaged directory knows of a lost write", plan
+    used = max(d.ledger.books[""].meaning)
+    d.operator.follow_plan()
+    yield commands(plan) and write_some(d, 1) > used + (1 << 35), "revisions jump if only a damaged directory knows of a lost write", plan
 
 
 @case("lock")
@@ -906,10 +908,13 @@ def words_of_a_take_over(d):
     machine.start("--take-over-now")
     d.must("the new server", machine.leads)
     said = " ".join(d.world.t4("recover", east.store, "--endpoints=" + machine.address).stdout.split())
-    yield "Stop the server" in said and "--apply" not in said, "a plan without commands does not mention --apply", said
-    yield "Then read a key of each branch" in said and "Leave --take-over-now out" in said, "the plan says how the branch is taken over", said
+    yield "go on with preview from the store" in said and "Stop the server" not in said, "the branch is taken over while the server runs", said
     said = " ".join(d.world.t4("recover", east.store, d.backups[-1].name).stdout.split())
     yield re.findall(r"If (\S+) is only a backup, name it with --backup", said) == [d.backups[-1].name], "a backup that looks like a rival gets a hint", said
+    machine.stop()
+    d.operator.run(look(d, east.store)["steps"][0]["words"])
+    said = " ".join(d.world.t4("recover", machine.disk.path).stdout.split())
+    yield "Start the" in said and "--apply" not in said, "a plan without commands does not mention --apply", said
 
 
 def leave_later_term(d):
@@ -1170,8 +1175,8 @@ def old_member_in_reused_term(d):
             break
     yield is_refused, "a member does not append a rolled-back leader's entries to its own"
     plan = d.operator.look(["recover", east.store, stray.disk.path, f"--endpoints={leader.address},{stray.address}"])
-    yield [bool(step["gives_up"]) for step in plan["steps"] if "--discard-divergent-tail" in step["words"]] == [True], \
-        "the start that discards its writes says so", plan
+    yield [bool(step["gives_up"]) for step in plan["steps"] if step["action"] == "set aside"] == [True], \
+        "the step that gives up its writes says so", plan
 
 
 @case("lock")

@@ -20,7 +20,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
 import t4test  # noqa: E402
-from cases import advice_keeps, case, commands, damage_before_intact_slots, first_command_works, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
+from cases import advice_keeps, case, commands, damage_before_intact_slots, failed_checks, first_command_works, look, ruin, run_cases, serves, set_store_back, write_some, zero  # noqa: E402
 from operations import at_primary, damage_last_write, empty, note_hurt_store, note_lost_disks, roll_back, snapshot_of, store_of_own_database  # noqa: E402
 from sites import copy_tree, path_of  # noqa: E402
 
@@ -104,15 +104,9 @@ def copy_ahead_and_behind(d):
     for key in ("leader-lock", "manifest+/latest"):
         Path(path_of(east.store), own, key).unlink()
     d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
-    if own:
-        yield advice_keeps(d, hosted) and machine.ask(own, "/v3/kv/range", {"key": "eA=="})["kvs"][0]["version"] == "2", \
-            "behind the fence of a repair, the advice saves the catalog's last write"
-        return
-    step, = look(d, machine.disk.path)["steps"]
-    d.operator.do(step)
-    d.must("its verdict", lambda: not machine.runs or machine.leads())
-    yield machine.runs and any(machine.disk.path in loss["text"] for loss in step["gives_up"]), \
-        "but not behind the fence of a repair, so the plan names those writes, and starts without them", step, machine.last_log()
+    yield advice_keeps(d, hosted) and machine.ask(own, "/v3/kv/range", {"key": "eA=="})["kvs"][0]["version"] == "2", \
+        "behind the fence of a repair, the advice saves that write, and the store's later ones"
+    yield not (failed := failed_checks(d)), "the store is complete after a re-seed in place", failed
 
 
 @case("asynchronous", hosted="fleet")
@@ -167,7 +161,7 @@ def damaged_below_old_store(d):
     for _ in range(2):
         damage_last_write(machine.disk)
     plan = look(d, machine.disk.path, "--take-over-now")
-    lost = {loss.get("database"): loss.get("after_revision") for step in plan["steps"] for loss in step["gives_up"]}
+    lost = {loss.get("database"): loss.get("after_revision") for step in plan["steps"] if step["action"] == "run" for loss in step["gives_up"]}
     yield lost == stored, "a log that damage has made shorter than the store's shows that the store was set back", plan
     if lost:
         d.operator.recover()
@@ -250,7 +244,6 @@ def tenant_and_catalog_apart(d):
 
     machine.stop()
     ruin(*glob.glob(root + "/db/blue.*"))
-    follows_plan(d)  # it clears the prefix
     plan = follows_plan(d)
     yield plan and commands(plan) and serves_again(), "a tenant that no repair can mend comes back from a directory", plan
     machine.swap_disk()  # nothing opens blue on this one
@@ -427,7 +420,7 @@ def tenant_only_in_store(d):
     damage_last_write(machine.disk)
     plan = look(d, machine.disk.path)
     lost = [loss["text"] for step in plan["steps"] for loss in step["gives_up"]]
-    yield commands(plan) == [("run", "store", "reseed")] and "blue" not in str(lost), "a re-seed keeps a tenant that only the store has", plan
+    yield commands(plan) and "blue" not in str(lost), "a new era of the catalog keeps a tenant that only the store has", plan
     if "blue" in str(lost):
         return
     yield all(d.operator.do(step) for step in plan["steps"]), "its steps succeed", plan
@@ -697,7 +690,7 @@ def unreleased_lock(d):
     repair.kill()
     d.world.finish(repair)
     plan = look(d, east.store)
-    yield commands(plan) == [("run", "store", "repair")], "a repair that was killed before it released a lock is repeated", plan
+    yield commands(plan) and advice_keeps(d, "blue"), "a repair that was killed before it released a lock does not keep the tenant closed", plan
 
 
 @case("single", hosted="fleet")
@@ -759,6 +752,16 @@ def diverged_tenant(d):
     yield serves(d, first, "blue"), "that member then serves it"
 
 
+def keeps_child(d, steps, parent, *child):
+    def read():
+        return d.world.t4("get", "", "--prefix", *child, "--endpoints=" + d.world.primary.machines[0].address)
+    yield any("--replace=" + parent in step["words"] for step in steps) and "/kid" not in str([step["gives_up"] for step in steps]), \
+        "a plan replaces only the database that needs it", steps
+    before = read().stdout
+    yield before and advice_keeps(d, parent) and read().stdout == before, "its branch keeps the writes that only the store has", before
+    yield not (failed := failed_checks(d)), "and the files that it has inherited", failed
+
+
 def fork_only_in_store(d, database, *fork):
     """Only an old disk has the last write of the database, and only the store that of a new branch. Returns the plan's steps."""
     east = d.world.primary
@@ -786,14 +789,13 @@ def branch_beside_newer_branch(d):
 @case("single", hosted="branch")
 def branch_with_child(d):
     steps = fork_only_in_store(d, "preview", "preview/kid")
-    yield "clear" not in [step["action"] for step in steps] and "preview/kid" in str([step["gives_up"] for step in steps]), \
-        "a plan does not clear a branch that another was forked from, and names what that one loses", steps
+    yield from keeps_child(d, steps, "preview", "--branch=preview/kid")
 
 
 @case("single", hosted="fleet")
 def tenant_with_child(d):
     steps = fork_only_in_store(d, "blue", "kid", "--database=blue")
-    yield "blue/kid" in str([step["gives_up"] for step in steps]), "a plan that clears a tenant names what its branches lose", steps
+    yield from keeps_child(d, steps, "blue", "--database=blue", "--branch=kid")
 
 
 @case("lock", hosted="fleet")
@@ -908,8 +910,8 @@ def checkpoint_hides_fork(d):
         d.must("a write", lambda: serves(d, east.machines[0], "blue"))
     d.world.t4("forget", "--before=now", "--yes", "--wait=60s", *at_primary(d, "blue"))
     plan = d.operator.look(d.operator.arguments(None))
-    named = [loss.get("database") for step in plan["steps"] if step["action"] == "clear" for loss in step["gives_up"]]
-    yield "blue" in named, "a plan that clears the standby names the writes that only it may have", plan
+    named = [loss.get("database") for step in plan["steps"] if step["standby"] for loss in step["gives_up"]]
+    yield "blue" in named, "a plan that replaces the standby names the writes that only it may have", plan
 
 
 def return_given_up_voters(d, database, one_lags=False):

@@ -93,7 +93,7 @@ def after_promotion(d):
     os.unlink(*glob.glob(path_of(west.store) + "/branches+/*/manifest+/latest"))
     d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
     d.note_promotion(east)
-    for _ in range(3):
+    for _ in range(2):
         step = look(d, west.store)["steps"][0]
         d.operator.do(step | {"words": step["words"] + ["--leadership-lease=1s"] * ("repair" in step["words"])})
     machine.start()
@@ -102,7 +102,7 @@ def after_promotion(d):
     machine.kill()
     ruin(path_of(west.store))
     plan = look(d, machine.disk.path, d.world.shelf[-1].path, "--to=" + west.new_store())
-    yield all(d.operator.do(step) for step in plan["steps"] if step["action"] in ("clear", "run")), \
+    yield all(d.operator.do(step) for step in plan["steps"] if step["action"] == "run"), \
         "a disk from before the promotion does not stop a re-seed", plan
     for extent in ("whole", "up to its damage"):
         empty(path_of(west.store))
@@ -304,7 +304,7 @@ def promote_over_gap(d, database):
     yield aside["action"] == "set aside" and "--accept-loss" in promotion["words"] and \
         (database, kept) in [(loss.get("database"), loss.get("after_revision")) for loss in promotion["gives_up"]], \
         "the plan saves the standby's disk, and names the loss", plan
-    done = d.world.t4("wal", "export", "--data-dir=" + re.search(r"that (\S+) has, up to", aside["text"])[1])
+    done = d.world.t4("wal", "export", "--data-dir=" + re.search(r"only (\S+) has, up to", str(aside["gives_up"]))[1])
     yield f'"revision":{max(d.ledger.books[database].meaning)},' in done.stdout, "that disk has the last write", done
     for step in plan["steps"]:
         d.operator.do(step)
@@ -618,7 +618,6 @@ def standby_without_manifest(d):
     west.stop()
     east.cut_off()
     Path(path_of(west.store), "manifest+/latest").unlink()
-    d.operator.follow_plan()
     plan = d.operator.look(d.operator.arguments(None))
     yield commands(plan) == [("run", "store", "reseed")] and first_command_works(d), "the standby's disk comes before a backup", plan
 
@@ -907,8 +906,8 @@ def leader_behind_standby_without_common_slot(d):
     for state, reach in ("runs", lambda: None), ("has stopped", machine.stop), ("has lost its disk", machine.swap_disk):
         reach()
         d.world.shelf.clear()
-        step, *_ = d.operator.look(d.operator.arguments(None))["steps"]
-        yield "went back to an earlier state" in str(step["gives_up"]), f"a repair names them too, if the leader {state}", step
+        plan = d.operator.look(d.operator.arguments(None))
+        yield {west.store, west.machines[0].disk.path} & set(plan["choices"]) and not plan["steps"], f"a term that was used twice is a fork, if the leader {state}", plan
 
 
 @case("single", standby=True)
@@ -1296,9 +1295,9 @@ def promoted_site_copies_its_fenced_primary(d):
     machine.stop()
     words = west.store, east.store, disk, "--keep=" + disk, "--to=" + west.new_store()
     plan = look(d, *words)
-    yield ("run", "store", "reseed") in commands(plan) and any("writes" in loss["text"] for step in plan["steps"] if step["action"] == "clear"
+    yield ("run", "store", "reseed") in commands(plan) and any("writes" in loss["text"] for step in plan["steps"] if step["action"] == "run"
                                                                for loss in step["gives_up"]), "the plan gives up that copy", plan["steps"]
-    yield first_command_works(d, *words), "and its re-seed accepts the old disk"
+    yield "--as-primary" in str(plan["steps"]) and first_command_works(d, *words), "and its re-seed accepts the old disk"
 
 
 def promote_without_fence(d):

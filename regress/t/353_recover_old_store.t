@@ -489,7 +489,7 @@ def old_disk_of_fleet_loses_its_store(d, databases=("blue",)):
     d.world.shelf.clear()
     empty(path_of(east.store))
     plan = d.operator.look(d.operator.arguments(None))
-    offer, steps = plan["steps"][len(databases) - 1], plan["steps"][len(databases):]
+    offer, steps = plan["steps"][-1], plan["steps"][1:-len(databases)]  # it needs the servers, so it comes last
     assert offer["words"][:2] == ["backup", "restore"], plan
     yield not plan.get("plan"), "the plan names the backup before it re-seeds", plan
     assert all(d.operator.do(step) for step in steps)
@@ -555,8 +555,8 @@ def damaged_standby_of_forked_primary(d):
     machine.start("--take-over-now")
     d.must("its start", machine.leads)
     steps = look(d, east.store, "--standby-of=" + west.store, "--endpoints=" + machine.address)["steps"]
-    yield [loss["database"] for step in steps if step["action"] == "clear" for loss in step["gives_up"]] == [""], \
-        "the step that clears the standby says that it may have the only copy of a write", steps
+    yield [loss["database"] for step in steps if step["standby"] for loss in step["gives_up"]] == [""], \
+        "the step that replaces the standby says that it may have the only copy of a write", steps
 
 
 @case("asynchronous")
@@ -574,7 +574,7 @@ def deposed_by_repair_without_leader(d):
         w.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
     d.must("its refusal", lambda: d.ledger.write(machine, "") is None and "are on this disk only" in machine.last_log())
     steps = d.operator.look(d.operator.arguments(None))["steps"]
-    yield [step["action"] for step in steps] == ["stop", "start"], "the plan restarts a deposed server that keeps running", steps
+    yield [steps[0]["action"], steps[-1]["action"]] == ["stop", "start"], "the plan restarts a deposed server that keeps running", steps
     yield advice_keeps(d, ""), "and its writes are kept"
 
 

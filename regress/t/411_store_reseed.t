@@ -670,7 +670,7 @@ def stale_host(cluster, how):
     if how == "running":
         assert "a copy that lacks them" in reseed(endpoints([own]), status=1)
         own.kill()
-    assert "from this --data-dir first" in reseed(*words, status=1)
+    assert "add --replace" in reseed(*words, status=1)
     wipe(cluster.store.path)
     reseed(*words)
     reseed(*directories([main]), to)

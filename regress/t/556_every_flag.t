@@ -128,6 +128,7 @@ ELSEWHERE = {
     **{"standby %s --standby-plugin-option" % word: "../lib/sitetest.py" for word in ("switchover", "promote", "rejoin")},
     "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
+    "store reseed --as-primary": "352_recover_standby.t",
     "store reseed --promoted": "411_store_reseed.t", "store reseed --none-promoted": "411_store_reseed.t",
     **{"store keys --" + word: "841_sealed_copies.t" for word in (
         "standby-of", "standby-plugin-option", "backup", "backup-plugin-option", "database-key-dir")},

@@ -1,5 +1,5 @@
 /*
- * copies_test.c - copies_compare() against a model that knows the truth.
+ * copies_test.c - copies_compare(), choose() and losses_of() against a model that knows the truth.
  *
  * Two copies begin with one log.  The test tries all short sequences of operations on them, and
  * after each step compares the copies, and also their checkpoints.  Of the longest sequences it
@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#include "format/copies.h"
+#include "format/choice.h"
 #include "format/epoch.h"
 #include "format/jump.h"
 
@@ -331,13 +331,108 @@ judge(const struct world *w, int depth)
     }
 }
 
+/* --- the choice --------------------------------------------------------------------- */
+
+/* Each is how some planner has decided, or might. */
+enum variant {
+    RIGHT,
+    NUMBERS_DECIDE, /* the head with the highest term wins */
+    UNKNOWN_IS_NO_LOSS,
+    FORK_IS_NO_LOSS,
+    STRAY_IS_NO_LOSS,
+    AHEAD_IS_NO_LOSS,
+    KEEP_IS_IGNORED,
+    N_VARIANTS
+};
+
+#define N_RIVALS 4
+static struct world trail[DEPTH + 1]; /* the states on the path */
+static bool is_caught[N_VARIANTS];
+
+static bool
+loses_writes(const struct view *chosen, const struct view *other)
+{
+    return has_committed_after(other, true_common(chosen, other));
+}
+
+static uint64_t
+named_losses(const struct candidates *c, size_t chosen, enum variant v)
+{
+    struct losses l = losses_of(c, chosen);
+
+    return (v == AHEAD_IS_NO_LOSS ? 0 : l.ahead) | (v == FORK_IS_NO_LOSS ? 0 : l.forked) |
+           (v == UNKNOWN_IS_NO_LOSS ? 0 : l.unknown) |
+           (v == STRAY_IS_NO_LOSS ? 0 : l.stray);
+}
+
+static const char *
+fault_of_choice(const struct candidates *c, const struct view *rival, enum variant v)
+{
+    struct choice all = choose(c, NO_CANDIDATE);
+    bool is_decided = !choice_is_fork(all) || v == NUMBERS_DECIDE;
+    uint64_t stray = losses_of(c, all.best).stray;
+
+    for (size_t i = 0; i < N_RIVALS; i++) {
+        struct choice kept = choose(c, v == KEEP_IS_IGNORED ? NO_CANDIDATE : i);
+        uint64_t named = named_losses(c, i, v);
+
+        if (is_decided && loses_writes(&rival[all.best], &rival[i]) &&
+            !(stray & CANDIDATE(i)))
+            return "it loses a write without asking";
+        if (loses_writes(&rival[kept.best], &rival[i]) &&
+            !(losses_of(c, kept.best).stray & CANDIDATE(i)))
+            return "the kept copy loses a write";
+        for (size_t k = 0; k < N_RIVALS; k++)
+            if (loses_writes(&rival[i], &rival[k]) && !(named & CANDIDATE(k)))
+                return "a loss is not named";
+    }
+    return NULL;
+}
+
+/* The rivals are both copies, a's checkpoint, and a disk that was taken from b two steps ago. */
+static void
+judge_choice(const struct world *w, int depth)
+{
+    static struct view rival[N_RIVALS];
+    struct candidates c = {.n = N_RIVALS, .usable = CANDIDATE(N_RIVALS) - 1};
+    const char *fault;
+
+    describe(w, 0, false, &rival[0]);
+    describe(w, 1, false, &rival[1]);
+    describe(&trail[depth > 2 ? depth - 2 : 0], 1, false, &rival[2]);
+    describe(w, 0, true, &rival[3]);
+    for (size_t i = 0; i < N_RIVALS; i++)
+        c.copy[i] = &rival[i].summary;
+    fault = fault_of_choice(&c, rival, RIGHT);
+    for (enum variant v = NUMBERS_DECIDE; v < N_VARIANTS; v++)
+        is_caught[v] = is_caught[v] || fault_of_choice(&c, rival, v) != NULL;
+    c.n = 3; /* a checkpoint has no term, so it may be undecidable */
+    for (size_t i = 0; w->has_eras && i < c.n; i++) {
+        bool has_all = true;
+
+        for (size_t k = 0; k < c.n; k++)
+            has_all &= true_common(&rival[i], &rival[k]) == rival[k].n;
+        if (has_all && choice_is_fork(choose(&c, NO_CANDIDATE)))
+            fault = "it asks, although one copy continues all others";
+    }
+    for (int i = 0; fault != NULL && i < depth; i++)
+        print_error("%c: %s\n", 'a' + path[i] % 2, operation_name[path[i] / 2]);
+    if (fault != NULL)
+        fail_msg("%s", fault);
+}
+
+/* --- all short histories ------------------------------------------------------------ */
+
 static void
 explore(const struct world *w, int depth, int limit)
 {
     static unsigned turn;
 
-    if (depth == limit)
+    trail[depth] = *w;
+    if (depth == limit) {
         judge(w, depth);
+        judge_choice(w, depth);
+    }
     if (depth == DEPTH - 1 && limit == DEPTH && turn++ % stride != 0)
         return;
     for (int step = 0; depth < limit && step < 2 * N_OPERATIONS; step++) {
@@ -388,6 +483,15 @@ older_formats_never_guess_wrong(void **state)
     (void)state;
     explore_all(false);
     assert_true(answers[COPY_UNKNOWN] > 1000);
+}
+
+/* It runs after the two explorations. */
+static void
+every_wrong_choice_is_caught(void **)
+{
+    for (enum variant v = NUMBERS_DECIDE; v < N_VARIANTS; v++)
+        if (!is_caught[v])
+            fail_msg("the wrong variant %d passes", v);
 }
 
 static void
@@ -574,6 +678,7 @@ main(void)
         cmocka_unit_test(a_manifest_shows_its_log_its_checkpoint_and_its_newest_era),
         cmocka_unit_test(eras_always_tell),
         cmocka_unit_test(older_formats_never_guess_wrong),
+        cmocka_unit_test(every_wrong_choice_is_caught),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -381,7 +381,7 @@ change_lock(const char *key, unsigned what)
     l.released &= !(what & (HELD | MEMBERS));
     l.released_index += (what & WRITTEN) != 0;
     if (what & (USED | HELD | MEMBERS | SWITCHED))
-        strcpy(l.address, what & SWITCHED ? SWITCH_ADDRESS : "a server");
+        lock_sign(&l, what & SWITCHED ? BY_ROLES : BY_SERVER, "a server");
     for (; (what & MEMBERS) && l.n_members < 2; l.n_members++)
         l.member[l.n_members] = (struct lock_member){l.n_members + 1, 5};
     if (what & (COPY | MOVED | UNFORKED)) {

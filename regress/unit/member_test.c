@@ -737,10 +737,8 @@ plant_lock(unsigned traits)
     lock.term = 5 + (traits & REPAIRED ? REPAIR_TERMS : 0) + !!(traits & LATER_TERM);
     lock.holder =
         here.node->core.identity.incarnation ^ (traits & FOREIGN ? UINT64_MAX : 0);
-    snprintf(lock.address, sizeof lock.address, "%s",
-             traits & REPAIRED ? REPAIR_ADDRESS
-             : traits & HOSTED ? "a" HOSTED_SUFFIX
-                               : "a");
+    lock_sign(&lock, traits & REPAIRED ? BY_REPAIR : BY_SERVER,
+              traits & HOSTED ? "a" HOSTED_SUFFIX : "a");
     lock.rule = traits & (REPAIRED | SINGLE) ? RULE_LOCAL : RULE_OBJECT;
     lock.released = traits & RELEASED;
     lock.move = traits & MOVING    ? MOVE_BEGUN

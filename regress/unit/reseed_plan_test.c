@@ -64,7 +64,8 @@ static const struct scene scenes[] = {
     {.n = 2, "b leads, a term=3 last_term=3" AHEAD, WHOLE("a")},
     {.n = 3, "b" AHEAD, WHOLE("b")},
     {.n = 2, "a last_index=12 committed=8, b term=3 last_term=3", WHOLE("b")},
-    {.n = 2, "a last_index=15 committed=15, b era=10" AHEAD, WHOLE("b")},
+    {.n = 2, "a last_index=15 committed=15, b era=10" AHEAD, "",
+     "other writes|the copy on b" REFUSED},
     {.n = 2, "a lack=gap", WHOLE("b")},
     {.n = 2, "a last_term=0", WHOLE("b")},
     {.n = 2, "a last_term=0, b lack=gap", WHOLE("a")},
@@ -345,7 +346,7 @@ run(struct play *p)
         &(struct reseed_options){s->n, (const char *[]){"a", "b", "c"},
                                  s->has_no_target ? NULL : "new", s->accepts, p, ask, say,
                                  &s->promoted, s->promoted != NULL, s->none_promoted,
-                                 s->above},
+                                 s->above, NULL, 0},
         &error);
 
     if (status != T4_OK)

@@ -41,7 +41,7 @@ each_use_in_each_role(void **state)
         [USE_READ] = "yyyy------",      [USE_WRITE] = "y---------",
         [USE_EXAMINE] = "yyyyyyyyy-",   [USE_SERVE] = "yyy-------",
         [USE_FOLLOW] = "yyyyyyyy--",    [USE_COPY] = "y-y-y-yyy-",
-        [USE_READ_PAST] = "yyyy--yy--", [USE_DROP_HOLDS] = "y-y-yyyyy-",
+        [USE_READ_PAST] = "yyyy-yyy--", [USE_DROP_HOLDS] = "y-y-yyyyy-",
         [USE_FORK] = "y-----yy--",      [USE_HAND_OFF] = "y------y--",
         [USE_MAINTAIN] = "y-y---yyy-",  [USE_PUT_BACK] = "yyy---yyy-",
         [USE_MOVE] = "y---yy----",      [USE_FENCE] = "yyyyy-yyy-",

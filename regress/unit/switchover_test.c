@@ -137,7 +137,7 @@ expect_primary(const struct bucket *b)
             continue;
         EXPECT(open.released && open.released_index == d->last.index &&
                open.term >= closed.term);
-        EXPECT(open.holder != 0 && strcmp(open.address, SWITCH_ADDRESS) == 0 &&
+        EXPECT(open.holder != 0 && open.writer == BY_ROLES &&
                closed.data_format >= DATA_FORMAT_STANDBY);
         EXPECT(manifest_of(b, d)->counter >= counter + 1000);
         EXPECT(slice_equal(body_of(b, KEY(d->folder, REGISTRY_KEY)),
@@ -345,7 +345,7 @@ a_switchover_that_could_lose_writes_is_undone(void **state)
         d->lock.data_format =
             k == OLD_FORMAT ? DATA_FORMAT_STANDBY - 1 : DATA_FORMAT_NEWEST;
         d->lock.cluster_id += k == STRANGER;
-        strcpy(d->lock.address, k == REPAIRED ? REPAIR_ADDRESS : "a:1");
+        lock_sign(&d->lock, k == REPAIRED ? BY_REPAIR : BY_SERVER, "a:1");
         k == MOVING ? db_mark(d, MOVE_BEGUN) : db_put_lock(d);
         set_site(&east, (struct site_object){.must_fence = k == MUST_FENCE});
         if (k < NO_SERVER || k == MOVING)
@@ -414,9 +414,8 @@ a_branch_is_settled_or_named_before_the_pause(void **state)
         d->lock.n_members = holder == CLUSTER ? 2 : 0;
         d->lock.member[0] = d->lock.member[1] = (struct lock_member){1, 1};
         d->lock.released = holder == IS_REPAIRED;
-        strcpy(d->lock.address, holder == IS_REPAIRED ? REPAIR_ADDRESS
-                                : is_hosted           ? "a:1" HOSTED_SUFFIX
-                                                      : "a:1");
+        lock_sign(&d->lock, holder == IS_REPAIRED ? BY_REPAIR : BY_SERVER,
+                  is_hosted ? "a:1" HOSTED_SUFFIX : "a:1");
         db_put_lock(d);
         set_role(&west, SITE_TAKING, CHANGE);
         watch_pause();

@@ -185,7 +185,7 @@ edit_lock(const char *words)
     if (has(words, "foreign"))
         lock.holder = 99;
     if (has(words, "repaired"))
-        strcpy(lock.address, REPAIR_ADDRESS), lock.term = manifest.term;
+        lock_sign(&lock, BY_REPAIR, NULL), lock.term = lock.repaired_term = manifest.term;
     if (has(words, "moving"))
         strcpy(lock.moved, "memory://3"), lock.move = MOVE_BEGUN;
     if (has(words, "member")) {

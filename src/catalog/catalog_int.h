@@ -32,7 +32,6 @@
 #define AWAKE_KEY PROBE_PREFIX "awake" /* an object of the catalog's store */
 #define CATALOG_KEY_BYTES 80
 #define UPLOADS_MAX 8u
-#define LOCK_ADDRESS "t4 database" /* in the locks that this folder writes */
 
 /* What a server remembers of each database.  Everything else stays in the catalog. */
 struct listed {

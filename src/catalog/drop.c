@@ -452,8 +452,7 @@ has_only_changed_sites(const struct record *r, const struct family *f)
 {
     const struct lock_object *lock = objectlog_lock(f->at[0].log);
 
-    return strcmp(lock->address, SWITCH_ADDRESS) == 0 &&
-           strcmp(f->ends, member_text(r->json, "ends")) == 0;
+    return lock->writer == BY_ROLES && strcmp(f->ends, member_text(r->json, "ends")) == 0;
 }
 
 /*
@@ -473,7 +472,7 @@ check_unused(struct work *w, const struct record *r, struct family *f)
         return member_bool(r->json, "deleting") ? T4_OK : T4_E_PRECONDITION;
     if (member_bool(r->json, "deleting"))
         return lock->counter == (uint64_t)member_int(r->json, "counter") ||
-                       (!lock->released && strcmp(lock->address, LOCK_ADDRESS) == 0)
+                       (!lock->released && lock->writer == BY_CATALOG)
                    ? T4_OK
                    : T4_E_PRECONDITION;
     if ((strcmp(f->digest, member_text(r->json, "locks")) != 0 &&

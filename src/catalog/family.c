@@ -235,9 +235,8 @@ family_touch(struct family *f, struct error *error)
 {
     struct lock_object same = *objectlog_lock(f->at[0].log);
 
-    if (strcmp(same.address, SWITCH_ADDRESS) ==
-        0) /* or a deletion would ignore its counter */
-        snprintf(same.address, sizeof same.address, LOCK_ADDRESS);
+    if (same.writer == BY_ROLES) /* or a deletion would ignore its counter */
+        lock_sign(&same, BY_CATALOG, NULL);
     return same.counter > 0 && is_idle(&f->at[0])
                ? objectlog_write_lock(f->at[0].log, &same, error)
                : T4_OK;

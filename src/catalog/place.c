@@ -247,7 +247,8 @@ place_log_options(const struct place *p, struct object_store *store)
 {
     struct objectlog_options o = {.env = p->catalog->env,
                                   .store = store,
-                                  .address = LOCK_ADDRESS,
+                                  .address = "",
+                                  .writer = BY_CATALOG,
                                   .timeout_ns = p->catalog->set->lead.timeout_ns,
                                   .use = USE_EXAMINE};
 

@@ -8,8 +8,6 @@
 #include "format/jump.h"
 #include "log/leadership/recovery.h"
 
-#define JUMP_ADDRESS "t4 database undrop" /* a deletion must not take it for its own */
-
 struct namesakes {
     struct work *work;
     const char *name;
@@ -71,7 +69,7 @@ revisions_find_last(struct work *w, const char *name, int64_t *revision)
 static bool
 is_mid_jump(const struct lock_object *lock)
 {
-    return !lock->released && strcmp(lock->address, JUMP_ADDRESS) == 0;
+    return !lock->released && lock->writer == BY_UNDROP;
 }
 
 static bool
@@ -133,7 +131,7 @@ revisions_pass_heirs(struct work *w, const struct record *dropped, const struct 
 
         if (!must_jump(objectlog_lock(r->log), n.revision))
             continue;
-        o.address = JUMP_ADDRESS;
+        o.writer = BY_UNDROP; /* a deletion must not take it for its own */
         status = objectlog_open(&o, &log, &found, &w->error);
         if (status == T4_OK && found != OBJECTLOG_COMPLETE)
             status = error_set(&w->error, T4_E_CORRUPT, "its data is missing");

@@ -288,7 +288,7 @@ seed_snapshot(struct seeding *s, struct snapshot_file *snapshot)
                                          .store = s->place->store,
                                          .dir = s->tmp,
                                          .source = "an uploaded snapshot",
-                                         .address = LOCK_ADDRESS,
+                                         .address = "t4 database",
                                          .rule = RULE_OBJECT,
                                          .timeout_ns = c->set->lead.timeout_ns,
                                          .stored = note_nothing};

@@ -148,9 +148,42 @@ recover_store(const struct invocation *v, const struct run_options *o,
 }
 
 static int
+retire_store(const struct invocation *v, const struct run_options *o,
+             struct object_store *store)
+{
+    const struct recover_flags *f = v->flags;
+    char to[LOCATION_BYTES], own[LOCATION_BYTES];
+    struct error error = {0};
+
+    (void)o;
+    if (!url_may_be_shown(f->replaced_by))
+        return misused(v, "name the store that goes on", "--replaced-by is not a URL");
+    url_address(f->replaced_by, false, to);
+    url_address(object_url(store), false, own);
+    if (reseed_lies_in(own, to))
+        return misused(v, "name the store that goes on", "a store cannot replace itself");
+    if (store_retire(env_posix(), store, to, &error) != T4_OK)
+        return complain(v, &error, EXIT_FAILED);
+    if (!PRINT_FACTS(TEXT_FACT("store", own), TEXT_FACT("replaced_by", to)))
+        printf("no server can use %s any more; its objects stay\n", own);
+    return EXIT_OK;
+}
+
+static bool
+accepts_loss(const struct invocation *v)
+{
+    const char *word = setting_word(v, "accept-loss");
+    int64_t is_on;
+
+    /* Reading the settings reports a wrong value. */
+    return word != NULL && (!value_parse_bool(word, &is_on) || is_on);
+}
+
+static int
 free_lock(const struct invocation *given)
 {
     const struct recover_flags *f = given->flags;
+    bool retires = f->replaced_by != NULL && accepts_loss(given);
     struct invocation v;
 
     if (given->n > 0 || f->data_dir.n > 1 || f->backup.n > 0 || f->keep != NULL ||
@@ -161,7 +194,7 @@ free_lock(const struct invocation *given)
                            f->data_dir.n > 0 ? f->data_dir.text[0] : NULL);
     v = given_with_setting(&v, "branch",
                            client_flag_typed(given, "branch") ? v.client.branch : NULL);
-    return use_given_store(&v, false, recover_store);
+    return use_given_store(&v, false, retires ? retire_store : recover_store);
 }
 
 /* --- a plan ------------------------------------------------------------------------- */
@@ -189,16 +222,6 @@ find_kept(const struct inventory *i, const char *name, const struct found_copy *
               (int)strcspn(name, "?"), name);
     return error_hint(
         error, "name it as an argument too, and spell it as the list of copies does");
-}
-
-static bool
-accepts_loss(const struct invocation *v)
-{
-    const char *word = setting_word(v, "accept-loss");
-    int64_t is_on;
-
-    /* Reading the settings reports a wrong value. */
-    return word != NULL && (!value_parse_bool(word, &is_on) || is_on);
 }
 
 static int
@@ -337,6 +360,9 @@ static const struct flag recover_flags[] = {
     FLAG(recover_flags, above_revision, "above-revision", NUMBER, "REVISION",
          "continue above this revision, even if the store shows no loss",
          .valid = "1 to 1000000000000000000", .only_with = "accept-loss"),
+    FLAG(recover_flags, replaced_by, "replaced-by", TEXT, "URL",
+         "give up the whole store, because this one goes on instead",
+         .only_with = "accept-loss"),
     SHOWN_SETTING("take-over-now", NULL,
                   "skip the 75-second check that no leader is alive"),
     SHOWN_SETTING("standby-of", "URL",

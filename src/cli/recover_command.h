@@ -16,6 +16,7 @@ struct recover_flags {
     struct text_list data_dir, backup;
     const char *keep, *to, *apply, *tmp;
     int64_t above_revision;
+    const char *replaced_by;
     bool alone;
 };
 

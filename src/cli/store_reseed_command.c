@@ -23,9 +23,9 @@
 
 struct reseed_flags {
     const char *to;
-    struct text_list data_dir, promoted;
+    struct text_list data_dir, promoted, replace;
     int64_t above_revision;
-    bool accept_loss, none_promoted;
+    bool accept_loss, none_promoted, as_primary;
 };
 
 /* The running servers come first. */
@@ -120,6 +120,7 @@ static t4_status
 open_donors(struct donors *d, struct error *error)
 {
     const struct invocation *v = d->session->v;
+    const struct reseed_flags *f = v->flags;
     struct client_options options = client_options_of(v);
     t4_status status = T4_OK;
 
@@ -139,7 +140,8 @@ open_donors(struct donors *d, struct error *error)
         status = donor_open(&(struct donor_options){.set = &d->options.set,
                                                     .stores = &d->options.backends,
                                                     .backends = &d->backends,
-                                                    .data_dir = d->name[i]},
+                                                    .data_dir = d->name[i],
+                                                    .is_primary = f->as_primary},
                             &d->stopped[i], error);
     return status;
 }
@@ -191,7 +193,9 @@ reseed(struct client_session *s)
                                          f->promoted.text,
                                          f->promoted.n,
                                          f->none_promoted,
-                                         f->above_revision};
+                                         f->above_revision,
+                                         f->replace.text,
+                                         f->replace.n};
 
         progress_begin("store reseed", INTERRUPTED, NULL);
         result = open_donors(&d, &error) == T4_OK && reseed_run(&options, &error) == T4_OK
@@ -218,6 +222,12 @@ static const struct flag reseed_flags[] = {
     FLAG(reseed_flags, above_revision, "above-revision", NUMBER, "REVISION",
          "continue above this revision too, which a copy that you give up has reached",
          .valid = "1 to 1000000000000000000", .not_with = "endpoints"),
+    FLAG(reseed_flags, replace, "replace", LIST, "NAME",
+         "give up what the target has of this database or branch; repeat it for each",
+         .only_with = "accept-loss"),
+    SWITCH(reseed_flags, as_primary, "as-primary",
+           "take these directories although another site was the primary",
+           .not_with = "endpoints"),
     FLAG(reseed_flags, promoted, "promoted", LIST, "BRANCH",
          "a branch that had replaced its parent; repeat it for each"),
     SWITCH(reseed_flags, none_promoted, "none-promoted",

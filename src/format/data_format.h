@@ -53,5 +53,6 @@
 #define DATA_FORMAT_SIGNERS 7u       /* auth/signers */
 #define DATA_FORMAT_INHERITED 7u     /* auth/inherited/ */
 #define DATA_FORMAT_MODULE_EXPIRY 7u /* the retention deletes replaced versions */
+#define DATA_FORMAT_LOCK_WRITERS 7u  /* the lines `writer` and `repaired-term` */
 
 #endif

@@ -9,7 +9,8 @@
  *                  and `move` (begun, done) follows.  Both mean data format 2.  From 3 on,
  *                  the number is the store's data format, and `move`, `watched` and
  *                  `claimant` are always there.  Under the rule `members`, their lines follow.
- *                  So they do under `votes`, and then `epoch`.  `promoted-index` is optional.
+ *                  So they do under `votes`, and then `epoch`.  `promoted-index`,
+ *                  `writer` and `repaired-term` are optional.
  *   t4-checkpoint  After `runs` come the lines of each run, newest first.
  *   t4-manifest    If there are checkpoints, the lines of the newest one follow
  *                  `checkpoints`, from `index` on, then the names of all, newest first.
@@ -112,10 +113,31 @@ static const struct text_line member_lines[] = {
     LINE(ID, "incarnation", lock_member, incarnation),
 };
 
-bool
-lock_is_repaired(const struct lock_object *l)
+/* Older formats have no line `writer`, so their readers go by the address. */
+static const struct {
+    const char *name, *address;
+} writers[LOCK_WRITERS] = {
+    [BY_REPAIR] = {"repair", "t4 store repair"},
+    [BY_RECOVERY] = {"recovery", "t4 recover"},
+    [BY_ROLES] = {"roles", "t4 standby"},
+    [BY_CATALOG] = {"catalog", "t4 database"},
+    [BY_UNDROP] = {"undrop", "t4 database undrop"},
+    [BY_BACKUP] = {"backup", "t4 backup restore"},
+};
+
+void
+lock_sign(struct lock_object *l, enum lock_writer writer, const char *address)
 {
-    return strncmp(l->address, REPAIR_ADDRESS, strlen(REPAIR_ADDRESS)) == 0;
+    l->writer = writer;
+    snprintf(l->address, sizeof l->address, "%s",
+             writer == BY_SERVER ? address : writers[writer].address);
+}
+
+bool
+lock_shows_repair_of(const struct lock_object *l, uint64_t term, uint64_t earlier)
+{
+    return term_is_repair_of(term, earlier) &&
+           (term <= l->repaired_term || l->data_format < DATA_FORMAT_LOCK_WRITERS);
 }
 
 bool
@@ -187,6 +209,10 @@ lock_encode(struct buffer *out, const struct lock_object *l)
         text_u64(out, "epoch", l->epoch);
     if (l->promoted_index != 0)
         text_u64(out, "promoted-index", l->promoted_index);
+    if (format >= DATA_FORMAT_LOCK_WRITERS && l->writer != BY_SERVER)
+        text_string(out, "writer", writers[l->writer].name);
+    if (format >= DATA_FORMAT_LOCK_WRITERS && l->repaired_term != 0)
+        text_u64(out, "repaired-term", l->repaired_term);
     text_end(out);
 }
 
@@ -217,6 +243,40 @@ read_move(struct text_reader *r, unsigned format, struct lock_object *l)
     }
     if ((l->move != MOVE_NONE) != (l->moved[0] != '\0'))
         r->bad = true;
+}
+
+static bool
+has_line(const struct text_reader *r, const char *start)
+{
+    return !r->bad && slice_has_prefix(slice_of(r->next, (size_t)(r->end - r->next)),
+                                       slice_str(start));
+}
+
+static void
+read_writer(struct text_reader *r, struct lock_object *l)
+{
+    char word[16];
+
+    if (has_line(r, "writer ")) {
+        text_read_string(r, "writer", word, sizeof word);
+        for (enum lock_writer w = BY_REPAIR; w < LOCK_WRITERS; w++)
+            if (strcmp(word, writers[w].name) == 0)
+                l->writer = w;
+        r->bad |= l->writer == BY_SERVER;
+    }
+    if (has_line(r, "repaired-term "))
+        r->bad = (l->repaired_term = text_read_u64(r, "repaired-term")) == 0 || r->bad;
+}
+
+/* A repair adds a suffix for a hosted database, so the longest match counts. */
+static void
+infer_writer(struct lock_object *l)
+{
+    for (enum lock_writer w = BY_REPAIR; w < LOCK_WRITERS; w++)
+        if (slice_has_prefix(slice_str(l->address), slice_str(writers[w].address)))
+            l->writer = w;
+    if (lock_is_repaired(l))
+        l->repaired_term = l->term;
 }
 
 t4_status
@@ -253,10 +313,12 @@ lock_decode(struct t4_slice text, struct lock_object *l)
         read_members(&r, l);
     if (has_votes && (l->epoch = text_read_u64(&r, "epoch")) == 0)
         r.bad = true;
-    if (format >= DATA_FORMAT_STANDBY && !r.bad &&
-        slice_has_prefix(slice_of(r.next, (size_t)(r.end - r.next)),
-                         slice_str("promoted-index ")))
+    if (format >= DATA_FORMAT_STANDBY && has_line(&r, "promoted-index "))
         r.bad = (l->promoted_index = text_read_u64(&r, "promoted-index")) == 0 || r.bad;
+    if (format >= DATA_FORMAT_LOCK_WRITERS)
+        read_writer(&r, l);
+    else
+        infer_writer(l);
     l->data_format = format > DATA_FORMAT_OLDEST ? format : DATA_FORMAT_OLDEST;
     return text_verdict(&r, format, DATA_FORMAT_NEWEST);
 }

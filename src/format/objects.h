@@ -58,6 +58,18 @@ struct lock_member {
     uint64_t id, incarnation;
 };
 
+/* Who has written a lock, and why.  lock_sign() sets it. */
+enum lock_writer {
+    BY_SERVER,   /* to lead, or a command that stands in for one */
+    BY_REPAIR,   /* for the disks, which must still prove that they have the log's end */
+    BY_RECOVERY, /* to give up writes; until it is released, the jump is due */
+    BY_ROLES,    /* a switchover or a promotion */
+    BY_CATALOG,  /* to create or to delete a fleet's database */
+    BY_UNDROP,   /* to jump above the revisions of a namesake */
+    BY_BACKUP,   /* its restore */
+    LOCK_WRITERS
+};
+
 /* `leader-lock` */
 struct lock_object {
     uint32_t data_format; /* of the whole store */
@@ -67,6 +79,8 @@ struct lock_object {
     uint64_t term;
     uint64_t holder;             /* the holder's incarnation (of its data directory) */
     char address[ADDRESS_BYTES]; /* where clients reach the holder; only for messages */
+    enum lock_writer writer;
+    uint64_t repaired_term; /* the term that the newest repair has taken; 0: none */
     enum commit_rule rule;
     uint64_t lease_ms; /* the holder's lease; 0: not in use */
     /*
@@ -105,15 +119,25 @@ lock_is_retired(const struct lock_object *l)
     return l->move == MOVE_PROMOTED || l->move == MOVE_REMOVED;
 }
 
+/* A command's name serves as its address, so only BY_SERVER uses `address`. */
+void lock_sign(struct lock_object *l, enum lock_writer writer, const char *address);
+
+static inline bool
+lock_is_repaired(const struct lock_object *l)
+{
+    return l->writer == BY_REPAIR;
+}
+
 /*
- * `t4 store repair` gives the lock back to its last holder, under this address.  It adds a fixed
- * number of terms, so that the holder can still tell whether it has had the last one.
+ * `t4 store repair` gives the lock back to its last holder.  It adds a fixed number of terms, so
+ * that the holder can still tell whether it has had the last one: a leader of term 7 knows that
+ * nobody has led between itself and the repairs with the terms 10,014 and 20,021.
  */
-#define REPAIR_ADDRESS "t4 store repair"
-#define REPAIR_TERMS                                                                     \
-    10007u /* a prime, so other jumps of the term are not its multiples */
-bool lock_is_repaired(const struct lock_object *l);
+#define REPAIR_TERMS 10007u
+/* Use it only if `term` is known to be a repair's.  A re-seed can make such a step too. */
 bool term_is_repair_of(uint64_t term, uint64_t earlier);
+/* The same for any term.  Before format 7, a lock forgets a repair once a server has taken it. */
+bool lock_shows_repair_of(const struct lock_object *l, uint64_t term, uint64_t earlier);
 /* Also true if repairs began from a term before `last`, because the store was set back. */
 bool term_is_repair_up_to(uint64_t term, uint64_t last);
 

@@ -13,7 +13,6 @@
 #include "format/objects.h"
 
 #define SITE_KEY "site"
-#define SWITCH_ADDRESS "t4 standby" /* in the locks that a change of roles has written */
 /* A copier may write this many slots at once, from the first that it has not confirmed. */
 #define SITE_SLOTS_AHEAD 32u
 

@@ -299,7 +299,7 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
     l->term = want->term;
     l->holder = want->holder;
     l->epoch = want->epoch;
-    snprintf(l->address, sizeof l->address, "%s", m->core->lock_address);
+    lock_sign(l, BY_SERVER, m->core->lock_address);
     l->rule = RULE_OBJECT;
     l->lease_ms = want->lease / 1000;
     l->released = want->lease == 0;

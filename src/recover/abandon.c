@@ -8,6 +8,21 @@
 #include "recover/recover_int.h"
 
 static void
+name_own_writes(struct recovery_plan *p, struct plan_step *s,
+                const struct found_database *d)
+{
+    const struct found_copy *c = d->copy;
+
+    step_loses(
+        s, d->name,
+        inventory_text(p->inventory,
+                       "the writes to %s that only %s has, up to revision %" PRId64,
+                       database_label(d),
+                       c->kind == KIND_DIRECTORY && c->path != NULL ? d->place : c->name,
+                       d->revision));
+}
+
+static void
 name_lost_writes(struct recovery_plan *p, struct plan_step *s, const struct found_copy *c,
                  const struct found_database *only)
 {
@@ -17,17 +32,13 @@ name_lost_writes(struct recovery_plan *p, struct plan_step *s, const struct foun
 
         if (only != NULL && d != only)
             continue;
-        if (((d->is_diverged || d->is_damaged) && !d->has_state) || d->failure != NULL)
+        if (d->is_damaged || d->failure != NULL ||
+            (d->lineage != 0 && !d->has_state && c->kind == KIND_DIRECTORY))
             step_loses(s, d->name,
                        inventory_text(p->inventory, "any writes to %s that only %s has",
                                       database_label(d), c->name));
-        if (!d->has_state || database_contains(best, d))
-            continue;
-        step_loses(
-            s, d->name,
-            inventory_text(p->inventory,
-                           "the writes to %s that only %s has, up to revision %" PRId64,
-                           database_label(d), c->name, d->revision));
+        if (d->has_state && !database_contains(best, d))
+            name_own_writes(p, s, d);
     }
 }
 
@@ -43,81 +54,51 @@ stop_abandoned(struct recovery_plan *p)
 }
 
 static struct plan_step *
-set_aside_whole(struct recovery_plan *p, const struct found_copy *c)
-{
-    struct plan_step *s =
-        step_add(p, ACTION_SET_ASIDE, c,
-                 "Move the data directory%s %s away, and leave it out from now on. "
-                 "t4 inspect and t4 wal export can still read it.",
-                 c->path != NULL ? "" : " of", c->name);
-
-    s->place = c->path;
-    return s;
-}
-
-static bool
-is_planned(const struct recovery_plan *p, enum step_action action, const char *place)
+find_step(const struct recovery_plan *p, enum step_action action, const char *place)
 {
     struct plan_step **s;
 
     EACH (s, p->steps)
         if ((*s)->action == action && (*s)->place == place)
-            return true;
-    return false;
+            return *s;
+    return nullptr;
 }
 
-static void
-clear(struct recovery_plan *p, const struct found_database *d)
-{
-    bool is_whole = d->name[0] == '\0';
-
-    if (!is_planned(p, ACTION_CLEAR, is_whole ? d->copy->url : d->place))
-        name_lost_writes(p, step_clear(p, d, "so that no server can use them again"),
-                         d->copy, is_whole ? NULL : d);
-}
-
-static void
+static struct plan_step *
 set_aside(struct recovery_plan *p, const struct found_database *d)
 {
     const struct found_copy *c = d->copy;
     bool is_whole = d->name[0] == '\0' || c->is_branch_server;
-    struct plan_step *s;
+    struct plan_step *s = find_step(p, ACTION_SET_ASIDE, is_whole ? c->name : d->place);
 
-    if (is_planned(p, ACTION_SET_ASIDE, d->place))
-        return;
+    if (s != nullptr)
+        return s;
+    step_stop(p, c);
     s = is_whole
-            ? set_aside_whole(p, c)
-            : step_add(
-                  p, ACTION_SET_ASIDE, c,
-                  "Move the folder %s of %s away. It holds that server's copy of %s.",
-                  d->place, c->name, d->name);
-    if (!is_whole)
-        s->place = d->place;
+            ? step_add(p, ACTION_SET_ASIDE, c,
+                       "Move the data directory%s %s away, and leave it out from now "
+                       "on. t4 inspect and t4 wal export can still read it.",
+                       c->path != NULL ? "" : " of", c->name)
+            : step_add(p, ACTION_SET_ASIDE, c,
+                       "Move the folder %s of %s away. It holds that server's copy "
+                       "of %s.",
+                       d->place, c->name, d->name);
+    s->place = is_whole ? c->name : d->place;
     if (!is_whole && d->failure != NULL)
         s->text = inventory_text(p->inventory, "%s The server could not open it: %s.",
                                  s->text, d->failure);
     name_lost_writes(p, s, c, is_whole ? NULL : d);
+    return s;
 }
 
 void
-set_aside_rivals(struct recovery_plan *p, bool is_in_place)
+set_aside_rivals(struct recovery_plan *p)
 {
-    const struct found_copy *store =
-        inventory_store_at(p->inventory, best_directory(p, "")->copy->address);
-    const struct found_database *copied = own_database(store);
-
-    /* A re-seed refuses a directory whose store is a standby, even if it is not the plan's. */
-    if (copied != NULL && (store == p->standby || site_follows(&store->site)) &&
-        copied->standing == STANDING_GIVEN_UP)
-        clear(p, copied);
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c)
             if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
                 best_directory(p, d->name) != NULL)
                 set_aside(p, d);
-            else if (is_in_place && c == p->primary && d->name[0] != '\0' &&
-                     d->standing == STANDING_GIVEN_UP)
-                clear(p, d);
 }
 
 /* True if another directory has a branch that has taken this one's name since. */
@@ -186,49 +167,49 @@ set_aside_fuller_standbys(struct recovery_plan *p)
     bool has_seen_one = false;
 
     EACH_COPY (c, p->inventory) {
-        struct plan_step *s = NULL;
-
         if (c->kind != KIND_DIRECTORY || strcmp(c->address, p->standby->address) != 0)
             continue;
         has_seen_one = true;
-        EACH_DATABASE (d, c) {
-            const struct found_database *stored = copy_find(p->standby, d->name);
-
-            if (!database_counts(d) || !database_counts(stored) ||
-                database_contains(stored, d))
-                continue;
-            step_stop(p, c);
-            if (s == NULL)
-                s = set_aside_whole(p, c);
-            s->text = inventory_text(
-                p->inventory,
-                "%s The store has lost writes to %s that %s has, up to revision %" PRId64
-                ".",
-                s->text, database_label(d), d->place, d->revision);
-        }
+        EACH_DATABASE (d, c)
+            if (database_counts(d) && database_counts(copy_find(p->standby, d->name)) &&
+                !database_contains(copy_find(p->standby, d->name), d))
+                name_own_writes(p, set_aside(p, own_database(c)), d);
     }
     if (!has_seen_one)
         plan_note_unseen(p, "the standby's data directories, which may have the writes "
                             "that its store has lost");
 }
 
-/* Unless a mark makes it refuse every server, or the plan leaves such a mark. */
+/* Unless it refuses every server already, or a re-seed or a promotion is going to mark it. */
 static bool
-must_be_cleared(const struct recovery_plan *p, const struct found_database *d)
+must_retire(const struct recovery_plan *p, const struct found_database *d)
 {
-    const struct found_database *directory = best_directory(p, "");
-    enum store_role role = copy_role(p->inventory, d->copy);
-
-    if (role == STORE_IS_FENCED || role == STORE_IS_MOVED || d->state == STATE_SILENT)
+    if (d->name[0] != '\0' || d->lock.counter == 0 || p->store_url == NULL ||
+        p->store_url == d->copy->url ||
+        (d->lock.move != MOVE_NONE && d->lock.move != MOVE_STANDBY) ||
+        copy_role(p->inventory, d->copy) == STORE_IS_FENCED)
         return false;
     EACH_COPY (c, p->inventory)
         if (copy_is_kept(c) && d->standing == STANDING_REPLACED &&
             (strcmp(c->moved_from, d->copy->address) == 0 ||
              (c->site.must_fence && c->other_site == d->copy && d->state == STATE_SOUND)))
             return false;
-    return d->name[0] != '\0' || directory == NULL || directory->lineage != d->lineage ||
-           d->copy != p->primary ||
-           strcmp(directory->copy->address, d->copy->address) != 0;
+    return true;
+}
+
+static struct plan_step *
+retire(struct recovery_plan *p, const struct found_database *d)
+{
+    struct plan_step *s = step_command(
+        p, ACTION_RUN, d->copy, "recover",
+        inventory_text(p->inventory,
+                       "Mark %s so that no server uses it again. Its objects stay.",
+                       d->copy->name));
+
+    step_word(p, s, "--object-store=%s", d->place);
+    step_word(p, s, "--accept-loss");
+    step_word(p, s, "--replaced-by=%.*s", (int)strcspn(p->store_url, "?"), p->store_url);
+    return s;
 }
 
 void
@@ -236,15 +217,17 @@ remove_abandoned(struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c) {
+            const struct found_database *only = d->name[0] != '\0' ? d : NULL;
+
             if (d->standing == STANDING_KEPT ||
-                (d->name[0] != '\0' && !c->is_branch_server && !copy_is_kept(c)))
+                (only != NULL && !c->is_branch_server && !copy_is_kept(c)))
                 continue;
             if (c->kind == KIND_DIRECTORY)
                 set_aside(p, d);
-            else if (must_be_cleared(p, d))
-                clear(p, d);
+            else if (must_retire(p, d))
+                name_lost_writes(p, retire(p, d), c, NULL);
             else if (d->standing == STANDING_GIVEN_UP && p->replacing != NULL)
-                name_lost_writes(p, p->replacing, c, NULL);
+                name_lost_writes(p, p->replacing, c, only);
         }
 }
 

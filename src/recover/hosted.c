@@ -171,20 +171,6 @@ awaits_catalog(const struct recovery_plan *p)
     return false;
 }
 
-/* A promotion skips a damaged database, and a repair leaves alone what has a standby's lock. */
-static bool
-clear_standby_locks(struct recovery_plan *p)
-{
-    size_t before = p->steps.len;
-
-    EACH_DATABASE (d, p->primary)
-        if ((is_gone(d) || d->has_archived_slots) && d->lock.move == MOVE_STANDBY)
-            step_clear_object(p, d, LOCK_KEY,
-                              "The promotion has skipped that damaged database, so its "
-                              "lock still keeps a repair out.");
-    return p->steps.len > before;
-}
-
 /* While the site is opening, its servers open the sound databases by themselves. */
 static bool
 is_left_closed(const struct found_database *d)
@@ -202,9 +188,6 @@ refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store)
 {
     struct plan_step *s = NULL;
 
-    EACH_DATABASE (d, store)
-        if (is_left_closed(d) && d->stray_slot != 0)
-            refill_clear_stray_slot(p, d);
     EACH_DATABASE (d, store) {
         if (!is_left_closed(d))
             continue;
@@ -222,90 +205,50 @@ refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store)
     return s != NULL;
 }
 
-/* A re-seed fills only a prefix that has no lock, so what no repair can mend must go first. */
+/* Its prefix was emptied, perhaps before a late upload, and the standby's log is too short. */
 static bool
-clear_unrepairable(struct recovery_plan *p)
+is_only_in_directory(struct recovery_plan *p, const struct found_database *d,
+                     const struct found_database *best)
 {
-    size_t before = p->steps.len;
+    const struct found_database *copied = copy_find(p->standby, d->name);
 
-    EACH_DATABASE (d, p->primary) {
-        const struct found_database *best = best_directory(p, d->name);
-
-        if (is_gone(d) && d->state == STATE_DAMAGED && best != NULL &&
-            best_directory(p, "") != NULL && refill_is_beyond_repair(p, NULL))
-            step_loses_after(p, refill_clear_hosted(p, d), best,
-                             "that a disk which is not named here has");
-    }
-    return p->steps.len > before;
-}
-
-/* Its leader may have gone on uploading, which leaves too little for a repair. */
-static bool
-was_emptied(struct recovery_plan *p, const struct found_database *d)
-{
-    return d->state == STATE_EMPTY ||
-           (d->state == STATE_ROOTLESS &&
-            inventory_check_store(p->inventory, p->primary, NULL)->problems > 0);
-}
-
-/* Its log would then be too short for the directories, also if they only remember a longer one. */
-static bool
-is_standby_behind(const struct recovery_plan *p, const struct found_database *best)
-{
-    const struct found_database *copied = copy_find(p->standby, best->name);
-
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *d = copy_find(c, best->name);
-
-        if (is_primary_directory(p, c) && database_counts(d) &&
-            database_contains(d, copied) && d->stored_index > copied->summary.last_index)
-            return true;
-    }
-    return !database_contains(copied, best);
+    return (!database_contains(copied, best) ||
+            (database_contains(best, copied) &&
+             best->stored_index > copied->summary.last_index)) &&
+           (d->state == STATE_EMPTY ||
+            (d->state == STATE_ROOTLESS &&
+             inventory_check_store(p->inventory, p->primary, NULL)->problems > 0));
 }
 
 bool
 refill_hosted(struct recovery_plan *p)
 {
-    bool needs_repair = false, needs_reseed = false, only_directory_has_all = false;
+    bool needs_repair = false, needs_reseed = false, standby_lags = false;
 
     if (awaits_catalog(p))
         return false;
-    if (clear_standby_locks(p) || refill_resume_promotion(p, p->primary))
+    if (refill_resume_promotion(p, p->primary))
         return true;
     EACH_DATABASE (d, p->primary) {
         const struct found_database *best = best_directory(p, d->name);
 
-        if (d->name[0] != '\0' && d->state == STATE_SOUND &&
-            (refill_end_from_standby(p, d) || refill_archive(p, d) ||
-             refill_set_back(p, d)))
+        if (d->name[0] != '\0' && refill_readable(p, d))
             return true;
         needs_repair |=
             d->has_lost_fence || (d->state != STATE_SOUND && d->state != STATE_SILENT);
-        needs_reseed |= is_gone(d) && d->state != STATE_DAMAGED && best != NULL;
-        only_directory_has_all |= best != NULL && p->standby != NULL &&
-                                  was_emptied(p, d) && is_standby_behind(p, best);
+        if (!is_gone(d) || best == NULL ||
+            (d->state == STATE_DAMAGED && best->summary.last_index == 0))
+            continue;
+        needs_reseed = true;
+        standby_lags |= p->standby != NULL && is_only_in_directory(p, d, best);
     }
-    if (needs_repair && !only_directory_has_all &&
-        (refill_objects(p) || clear_unrepairable(p)))
+    if (needs_repair && !standby_lags && refill_objects(p))
         return true;
-    if (needs_reseed && best_directory(p, "") != NULL)
-        refill_by_reseed(p, true);
-    p->can_start = false;
-    return needs_reseed;
-}
-
-bool
-refill_given_up(struct recovery_plan *p)
-{
     EACH_DATABASE (d, p->primary)
-        if (d->standing == STANDING_GIVEN_UP && best_directory(p, d->name) != NULL &&
-            best_directory(p, "") != NULL && !awaits_catalog(p)) {
-            refill_by_reseed(p, true);
-            p->can_start = false;
-            return true;
-        }
-    return false;
+        d->is_replaced = is_gone(d) && d->state == STATE_DAMAGED;
+    if (needs_reseed && best_directory(p, "") != NULL)
+        refill_from_directories(p);
+    return needs_reseed;
 }
 
 /* No server can open it, and neither a repair nor a directory has the objects that it lacks. */
@@ -337,156 +280,92 @@ has_lost_tenant(const struct recovery_plan *p, const struct found_database *bran
     return false;
 }
 
-static struct plan_step *
-offer_backup(struct recovery_plan *p, const struct found_database *saved,
-             const char *name, const char *text)
+/* It becomes a new database, unless it may replace the tenant. */
+static void
+offer_copy(struct recovery_plan *p, const struct found_database *tenant,
+           const struct found_database *saved, const char *name, bool replaces,
+           const char *reason)
 {
-    struct plan_step *s =
-        step_command(p, ACTION_OTHER, saved->copy, "backup restore", text);
+    struct plan_step *s = step_command(
+        p, ACTION_OTHER, saved->copy, "backup restore",
+        inventory_text(
+            p->inventory,
+            "Check %s, which %s.%s If you do not need it, leave it out. If the "
+            "whole fleet was set back, choose it with --keep. Otherwise %s:",
+            saved->copy->name, reason, doubt_of(tenant, saved),
+            replaces ? "restore it, and run t4 recover again"
+                     : "save those writes as a new database"));
 
     step_word(p, s, "%s", saved->copy->url);
     step_word(p, s, "--only=%s", name);
     s->endpoints = primary_endpoints(p) != NULL ? primary_endpoints(p) : "";
-    return s;
+    if (!replaces) {
+        step_word(p, s, "--as=NAME");
+        return;
+    }
+    step_loses(
+        s, name,
+        inventory_text(p->inventory, "any writes to %s that the backup lacks", name));
+    step_loses(s, NULL, USERS_LOSS);
+    give_up_branches(p, s, tenant, true);
 }
 
 static int64_t
 best_revision(const struct recovery_plan *p, const struct found_database *d)
 {
-    const struct found_database *best = standing_best(p->inventory, d);
+    const struct found_database *best =
+        d->has_state ? standing_best(p->inventory, d) : best_directory(p, d->name);
 
     return best != NULL ? best->revision : 0;
 }
 
+/* A backup's index has no eras and no names of branches, only the highest revision among them. */
 static void
-offer_copy(struct recovery_plan *p, const struct found_database *tenant,
-           const struct found_database *saved, const char *name, const char *reason)
-{
-    const char *text = inventory_text(
-        p->inventory,
-        "Check %s, which %s.%s If you do not need them, leave the backup out. While the "
-        "servers run, this saves them as a new database:",
-        saved->copy->name, reason, doubt_of(tenant, saved));
-
-    step_word(p, offer_backup(p, saved, name, text), "--as=NAME");
-}
-
-/* A backup's index has no names of branches, only the highest revision among them. */
-static void
-offer_some_branch(struct recovery_plan *p, const struct found_database *d,
-                  const struct found_database *saved)
-{
-    offer_copy(p, d, saved, inventory_text(p->inventory, "%s/BRANCH", d->name),
-               inventory_text(p->inventory,
-                              "has writes up to revision %" PRId64
-                              " to a branch of %s that was removed or set back since",
-                              saved->branch_revision, d->name));
-}
-
-static void
-offer_branches(struct recovery_plan *p, const struct found_database *d,
-               const struct found_database *saved, bool seems_well)
+compare_with_backup(struct recovery_plan *p, const struct found_database *d,
+                    const struct found_database *saved, bool is_sound, bool doubts_all)
 {
     struct inventory *i = p->inventory;
-    bool has_more = saved->tenant_id == d->tenant_id &&
-                    saved->revision <= best_revision(p, d) &&
-                    saved->branch_revision > best_revision(p, d);
+    int64_t live = best_revision(p, d);
+    bool is_same = saved->tenant_id == d->tenant_id,
+         lacks_branch = is_same && saved->branch_revision > saved->revision &&
+                        saved->branch_revision > live;
 
+    if (is_same && live > 0 && saved->revision > live)
+        offer_copy(p, d, saved, d->name, is_sound,
+                   inventory_text(i,
+                                  "has a higher revision than %s: %" PRId64
+                                  " instead of %" PRId64,
+                                  d->name, saved->revision, live));
     EACH_DATABASE (branch, p->primary) {
         if (!database_descends_from(branch, d))
             continue;
         if (saved->branch_revision <= best_revision(p, branch)) {
-            has_more = false;
-        } else if (is_lost(p, branch) || branch->has_lost_end) {
+            lacks_branch = false;
+        } else if (is_lost(p, branch) || branch->problem != NULL) {
             offer_copy(
-                p, d, saved, branch->name,
+                p, d, saved, branch->name, false,
                 inventory_text(i, "may have writes that %s has lost", branch->name));
-            has_more = false;
+            lacks_branch = false;
         }
     }
-    /* A branch that was set back looks sound.  A later plan can still raise this doubt. */
-    if (has_more && seems_well)
-        offer_some_branch(p, d, saved);
-}
-
-/* Writes after a set-back may have lower revisions than the backup's. */
-static void
-offer_tenant(struct recovery_plan *p, const struct found_database *d,
-             const struct found_database *saved)
-{
-    const struct found_database *best = standing_best(p->inventory, d);
-    struct plan_step *s;
-
-    if (best == NULL || saved->tenant_id != d->tenant_id ||
-        saved->revision <= best->revision)
-        return;
-    s = offer_backup(
-        p, saved, d->name,
-        inventory_text(p->inventory,
-                       "Check %s, which has a higher revision than %s: %" PRId64
-                       " instead of %" PRId64
-                       ". If you do not need it, leave it out. If the whole fleet "
-                       "was set back, choose it with --keep. Otherwise start any "
-                       "stopped servers, restore the backup, and run t4 recover again.",
-                       saved->copy->name, d->name, saved->revision, best->revision));
-    step_loses(
-        s, d->name,
-        inventory_text(p->inventory, "any writes to %s that the backup lacks", d->name));
-    step_loses(s, NULL, USERS_LOSS);
-    give_up_branches(p, s, d, true);
+    if (lacks_branch && doubts_all) /* it may just have been removed */
+        offer_copy(p, d, saved, inventory_text(i, "%s/BRANCH", d->name), false,
+                   inventory_text(i,
+                                  "has writes up to revision %" PRId64
+                                  " to a branch of %s that was removed or set back since",
+                                  saved->branch_revision, d->name));
 }
 
 /* A catalog rarely changes, so a fleet that was set back may show that only in a tenant. */
 void
-refill_offer_backups(struct recovery_plan *p, bool seems_well)
+refill_offer_backups(struct recovery_plan *p, bool is_sound, bool doubts_all)
 {
     EACH_DATABASE (d, p->primary) {
         const struct found_database *saved = best_backup(p, d);
 
-        if (database_is_tenant(d) && saved != NULL && !is_lost(p, d)) {
-            offer_tenant(p, d, saved);
-            offer_branches(p, d, saved, seems_well);
-        }
-    }
-}
-
-static int64_t
-highest_live_revision(const struct recovery_plan *p, const struct found_database *tenant,
-                      bool counts_branches)
-{
-    int64_t highest = 0;
-
-    EACH_COPY (c, p->inventory)
-        EACH_DATABASE (d, c)
-            if (copy_is_live(c) && database_counts(d) && d->revision > highest &&
-                (strcmp(d->name, tenant->name) == 0 ||
-                 (counts_branches && database_descends_from(d, tenant))))
-                highest = d->revision;
-    return highest;
-}
-
-void
-refill_warn_of_backups(struct recovery_plan *p)
-{
-    struct inventory *i = p->inventory;
-
-    EACH_DATABASE (d, p->primary) {
-        const struct found_database *saved = best_backup(p, d);
-        int64_t live;
-
-        if (!database_is_tenant(d) || saved == NULL || saved->tenant_id != d->tenant_id ||
-            (live = highest_live_revision(p, d, false)) == 0)
-            continue;
-        if (saved->revision > live)
-            offer_copy(p, d, saved, d->name,
-                       inventory_text(i,
-                                      "has writes to %s up to revision %" PRId64
-                                      ", while the other copies end at %" PRId64,
-                                      d->name, saved->revision, live));
-        /* The branch may only have been removed, but after a jump no plan could raise the doubt. */
-        if (saved->branch_revision > saved->revision &&
-            saved->branch_revision > highest_live_revision(p, d, true))
-            offer_some_branch(p, d, saved);
+        if (database_is_tenant(d) && saved != NULL && best_revision(p, d) > 0 &&
+            !is_unreadable(p, d))
+            compare_with_backup(p, d, saved, is_sound, doubts_all);
     }
 }
 

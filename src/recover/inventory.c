@@ -165,6 +165,8 @@ copy_role(const struct inventory *i, const struct found_copy *c)
     const struct found_database *own = own_database(c), *stored = own_database(store);
     enum store_role role;
 
+    if (c->becomes_primary)
+        return STORE_IS_PRIMARY;
     /*
      * A standby's servers elect no leader, so its objects must have got into our prefix.  If we
      * had looked during a switchover instead, the store would have all our writes.
@@ -200,13 +202,6 @@ reversed(enum copy_relation r)
     return r == COPY_AHEAD ? COPY_BEHIND : r == COPY_BEHIND ? COPY_AHEAD : r;
 }
 
-/* The second has gone on from all that was acknowledged, so the first drops its tail by itself. */
-static bool
-has_only_stray_tail(const struct copy_comparison *c)
-{
-    return c->succession == COPY_BEHIND && (c->other_causes & ERAS_WITH_LOSS) == 0;
-}
-
 /* True if `other` is a store that contradicts `d`, or agrees with one and only seems to contain `d`. */
 static bool
 is_contradicted(const struct found_database *d, const struct found_database *other,
@@ -223,10 +218,10 @@ databases_compare(const struct found_database *d, const struct found_database *o
     struct era_list eras, other_eras;
     const struct copy_summary first = database_summary(d, &eras),
                               second = database_summary(other, &other_eras);
-    const struct copy_comparison c = copies_compare(&first, &second),
+    const struct copy_comparison c = copies_relate(&first, &second),
                                  back = copies_compare(&second, &first);
     const uint32_t promotion = ERA_BIT(ERA_PROMOTION);
-    struct kinship k = {.relation = c.relation, .common = c.common};
+    struct kinship k = {c.relation, c.succession, .common = c.common};
 
     CHECK(d->has_state && other->has_state);
     if (d->lineage != other->lineage)
@@ -235,10 +230,6 @@ databases_compare(const struct found_database *d, const struct found_database *o
         k.relation = d->relation_to[other->copy->number];
     if (k.relation == COPY_UNKNOWN)
         k.relation = reversed(other->relation_to[d->copy->number]);
-    if (c.relation == COPY_FORKED && first.eras != NULL && second.eras != NULL)
-        k.relation = has_only_stray_tail(&c)      ? COPY_BEHIND
-                     : has_only_stray_tail(&back) ? COPY_AHEAD
-                                                  : COPY_FORKED;
     if (is_contradicted(d, other, k.relation))
         k = (struct kinship){COPY_FORKED, .common = d->contradicted_index - 1};
     else if (is_contradicted(other, d, reversed(k.relation)))

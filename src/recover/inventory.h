@@ -11,14 +11,14 @@
 #ifndef RECOVER_INVENTORY_H
 #define RECOVER_INVENTORY_H
 
-#include "format/copies.h"
+#include "format/choice.h"
 #include "format/servers.h"
 #include "format/site.h"
 #include "log/objectlog/store_role.h"
 #include "plugin/object/fate.h"
 #include "reseed/reseed.h"
 
-#define COPIES_MAX 64u
+#define COPIES_MAX CANDIDATES_MAX
 
 enum copy_kind {
     KIND_STORE,
@@ -72,7 +72,6 @@ struct found_database {
     const char *failure; /* why its running server could not open it; or NULL */
     bool has_seen_more;  /* than its log has */
     bool lacks_engine;   /* a start needs a checkpoint that its log continues */
-    bool is_in_lock;     /* a lock without a leader names it */
     bool is_fenced_off;  /* another directory's fence keeps its last writes out */
     bool has_lost_store; /* its server has noticed that */
     bool reaches_store;  /* its server leads, and has no trouble with the store */
@@ -91,14 +90,12 @@ struct found_database {
     int64_t later_revision;  /* the highest that the store shows beyond a lost end */
     bool has_lost_end, has_damaged_end,
         is_mixed;          /* mixed: its lock or manifest is older than the rest */
-    bool looks_complete;   /* only a directory remembers its lost end */
     const char *key_file;  /* of a tenant that has a seal key of its own */
     bool has_lost_fence;   /* that only hides the end of the log */
     bool lacks_checkpoint; /* a server cannot open it, and has none to begin from */
     /* An intact checkpoint before the log's start; or zeros. */
     int64_t older_revision, older_index;
-    bool has_free_slot;   /* before a segment; that need not be a loss */
-    bool ends_with_fence; /* of some server; only known if a directory may have more */
+    bool has_free_slot; /* before a segment; that need not be a loss */
     bool has_cluster, has_reseed_mark;
     bool has_lost_names; /* of its seal, so only a new prefix can take checkpoints */
     bool has_two_owners; /* `cluster` and the last segment are of different databases */
@@ -113,7 +110,7 @@ struct found_database {
     bool is_dropped;
     bool has_left_branches; /* it is empty, but the folders of its branches are not */
     bool is_presumed;       /* a tenant that only a directory's catalog names */
-    bool is_cleared;        /* the plan moves its objects away before a re-seed */
+    bool is_replaced;       /* the plan begins an era here from a directory */
     bool has_lost_history;  /* only a dropped tenant is read that far */
 };
 
@@ -149,6 +146,9 @@ struct found_copy {
     char moved_from[LOCATION_BYTES];
     uint64_t member_id;
     bool is_running, is_branch_server, is_read_only;
+    bool has_seat; /* its server is going to run on it */
+    bool
+        becomes_primary; /* it is the best that is left, although its site had another role */
 
     /* A store */
     const char *server_name[SERVERS_MAX];
@@ -222,6 +222,7 @@ enum store_role copy_role(const struct inventory *i, const struct found_copy *c)
 
 struct kinship {
     enum copy_relation relation;
+    enum copy_relation succession;
     uint64_t common; /* the logs are the same up to here at least */
     /* The first operation after the fork on each side; cause 0: none. */
     struct era next, other_next;

@@ -49,7 +49,8 @@ find_standby(const struct inventory *i)
 
     EACH_COPY (c, i)
         if (is_standby_store(i, c) && (!c->is_linked || own_database(c)->lineage != 0) &&
-            (found == NULL ||
+            (!c->is_linked || found == NULL || found->is_linked) &&
+            (found == NULL || (found->is_linked && !c->is_linked && copy_is_kept(c)) ||
              (!database_counts(own_database(found)) &&
               database_counts(own_database(c))) ||
              (database_counts(own_database(c)) &&
@@ -274,8 +275,17 @@ has_higher_revision(const struct recovery_plan *p, const struct found_copy *back
 static void
 note_newer_backups(struct recovery_plan *p, bool is_sound)
 {
-    struct buffer others = p->steps;
+    bool has_commands = changes_store(p), is_serving = false;
+    struct buffer others, offers;
+    struct plan_step **s;
 
+    EACH_COPY (c, p->inventory)
+        is_serving |= is_primary_directory(p, c) && c->is_running && !plan_stops(p, c);
+    others = p->steps;
+    p->steps = (struct buffer){0};
+    if (p->primary != NULL)
+        refill_offer_backups(p, is_sound, !is_sound || others.len == 0);
+    offers = p->steps;
     p->steps = (struct buffer){0};
     EACH_COPY (c, p->inventory)
         if (!copy_is_live(c) && has_higher_revision(p, c))
@@ -283,12 +293,17 @@ note_newer_backups(struct recovery_plan *p, bool is_sound)
                      "Check %s, which has a higher revision than the database. If it is "
                      "this database's, choose it with --keep. Otherwise leave it out.",
                      c->name);
-    if (is_sound)
-        refill_offer_backups(p, others.len == 0);
-    else if (p->primary != NULL)
-        refill_warn_of_backups(p);
-    buffer_append_slice(&p->steps, buffer_slice(&others));
+    /* A fleet's backup is restored through its servers, so those must run first. */
+    EACH (s, offers)
+        if (!is_serving && has_commands && s == (void *)offers.data)
+            step_add(p, ACTION_OTHER, (*s)->copy,
+                     "Read the last steps first, because %s has writes that are missing "
+                     "here, and a later plan may no longer notice that.",
+                     (*s)->copy->name);
+    buffer_append_slice(&p->steps, buffer_slice(is_serving ? &offers : &others));
+    buffer_append_slice(&p->steps, buffer_slice(is_serving ? &others : &offers));
     buffer_free(&others);
+    buffer_free(&offers);
 }
 
 static void
@@ -373,7 +388,7 @@ note_waits(struct recovery_plan *p, const struct start *start)
     else if (start->will_upload)
         step_add(p, ACTION_WAIT, p->primary,
                  "Wait a minute for the leader to upload the lost writes again.");
-    if (p->standby != NULL &&
+    if (p->standby != NULL && !start->replaces_standby &&
         (p->standby->copier_problem != NULL ? start->has_leader
                                             : p->steps.len == 0 && is_standby_damaged(p)))
         step_add(p, ACTION_WAIT, p->standby,
@@ -473,19 +488,18 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
         ((keep == NULL || copy_is_live(keep)) && plan_outside(p)))
         return;
     is_sound = !refill_primary(p, keep) && !refill_hosted(p);
+    assign_seats(p);
     if (is_sound && !plan_locks(p, &start)) {
-        refill_from_directories(p, start.stranded);
+        refill_from_directories(p);
         is_sound = false;
     }
-    if (is_sound && !start.accept_loss && check_objects(p))
-        is_sound = false;
+    is_sound = is_sound && !check_objects(p);
     /* That step needs the whole log of the primary. */
-    if (is_sound && !start.accept_loss && !start.will_upload)
+    if (is_sound && !start.will_upload)
         settle_old_site(p);
     /* If the store is left to a later plan, that one must see the revisions to jump over (I10). */
-    if (is_sound || p->can_start || (keep != NULL && changes_store(p)))
+    if (is_sound || p->can_start || (keep != NULL && p->replacing != NULL))
         remove_abandoned(p);
-    is_sound = is_sound && !refill_given_up(p);
     if (!is_sound && best_directory(p, "") != NULL)
         start.has_leader = best_directory(p, "")->leads;
     if (is_sound)
@@ -493,7 +507,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     if (is_sound || p->can_start)
         start_primary(p, &start);
     if (is_sound || (p->can_start && p->restored == NULL))
-        start_standby(p);
+        start_standby(p, &start);
     if (is_sound) {
         refill_lost_hosted(p);
         note_waits(p, &start);
@@ -506,6 +520,20 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     buffer_free(&start.losses.losses);
 }
 
+/* A later copy has all writes of the chosen one, so keeping that is no way to go back. */
+static void
+explain_ignored_choice(struct recovery_plan *p, const struct found_copy *keep)
+{
+    const struct found_database *kept = own_database(keep);
+
+    if (database_counts(kept) && p->restored == NULL && p->best != NULL &&
+        !database_contains(kept, p->best) && p->choices.len == 0)
+        step_add(p, ACTION_OTHER, keep,
+                 "The plan does not go back to %s, because %s has all its writes and "
+                 "later ones. To go back, use t4 restore afterwards.",
+                 keep->name, p->best->copy->name);
+}
+
 void
 plan_make(struct recovery_plan *p, const struct found_copy *keep)
 {
@@ -516,6 +544,7 @@ plan_make(struct recovery_plan *p, const struct found_copy *keep)
         p->primary = find_primary(p);
         p->store_url = p->primary != NULL ? p->primary->url : NULL;
         plan_steps(p, keep);
+        explain_ignored_choice(p, keep);
         if (p->steps.len == 0 && p->choices.len == 0 && p->primary != NULL)
             lead_note_unseen_servers(p);
     }

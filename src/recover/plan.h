@@ -19,7 +19,7 @@ enum step_action {
     ACTION_STOP,      /* a server */
     ACTION_START,     /* a server; without a copy, those that have no directory */
     ACTION_SET_ASIDE, /* a directory */
-    ACTION_CLEAR,     /* a prefix, or one object */
+    ACTION_CLEAR,     /* a file in a directory */
     ACTION_WAIT,
     ACTION_OTHER
 };
@@ -34,7 +34,7 @@ struct plan_step {
     enum step_action action;
     const char *text;              /* a sentence */
     const struct found_copy *copy; /* that it acts on, or NULL */
-    const char *place;             /* the folder, prefix or object, or NULL */
+    const char *place;             /* the folder, file or database, or NULL */
     struct buffer words;           /* const char *: after "t4", or the flags of a start */
     const char *endpoints;         /* that the command must reach; "": any; NULL: none */
     bool is_standby;               /* it starts a server of the standby's site */

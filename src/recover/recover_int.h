@@ -67,6 +67,15 @@ bool database_has_passed_repair(const struct found_database *d,
 /* The best one in the primary's directories, or NULL. */
 const struct found_database *best_directory(const struct recovery_plan *p,
                                             const char *name);
+/*
+ * Names what a step loses if it goes on from `chosen`: what any seen copy has beyond it, and unless
+ * it leads, the writes `unseen`.  Returns true if a seen copy loses something.
+ */
+bool step_continues_from(struct recovery_plan *p, struct plan_step *s,
+                         const struct found_database *chosen, const char *unseen);
+/* Gives up the directories that cannot go on with this stored database. */
+void give_up_obsolete(const struct inventory *i, const struct found_database *stored,
+                      bool begins_era);
 /* True if that one was a standby's, until the operator deleted its file `site`. */
 bool standby_has_best_directory(const struct recovery_plan *p);
 /* False if that store has a tenant, or writes, that the directories lack. */
@@ -95,31 +104,22 @@ void step_loses_after(struct recovery_plan *p, struct plan_step *s,
 bool plan_stops(const struct recovery_plan *p, const struct found_copy *server);
 /* Adds nothing for a server that is not running. */
 void step_stop(struct recovery_plan *p, const struct found_copy *server);
-struct plan_step *step_clear(struct recovery_plan *p, const struct found_database *d,
-                             const char *why);
-/* `why` is a sentence. */
-struct plan_step *step_clear_object(struct recovery_plan *p,
-                                    const struct found_database *d, const char *key,
-                                    const char *why);
+void step_stop_site(struct recovery_plan *p, const struct found_copy *store);
 void plan_note_unseen(struct recovery_plan *p, const char *text);
 /* Returns the URL of --to.  Without that flag, the plan shows NEW-URL instead. */
 const char *plan_new_store(struct recovery_plan *p);
 void plan_set_id(struct recovery_plan *p);
 
 /* lead.c */
-/* What the primary's servers must be started with. */
 struct start {
-    bool take_over_now, accept_loss, has_leader;
-    bool takes_hosted; /* --take-over-now is for a branch or a tenant */
-    bool will_upload;  /* the lost end of a log */
-    bool
-        knows_all_leaders; /* no server that was not seen can lead a branch or a tenant */
-    const struct found_database
-        *stranded;           /* a directory has writes to it, but may not lead */
+    bool has_leader, replaces_standby;
+    bool will_upload;        /* the lost end of a log */
     struct plan_step losses; /* for the first start */
 };
-/* Frees the locks that none of the copies can take.  False: the plan must re-seed instead. */
+/* Frees the locks that no server can take.  False: it has marked databases for a re-seed instead. */
 bool plan_locks(struct recovery_plan *p, struct start *start);
+/* True if that directory is the holder or a member of the lock. */
+bool lock_names(const struct found_database *stored, const struct found_database *d);
 /* Adds nothing unless voters are running. */
 void lead_offer_alone(struct recovery_plan *p);
 /* The lock is released, or the single server that holds it has stopped, as after a failed start. */
@@ -134,18 +134,10 @@ void lead_note_unseen_servers(struct recovery_plan *p);
 
 /* refill.c: those that return a bool return true if they have added steps. */
 bool refill_primary(struct recovery_plan *p, const struct found_copy *keep);
-bool refill_set_back(struct recovery_plan *p, struct found_database *stored);
-bool refill_archive(struct recovery_plan *p, const struct found_database *stored);
-bool refill_end_from_standby(struct recovery_plan *p,
-                             const struct found_database *stored);
+bool refill_readable(struct recovery_plan *p, struct found_database *stored);
 void refill_by_reseed(struct recovery_plan *p, bool is_in_place);
-/* Replaces a stored database by the directories' copy. */
-void refill_from_directories(struct recovery_plan *p,
-                             const struct found_database *stored);
-struct plan_step *refill_clear_hosted(struct recovery_plan *p,
-                                      const struct found_database *stored);
-void refill_clear_stray_slot(struct recovery_plan *p,
-                             const struct found_database *stored);
+/* Begins an era from the directories for each database that is marked as replaced. */
+void refill_from_directories(struct recovery_plan *p);
 /* `from` may be NULL. */
 struct plan_step *refill_repair(struct recovery_plan *p, const struct found_copy *store,
                                 const struct found_copy *from, bool force,
@@ -159,14 +151,10 @@ const struct found_database *unlisted_branch(const struct recovery_plan *p);
 bool refill_hosted(struct recovery_plan *p);
 /* For the databases that a change of roles could not open. */
 bool refill_resume_promotion(struct recovery_plan *p, const struct found_copy *store);
-/* After remove_abandoned().  A later plan could no longer see the revisions to jump over (I10). */
-bool refill_given_up(struct recovery_plan *p);
 /* For the branches and tenants of which no store or directory has a copy. */
 void refill_lost_hosted(struct recovery_plan *p);
-/* For the branches and tenants of which a fleet's backup may have more.  `seems_well`: the plan is empty. */
-void refill_offer_backups(struct recovery_plan *p, bool seems_well);
-/* The same, before steps that may jump their revisions. */
-void refill_warn_of_backups(struct recovery_plan *p);
+/* For the branches and tenants of which a fleet's backup may have more. */
+void refill_offer_backups(struct recovery_plan *p, bool is_sound, bool doubts_all);
 /* These read all objects of the primary's store, and of the standby's. */
 bool refill_objects(struct recovery_plan *p);
 bool refill_standby(struct recovery_plan *p);
@@ -181,14 +169,15 @@ void stop_abandoned(struct recovery_plan *p);
 /* Fences the site that a promotion has replaced, and saves its writes. */
 void settle_old_site(struct recovery_plan *p);
 /* Before a re-seed, which would choose again among the branches and tenants of its directories. */
-void set_aside_rivals(struct recovery_plan *p, bool is_in_place);
+void set_aside_rivals(struct recovery_plan *p);
 /* Also before a re-seed.  Returns true if it has added steps, which that must wait for. */
 bool unlist_namesakes(struct recovery_plan *p);
 void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 
 /* start.c */
+void assign_seats(struct recovery_plan *p);
 void start_primary(struct recovery_plan *p, struct start *start);
-void start_standby(struct recovery_plan *p);
+void start_standby(struct recovery_plan *p, struct start *start);
 
 #endif

@@ -9,9 +9,6 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "base/memory.h"
-#include "catalog/catalog.h"
-#include "format/segment.h"
 #include "log/objectlog/uploads.h"
 #include "log/replication/replication.h"
 #include "recover/recover_int.h"
@@ -88,9 +85,8 @@ refill_repair(struct recovery_plan *p, const struct found_copy *store,
         store->is_built_in || (store == p->primary && may_strand_writes(p, force));
     struct plan_step *s;
 
-    EACH_COPY (c, p->inventory)
-        if (stops && strcmp(c->address, store->address) == 0)
-            step_stop(p, c);
+    if (stops)
+        step_stop_site(p, store);
     s = step_command(p, ACTION_RUN, store, "store repair", text);
     step_word(p, s, "--object-store=%s", store->url);
     if (from != NULL)
@@ -133,60 +129,20 @@ is_first_of_its_name(const struct recovery_plan *p, const struct found_database 
     return false;
 }
 
-/* The store that this directory has last used, if a re-seed in place would take it away from there. */
-static const char *
-store_left_by(const struct recovery_plan *p, const struct found_copy *c)
-{
-    const char *last = c->moved_from[0] != '\0' ? c->moved_from : c->address;
-
-    return is_primary_directory(p, c) && !c->is_running && last[0] != '\0' &&
-                   (p->primary == NULL || strcmp(last, p->primary->address) != 0)
-               ? last
-               : NULL;
-}
-
-/* Without --accept-loss, a re-seed takes no directory away from a store that still works. */
+/* True if a re-seed into the primary's prefix takes a directory away from another store. */
 static bool
-may_leave_working_store(const struct recovery_plan *p)
+moves_a_directory(const struct recovery_plan *p)
 {
-    EACH_COPY (c, p->inventory) {
-        const char *address = store_left_by(p, c);
-        const struct found_database *old =
-            address != NULL ? own_database(inventory_store_at(p->inventory, address))
-                            : NULL;
-
-        if (address != NULL &&
-            (old == NULL || (old->state == STATE_SOUND && old->lock.move != MOVE_DONE)))
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && (!c->is_running || plan_stops(p, c)) &&
+            c->address[0] != '\0' &&
+            (c->moved_from[0] != '\0' || p->primary == NULL ||
+             strcmp(c->address, p->primary->address) != 0))
             return true;
-    }
     return false;
 }
 
-/* A directory from another store needs a prefix that is empty, or that `cluster` shows to be ours. */
-static bool
-takes_all_donors(const struct recovery_plan *p)
-{
-    const struct found_database *old = own_database(p->primary);
-
-    if (old->has_cluster || (old->state == STATE_EMPTY && !p->primary->has_leftovers))
-        return true;
-    EACH_COPY (c, p->inventory)
-        if (store_left_by(p, c) != NULL)
-            return false;
-    return true;
-}
-
-/* A directory that only lists a branch knows its id, which is the name of its folder. */
-static bool
-is_namesake(const struct found_database *d, const struct found_database *other)
-{
-    const char *id = strrchr(d->place, '/'), *other_id = strrchr(other->place, '/');
-
-    return d->name[0] != '\0' && !database_is_tenant(d) && id != NULL &&
-           other_id != NULL && strcmp(id, other_id) != 0;
-}
-
-/* Mirrors what t4 store reseed says of one database.  Returns true if that needs --accept-loss. */
+/* Returns true unless every copy of it is intact, and the chosen one has all their writes. */
 static bool
 name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
                  bool is_in_place)
@@ -194,101 +150,76 @@ name_reseed_loss(struct recovery_plan *p, struct plan_step *s, const char *name,
     const struct found_database *best = best_directory(p, name),
                                 *stored = p->primary != NULL ? copy_find(p->primary, name)
                                                              : NULL;
-    bool must_accept =
-        stored != NULL && stored->state != STATE_EMPTY && stored->state != STATE_SILENT;
+    bool has_doubt = stored != NULL &&
+                     (stored->has_left_branches ||
+                      (stored->state != STATE_EMPTY && stored->state != STATE_SILENT));
 
-    if (is_in_place && stored != NULL && stored->lock.counter > 0 &&
-        stored->standing == STANDING_KEPT && !stored->is_cleared)
-        return stored->state != STATE_SOUND; /* a later plan deals with it */
-    /* A branch's late upload may show that another server got further. */
-    must_accept |= is_in_place && stored != NULL && stored->has_left_branches;
-    must_accept |= name[0] == '\0' && may_leave_working_store(p);
+    if (is_in_place && stored != NULL && stored->lock.counter > 0 && !stored->is_replaced)
+        return stored->state != STATE_SOUND; /* it stays as it is */
     if (best == NULL) {
         step_loses(
             s, name,
             inventory_text(p->inventory, "all of %s, which no directory has", name));
         return true;
     }
-    /* Nothing has read that tenant's prefix, which may have such an upload too. */
-    must_accept |= is_in_place && stored == NULL && database_is_tenant(best);
-    if (!best->leads)
-        step_loses_after(p, s, best,
-                         stored != NULL && stored->stored_index > best->summary.last_index
-                             ? "that the store's log has lost"
-                         : best->is_damaged
-                             ? "that its damaged directory or another disk had"
-                             : "that a disk which is not named here has");
     EACH_COPY (c, p->inventory) {
         const struct found_database *d = copy_find(c, name);
 
-        must_accept |= d != NULL && c->kind == KIND_DIRECTORY &&
-                       (d->lineage != 0 || is_namesake(d, best)) &&
-                       (d->is_uncertain || d->has_seen_more || !d->has_state);
-        if (database_counts(d) && d->lineage == best->lineage &&
-            !database_contains(best, d))
-            step_loses_after(p, s, best,
-                             inventory_text(p->inventory,
-                                            "that %s has, up to revision %" PRId64,
-                                            c->name, d->revision));
+        has_doubt |= d != NULL && c->kind == KIND_DIRECTORY &&
+                     ((stored == NULL && database_is_tenant(d)) || d->is_uncertain ||
+                      d->has_seen_more || !d->has_state || d->lineage != best->lineage);
     }
-    return must_accept;
+    return step_continues_from(
+               p, s, best,
+               stored != NULL && stored->stored_index > best->summary.last_index
+                   ? "that the store's log has lost"
+               : best->is_damaged ? "that its damaged directory or another disk had"
+                                  : "that a disk which is not named here has") ||
+           has_doubt;
 }
 
-static bool
+/* Only in the plainest case must the command stop at a loss that the plan has not foreseen. */
+static void
 name_reseed_losses(struct recovery_plan *p, struct plan_step *s, bool is_in_place)
 {
-    bool must_accept = false;
+    const struct found_copy *own = best_directory(p, "")->copy;
+    bool accepts = moves_a_directory(p), has_branch = false;
 
     EACH_COPY (c, p->inventory)
-        EACH_DATABASE (d, c)
+        EACH_DATABASE (d, c) {
+            const struct found_database *best =
+                d->is_replaced && is_in_place ? best_directory(p, d->name) : NULL;
+
+            if (best != NULL && !best->copy->is_branch_server)
+                step_word(p, s, "--replace=%s",
+                          d->name[0] != '\0' ? d->name
+                          : c->is_fleet      ? FLEET_CATALOG
+                                             : OWN_DATABASE);
             if (is_first_of_its_name(p, d))
-                must_accept |= name_reseed_loss(p, s, d->name, is_in_place);
-    return must_accept;
+                accepts |= name_reseed_loss(p, s, d->name, is_in_place);
+            has_branch |= c == own && d->name[0] != '\0' && !database_is_tenant(d);
+        }
+    if (accepts)
+        step_word(p, s, "--accept-loss");
+    step_loses(s, NULL, HISTORY_LOSS);
+    if (has_branch)
+        step_loses(s, NULL, "merging and resetting the branches that it fills");
 }
 
-static void
-clear_site_file(struct recovery_plan *p, const struct found_copy *c, const char *why)
-{
-    step_stop(p, c);
-    step_add(p, ACTION_CLEAR, c,
-             "Delete the file " SITE_KEY " in the data directory of %s. %s", c->name, why)
-        ->place =
-        inventory_text(p->inventory, "%s/" SITE_KEY, c->path != NULL ? c->path : "");
-}
-
-/* Returns true if a standby's objects have taken the place of the primary's. */
+/* A directory may be from before a change of roles, or a standby's copy may have got into its store. */
 static bool
-clear_overwritten_store(struct recovery_plan *p)
+changes_role(const struct recovery_plan *p)
 {
-    const struct found_database *best = best_directory(p, "");
-    const struct found_copy *store =
-        inventory_store_at(p->inventory, best->copy->address);
+    EACH_COPY (c, p->inventory) {
+        const struct found_database *used =
+            own_database(inventory_store_at(p->inventory, c->address));
 
-    if (!best->copy->is_running || store == NULL || !site_follows(&store->site) ||
-        copy_role(p->inventory, best->copy) != STORE_IS_PRIMARY)
-        return false;
-    EACH_COPY (c, p->inventory)
-        if (strcmp(c->address, store->address) == 0)
-            step_stop(p, c);
-    step_clear(p, own_database(store),
-               "because a standby's copy has replaced the primary's objects there");
-    return true;
-}
-
-/* A re-seed judges a directory by its own file, which may be from before a change of roles. */
-static void
-clear_old_roles(struct recovery_plan *p, bool is_overwritten)
-{
-    /* Until it stops, a server may still copy that store's role into its directory. */
-    EACH_COPY (c, p->inventory)
         if (is_primary_directory(p, c) &&
-            (c->site.role != SITE_PRIMARY || is_overwritten) &&
-            own_database(c)->lineage == p->best->lineage &&
-            (!c->is_running || plan_stops(p, c)))
-            clear_site_file(
-                p, c,
-                "That file does not say that this site is the primary, so the "
-                "re-seed would refuse the directory.");
+            (c->becomes_primary || (c->site.role != SITE_PRIMARY && !c->is_running) ||
+             (used != NULL && lock_is_read_only(&used->lock))))
+            return true;
+    }
+    return false;
 }
 
 static void
@@ -310,35 +241,29 @@ name_donors(struct recovery_plan *p, struct plan_step *s)
     buffer_free(&endpoints);
 }
 
-/* A server that has had no leader since the store went back takes it for sound. */
-static bool
-all_donors_know_of_loss(const struct recovery_plan *p)
-{
-    EACH_COPY (c, p->inventory)
-        if (is_primary_directory(p, c) && c->is_running &&
-            !own_database(c)->has_lost_store)
-            return false;
-    return true;
-}
-
 /*
- * Without the store, a leader that no running member follows commits nothing.  Its re-seed would
- * wait in vain for an entry that it has uploaded, and a stop costs no write.
+ * A server fills another store only once it knows that its own is lost.  And without the store, a
+ * leader that no member follows commits nothing, so its re-seed would wait in vain.
  */
 static bool
-has_lone_leader(const struct recovery_plan *p)
+cannot_run_reseed(const struct recovery_plan *p, bool is_in_place)
 {
-    size_t n_running = 0, n_leaders = 0;
+    const struct found_database *old = own_database(p->primary);
+    size_t n_running = 0, n_leaders = 0, n_followers = 0, n_unaware = 0, n_remote = 0;
 
     EACH_COPY (c, p->inventory) {
         if (!is_primary_directory(p, c) || !c->is_running)
             continue;
-        if (own_database(c)->follows || c->path == NULL)
-            return false;
         n_running++;
         n_leaders += own_database(c)->leads;
+        n_followers += own_database(c)->follows;
+        n_unaware += !own_database(c)->has_lost_store;
+        n_remote += c->path == NULL;
     }
-    return n_leaders > 0 && n_running > n_leaders;
+    if (old != NULL && (is_in_place ? old->is_replaced : old->state == STATE_SOUND) &&
+        (is_in_place || !p->is_set_back || n_unaware > 0))
+        return true;
+    return n_leaders > 0 && n_running > n_leaders && n_followers + n_remote == 0;
 }
 
 /* A running server fills only a store that is lost, and a single one only while it leads. */
@@ -375,10 +300,14 @@ reseed_branch_servers(struct recovery_plan *p, const char *url)
 
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c) {
+            const struct found_database *stored =
+                p->primary != NULL && url == p->primary->url
+                    ? copy_find(p->primary, d->name)
+                    : NULL;
             struct plan_step *s;
 
             if (!c->is_branch_server || d != best_directory(p, d->name) ||
-                c->path == NULL)
+                c->path == NULL || (database_counts(stored) && !stored->is_replaced))
                 continue;
             step_stop(p, c);
             s = step_command(p, ACTION_TYPE, p->primary, "store reseed",
@@ -389,7 +318,11 @@ reseed_branch_servers(struct recovery_plan *p, const char *url)
             step_word(p, s, "--branch=%s", d->name);
             step_word(p, s, "--to=%s",
                       p->store_url = url != NULL ? url : plan_new_store(p));
-            step_loses_after(p, s, d, "that a disk which is not named here has");
+            if (stored != NULL && stored->is_replaced) {
+                step_word(p, s, "--replace=%s", d->name);
+                step_word(p, s, "--accept-loss");
+            }
+            step_continues_from(p, s, d, "that a disk which is not named here has");
         }
     return p->steps.len > before;
 }
@@ -400,139 +333,61 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     const struct found_database *own = best_directory(p, ""),
                                 *old = own_database(p->primary);
     int64_t above = highest_abandoned(p, false);
-    bool is_lost =
-        old == NULL || old->state != STATE_SOUND || is_in_place || p->is_set_back;
-    bool loses_merges = false, has_damaged_log = false;
+    bool as_primary = changes_role(p);
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
     if (unlist_namesakes(p) ||
-        !stop_donors(p, !is_lost || above > 0 || has_lone_leader(p) ||
-                            (p->is_set_back && !all_donors_know_of_loss(p))))
+        !stop_donors(p, as_primary || above > 0 || cannot_run_reseed(p, is_in_place)))
         return;
-    set_aside_rivals(p, is_in_place);
-    clear_old_roles(p, clear_overwritten_store(p));
+    set_aside_rivals(p);
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);
-    if (old == NULL || old->state != STATE_SOUND || !is_in_place)
-        reseed_branch_servers(p, p->store_url);
-    s = step_command(p, ACTION_RUN, p->primary, "store reseed",
-                     is_in_place ? "Fill the store again from the data directories."
-                     : is_lost
-                         ? "Fill a new store from the data directories."
-                         : "Fill a new store from the data directories. The old one "
-                           "keeps its objects, but is marked so that no server uses it.");
-    p->replacing = s;
+    reseed_branch_servers(p, p->store_url);
+    s = p->replacing = step_command(
+        p, ACTION_RUN, p->primary, "store reseed",
+        is_in_place ? "Fill the store again from the data directories."
+        : old == NULL || old->state != STATE_SOUND
+            ? "Fill a new store from the data directories."
+            : "Fill a new store from the data directories. The old one keeps its "
+              "objects, but is marked so that no server uses it.");
     name_donors(p, s);
     s->needs_no_settings = s->words.len == 2 * sizeof(char *);
     step_word(p, s, "--to=%s", p->store_url);
+    if (as_primary)
+        step_word(p, s, "--as-primary");
     if (above > 0)
         step_word(p, s, "--above-revision=%" PRId64, above);
-    if (name_reseed_losses(p, s, is_in_place))
-        step_word(p, s, "--accept-loss");
-    step_loses(s, NULL, HISTORY_LOSS);
-    EACH_DATABASE (d, own->copy) {
-        loses_merges |= d->name[0] != '\0' && !database_is_tenant(d);
-        has_damaged_log |=
-            d->name[0] != '\0' && d->is_damaged && own->copy->peer_address[0] == '\0';
-    }
-    if (loses_merges)
-        step_loses(s, NULL, "merging and resetting the present branches");
+    name_reseed_losses(p, s, is_in_place);
     for (uint32_t k = 0; k < own->copy->n_servers && !own->leads; k++)
         lead_note_unseen_member(p, own->copy, own->copy->server_id[k]);
-    p->can_start = !has_damaged_log; /* the next plan sees where the store has gone on */
+    /* The next plan sees what else a store needs that keeps some of its databases. */
+    p->can_start = !is_in_place || (old->state != STATE_SOUND && !old->is_replaced);
+    EACH_DATABASE (d, own->copy)
+        p->can_start &= d->name[0] == '\0' || !d->is_damaged;
 }
 
-/* Returns a tenant with writes that a new store would not get from the directories, or NULL. */
-static const struct found_database *
-tenant_only_in_store(const struct recovery_plan *p)
+/* True if a new store would lack writes to a branch or a tenant that the present one has. */
+static bool
+must_keep_store(const struct recovery_plan *p)
 {
     const struct found_database *own = own_database(p->primary);
 
-    /* A catalog that lacks some of the store's entries may not list that tenant. */
-    if (own == NULL || own->standing != STANDING_KEPT || p->primary->is_built_in ||
+    /* An own database that lacks some of the store's entries may not list them. */
+    if (own == NULL || own->standing != STANDING_KEPT ||
+        site_follows(&p->primary->site) || own->has_lost_names ||
         (own->has_state && !database_contains(best_directory(p, ""), own)))
-        return NULL;
-    EACH_DATABASE (d, p->primary)
-        if (database_is_tenant(d) && database_counts(d) &&
-            !database_contains(best_directory(p, d->name), d))
-            return d;
-    return NULL;
+        return false;
+    return !directories_contain(p, p->primary);
 }
 
-/*
- * Replaces the server's own database.  A fleet's servers hold only the tenants that they have
- * opened, so it may have to keep its store, and replace only the catalog's prefix.
- */
-static void
-reseed_own_database(struct recovery_plan *p)
-{
-    const struct found_database *tenant = tenant_only_in_store(p);
-    char *url;
-
-    if (tenant == NULL) {
-        refill_by_reseed(p, false);
-        return;
-    }
-    if (!stop_donors(p, true))
-        return;
-    url = catalog_url_below(p->primary->url, FLEET_CATALOG);
-    step_add(p, ACTION_CLEAR, p->primary,
-             "Move all objects of %.*s to another place, and go on with this plan. Leave "
-             "the rest of the store as it is: no data directory has all of %s, so a new "
-             "store would lack it.",
-             (int)strcspn(url, "?"), url, tenant->name)
-        ->place = inventory_text(p->inventory, "%s", url);
-    mem_free(url);
-    EACH_DATABASE (d, p->primary)
-        d->is_cleared =
-            d->name[0] == '\0' ||
-            slice_has_prefix(slice_str(d->name), slice_str(FLEET_CATALOG "/"));
-    refill_by_reseed(p, true);
-    p->can_start = false; /* the tenants may need steps of their own */
-}
-
-/* Its prefix lists them, and holds the checkpoints that they were forked from. */
-static bool
-has_branches(const struct found_database *stored)
-{
-    EACH_DATABASE (d, stored->copy)
-        if (database_descends_from(d, stored))
-            return true;
-    return false;
-}
-
-struct plan_step *
-refill_clear_hosted(struct recovery_plan *p, const struct found_database *stored)
-{
-    struct plan_step *s =
-        step_clear(p, stored, "so that it can be filled again from the data directories");
-
-    step_loses(s, NULL, HISTORY_LOSS);
-    EACH_DATABASE (d, stored->copy) {
-        const struct found_database *best = best_directory(p, d->name);
-
-        if (!database_descends_from(d, stored) || database_contains(best, d))
-            continue;
-        if (best != NULL)
-            step_loses_after(p, s, best, "that only the store has");
-        else
-            step_loses(s, d->name,
-                       inventory_text(p->inventory, "all of %s, which no directory has",
-                                      d->name));
-    }
-    return s;
-}
-
-/* A tenant or a branch has a prefix of its own, so the rest of its fleet need not stop. */
+/* A new store leaves the history in the old one.  But a branch or a tenant is not worth a new URL. */
 void
-refill_from_directories(struct recovery_plan *p, const struct found_database *stored)
+refill_from_directories(struct recovery_plan *p)
 {
-    if (database_is_tenant(stored) ||
-        (stored->name[0] != '\0' && !directories_contain(p, p->primary) &&
-         !has_branches(stored)))
-        refill_clear_hosted(p, stored);
-    else
-        reseed_own_database(p);
+    const struct found_database *own = own_database(p->primary);
+
+    refill_by_reseed(p, own != NULL && own->standing == STANDING_KEPT &&
+                            (!own->is_replaced || must_keep_store(p)));
 }
 
 /* --- from a backup ------------------------------------------------------------------ */
@@ -577,17 +432,12 @@ newest_backup(const struct inventory *i)
     return newest;
 }
 
-/* Remains that cannot be repaired, and a store that does not answer, take no new database. */
+/* Remains, and the mark that servers leave in an emptied prefix, keep a new database out. */
 static const char *
 empty_store(struct recovery_plan *p)
 {
     const struct found_database *old = own_database(p->primary);
 
-    if (old != NULL && old->state == STATE_UNFINISHED) {
-        step_clear(p, old, "because the command that began to fill it has not finished");
-        return p->primary->url;
-    }
-    /* Servers mark an emptied prefix, so that nothing new is created there. */
     return old != NULL && old->state == STATE_EMPTY && old->lineage == 0 &&
                    old->standing == STANDING_KEPT && !p->primary->is_built_in &&
                    !p->primary->has_leftovers
@@ -606,11 +456,6 @@ restore_backup(struct recovery_plan *p, const struct found_copy *backup)
 
     p->store_url = empty_store(p);
     p->restored = backup;
-    if (own->lock.move == MOVE_DONE)
-        step_add(p, ACTION_CLEAR, backup,
-                 "Delete the object " LOCK_KEY " of %s, which marks that store as moved.",
-                 backup->name)
-            ->place = inventory_text(p->inventory, "%s/" LOCK_KEY, backup->name);
     if (backup->kind == KIND_SNAPSHOT) {
         s = step_add(p, ACTION_START, NULL,
                      "Start one server with an empty data directory and without "
@@ -731,12 +576,11 @@ promote(struct recovery_plan *p)
     p->store_url = p->standby->url;
 }
 
-/* A directory that only its site's role keeps from being used. */
+/* Lets a directory go on that only its site's role keeps from being used. */
 static bool
 free_last_directory(struct recovery_plan *p)
 {
-    const struct found_database *last = p->best, *stored;
-    size_t before = p->steps.len;
+    const struct found_database *last = p->best;
 
     EACH_COPY (c, p->inventory)
         if (p->best == NULL && c->kind == KIND_DIRECTORY && own_database(c) != NULL &&
@@ -744,20 +588,14 @@ free_last_directory(struct recovery_plan *p)
             own_database(c)->standing == STANDING_REPLACED &&
             (last == NULL || database_beats(own_database(c), last)))
             last = own_database(c);
-    if (last == NULL || last->copy->kind != KIND_DIRECTORY)
+    if (last == NULL || last->copy->kind != KIND_DIRECTORY || last->copy->becomes_primary)
         return false;
-    if (last->copy->site.role != SITE_PRIMARY)
-        clear_site_file(
-            p, last->copy,
-            "It is the best copy, but that file says that another site is the primary.");
-    stored = own_database(inventory_store_at(p->inventory, last->copy->address));
-    if (stored != NULL && !stored->has_state && stored->lock.move == MOVE_STANDBY) {
-        step_stop(p, last->copy);
-        step_clear_object(p, stored, LOCK_KEY,
-                          "That standby is too damaged for a promotion, and its lock "
-                          "keeps a re-seed out.");
-    }
-    return p->steps.len > before;
+    last->copy->becomes_primary = true;
+    EACH_DATABASE (d, last->copy)
+        if (d->standing == STANDING_REPLACED)
+            d->standing = STANDING_KEPT;
+    p->best = last;
+    return true;
 }
 
 /* Only a store lists branches, so a directory cannot add one that the store lacks. */
@@ -803,22 +641,11 @@ name_unseen_writes(struct recovery_plan *p, struct plan_step *s,
                          "that a disk which is not named here has");
 }
 
-static void
-refill_from_standby(struct recovery_plan *p)
-{
-    struct plan_step *s = refill_repair(
-        p, p->primary, p->standby, false,
-        "Copy the objects back from the standby. The servers add what else they have.");
-
-    EACH_DATABASE (d, p->standby)
-        name_unseen_writes(p, s, d);
-}
-
 /* True if a re-seed would lack writes that the standby has.  It leaves intact tenants in the store. */
 static bool
 needs_standby(const struct recovery_plan *p)
 {
-    if (tenant_only_in_store(p) == NULL)
+    if (!must_keep_store(p))
         return !directories_contain(p, p->standby);
     EACH_DATABASE (d, p->standby) {
         const struct found_database *stored = copy_find(p->primary, d->name),
@@ -857,8 +684,8 @@ fall_back_on(struct recovery_plan *p, const struct found_copy *backup)
 static void
 replace_store(struct recovery_plan *p, const struct found_copy *keep)
 {
-    const struct found_database *old = own_database(p->primary),
-                                *directory = best_directory(p, ""),
+    struct found_database *old = own_database(p->primary);
+    const struct found_database *directory = best_directory(p, ""),
                                 *copied = own_database(p->standby);
     const struct found_copy *backup =
         keep != NULL && (!copy_is_kept(keep) || has_readable_part(own_database(keep))) &&
@@ -886,24 +713,38 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
     if (directory == NULL && (old == NULL || old->standing == STANDING_KEPT))
         plan_note_unseen(p, "the primary's servers and their data directories");
     if (has_standby && is_empty && !old->has_reseed_mark && !hides_cluster &&
-        database_contains(directory, copied) && can_continue(directory->copy, p->standby))
-        refill_from_standby(p);
-    else if (has_standby && needs_standby(p))
+        database_contains(directory, copied) &&
+        can_continue(directory->copy, p->standby) && !changes_role(p)) {
+        struct plan_step *s = refill_repair(p, p->primary, p->standby, false,
+                                            "Copy the objects back from the standby. The "
+                                            "servers add what else they have.");
+
+        EACH_DATABASE (d, p->standby)
+            name_unseen_writes(p, s, d);
+    } else if (has_standby && needs_standby(p)) {
         promote(p);
-    else if (is_empty && !site_follows(&p->primary->site) && takes_all_donors(p) &&
-             database_contains(directory, p->best))
-        refill_by_reseed(p, true);
-    else if (database_contains(directory, p->best))
-        reseed_own_database(p);
-    else if (can_promote && p->best == copied)
+    } else if (database_contains(directory, p->best)) {
+        /* A directory from another store needs a prefix that is empty, or clearly ours. */
+        if (is_empty && !site_follows(&p->primary->site) &&
+            (old->has_cluster || !moves_a_directory(p) ||
+             (old->state == STATE_EMPTY && !p->primary->has_leftovers))) {
+            refill_by_reseed(p, true);
+            return;
+        }
+        if (old != NULL)
+            old->is_replaced = true;
+        refill_from_directories(p);
+    } else if (can_promote && p->best == copied) {
         promote(p);
-    else if ((p->best != NULL || backup == NULL) && free_last_directory(p))
-        return;
-    else if (keep == NULL && reseed_branch_servers(p, is_empty ? p->primary->url : NULL))
-        return;
-    else
+    } else if ((p->best != NULL || backup == NULL) && free_last_directory(p)) {
+        replace_store(p, keep);
+    } else if (keep != NULL ||
+               !reseed_branch_servers(p, is_empty ? p->primary->url : NULL)) {
         fall_back_on(p, backup);
+    }
 }
+
+/* --- a readable database ------------------------------------------------------------ */
 
 /* A follower notes no counters.  But without votes, each term of its log has come from the lock. */
 static bool
@@ -943,7 +784,7 @@ find_witness(const struct recovery_plan *p, const struct found_database *stored)
     return NULL;
 }
 
-/* How far the directories know the store's log to have come. */
+/* How far the directories know the store's log to have come.  A damaged log may be shorter than that. */
 static uint64_t
 remembered_end(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -952,10 +793,12 @@ remembered_end(const struct recovery_plan *p, const struct found_database *store
     EACH_COPY (c, p->inventory) {
         const struct found_database *d = copy_find(c, stored->name);
 
-        if (is_primary_directory(p, c) && database_counts(d) &&
-            d->lineage == stored->lineage &&
-            strcmp(c->address, stored->copy->address) == 0 && d->stored_index > end &&
-            database_contains(d, stored))
+        if (is_primary_directory(p, c) && database_counts(d) && d->stored_index > end &&
+            strcmp(c->address, stored->copy->address) == 0 &&
+            (database_contains(d, stored) ||
+             (database_contains(stored, d) && d->is_uncertain &&
+              stored->lock.n_members == 0 &&
+              d->summary.generation == stored->summary.generation)))
             end = d->stored_index;
     }
     return end;
@@ -972,32 +815,6 @@ unlisted_branch(const struct recovery_plan *p)
     return branch_missing_in(p->primary, own->copy);
 }
 
-void
-refill_clear_stray_slot(struct recovery_plan *p, const struct found_database *stored)
-{
-    char key[SLOT_KEY_BYTES];
-    struct plan_step *s;
-
-    EACH_COPY (c, p->inventory)
-        if (strcmp(c->address, stored->copy->address) == 0)
-            step_stop(p, c);
-    slot_key(key, stored->stray_slot);
-    s = step_clear_object(
-        p, stored, key,
-        "A server of another history wrote it after the store was set back.");
-    step_loses_after(p, s, stored, "");
-}
-
-/* The fence of a repair or of a new leader has taken the slot that the standby's next segment needs. */
-static bool
-is_fenced_off(struct recovery_plan *p, const struct found_database *stored)
-{
-    if (lock_is_repaired(&stored->lock))
-        return true;
-    inventory_check_store(p->inventory, p->primary, p->standby);
-    return stored->is_forked_from_other_site;
-}
-
 /* A restore in place begins with a checkpoint in the store, so no log can upload it again. */
 static bool
 lacks_restore(const struct found_database *stored, const struct found_database *directory)
@@ -1006,80 +823,152 @@ lacks_restore(const struct found_database *stored, const struct found_database *
            (databases_compare(directory, stored).causes & ERA_BIT(ERA_RESTORE)) != 0;
 }
 
-/*
- * After t4 forget, the two logs may have no slot in common that would show a fork.  So the
- * primary may have gone back with its store, unless a directory seems to have the standby's writes.
- */
-static void
-catch_up_from_standby(struct recovery_plan *p, const struct found_database *directory,
-                      const struct found_database *copied)
-{
-    struct plan_step *s = refill_repair(p, p->primary, p->standby, true,
-                                        "Bring the store up to date from the standby.");
+/* What a readable database needs before any server may lead it. */
+enum remedy {
+    NO_REMEDY,
+    END_FROM_STANDBY,
+    ARCHIVE_FROM_SLOTS,
+    CATCH_UP,  /* with the standby */
+    NEW_ROOTS, /* only the lock or the manifest went back */
+    PROMOTION,
+    FROM_DIRECTORY
+};
 
-    if (!database_contains(directory, copied))
-        name_second_history(p, s, copied);
+static bool
+was_set_back(const struct recovery_plan *p, const struct found_database *stored)
+{
+    return find_witness(p, stored) != NULL || stored->has_later_slots ||
+           stored->stray_slot != 0 ||
+           lacks_restore(stored, best_directory(p, stored->name));
 }
 
 /* One object that went back can be made anew.  A whole prefix lacks a part of the log. */
-bool
-refill_set_back(struct recovery_plan *p, struct found_database *stored)
+static enum remedy
+remedy_of_set_back(struct recovery_plan *p, const struct found_database *stored,
+                   const struct found_database *copied)
 {
-    const struct found_database *directory = best_directory(p, stored->name),
+    const struct found_database *directory =
+        best_directory(p, "") != NULL ? best_directory(p, stored->name) : NULL;
+    uint64_t remembered = remembered_end(p, stored);
+
+    if (stored->stray_slot != 0) /* otherwise an era from the store gives that slot up */
+        return database_contains(directory, stored) ? FROM_DIRECTORY : NO_REMEDY;
+    if (copied != NULL && !stored->has_lost_end) {
+        /* The fence of a repair or a new leader may have taken the slot of its next segment. */
+        inventory_check_store(p->inventory, p->primary, p->standby);
+        if (lock_is_repaired(&stored->lock) || stored->is_forked_from_other_site)
+            return database_contains(directory, copied) ||
+                           (database_is_tenant(stored) && directory != NULL &&
+                            directory->leads)
+                       ? FROM_DIRECTORY
+                       : PROMOTION;
+        /* A repair would name an earlier leader than the directory's. */
+        if (copied->summary.last_index >= remembered)
+            return database_contains(directory, copied) &&
+                           directory->revision > copied->revision &&
+                           directory->summary.last_term > copied->summary.term
+                       ? FROM_DIRECTORY
+                       : CATCH_UP;
+    }
+    return directory != NULL &&
+                   (remembered > stored->summary.last_index ||
+                    (stored->name[0] == '\0' && unlisted_branch(p) != NULL) ||
+                    lacks_restore(stored, directory) || stored->has_damaged_end) &&
+                   database_contains(directory, stored)
+               ? FROM_DIRECTORY
+               : NEW_ROOTS;
+}
+
+static enum remedy
+remedy_of(struct recovery_plan *p, const struct found_database *stored)
+{
+    const struct found_database *best = best_directory(p, stored->name),
                                 *copied = p->standby != NULL
                                               ? copy_find(p->standby, stored->name)
                                               : NULL;
-    bool standby_has_more = database_counts(copied) &&
-                            !database_contains(stored, copied) && !stored->has_lost_end;
-    bool is_fenced = standby_has_more && is_fenced_off(p, stored);
-    /*
-     * Only the server's own database can be started with --accept-loss.  A repair has also raised
-     * the counters that would show a witness.
-     */
-    bool is_lost_twice = stored->name[0] != '\0' && directory != NULL &&
-                         !stored->has_lost_end &&
-                         (remembered_end(p, stored) > directory->summary.last_index ||
-                          (!directory->leads &&
-                           (directory->oldest_index > stored->summary.last_index + 1 ||
-                            lock_is_repaired(&stored->lock)))) &&
-                         remembered_end(p, stored) > stored->summary.last_index;
+    bool has_donor = best != NULL && best_directory(p, "") != NULL;
 
-    if (find_witness(p, stored) == NULL && !is_lost_twice && !stored->has_later_slots &&
-        stored->stray_slot == 0 && !lacks_restore(stored, directory))
-        return false;
-    if (!stored->has_damaged_end)
-        stored->problem = "it was set back to an earlier state";
-    p->is_set_back = stored->name[0] == '\0';
-    if (stored->stray_slot != 0 &&
-        (!database_contains(directory, stored) || best_directory(p, "") == NULL))
-        refill_clear_stray_slot(p, stored);
-    else if (is_fenced && database_is_tenant(stored) &&
-             !database_contains(directory, copied) &&
-             (directory == NULL || !directory->leads))
-        name_second_history(p, refill_clear_hosted(p, stored), copied);
-    else if (is_fenced &&
-             (database_is_tenant(stored) ||
-              (database_contains(directory, copied) && best_directory(p, "") != NULL)))
-        refill_from_directories(p, stored);
-    else if (is_fenced)
-        promote(p);
-    else if (standby_has_more && database_contains(directory, copied) &&
-             best_directory(p, "") != NULL && directory->revision > copied->revision &&
-             directory->summary.last_term > copied->summary.term)
-        refill_from_directories(p, stored); /* a repair would name an earlier leader */
-    else if (standby_has_more && copied->summary.last_index >= remembered_end(p, stored))
-        catch_up_from_standby(p, directory, copied);
-    else if ((remembered_end(p, stored) <= stored->summary.last_index &&
-              stored->stray_slot == 0 && unlisted_branch(p) == NULL &&
-              !lacks_restore(stored, directory) &&
-              !(stored->has_damaged_end && database_contains(directory, stored))) ||
-             directory == NULL || best_directory(p, "") == NULL)
+    if (stored->standing == STANDING_GIVEN_UP)
+        return has_donor ? FROM_DIRECTORY : NO_REMEDY;
+    if (stored->state != STATE_SOUND)
+        return NO_REMEDY;
+    if (!database_counts(copied) || database_contains(stored, copied))
+        copied = NULL;
+    if (stored->has_lost_end && copied != NULL && !lacks_restore(stored, best) &&
+        inventory_check_store(p->inventory, p->primary, p->standby)->repairs > 0)
+        return END_FROM_STANDBY;
+    /* A leader rebuilds an archive by itself, and so does a single server with the whole log. */
+    if (stored->has_archived_slots &&
+        !(database_contains(best, stored) && stored->lock.move == MOVE_NONE &&
+          best->summary.last_index >= stored->stored_index &&
+          (best->leads || best->follows || best->copy->peer_address[0] == '\0')))
+        return ARCHIVE_FROM_SLOTS;
+    if (database_is_cut_short(p, stored))
+        return NO_REMEDY;
+    if (stored->archived_index != 0 && stored->lock.move == MOVE_STANDBY && has_donor)
+        return FROM_DIRECTORY; /* a change of roles cannot open it */
+    return was_set_back(p, stored) ? remedy_of_set_back(p, stored, copied) : NO_REMEDY;
+}
+
+static void
+note_remembered_end(const struct recovery_plan *p, struct found_database *d)
+{
+    if (d->state != STATE_SOUND || remembered_end(p, d) <= d->stored_index)
+        return;
+    d->stored_index = remembered_end(p, d);
+    d->has_lost_end = true;
+    d->problem = "the end of its log is lost";
+}
+
+bool
+refill_readable(struct recovery_plan *p, struct found_database *d)
+{
+    const struct found_database *best = best_directory(p, d->name),
+                                *copied = p->standby != NULL
+                                              ? copy_find(p->standby, d->name)
+                                              : NULL;
+    enum remedy remedy = remedy_of(p, d);
+    struct plan_step *s;
+
+    if (remedy >= CATCH_UP && d->standing == STANDING_KEPT && was_set_back(p, d)) {
+        d->problem =
+            d->has_damaged_end ? d->problem : "it was set back to an earlier state";
+        p->is_set_back = d->name[0] == '\0';
+    }
+    switch (remedy) {
+    case NO_REMEDY: note_remembered_end(p, d); return false;
+    case END_FROM_STANDBY: /* only a new manifest can list a restore */
+        refill_repair(p, p->primary, p->standby, lacks_restore(d, copied),
+                      "Copy the end of the log back from the standby.");
+        break;
+    case ARCHIVE_FROM_SLOTS:
+        s = refill_repair(
+            p, p->primary, NULL, !d->lock.released,
+            "Replace the lost archive with the segments that it was made of.");
+        if (best != NULL || d->lock.released)
+            break;
+        plan_note_unseen(p, "the primary's servers and their data directories");
+        step_loses(s, NULL,
+                   "any writes that a server which is not named here has not uploaded");
+        break;
+    case CATCH_UP: /* after t4 forget, the logs may have no common slot that shows a fork */
+        s = refill_repair(p, p->primary, p->standby, true,
+                          "Bring the store up to date from the standby.");
+        if (!database_contains(best, copied))
+            name_second_history(p, s, copied);
+        break;
+    case NEW_ROOTS:
         name_unseen_writes(p,
                            refill_repair(p, p->primary, NULL, true,
                                          "Make the store's lock and manifest anew."),
-                           stored);
-    else
-        refill_from_directories(p, stored);
+                           d);
+        break;
+    case PROMOTION: promote(p); break;
+    case FROM_DIRECTORY:
+        EACH_DATABASE (other, p->primary)
+            other->is_replaced = remedy_of(p, other) == FROM_DIRECTORY;
+        refill_from_directories(p);
+    }
     return true;
 }
 
@@ -1091,57 +980,6 @@ refill_is_beyond_repair(struct recovery_plan *p, const struct found_copy *standb
         inventory_check_store(p->inventory, p->primary, standby);
 
     return !check->has_failed && check->repairs == 0 && check->problems > 0;
-}
-
-/* A leader rebuilds it by itself, and so does a single server that has the whole log. */
-bool
-refill_archive(struct recovery_plan *p, const struct found_database *stored)
-{
-    const struct found_database *best = best_directory(p, stored->name);
-    struct plan_step *s;
-
-    if (!stored->has_archived_slots ||
-        (database_contains(best, stored) &&
-         best->summary.last_index >= stored->stored_index &&
-         (best->leads || best->follows || best->copy->peer_address[0] == '\0')))
-        return false;
-    s = refill_repair(p, p->primary, NULL, !stored->lock.released,
-                      "Replace the lost archive with the segments that it was made of.");
-    if (best == NULL && !stored->lock.released) {
-        plan_note_unseen(p, "the primary's servers and their data directories");
-        step_loses(s, NULL,
-                   "any writes that a server which is not named here has not uploaded");
-    }
-    return true;
-}
-
-bool
-refill_end_from_standby(struct recovery_plan *p, const struct found_database *stored)
-{
-    const struct found_database *copied =
-        p->standby != NULL ? copy_find(p->standby, stored->name) : NULL;
-
-    if (!stored->has_lost_end || !database_counts(copied) ||
-        lacks_restore(stored, best_directory(p, stored->name)) ||
-        database_contains(stored, copied) ||
-        inventory_check_store(p->inventory, p->primary, p->standby)->repairs == 0)
-        return false;
-    /* Only a new manifest can list that restore. */
-    refill_repair(p, p->primary, p->standby, lacks_restore(stored, copied),
-                  "Copy the end of the log back from the standby.");
-    return true;
-}
-
-/* Its promotion cannot pass a lost archive, but its servers have copied more. */
-static void
-reseed_unopened_site(struct recovery_plan *p)
-{
-    if (!stop_donors(p, true))
-        return;
-    step_clear_object(p, own_database(p->primary), LOCK_KEY,
-                      "A change of roles cannot open that damaged database, and its lock "
-                      "keeps a re-seed out.");
-    reseed_own_database(p);
 }
 
 bool
@@ -1166,14 +1004,6 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
     if (is_ours && own->has_lost_names &&
         (best_directory(p, "") == NULL || !best_directory(p, "")->leads))
         replace_store(p, keep);
-    else if (is_ours &&
-             ((own->state == STATE_DAMAGED && !own->has_state) ||
-              own->has_archived_slots) &&
-             own->lock.move == MOVE_STANDBY && p->primary->site.counter > 0 &&
-             !site_follows(&p->primary->site))
-        step_clear_object(p, own, LOCK_KEY,
-                          "A change of roles cannot open that damaged database, and its "
-                          "lock keeps a repair out.");
     else if (is_repairable)
         refill_repair(p, p->primary, NULL, false,
                       "Make the lost objects anew from the rest of the store.");
@@ -1181,22 +1011,11 @@ refill_primary(struct recovery_plan *p, const struct found_copy *keep)
              !refill_is_beyond_repair(p, p->standby))
         refill_repair(p, p->primary, p->standby, false,
                       "Copy the lost objects from the standby.");
-    else if (!is_ours || own->state != STATE_SOUND)
-        replace_store(p, keep);
-    else if (refill_end_from_standby(p, own) || refill_archive(p, own))
+    else if (is_ours && refill_readable(p, own))
         return true;
-    else if (database_is_cut_short(p, own))
+    else if (!is_ours || own->state != STATE_SOUND || database_is_cut_short(p, own))
         replace_store(p, keep);
-    else if (own->archived_index != 0 && own->lock.move == MOVE_STANDBY)
-        reseed_unopened_site(p);
-    else if (!refill_set_back(p, own)) {
-        if (remembered_end(p, own) > own->stored_index) {
-            own->stored_index = remembered_end(p, own);
-            own->looks_complete = !own->has_lost_end;
-            own->has_lost_end = true;
-            own->problem = "the end of its log is lost";
-        }
+    else
         return false;
-    }
     return true;
 }

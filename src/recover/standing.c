@@ -6,6 +6,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "base/assert.h"
 #include "base/env/when.h"
 #include "format/epoch.h"
@@ -47,6 +49,129 @@ set_standing(struct found_copy *c, enum standing standing)
 {
     EACH_DATABASE (d, c)
         d->standing = standing;
+}
+
+/* --- the candidates ----------------------------------------------------------------- */
+
+/* The copies of one database, by the numbers of their stores and directories. */
+struct rivals {
+    struct candidates c;
+    const struct found_database *at[COPIES_MAX];
+};
+
+static struct copy_comparison
+relate(const void *rivals, size_t copy, size_t other)
+{
+    const struct rivals *r = rivals;
+    struct kinship k = databases_compare(r->at[copy], r->at[other]);
+
+    return (struct copy_comparison){k.relation, .succession = k.succession};
+}
+
+/* Among equal copies. */
+static int
+rank_of(const struct found_database *d)
+{
+    const struct found_copy *c = d->copy;
+
+    if (c->kind == KIND_STORE)
+        return site_follows(&c->site) ? 2 : 8;
+    return d->leads ? 7
+                    : (c->site.role == SITE_PRIMARY ? 4 : 0) + !d->is_uncertain +
+                          !d->is_copied;
+}
+
+/* With `lineage` 0, other databases of that name are rivals too. */
+static void
+find_rivals(struct rivals *r, const struct inventory *i, const char *name,
+            uint64_t lineage)
+{
+    r->c = (struct candidates){.n = i->n, .relate = relate, .arg = r};
+    EACH_COPY (c, i) {
+        const struct found_database *d = copy_find(c, name);
+
+        if (!database_counts(d) || (lineage != 0 && d->lineage != lineage))
+            continue;
+        r->at[c->number] = d;
+        r->c.copy[c->number] = &d->summary;
+        r->c.rank[c->number] = rank_of(d);
+        r->c.usable |= CANDIDATE(c->number);
+    }
+}
+
+/* Another branch or tenant may have had the same name, but a server has only one own database. */
+static struct choice
+choose_like(struct rivals *r, const struct inventory *i, const struct found_database *d,
+            size_t keep)
+{
+    find_rivals(r, i, d->name, d->name[0] != '\0' ? d->lineage : 0);
+    return choose(&r->c, keep);
+}
+
+static bool
+is_head(const struct inventory *i, const struct found_database *d)
+{
+    struct rivals r;
+
+    return database_counts(d) &&
+           (choose_like(&r, i, d, NO_CANDIDATE).heads & CANDIDATE(d->copy->number)) != 0;
+}
+
+const struct found_database *
+standing_best(const struct inventory *i, const struct found_database *d)
+{
+    struct rivals r;
+    struct choice c = choose_like(&r, i, d, NO_CANDIDATE);
+
+    return c.heads == 0 || choice_is_fork(c) ? NULL : r.at[c.best];
+}
+
+const struct found_database *
+best_directory(const struct recovery_plan *p, const char *name)
+{
+    struct rivals r;
+    size_t best;
+
+    find_rivals(&r, p->inventory, name, 0);
+    EACH_COPY (c, p->inventory)
+        if (!is_primary_directory(p, c) && !c->is_branch_server)
+            r.c.usable &= ~CANDIDATE(c->number);
+    best = choose(&r.c, NO_CANDIDATE).best;
+    return best != NO_CANDIDATE ? r.at[best] : NULL;
+}
+
+bool
+database_beats(const struct found_database *d, const struct found_database *other)
+{
+    if (d == other || !database_contains(d, other))
+        return false;
+    if (!database_contains(other, d))
+        return true;
+    return rank_of(d) != rank_of(other) ? rank_of(d) > rank_of(other)
+                                        : d->copy->number < other->copy->number;
+}
+
+bool
+step_continues_from(struct recovery_plan *p, struct plan_step *s,
+                    const struct found_database *chosen, const char *unseen)
+{
+    struct losses lost;
+    struct rivals r;
+    uint64_t all;
+
+    CHECK(database_counts(chosen));
+    if (!chosen->leads)
+        step_loses_after(p, s, chosen, unseen);
+    find_rivals(&r, p->inventory, chosen->name, chosen->lineage);
+    lost = losses_of(&r.c, chosen->copy->number);
+    all = lost.ahead | lost.forked | lost.unknown | lost.stray;
+    EACH_COPY (c, p->inventory)
+        if (all & CANDIDATE(c->number))
+            step_loses_after(p, s, chosen,
+                             inventory_text(p->inventory,
+                                            "that %s has, up to revision %" PRId64,
+                                            c->name, r.at[c->number]->revision));
+    return all != 0;
 }
 
 /* --- decisions that are stored ------------------------------------------------------ */
@@ -181,14 +306,6 @@ is_writable_store(const struct inventory *i, const struct found_copy *c)
            own_database(c)->lock.counter > 0 && copy_role(i, c) == STORE_IS_PRIMARY;
 }
 
-static bool
-is_compatible(const struct found_database *d, const struct found_database *kept)
-{
-    if (d->lineage != 0 && d->lineage != kept->lineage)
-        return d->name[0] != '\0'; /* another branch or tenant has had that name */
-    return !d->has_state || database_contains(d, kept) || database_contains(kept, d);
-}
-
 static void
 give_up_other_primaries(const struct inventory *i, const struct found_copy *keep)
 {
@@ -213,43 +330,52 @@ has_outlived(const struct found_copy *c, const struct found_copy *old)
            (databases_compare(ours, theirs).causes & ERAS_OF_NEW_STORE) != 0;
 }
 
-/* A re-seed takes nothing from a standby's directory, so that site must take over as a whole. */
+/* A standby copies a whole site, and only a whole site can take over. */
 static bool
-only_standby_disk_has(const struct inventory *i, const struct found_database *d)
+is_of_standby(const struct inventory *i, const struct found_copy *c)
 {
-    const struct found_copy *store = inventory_store_at(i, d->copy->address);
-
-    return d->copy->kind == KIND_DIRECTORY &&
-           (site_follows(&d->copy->site) ||
-            (store != NULL && site_follows(&store->site))) &&
-           (store == NULL || !database_contains(copy_find(store, d->name), d));
+    return site_follows(&c->site) || copy_role(i, c) == STORE_IS_STANDBY;
 }
 
 static void
 apply_choice(const struct inventory *i, const struct found_copy *keep)
 {
-    /* Whatever is restored from a backup is a new database. */
-    bool restores = !keep->is_branch_server && !copy_is_kept(keep), goes_back = false;
+    uint64_t wholly = 0;
+    bool goes_back = false;
 
-    EACH_COPY (c, i)
-        EACH_DATABASE (d, c) {
-            const struct found_database *kept = copy_find(keep, d->name);
+    EACH_DATABASE (kept, keep) {
+        struct rivals r;
+        uint64_t given_up =
+            database_counts(kept) ? choose_like(&r, i, kept, keep->number).given_up : 0;
 
-            if (!copy_is_live(c) || d->standing != STANDING_KEPT ||
-                (restores ? d->lineage == 0
-                          : !database_counts(kept) || is_compatible(d, kept)))
+        EACH_COPY (c, i) {
+            struct found_database *d = copy_find(c, kept->name);
+
+            if (!(given_up & CANDIDATE(c->number)))
                 continue;
             goes_back |= has_outlived(c, keep);
-            if (d->name[0] == '\0' || (!restores && only_standby_disk_has(i, kept)))
-                set_standing(c, STANDING_GIVEN_UP);
+            if (d->name[0] == '\0' || is_of_standby(i, keep) ||
+                (c->kind == KIND_STORE && is_of_standby(i, c)))
+                wholly |= CANDIDATE(c->number);
             d->standing = STANDING_GIVEN_UP;
         }
-    /* A database from before such a new start cannot be mixed with later ones. */
-    EACH_COPY (c, i)
-        if (goes_back && has_outlived(c, keep))
+    }
+    /* Whatever is restored from a backup is a new database. */
+    EACH_COPY (c, i) {
+        const struct found_database *own = own_database(c), *kept = own_database(keep);
+        bool is_foreign = copy_is_kept(c) && own->lineage != 0 &&
+                          !keep->is_branch_server &&
+                          (!copy_is_kept(keep) || own->lineage != kept->lineage);
+
+        /* A database from before a new store cannot be mixed with later ones. */
+        if (is_foreign || (goes_back && has_outlived(c, keep)) ||
+            (wholly & CANDIDATE(c->number)))
             set_standing(c, STANDING_GIVEN_UP);
+    }
     give_up_other_primaries(i, keep);
 }
+
+/* --- directories that the store has left behind ------------------------------------- */
 
 static bool
 has_more_than(const struct found_copy *c, const struct found_copy *store)
@@ -260,72 +386,6 @@ has_more_than(const struct found_copy *c, const struct found_copy *store)
     return false;
 }
 
-/*
- * A re-seed raises the counters only above those that its own disks have seen.  A start on a disk
- * that has seen higher ones would take the new store for an old one.
- */
-static bool
-remembers_too_much(const struct found_copy *c, const struct found_copy *store)
-{
-    const struct found_database *own = own_database(c), *stored = own_database(store);
-
-    if (c->kind != KIND_DIRECTORY || c->is_running || !has_outlived(store, c) ||
-        has_more_than(c, store))
-        return false;
-    return own->lock_counter > stored->lock_counter ||
-           own->manifest_counter > stored->manifest_counter;
-}
-
-/* A single server refuses a folder without its identity, and entries beyond damage that the store has gone on from. */
-static void
-give_up_damaged_hosted(const struct found_copy *c, const struct found_copy *store)
-{
-    EACH_DATABASE (d, c) {
-        const struct found_database *stored = copy_find(store, d->name);
-
-        if (d->name[0] == '\0' || !d->is_damaged || c->peer_address[0] != '\0')
-            continue;
-        if (d->lineage == 0
-                ? database_counts(stored)
-                : database_counts(d) && database_contains(stored, d) &&
-                      (databases_compare(stored, d).causes & ERAS_WITH_LOSS) != 0)
-            d->standing = STANDING_GIVEN_UP;
-    }
-}
-
-static bool
-has_leader(const struct inventory *i, const struct found_copy *store)
-{
-    EACH_COPY (c, i)
-        if (copy_is_kept(c) && own_database(c)->leads &&
-            strcmp(c->address, store->address) == 0)
-            return true;
-    return false;
-}
-
-/* --discard-divergent-tail covers only the server's own database, and keeps its counters. */
-static void
-give_up_diverged(const struct inventory *i, struct found_copy *c,
-                 const struct found_copy *store)
-{
-    bool is_standby = copy_role(i, c) == STORE_IS_STANDBY;
-
-    EACH_DATABASE (d, c) {
-        const struct found_database *stored = copy_find(store, d->name);
-        bool lacks_identity = d->name[0] != '\0' && d->lineage == 0 && d->is_damaged;
-
-        if (!(d->is_diverged || lacks_identity) || !database_counts(stored) ||
-            (!is_standby && strcmp(c->address, store->address) != 0) ||
-            !has_leader(i, store))
-            continue;
-        if (d->name[0] != '\0')
-            d->standing = STANDING_GIVEN_UP;
-        else if (!is_standby && (d->lock_counter > stored->lock_counter ||
-                                 d->manifest_counter > stored->manifest_counter))
-            set_standing(c, STANDING_GIVEN_UP);
-    }
-}
-
 bool
 database_has_passed_repair(const struct found_database *d, const struct lock_object *lock)
 {
@@ -333,176 +393,70 @@ database_has_passed_repair(const struct found_database *d, const struct lock_obj
            d->asked_term > lock->term + 1;
 }
 
-/* A repair raises the counters only to the clock, and those of a lost re-seed may be higher. */
-static bool
-outranks_repair(const struct found_database *d, const struct found_database *stored)
-{
-    return database_counts(stored) && d->lineage == stored->lineage && !d->leads &&
-           !d->follows && lock_is_repaired(&stored->lock) &&
-           (d->lock_counter > stored->lock_counter ||
-            database_has_passed_repair(d, &stored->lock)) &&
-           (!d->has_state || database_contains(stored, d));
-}
-
-static void
-give_up_unrepairable(struct found_copy *c, const struct found_copy *store)
-{
-    bool has_more;
-
-    if (c->kind != KIND_DIRECTORY || strcmp(c->address, store->address) != 0 ||
-        own_database(c) == NULL)
-        return;
-    has_more = has_more_than(c, store);
-    EACH_DATABASE (d, c)
-        if (d->name[0] != '\0' && outranks_repair(d, copy_find(store, d->name)))
-            d->standing = STANDING_GIVEN_UP;
-    if (!has_more && outranks_repair(own_database(c), own_database(store)))
-        set_standing(c, STANDING_GIVEN_UP);
-}
-
-static bool
-has_hosted_leader(const struct inventory *i, const char *name)
-{
-    EACH_COPY (c, i) {
-        const struct found_database *d = copy_find(c, name);
-
-        if (d != NULL && (d->leads || d->follows))
-            return true;
-    }
-    return false;
-}
-
-/* A server sets a damaged folder aside by itself only if the lock proves that no write is lost. */
-static void
-give_up_unopened_hosted(const struct inventory *i, const struct found_copy *c,
-                        const struct found_copy *store)
-{
-    if (strcmp(c->address, store->address) != 0)
-        return;
-    EACH_DATABASE (d, c)
-        if (d->failure != NULL && d->is_damaged && !d->has_state &&
-            database_counts(copy_find(store, d->name)) && !has_hosted_leader(i, d->name))
-            d->standing = STANDING_GIVEN_UP;
-}
-
-/* Every start then fails.  A member that still runs may get a copy from its peers. */
-static bool
-cannot_rebuild_engine(const struct found_copy *c, const struct found_copy *store)
-{
-    const struct found_database *own = own_database(c);
-
-    return database_counts(own) && own->lacks_engine &&
-           (c->peer_address[0] == '\0' || !c->is_running) && !has_more_than(c, store) &&
-           own->oldest_index > own_database(store)->checkpoint_index + 1;
-}
-
 /*
- * Without its engine, a copy ends at the gap that a restore in place leaves in the log.  A member
- * still sees the later entries, and refuses a store that was re-seeded without them.
+ * True if the store has everything that can be read from this directory, and its server could not
+ * join the store.  For example, a disk remembers the lock's counter 900, but a re-seed from another
+ * disk has begun anew with 700.  That server would take the new store for one that was set back.
  */
 static bool
-has_entries_beyond_gap(const struct found_copy *c, const struct found_copy *store)
+is_obsolete(const struct found_database *d, const struct found_database *stored,
+            bool begins_era)
 {
-    const struct found_database *own = own_database(c), *stored = own_database(store);
+    const struct found_copy *c = d->copy;
+    bool is_single = c->peer_address[0] == '\0',
+         is_repaired = lock_is_repaired(&stored->lock),
+         uses_store =
+             c->moved_from[0] == '\0' && strcmp(c->address, stored->copy->address) == 0;
+    uint32_t causes;
 
-    return database_counts(own) && own->is_damaged && own->last_damaged == 0 &&
-           !c->is_running && c->peer_address[0] != '\0' && !has_more_than(c, store) &&
-           database_contains(stored, own) &&
-           (databases_compare(stored, own).causes & ERA_BIT(ERA_RESEED)) != 0;
+    if (d->leads || d->follows || (d->lineage != 0 && d->lineage != stored->lineage))
+        return false;
+    if (!d->has_state)
+        return d->is_diverged || (begins_era && d->lineage != 0) ||
+               (d->is_damaged && (d->lineage == 0 || d->failure != NULL)) ||
+               (is_repaired && d->lock_counter > stored->lock_counter);
+    if (!database_contains(stored, d))
+        return false;
+    causes = databases_compare(stored, d).causes;
+    if (d->lacks_engine && (is_single || !c->is_running) &&
+        d->oldest_index > stored->checkpoint_index + 1)
+        return true;
+    /* Damage may hide an era that members begin among themselves. */
+    if ((d->is_damaged || d->stored_index > d->summary.last_index) &&
+        (begins_era || (causes & ERAS_WITH_LOSS & ~(is_single ? 0 : ERA_BIT(ERA_ALONE)))))
+        return is_single || !c->is_running || begins_era;
+    if (uses_store ? !is_repaired : (causes & ERAS_OF_NEW_STORE) == 0 || c->is_running)
+        return begins_era && d->failure != NULL;
+    return d->lock_counter > stored->lock_counter ||
+           (!uses_store && d->manifest_counter > stored->manifest_counter) ||
+           database_has_passed_repair(d, &stored->lock);
 }
 
-static void
-give_up_refused_directories(const struct inventory *i)
+void
+give_up_obsolete(const struct inventory *i, const struct found_database *stored,
+                 bool begins_era)
 {
-    EACH_COPY (store, i)
-        EACH_COPY (c, i) {
-            if (!is_writable_store(i, store))
-                continue;
-            give_up_diverged(i, c, store);
-            if (cannot_rebuild_engine(c, store) || has_entries_beyond_gap(c, store))
-                set_standing(c, STANDING_GIVEN_UP);
-            if (copy_role(i, c) == STORE_IS_STANDBY)
-                continue;
-            if ((c->moved_from[0] != '\0' || strcmp(c->address, store->address) != 0) &&
-                remembers_too_much(c, store))
-                set_standing(c, STANDING_GIVEN_UP);
-            give_up_damaged_hosted(c, store);
-            give_up_unopened_hosted(i, c, store);
-            give_up_unrepairable(c, store);
-        }
+    EACH_COPY (c, i) {
+        struct found_database *d = copy_find(c, stored->name);
+        bool is_standby = copy_role(i, c) == STORE_IS_STANDBY;
+
+        if (c->kind != KIND_DIRECTORY || d == NULL || d->standing != STANDING_KEPT ||
+            (is_standby &&
+             (begins_era || !(d->is_diverged || d->lacks_engine || d->lineage == 0))))
+            continue;
+        if (begins_era && d->has_state && d->lineage == stored->lineage &&
+            d->revision > stored->revision)
+            d->standing = STANDING_GIVEN_UP; /* the step names its writes */
+        else if (!is_obsolete(d, stored, begins_era))
+            continue;
+        else if (d->name[0] != '\0')
+            d->standing = STANDING_GIVEN_UP;
+        else if (!has_more_than(c, stored->copy) && !c->is_built_in)
+            set_standing(c, STANDING_GIVEN_UP);
+    }
 }
 
 /* --- forks -------------------------------------------------------------------------- */
-
-/* Among equal copies. */
-static int
-rank_of(const struct found_database *d)
-{
-    const struct found_copy *c = d->copy;
-
-    if (c->kind == KIND_STORE)
-        return site_follows(&c->site) ? 2 : 8;
-    return d->leads ? 7
-                    : (c->site.role == SITE_PRIMARY ? 4 : 0) + !d->is_uncertain +
-                          !d->is_copied;
-}
-
-bool
-database_beats(const struct found_database *d, const struct found_database *other)
-{
-    if (d == other || !database_contains(d, other))
-        return false;
-    if (!database_contains(other, d))
-        return true;
-    return rank_of(d) != rank_of(other) ? rank_of(d) > rank_of(other)
-                                        : d->copy->number < other->copy->number;
-}
-
-static bool
-is_head(const struct inventory *i, const struct found_database *d)
-{
-    if (!database_counts(d))
-        return false;
-    EACH_COPY (c, i) {
-        const struct found_database *other = copy_find(c, d->name);
-
-        if (database_counts(other) && database_beats(other, d))
-            return false;
-    }
-    return true;
-}
-
-const struct found_database *
-standing_best(const struct inventory *i, const struct found_database *d)
-{
-    const struct found_database *best = NULL;
-
-    EACH_COPY (c, i) {
-        const struct found_database *other = copy_find(c, d->name);
-
-        if (is_head(i, other) && (d->name[0] == '\0' || other->lineage == d->lineage)) {
-            if (best != NULL)
-                return NULL;
-            best = other;
-        }
-    }
-    return best;
-}
-
-const struct found_database *
-best_directory(const struct recovery_plan *p, const char *name)
-{
-    const struct found_database *best = NULL;
-
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *d = copy_find(c, name);
-
-        if ((is_primary_directory(p, c) || c->is_branch_server) && database_counts(d) &&
-            (best == NULL || database_beats(d, best)))
-            best = d;
-    }
-    return best;
-}
 
 bool
 standby_has_best_directory(const struct recovery_plan *p)
@@ -573,8 +527,10 @@ standing_judge(struct recovery_plan *p, const struct found_copy *keep)
         apply_choice(i, keep);
     apply_promotions(i, keep);
     find_choices(p);
-    if (p->choices.len == 0)
-        give_up_refused_directories(i);
+    EACH_COPY (store, i)
+        EACH_DATABASE (d, store)
+            if (p->choices.len == 0 && is_writable_store(i, store) && database_counts(d))
+                give_up_obsolete(i, d, false);
 }
 
 /* --- in words ----------------------------------------------------------------------- */

@@ -48,14 +48,6 @@ is_of_site(const struct recovery_plan *p, const struct found_copy *c, bool is_st
            strcmp(c->address, p->standby->address) == 0;
 }
 
-static void
-stop_standby(struct recovery_plan *p)
-{
-    EACH_COPY (c, p->inventory)
-        if (is_of_site(p, c, true))
-            step_stop(p, c);
-}
-
 /* A re-seed from one of the standby's directories makes that site the primary's. */
 static bool
 standby_takes_over(const struct recovery_plan *p)
@@ -83,11 +75,14 @@ static int
 claim_of(const struct recovery_plan *p, const struct found_copy *c, bool is_standby)
 {
     const struct found_copy *store = is_standby ? p->standby : p->primary;
-    const struct found_database *own = own_database(c);
+    const struct found_database *own = own_database(c), *stored = own_database(store);
 
     if (!is_of_site(p, c, is_standby))
         return 0;
-    if (own->is_in_lock)
+    if (own->leads || own->follows)
+        return 4;
+    if (!is_standby && stored != NULL && !stored->lock.released && p->replacing == NULL &&
+        lock_names(stored, own))
         return 3;
     if (keeps_running(p, c))
         return 2;
@@ -111,11 +106,19 @@ has_seat(const struct recovery_plan *p, const struct found_copy *c, bool is_stan
 
         if (theirs > 0 && share_seat(c, other, store != NULL && store->n_servers > 0) &&
             (theirs > claim ||
-             (theirs == 1 && claim == 1 && own_database(other)->has_state &&
+             (theirs == claim && (claim == 1 || claim == 3) &&
+              own_database(other)->has_state &&
               (!own->has_state || database_beats(own_database(other), own)))))
             return false;
     }
     return claim > 0;
+}
+
+void
+assign_seats(struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        c->has_seat = has_seat(p, c, false);
 }
 
 static void
@@ -132,17 +135,6 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
                                  s->text);
     if (!is_standby && standby_takes_over(p))
         s->text = inventory_text(p->inventory, "%s Leave out --standby-of.", s->text);
-    if (start->takes_hosted)
-        s->text = inventory_text(p->inventory,
-                                 "%s Then read a key of each branch or database, because "
-                                 "a server takes one over only when it opens it.",
-                                 s->text);
-    if (start->take_over_now)
-        s->text = inventory_text(
-            p->inventory, "%s Leave --take-over-now out of later starts.", s->text);
-    if (start->accept_loss)
-        s->text = inventory_text(p->inventory,
-                                 "%s Leave --accept-loss out of later starts.", s->text);
     if (p->primary == NULL || !p->primary->is_built_in || url != p->primary->url ||
         s->copy == NULL)
         step_word(p, s, "--object-store=%s", url);
@@ -154,10 +146,6 @@ add_start_flags(struct recovery_plan *p, struct plan_step *s, struct start *star
         step_word(p, s, "--moved");
     if (own != NULL && own->is_diverged)
         step_word(p, s, "--discard-divergent-tail");
-    if (start->take_over_now)
-        step_word(p, s, "--take-over-now");
-    if (start->accept_loss)
-        step_word(p, s, "--accept-loss");
     s->losses = start->losses.losses;
     start->losses.losses = (struct buffer){0};
     if (own != NULL && own->is_diverged && !own->has_state)
@@ -227,7 +215,7 @@ start_site(struct recovery_plan *p, struct start *start, bool is_standby, const 
 
     EACH_COPY (c, p->inventory)
         if (is_of_site(p, c, is_standby) &&
-            (start->take_over_now || start->accept_loss || !has_seat(p, c, is_standby) ||
+            (!has_seat(p, c, is_standby) ||
              (own_database(c)->is_diverged && start->has_leader)))
             step_stop(p, c);
     /* A standby's servers have no peer address that would show which disks they replace. */
@@ -271,7 +259,7 @@ start_primary(struct recovery_plan *p, struct start *start)
         successor_name(p) != NULL ? best_directory(p, successor_name(p)) : NULL;
 
     if (standby_takes_over(p))
-        stop_standby(p);
+        step_stop_site(p, p->standby);
     if (successor != NULL && successor->copy->is_branch_server)
         start->has_leader = successor->leads || successor->follows;
     else
@@ -309,6 +297,8 @@ must_copy_anew(struct recovery_plan *p)
     const struct found_database *own = own_database(p->standby);
 
     if (own->standing != STANDING_KEPT)
+        return true;
+    if (own->state == STATE_SILENT)
         return false;
     /* Without `site` and a lock, its servers take only an empty prefix. */
     if (p->standby->site.counter == 0 &&
@@ -349,48 +339,44 @@ static void
 name_forked_copies(struct recovery_plan *p, struct plan_step *s)
 {
     EACH_DATABASE (d, p->standby)
-        if (d->is_forked_from_other_site)
-            step_loses(s, d->name,
-                       inventory_text(p->inventory,
-                                      "any writes to %s that only the standby has, "
-                                      "because its log differs from the primary's",
-                                      database_label(d)));
-        else if (d->state == STATE_DAMAGED || d->state == STATE_ROOTLESS)
-            step_loses(s, d->name,
-                       inventory_text(p->inventory,
-                                      "any writes to %s that only the standby has; it is "
-                                      "too damaged to be compared with the primary",
-                                      database_label(d)));
+        if (d->is_forked_from_other_site || d->state == STATE_DAMAGED ||
+            d->state == STATE_ROOTLESS)
+            step_loses(
+                s, d->name,
+                inventory_text(p->inventory,
+                               "any writes to %s that only the old standby has; its "
+                               "log is damaged, or differs from the primary's",
+                               database_label(d)));
 }
 
 void
-start_standby(struct recovery_plan *p)
+start_standby(struct recovery_plan *p, struct start *start)
 {
     struct found_copy *store = standby_takes_over(p) ? NULL : p->standby;
-    const struct found_database *own = own_database(store);
+    bool is_unfit = store != NULL && must_copy_anew(p);
+    struct plan_step *s;
 
-    if (store == NULL && (p->standby != NULL || had_standby(p)))
-        step_add(p, ACTION_OTHER, NULL,
-                 "The database has no standby now. To get one, start servers with empty "
-                 "data directories, an empty prefix, and --standby-of=%.*s.",
-                 (int)strcspn(p->store_url, "?"), p->store_url)
-            ->is_standby = true;
-    if (store == NULL)
-        return;
-    if (own->state == STATE_SILENT) {
+    if (is_unfit)
+        step_stop_site(p, store);
+    if (is_unfit || (store == NULL && (p->standby != NULL || had_standby(p)))) {
+        s = step_add(p, ACTION_OTHER, store,
+                     "The database has no %sstandby now. To get one, start servers with "
+                     "empty data directories, an empty prefix, and --standby-of=%.*s.",
+                     is_unfit ? "usable " : "", (int)strcspn(p->store_url, "?"),
+                     p->store_url);
+        s->is_standby = start->replaces_standby = true;
+        if (is_unfit)
+            name_forked_copies(p, s);
+    } else if (store != NULL && own_database(store)->state == STATE_SILENT) {
         step_add(p, ACTION_WAIT, store,
                  "Wait for the standby's store. If it is lost, start its servers with "
                  "empty data directories and another prefix.");
-        return;
+    } else if (store != NULL) {
+        if (store->site.counter == 0 ||
+            (store->other_site != NULL && store->other_site->url != p->store_url)) {
+            abort_old_switchover(p);
+            step_stop_site(p, store);
+        }
+        start_site(p, &(struct start){.has_leader = true}, true, store->url);
     }
-    if (must_copy_anew(p)) {
-        stop_standby(p);
-        name_forked_copies(
-            p, step_clear(p, own, "so that the standby's servers copy everything again"));
-    } else if (store->site.counter == 0 ||
-               (store->other_site != NULL && store->other_site->url != p->store_url)) {
-        abort_old_switchover(p);
-        stop_standby(p);
-    }
-    start_site(p, &(struct start){.has_leader = true}, true, store->url);
 }

@@ -109,29 +109,12 @@ step_stop(struct recovery_plan *p, const struct found_copy *server)
                  server->endpoint != NULL ? server->endpoint : server->path);
 }
 
-struct plan_step *
-step_clear(struct recovery_plan *p, const struct found_database *d, const char *why)
+void
+step_stop_site(struct recovery_plan *p, const struct found_copy *store)
 {
-    const char *url = d->name[0] != '\0' ? d->place : d->copy->url;
-    struct plan_step *s = step_add(p, ACTION_CLEAR, d->copy,
-                                   "Move all objects of %.*s to another place, %s.",
-                                   (int)strcspn(url, "?"), url, why);
-
-    s->place = url;
-    return s;
-}
-
-struct plan_step *
-step_clear_object(struct recovery_plan *p, const struct found_database *d,
-                  const char *key, const char *why)
-{
-    int length = (int)strcspn(d->place, "?");
-    struct plan_step *s = step_add(p, ACTION_CLEAR, d->copy,
-                                   "Move the object %s of %.*s to another place. %s", key,
-                                   length, d->place, why);
-
-    s->place = inventory_text(p->inventory, "%.*s/%s", length, d->place, key);
-    return s;
+    EACH_COPY (c, p->inventory)
+        if (strcmp(c->address, store->address) == 0)
+            step_stop(p, c);
 }
 
 void

@@ -388,7 +388,6 @@ compare_entries(const struct inventory *i, struct objectlog *log,
     objectlog_begin_at(log, &m->newest.place);
     if (objectlog_read(log, check_entry, &check, &tail, &(struct error){0}) != T4_OK)
         return;
-    stored->ends_with_fence = tail.foreign_fence;
     for (size_t k = 0; k < check.n; k++) {
         struct found_database *d = check.directory[k];
         uint64_t others_term =
@@ -602,6 +601,15 @@ struct queued_branch {
     const char *name;
 };
 
+/* A database and its branches, which are read one depth after the other. */
+struct family_reading {
+    struct inventory *inventory;
+    struct found_database *root;
+    struct object_store *main;
+    struct buffer level; /* struct queued_branch */
+    struct buffer next;  /* [the inventory's lock] their children */
+};
+
 /* The log was readable, so the plan must not take the whole store for lost either. */
 static void
 note_unread_registry(struct inventory *i, struct found_database *d,
@@ -641,7 +649,9 @@ read_branch(struct inventory *i, struct found_database *root, struct object_stor
     d->is_dropped = root->is_dropped;
     read_database(i, store, d, true);
     if (d->is_dropped) {
+        mutex_lock(&i->lock);
         root->has_lost_history |= stops_copies(d);
+        mutex_unlock(&i->lock);
         buffer_free(&d->eras);
     }
     return d;
@@ -649,45 +659,57 @@ read_branch(struct inventory *i, struct found_database *root, struct object_stor
 
 /* A damaged registry is left to inventory_check_store(). */
 static void
+read_relative(void *family, size_t number)
+{
+    struct family_reading *f = family;
+    struct inventory *i = f->inventory;
+    const struct queued_branch *b =
+        (struct queued_branch *)(void *)f->level.data + number;
+    const struct objectlog_options options =
+        reader_options(i, object_view(f->main, b->folder));
+    struct objectlog *log = objectlog_new(&options);
+    struct found_database *d =
+        b->folder.id == 0 ? f->root : read_branch(i, f->root, options.store, b->name);
+    const struct registry *children;
+    struct error error = {0};
+    t4_status status = objectlog_read_registry(log, &children, &error);
+
+    /* Otherwise its branches would look as if the store had lost them. */
+    if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
+        note_unread_registry(i, d, &error);
+    for (size_t k = 0; status == T4_OK && k < children->n; k++) {
+        const struct branch_line *line = &children->line[k];
+        struct queued_branch child = {{b->folder.id, line->id},
+                                      inventory_text(i, "%s%s%s", b->name,
+                                                     b->name[0] != '\0' ? "/" : "",
+                                                     line->name)};
+
+        mutex_lock(&i->lock);
+        /* The name grows with the depth, so it also ends a circle of registries. */
+        if (branch_is_ready(line) && strlen(child.name) < FLEET_NAME_BYTES)
+            buffer_append(&f->next, &child, sizeof child);
+        mutex_unlock(&i->lock);
+    }
+    objectlog_close(log);
+    object_close(options.store);
+}
+
+static void
 read_branches(struct inventory *i, struct found_database *root, struct object_store *main,
               const char *name)
 {
-    struct queued_branch b = {.name = name};
-    struct buffer queue = {0};
+    struct family_reading f = {i, root, main, {0}, {0}};
 
-    buffer_append(&queue, &b, sizeof b);
-    for (size_t at = 0; at < queue.len; at += sizeof b) {
-        struct found_database *d = root;
-        const struct registry *children;
-        struct objectlog_options options;
-        struct error error = {0};
-        struct objectlog *log;
-        t4_status status;
-
-        memcpy(&b, queue.data + at, sizeof b);
-        options = reader_options(i, object_view(main, b.folder));
-        log = objectlog_new(&options);
-        if (at > 0)
-            d = read_branch(i, root, options.store, b.name);
-        status = objectlog_read_registry(log, &children, &error);
-        /* Otherwise its branches would look as if the store had lost them. */
-        if (status != T4_OK && status != T4_E_CORRUPT && d->has_state)
-            note_unread_registry(i, d, &error);
-        for (size_t k = 0; status == T4_OK && k < children->n; k++) {
-            const struct branch_line *line = &children->line[k];
-            struct queued_branch child = {{b.folder.id, line->id},
-                                          inventory_text(i, "%s%s%s", b.name,
-                                                         b.name[0] != '\0' ? "/" : "",
-                                                         line->name)};
-
-            /* The name grows with the depth, so it also ends a circle of registries. */
-            if (branch_is_ready(line) && strlen(child.name) < FLEET_NAME_BYTES)
-                buffer_append(&queue, &child, sizeof child);
-        }
-        objectlog_close(log);
-        object_close(options.store);
+    buffer_append(&f.next, &(struct queued_branch){.name = name},
+                  sizeof(struct queued_branch));
+    while (f.next.len > 0) {
+        f.level = f.next;
+        f.next = (struct buffer){0};
+        /* A fleet's tenants already run side by side. */
+        workers_each("t4-recover", database_is_tenant(root) ? 2 : READERS,
+                     f.level.len / sizeof(struct queued_branch), read_relative, &f);
+        buffer_free(&f.level);
     }
-    buffer_free(&queue);
 }
 
 struct tenant_job {

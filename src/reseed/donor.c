@@ -298,10 +298,11 @@ examine_previous(const struct subject *own, bool *is_usable, struct error *error
         return T4_OK;
     if (open_previous(own, d->from, &old, &ignored) == T4_OK &&
         moved_get_lock(old, &lock, NULL, &ignored) == T4_OK) {
-        status = store_role_check(&(struct role_facts){.url = d->from,
-                                                       .wanted = IDS_OF(&own->identity),
-                                                       .lock = &lock},
-                                  USE_RESEED, error);
+        if (!d->options.is_primary)
+            status = store_role_check(
+                &(struct role_facts){
+                    .url = d->from, .wanted = IDS_OF(&own->identity), .lock = &lock},
+                USE_RESEED, error);
         *is_usable = moves(d) && target_is_usable(own, old);
     }
     object_close(old);
@@ -368,7 +369,6 @@ examine(struct subject *s, struct buffer *out, struct error *error)
     if (status != T4_OK)
         return status;
     status = target_examine(s, &found, error);
-    buffer_free(&found.unfinished);
     if (status == T4_OK && is_own(s) && moves(s->donor))
         status = target_check_empty(s, error);
     if (status == T4_OK && is_own(s) && moves(s->donor))
@@ -455,12 +455,28 @@ begin_move(struct subject *own, struct error *error)
     return moved_record(own->donor, error);
 }
 
+/* A server would otherwise start in the role that the directory remembers. */
+static t4_status
+forget_role(const struct donor *d, struct error *error)
+{
+    const char *dir = d->options.data_dir;
+    char *path = env_path(dir, SITE_KEY);
+    t4_status status = d->env->unlink(d->env->state, path, error);
+
+    mem_free(path);
+    return status == T4_OK || status == T4_E_NOTFOUND
+               ? d->env->sync_dir(d->env->state, dir, error)
+               : status;
+}
+
 static t4_status
 switch_own(struct subject *own, struct error *error)
 {
     struct donor *d = own->donor;
     t4_status status = moves(d) ? begin_move(own, error) : T4_OK;
 
+    if (status == T4_OK && d->options.is_primary)
+        status = forget_role(d, error);
     if (status != T4_OK || own->node == NULL)
         return status;
     status = redirect(own, error);
@@ -604,6 +620,8 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
     status = node_directory_look(d->env, d->own_dir, &view, error);
     if (status == T4_OK)
         status = node_directory_lock(d->env, d->own_dir, &d->lock_file, error);
+    if (status == T4_OK && o->is_primary)
+        return T4_OK;
     if (status == T4_OK)
         status = site_read_copy(d->env, o->data_dir, &site, error);
     if (status == T4_OK)

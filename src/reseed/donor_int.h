@@ -80,17 +80,27 @@ t4_status moved_get_lock(struct object_store *store, struct lock_object *lock,
                                     struct error *error);
 
 /* target.c */
+/* The version of an object that a re-seed replaces, so that it never replaces a newer one. */
+struct old_object {
+    const char *key;
+    bool exists;
+    struct t4_object_info version;
+};
 struct target_state {
     bool is_stored;
-    bool was_reseeded;        /* it is stored, and may have come from another copy */
-    struct buffer unfinished; /* the manifest of an interrupted attempt; free it */
+    bool was_reseeded; /* it is stored, and may have come from another copy */
+    bool is_replaced;  /* the operator gives up what it has */
     char successor[LOCATION_BYTES]; /* the branch that has replaced it, or empty */
     uint64_t epoch;
     uint64_t term, last_index; /* of the newest upload that has survived */
+    struct old_object lock, manifest;
 };
 /* EXISTS: the target holds something that we must not replace. */
 t4_status target_examine(const struct subject *s, struct target_state *out,
                          struct error *error);
+/* Fences the chain that is replaced.  Raises *term and *revision to the highest that it may have. */
+[[nodiscard]] t4_status target_fence(const struct subject *s, uint64_t *term,
+                                     int64_t *revision, struct error *error);
 t4_status target_check_family(const struct subject *s, struct error *error);
 t4_status target_check_empty(const struct subject *s, struct error *error);
 /* True if the store answers with a lock and a manifest that our server would accept. */

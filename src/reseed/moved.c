@@ -12,6 +12,7 @@
 #include "base/memory.h"
 #include "format/epoch.h"
 #include "format/text.h"
+#include "log/leadership/recovery.h"
 #include "reseed/donor_int.h"
 
 static const struct text_line lines[] = {
@@ -185,26 +186,8 @@ moved_get_lock(struct object_store *store, struct lock_object *lock,
     return status;
 }
 
-/* A writer that does not read the lock must meet a fence.  Only a whole store has writers. */
-static void
-fence_chain(const struct donor *d, struct object_store *old)
-{
-    struct objectlog_options options = {.env = d->env,
-                                        .store = old,
-                                        .address = "t4 store reseed",
-                                        .timeout_ns = GLANCE_NS};
-    struct error ignored = {0};
-    enum objectlog_found found;
-    struct objectlog *log;
-
-    if (objectlog_open(&options, &log, &found, &ignored) == T4_OK &&
-        found == OBJECTLOG_COMPLETE)
-        (void)objectlog_take_from_members(log, &(uint64_t){0}, &ignored);
-    objectlog_close(log);
-}
-
 static t4_status
-put_mark(const struct donor *d, struct object_store *old, const struct lock_object *ours,
+put_mark(struct env *env, struct object_store *old, const struct lock_object *ours,
          const char *to, struct error *error)
 {
     struct t4_put put = {.size = sizeof put, .key = slice_str(LOCK_KEY)};
@@ -224,7 +207,7 @@ put_mark(const struct donor *d, struct object_store *old, const struct lock_obje
     objectlog_mark_prefix(old, ours->cluster_id, ours->lineage, GLANCE_NS);
     mark.term = (there.term > ours->term ? there.term : ours->term) + 1;
     snprintf(mark.moved, sizeof mark.moved, "%s", to);
-    d->env->random(d->env->state, mark.put_id, sizeof mark.put_id);
+    env->random(env->state, mark.put_id, sizeof mark.put_id);
     lock_encode(&text, &mark);
     put.condition = status == T4_OK ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT;
     put.if_match = slice_of(info.tag, info.tag_length);
@@ -256,7 +239,23 @@ moved_fence(const struct donor *d, struct object_store *old, struct object_store
     if (has_lock) {
         LOG_WARN("the previous object store has a lock again; marking it as moved",
                  "store", object_url(old), NULL);
-        fence_chain(d, old);
+        /* A writer that does not read the lock must meet a fence. */
+        (void)recovery_fence(d->env, old, GLANCE_NS, &(uint64_t){0}, &(struct error){0});
     }
-    return put_mark(d, old, &ours, to, error);
+    return put_mark(d->env, old, &ours, to, error);
+}
+
+t4_status
+store_retire(struct env *env, struct object_store *store, const char *to,
+             struct error *error)
+{
+    struct lock_object lock;
+    t4_status status = recovery_fence(env, store, GLANCE_NS, &(uint64_t){0}, error);
+
+    if (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_INVALID)
+        status = moved_get_lock(store, &lock, NULL, error);
+    if (status != T4_OK || (lock.move != MOVE_NONE && lock.move != MOVE_STANDBY))
+        return status;
+    lock.counter++;
+    return put_mark(env, store, &lock, to, error);
 }

@@ -12,11 +12,11 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
-#include "format/copies.h"
+#include "format/choice.h"
 #include "format/jump.h"
 #include "reseed/reseed.h"
 
-#define NOBODY SIZE_MAX
+#define NOBODY NO_CANDIDATE
 
 typedef T4__V1__ReseedResponse report;
 
@@ -38,6 +38,8 @@ struct plan {
     report *own[DONORS_MAX], *list[DONORS_MAX];
     report *copy[DONORS_MAX]; /* of the database in hand */
     bool is_bad[DONORS_MAX];  /* that copy has failed its verification */
+    struct era_list eras[DONORS_MAX];
+    struct copy_summary summary[DONORS_MAX];
     struct database *database;
     const char *own_branch; /* the name of the first one, if that is a branch */
     size_t n, n_losses, n_saved;
@@ -76,6 +78,8 @@ request_for(const struct plan *p, struct database *d, T4__V1__ReseedRequest__Ste
     q.record = d->record;
     q.inherits = (ProtobufCBinaryData){d->inherits.len, d->inherits.data};
     q.until_ms = d->until_ms;
+    q.replaces = (char **)(uintptr_t)p->options->replaces;
+    q.n_replaces = p->options->n_replaces;
     return q;
 }
 
@@ -165,18 +169,6 @@ summary_of(const report *r, struct era_list *eras)
                                  .generation = r->generation};
 }
 
-/* A copy that has deliberately gone on without another's last writes counts as ahead of it. */
-static enum copy_relation
-relation_of(const report *a, const report *b)
-{
-    struct era_list a_eras, b_eras;
-    const struct copy_summary first = summary_of(a, &a_eras),
-                              second = summary_of(b, &b_eras);
-    struct copy_comparison c = copies_compare(&first, &second);
-
-    return c.succession != COPY_UNKNOWN ? c.succession : c.relation;
-}
-
 static bool
 is_usable(const struct plan *p, size_t i)
 {
@@ -196,43 +188,32 @@ find_leader(const struct plan *p)
     return p->copy[best]->leads ? best : NOBODY;
 }
 
-static bool
-is_outdone(const struct plan *p, const report *r)
+/* Of equal copies, one that knows of no gap is better, and then one that knows its last term. */
+static struct candidates
+candidates_of(struct plan *p)
 {
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_usable(p, i) && relation_of(p->copy[i], r) == COPY_AHEAD)
-            return true;
-    return false;
+    struct candidates c = {.n = p->options->n_donors};
+
+    for (size_t i = 0; i < c.n; i++) {
+        const report *r = p->copy[i];
+
+        p->summary[i] = summary_of(r, &p->eras[i]);
+        c.copy[i] = &p->summary[i];
+        c.usable |= is_usable(p, i) ? CANDIDATE(i) : 0;
+        c.rank[i] = 2 * (r->lack[0] == '\0') + (r->last_term != 0);
+    }
+    return c;
 }
 
-/* Among copies that cannot be ordered, this is what --accept-loss takes. */
-static bool
-is_preferable(const struct plan *p, const report *a, const report *b)
-{
-    uint64_t a_term = a->last_term != 0 ? a->last_term : a->term,
-             b_term = b->last_term != 0 ? b->last_term : b->term;
-
-    if (is_outdone(p, a) != is_outdone(p, b))
-        return is_outdone(p, b);
-    if (relation_of(a, b) == COPY_SAME)
-        return b->lack[0] != '\0' ||
-               (b->last_term == 0 && a->last_term != 0 && a->lack[0] == '\0');
-    return a_term != b_term ? a_term > b_term : a->last_index > b->last_index;
-}
-
+/* A follower's report may be the later one, so a running leader is not compared. */
 static size_t
-choose(const struct plan *p)
+best_donor(struct plan *p)
 {
-    size_t best = find_leader(p);
+    const struct candidates c = candidates_of(p);
+    size_t leader = find_leader(p);
 
-    if (best != NOBODY && is_usable(p, best))
-        return best;
-    best = NOBODY;
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_usable(p, i) &&
-            (best == NOBODY || is_preferable(p, p->copy[i], p->copy[best])))
-            best = i;
-    return best;
+    return leader != NOBODY && is_usable(p, leader) ? leader
+                                                    : choose(&c, NO_CANDIDATE).best;
 }
 
 /* Nothing vouches for a single server's directory: another may have taken over since. */
@@ -255,47 +236,42 @@ has_seen_all_members(const struct plan *p)
 
 /* Damage may hide a copy's newest eras, so its traces are taken for a part of the chosen history. */
 static bool
-has_seen_more(const report *r, const report *chosen)
+has_seen_more(const report *r, const struct copy_summary *chosen)
 {
-    const report seen = {.eras = chosen->eras,
-                         .generation = r->generation,
-                         .last_index = r->seen_index,
-                         .last_term = r->seen_term,
-                         .revision = chosen->revision};
-    enum copy_relation relation = relation_of(&seen, chosen);
+    const struct copy_summary seen = {.eras = chosen->eras,
+                                      .last_index = r->seen_index,
+                                      .last_term = r->seen_term,
+                                      .sample = {r->seen_index, chosen->sample.revision},
+                                      .generation = r->generation};
+    struct copy_comparison c = copies_compare(chosen, &seen);
 
     return (r->seen_index > r->last_index || r->seen_term > r->last_term) &&
-           relation != COPY_SAME && relation != COPY_BEHIND;
+           !copy_contains(c.relation) && c.succession != COPY_AHEAD;
 }
 
 /* Returns why the chosen copy seems to lack writes, or NULL. */
 static const char *
-known_lack(const struct plan *p, size_t best)
+known_lack(struct plan *p, size_t best)
 {
-    const report *chosen = p->copy[best];
+    const struct candidates c = candidates_of(p);
+    const struct losses lost = losses_of(&c, best);
 
-    /* A leader vouches only for its own history. */
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (relation_of(p->copy[i], chosen) == COPY_FORKED)
-            return "another copy has gone on with other writes; name only the one that "
-                   "you trust";
-    if (best == find_leader(p))
+    if (lost.forked != 0)
+        return "another copy has gone on with other writes; name only the one that you "
+               "trust";
+    if (best == find_leader(p)) /* it vouches for its own history */
         return NULL;
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (relation_of(p->copy[i], chosen) == COPY_AHEAD)
-            return "the copies that have them cannot be used";
-    if (chosen->lack[0] != '\0')
-        return chosen->lack;
-    for (size_t i = 0; i < p->options->n_donors; i++) {
-        enum copy_relation relation = relation_of(p->copy[i], chosen);
-
-        if (has_seen_more(p->copy[i], chosen))
+    if (lost.ahead != 0)
+        return "the copies that have them cannot be used";
+    if (p->copy[best]->lack[0] != '\0')
+        return p->copy[best]->lack;
+    for (size_t i = 0; i < c.n; i++)
+        if (has_seen_more(p->copy[i], c.copy[best]))
             return "a server has seen them, but its copy is damaged or incomplete";
-        if (relation == COPY_UNKNOWN && !is_outdone(p, p->copy[i]))
-            return "another copy may be newer, but the two cannot be compared; "
-                   "name more servers, or only the one that you trust";
-    }
-    return NULL;
+    return lost.unknown == 0
+               ? NULL
+               : "another copy may be newer, but the two cannot be compared; "
+                 "name more servers, or only the one that you trust";
 }
 
 /* Another copy would lose what the leader commits meanwhile. */
@@ -550,7 +526,7 @@ obstacle(const struct plan *p)
 static void
 survey_stored(struct plan *p, const struct database *d)
 {
-    size_t best = choose(p);
+    size_t best = best_donor(p);
 
     if (best != NOBODY && p->copy[best]->successor[0] != '\0')
         say(p, "not covered: %s, which the branch %s has replaced", name_of(d),
@@ -562,6 +538,20 @@ survey_stored(struct plan *p, const struct database *d)
         p->copy[best]->lack);
     p->has_stale_target = true;
     p->n_losses++;
+}
+
+static void
+name_stray_tails(struct plan *p, const struct database *d, size_t best)
+{
+    const struct candidates c = candidates_of(p);
+    uint64_t stray = losses_of(&c, best).stray;
+
+    for (size_t i = 0; i < c.n; i++)
+        if (stray & CANDIDATE(i))
+            say(p,
+                "not saving the last entries of %s on %s, which a later leader has "
+                "replaced",
+                name_of(d), p->options->names[i]);
 }
 
 static t4_status
@@ -577,7 +567,7 @@ survey(struct plan *p, struct database *d, struct error *error)
         return T4_OK;
     }
     d->is_missing = obstacle(p) == NULL;
-    best = d->is_missing ? choose(p) : NOBODY;
+    best = d->is_missing ? best_donor(p) : NOBODY;
     for (size_t i = 0; i < p->options->n_donors; i++)
         if (!is_usable(p, i) && p->copy[i]->lineage != 0)
             say(p, "cannot use %s on %s: %s", name_of(d), p->options->names[i],
@@ -599,6 +589,7 @@ survey(struct plan *p, struct database *d, struct error *error)
         say(p, "--accept-loss takes the copy on %s", p->options->names[best]);
         p->n_losses++;
     }
+    name_stray_tails(p, d, best);
     d->has_copy = true;
     d->has_jumped = p->copy[best]->generation > 1;
     p->database[d->family].is_awake |= p->copy[best]->leads;
@@ -615,10 +606,22 @@ refuse_loss(const struct plan *p, struct error *error)
         return error_hint(
             error,
             "--accept-loss keeps the store's version; to give up all its later writes "
-            "instead, stop all servers, move its objects away, and re-seed from "
-            "this --data-dir first");
+            "instead, stop all servers, and add --replace with that database's name");
     return error_hint(error,
                       "name more servers or data directories, or add --accept-loss");
+}
+
+static t4_status
+check_replaced(const struct plan *p, const char *name, struct error *error)
+{
+    for (const struct database *d = p->database; d < p->database + p->n; d++)
+        if (strcmp(d->id != 0 ? branch_name(p, d) : d->name, name) == 0)
+            return T4_OK;
+    return strcmp(name, OWN_DATABASE) == 0 || strcmp(name, FLEET_CATALOG) == 0
+               ? T4_OK
+               : error_set(error, T4_E_NOTFOUND,
+                           "--replace: these servers know no database or branch %s",
+                           name);
 }
 
 static t4_status
@@ -632,7 +635,7 @@ survey_all(struct plan *p, struct error *error)
         status = survey(p, p->database, error);
     if (status != T4_OK)
         return status;
-    if (choose(p) == NOBODY) {
+    if (best_donor(p) == NOBODY) {
         error_set(error, T4_E_NOTFOUND,
                   "no copy of the server's own database is complete");
         return error_hint(
@@ -648,9 +651,11 @@ survey_all(struct plan *p, struct error *error)
             p->n_losses++;
             break;
         }
-    status = list_all(p, choose(p), error);
+    status = list_all(p, best_donor(p), error);
     for (size_t i = 0; i < p->options->n_promoted && status == T4_OK; i++)
         status = note_promotion(p, p->options->promoted[i], error);
+    for (size_t i = 0; i < p->options->n_replaces && status == T4_OK; i++)
+        status = check_replaced(p, p->options->replaces[i], error);
     for (size_t i = 1; i < p->n && status == T4_OK; i++)
         status = survey(p, &p->database[i], error);
     if (status == T4_OK && p->options->n_promoted == 0 && !p->options->none_promoted)
@@ -695,6 +700,7 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
     q.last_index = p->copy[best]->last_index;
     /* A host cannot know whether its sleeping branch has since had a server of its own. */
     jumps = !q.keeps_leading && (is_hosted_branch || p->options->above_revision > 0 ||
+                                 p->options->n_replaces > 0 ||
                                  known_lack(p, best) != NULL || !has_seen_all_members(p));
     for (size_t i = 0; i < p->options->n_donors; i++) {
         const report *c = p->copy[i];
@@ -734,7 +740,7 @@ seed(struct plan *p, struct database *d, struct error *error)
 
     memset(p->is_bad, 0, sizeof p->is_bad);
     while (status == T4_OK && !is_stored(p) && p->n_saved == saved) {
-        size_t best = obstacle(p) == NULL ? choose(p) : NOBODY;
+        size_t best = obstacle(p) == NULL ? best_donor(p) : NOBODY;
 
         if (best == NOBODY)
             say(p, "cannot save %s: no copy is left", name_of(d));
@@ -838,21 +844,23 @@ write_all(struct plan *p, struct error *error)
 t4_status
 reseed_run(const struct reseed_options *o, struct error *error)
 {
-    struct plan p = {.options = o};
+    struct plan *p = mem_zalloc(sizeof *p);
     t4_status status;
 
     CHECK(o->n_donors > 0 && o->n_donors <= DONORS_MAX);
-    add(&p, slice_str(""), 0);
-    status = survey_all(&p, error);
+    p->options = o;
+    add(p, slice_str(""), 0);
+    status = survey_all(p, error);
     if (status == T4_OK)
-        status = write_all(&p, error);
+        status = write_all(p, error);
     for (size_t i = 0; i < o->n_donors; i++) {
-        forget(&p.own[i]);
-        forget(&p.list[i]);
-        forget(&p.copy[i]);
+        forget(&p->own[i]);
+        forget(&p->list[i]);
+        forget(&p->copy[i]);
     }
-    for (size_t i = 0; i < p.n; i++)
-        buffer_free(&p.database[i].inherits);
-    mem_free(p.database);
+    for (size_t i = 0; i < p->n; i++)
+        buffer_free(&p->database[i].inherits);
+    mem_free(p->database);
+    mem_free(p);
     return status;
 }

@@ -16,6 +16,7 @@
 #define RESEED_MARK_PREFIX                                                               \
     PROBE_PREFIX "reseed-"       /* and the epoch that an attempt has begun */
 #define MOVED_FILE "store-moved" /* in a data directory */
+#define OWN_DATABASE "main"      /* for --replace; a fleet's is FLEET_CATALOG */
 #define STEP(name) T4__V1__RESEED_REQUEST__STEP__##name
 
 struct donor;
@@ -32,6 +33,7 @@ struct donor_options {
     /* Of a running server: the other site has marked the store that a re-seed has replaced. */
     void (*saw_former_lock)(void *arg, const struct lock_object *lock);
     void *arg;
+    bool is_primary;     /* the operator says so, whatever its role was */
     bool only_describes; /* it takes no lock, so a server may have the directory open */
 };
 
@@ -78,9 +80,16 @@ struct reseed_options {
     size_t n_promoted;
     bool none_promoted;
     int64_t above_revision; /* that a copy which is not named has reached; 0: none */
+    /* The databases whose state in the target gives way to a donor's copy. */
+    const char *const *replaces;
+    size_t n_replaces;
 };
 
 t4_status reseed_run(const struct reseed_options *o, struct error *error);
+
+/* Fences a store that was given up, and marks it as moved to the address `to`.  It deletes nothing. */
+[[nodiscard]] t4_status store_retire(struct env *env, struct object_store *store,
+                                     const char *to, struct error *error);
 
 /* An *address* is the URL of a server's store without wrappers, parameters and folders. */
 void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);

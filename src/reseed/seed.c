@@ -5,6 +5,10 @@
  * out of the prefix.  The lock comes last, because running servers act on it at once.  Until
  * then nothing counts, and another attempt takes a higher epoch.
  *
+ * With --replace the target has a chain already.  We fence it, and write above it.  Then the swap of
+ * the manifest decides, because no server takes a lock whose term is below the manifest's.
+ * contrib/models/era.pml has that order.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
@@ -39,9 +43,9 @@ struct seed {
     struct paused_leader leader;
     struct copy copy;
     struct sst_source records;
-    uint64_t term, start;   /* start: of the new epoch */
-    struct chain_floor end; /* of the chain that is written */
-    int64_t revision;
+    uint64_t term, start;    /* start: of the new epoch */
+    struct chain_floor end;  /* of the chain that is written */
+    int64_t revision, above; /* above: what a jump must pass; 0: there is none */
     struct buffer raw, text; /* raw: the entries up to last_added */
     uint64_t last_added;
     struct checkpoint_object checkpoint;
@@ -59,6 +63,15 @@ static t4_status
 create(struct seed *z, const char *key, struct error *error)
 {
     return objectlog_create(z->subject->log, key, buffer_slice(&z->text), error);
+}
+
+static t4_status
+replace(struct seed *z, const struct old_object *old, struct error *error)
+{
+    return old->exists
+               ? objectlog_replace_version(z->subject->log, old->key, &old->version,
+                                           buffer_slice(&z->text), error)
+               : create(z, old->key, error);
 }
 
 static t4_status
@@ -203,7 +216,7 @@ add_reset(struct seed *z, struct error *error)
     struct env *env = z->subject->donor->env;
     struct jump jump = {JUMP_RESEED,
                         .known = c->last_revision,
-                        .above = z->request->jump_above,
+                        .above = z->above,
                         .had_voters = has_voters(z),
                         .was_standby = was_standby(z->subject),
                         .now_ms = env->wall_ns(env->state) / MILLISECOND};
@@ -241,7 +254,7 @@ write_log(struct seed *z, struct error *error)
         status = copy_read_log(z->subject, z->last_added, take_entry, z, &found, error);
     if (status == T4_OK && z->last_added != z->copy.last_index)
         status = has_changed(error);
-    if (status == T4_OK && z->request->jump_above != 0)
+    if (status == T4_OK && z->above != 0)
         status = add_reset(z, error);
     return status == T4_OK ? flush_segment(z, error) : status;
 }
@@ -276,7 +289,8 @@ write_manifest(struct seed *z, struct error *error)
     struct env *env = s->donor->env;
     char key[CHECKPOINT_KEY_BYTES];
     uint8_t hash[HASH_BYTES];
-    t4_status status = objectlog_look_at_lock(s->log, error);
+    t4_status status =
+        z->found.lock.exists ? T4_E_NOTFOUND : objectlog_look_at_lock(s->log, error);
 
     if (status != T4_E_NOTFOUND)
         return status == T4_OK ? T4_E_EXISTS : status;
@@ -295,11 +309,7 @@ write_manifest(struct seed *z, struct error *error)
         objectlog_replace(s->log, key, buffer_slice(&z->text), error) != T4_OK)
         return error->status;
     manifest_encode(&z->text, &z->manifest);
-    return z->found.unfinished.len > 0
-               ? objectlog_exchange(s->log, MANIFEST_KEY,
-                                    buffer_slice(&z->found.unfinished),
-                                    buffer_slice(&z->text), error)
-               : create(z, MANIFEST_KEY, error);
+    return replace(z, &z->found.manifest, error);
 }
 
 /*
@@ -314,8 +324,9 @@ name_voters(const struct seed *z, struct lock_object *lock)
     lock->released = false;
     lock->is_watched = true;
     lock->holder = s->identity.incarnation;
-    snprintf(lock->address, sizeof lock->address, REPAIR_ADDRESS "%s",
-             z->request->name[0] != '\0' ? HOSTED_SUFFIX : "");
+    lock_sign(lock, BY_REPAIR, NULL);
+    if (z->request->name[0] != '\0')
+        strcat(lock->address, HOSTED_SUFFIX);
     lock->n_members = z->copy.voters.n;
     for (uint32_t i = 0; i < lock->n_members; i++)
         lock->member[i] = (struct lock_member){z->copy.voters.voter[i].id,
@@ -338,7 +349,7 @@ publish(struct seed *z, enum move_state mark, struct error *error)
             z->leader.lock.data_format = lock->data_format;
         *lock = z->leader.lock;
         lock->claimant = 0;
-    } else if (has_voters(z) && z->request->jump_above == 0) {
+    } else if (has_voters(z) && z->above == 0) {
         name_voters(z, lock);
     }
     lock->term = z->term;
@@ -351,7 +362,7 @@ publish(struct seed *z, enum move_state mark, struct error *error)
     memcpy(lock->put_id, z->manifest.put_id, PUT_ID_BYTES);
     if (status == T4_OK) {
         lock_encode(&z->text, lock);
-        status = create(z, LOCK_KEY, error);
+        status = replace(z, &z->found.lock, error);
     }
     if (status != T4_E_EXISTS && status != T4_E_PRECONDITION)
         return status;
@@ -382,6 +393,29 @@ epochs_of_earlier_attempts(const struct seed *z)
     return found > from && found - from < ATTEMPTS_MAX * RANDOM_EPOCHS ? found - from : 0;
 }
 
+/*
+ * The old chain may be in term 9 at revision 500, and our copy in term 7 at revision 300.  We then
+ * fence it with term 10, take a term far above that, and jump from 500.  A running leader instead
+ * has the highest term, and has written all that the chain has.
+ */
+static t4_status
+fence_old_chain(struct seed *z, struct error *error)
+{
+    uint64_t term = z->found.term > z->term ? z->found.term : z->term;
+    t4_status status;
+
+    if (z->request->keeps_leading)
+        return T4_OK;
+    if (z->above == 0)
+        return error_set(error, T4_E_INVALID, "only a jump can replace a database");
+    status = target_fence(z->subject, &term, &z->above, error);
+    if (status == T4_OK)
+        status = target_examine(z->subject, &z->found, error);
+    z->term = term;
+    /* Whoever has taken the lock from us may have acknowledged writes since. */
+    return status == T4_OK && z->found.term > term ? has_changed(error) : status;
+}
+
 static t4_status
 begin(struct seed *z, struct subject *s, struct error *error)
 {
@@ -397,7 +431,11 @@ begin(struct seed *z, struct subject *s, struct error *error)
     if (q->term > TERM_MAX || q->epoch > EPOCH_MAX || q->jump_above < 0 ||
         q->jump_above > INT64_MAX / 2 || (q->keeps_leading && s->node == NULL))
         return error_set(error, T4_E_INVALID, "the request does not fit this copy");
-    z->term = q->term + SKIPPED_TERMS;
+    z->term = q->term;
+    z->above = q->jump_above;
+    if (z->found.is_replaced && (status = fence_old_chain(z, error)) != T4_OK)
+        return status;
+    z->term += SKIPPED_TERMS;
     /* A repair would take a late segment with a higher term for the last leader's. */
     z->term += epochs_of_earlier_attempts(z) * TERMS_PER_EPOCH;
     z->start = epoch_start((q->epoch > z->found.epoch ? q->epoch : z->found.epoch) + 1);
@@ -406,14 +444,15 @@ begin(struct seed *z, struct subject *s, struct error *error)
                                                .generation = 1};
     cluster_encode(&z->text, &(struct cluster_object){s->identity.cluster_id,
                                                       s->identity.lineage, WINDOW_MAX});
-    return create(z, CLUSTER_KEY, error);
+    return z->found.is_replaced
+               ? objectlog_replace(s->log, CLUSTER_KEY, buffer_slice(&z->text), error)
+               : create(z, CLUSTER_KEY, error);
 }
 
 static void
 end(struct seed *z)
 {
     copy_close(&z->copy);
-    buffer_free(&z->found.unfinished);
     buffer_free(&z->raw);
     buffer_free(&z->text);
     mem_free(z);
@@ -450,6 +489,10 @@ write_data(struct seed *z, struct error *error)
     if (copy->term > z->request->term ||
         (!z->request->keeps_leading && copy->last_index != z->request->last_index))
         return has_changed(error);
+    /* Without a checkpoint the chain would begin at slot 0, where the old one is. */
+    if (z->found.is_replaced && copy->base.index == 0)
+        return error_set(error, T4_E_CORRUPT,
+                         "it is empty, so it cannot replace anything");
     if (z->start <= copy->voters.epoch) /* voters would take the lock for an old one */
         z->start = epoch_start(epoch_of(copy->voters.epoch) + 1);
     if (!z->request->keeps_leading)

@@ -11,6 +11,8 @@
 #include "format/epoch.h"
 #include "format/servers.h"
 #include "format/site.h"
+#include "log/leadership/recovery.h"
+#include "log/objectlog/damage.h"
 #include "reseed/donor_int.h"
 
 #define EPOCH_DIGITS 10
@@ -108,7 +110,7 @@ examine_slots(const struct subject *s, struct target_state *out, struct error *e
     if (status == T4_OK && segment_decode(buffer_slice(&object), &newest) == T4_OK &&
         newest.writer != 0) {
         status = check_ids(s, newest.cluster_id, newest.lineage, error);
-        out->term = newest.term;
+        out->term = newest.term > out->term ? newest.term : out->term;
         out->last_index = newest.last_index;
     }
     buffer_free(&object);
@@ -143,18 +145,6 @@ target_announce_epoch(const struct subject *s, uint64_t start, struct error *err
     return status == T4_E_EXISTS ? T4_OK : status;
 }
 
-/* Every leader raises the counter, so nobody has ever used such a manifest. */
-static bool
-is_unfinished(struct t4_slice text, uint64_t *epoch)
-{
-    struct manifest_object m;
-
-    if (manifest_decode(text, &m) != T4_OK)
-        return false;
-    *epoch = epoch_of(m.counter);
-    return m.counter == epoch_start(*epoch);
-}
-
 static t4_status
 check_cluster(const struct subject *s, struct error *error)
 {
@@ -186,39 +176,95 @@ check_site(const struct subject *s, struct error *error)
     return status == T4_E_CORRUPT ? T4_OK : status; /* a damaged one says nothing */
 }
 
-t4_status
-target_examine(const struct subject *s, struct target_state *out, struct error *error)
+static bool
+is_to_be_replaced(const struct subject *s)
 {
-    struct buffer text = {0}, *manifest = &out->unfinished;
-    struct lock_object lock;
-    t4_status status = fetch(s, LOCK_KEY, &text, error);
-    bool has_lock = status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK;
+    const T4__V1__ReseedRequest *q = s->request;
+    const char *name = q->name[0] != '\0'   ? q->name
+                       : s->ancestry.n > 0  ? s->ancestry.name
+                       : s->donor->is_fleet ? FLEET_CATALOG
+                                            : OWN_DATABASE;
 
-    *out = (struct target_state){0};
+    for (size_t i = 0; i < q->n_replaces; i++)
+        if (strcmp(q->replaces[i], name) == 0)
+            return true;
+    return false;
+}
+
+/* A missing or unreadable object reads as empty. */
+static t4_status
+fetch_old(const struct subject *s, struct old_object *o, struct buffer *text,
+          struct error *error)
+{
+    t4_status status = objectlog_fetch_version(s->log, o->key, OBJECT_TEXT_MAX, text,
+                                               &o->version, error);
+
+    o->exists = status == T4_OK || status == T4_E_CORRUPT;
+    if (status != T4_OK)
+        buffer_clear(text);
+    return o->exists || status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
+judge_roots(const struct subject *s, struct t4_slice lock_text,
+            struct t4_slice manifest_text, struct target_state *out, struct error *error)
+{
+    struct manifest_object m;
+    struct lock_object lock;
+    t4_status decoded = lock_decode(lock_text, &lock);
+    bool has_lock = decoded == T4_OK,
+         has_manifest = manifest_decode(manifest_text, &m) == T4_OK;
+    /* Every leader raises the counter, so nobody has ever used such a manifest. */
+    bool is_unfinished = has_manifest && epoch_begins_at(m.counter);
+
     /* seed_retire_parent() knows neither the counters nor main's lineage. */
     if (has_lock && lock.move == MOVE_PROMOTED &&
         lock.cluster_id == s->identity.cluster_id) {
         out->is_stored = true;
         memcpy(out->successor, lock.moved, sizeof out->successor);
-        buffer_free(&text);
         return T4_OK;
     }
-    if (status == T4_OK)
-        status = check_cluster(s, error);
-    if (status == T4_OK)
-        status = fetch(s, MANIFEST_KEY, manifest, error);
-    out->is_stored =
-        status == T4_OK && is_current(s, buffer_slice(&text), buffer_slice(manifest));
-    out->was_reseeded = has_lock && out->is_stored && epoch_of(lock.counter) > 0;
-    if (status == T4_OK && !out->is_stored &&
-        (text.len > 0 ||
-         (manifest->len > 0 && !is_unfinished(buffer_slice(manifest), &out->epoch)))) {
+    if (check_cluster(s, error) != T4_OK)
+        return error->status;
+    out->is_replaced = (out->lock.exists || out->manifest.exists) &&
+                       decoded != T4_E_UNSUPPORTED && is_to_be_replaced(s);
+    out->is_stored = !out->is_replaced && is_current(s, lock_text, manifest_text);
+    out->was_reseeded = out->is_stored && epoch_of(lock.counter) > 0;
+    if (out->is_stored)
+        return T4_OK;
+    if (!out->is_replaced &&
+        (out->lock.exists || (out->manifest.exists && !is_unfinished))) {
         error_set(error, T4_E_EXISTS, "%s is not empty: it has %s", object_url(s->store),
-                  text.len > 0 ? LOCK_KEY : MANIFEST_KEY);
-        status = error_hint(error, "add --to with an empty prefix; to use what is left "
-                                   "in this one, " RECOVER_HINT);
+                  out->lock.exists ? LOCK_KEY : MANIFEST_KEY);
+        return error_hint(error, "add --to with an empty prefix; to use what is left "
+                                 "in this one, " RECOVER_HINT);
     }
-    buffer_free(&text);
+    if (has_manifest) {
+        out->epoch = epoch_of(m.counter);
+        out->term = out->is_replaced ? m.term : 0;
+    }
+    if (!has_lock)
+        return T4_OK;
+    out->term = lock.term > out->term ? lock.term : out->term;
+    if (epoch_of(lock.counter) > out->epoch)
+        out->epoch = epoch_of(lock.counter);
+    return check_ids(s, lock.cluster_id, lock.lineage, error);
+}
+
+t4_status
+target_examine(const struct subject *s, struct target_state *out, struct error *error)
+{
+    struct buffer lock = {0}, manifest = {0};
+    t4_status status;
+
+    *out = (struct target_state){.lock.key = LOCK_KEY, .manifest.key = MANIFEST_KEY};
+    status = fetch_old(s, &out->lock, &lock, error);
+    if (status == T4_OK)
+        status = fetch_old(s, &out->manifest, &manifest, error);
+    if (status == T4_OK)
+        status = judge_roots(s, buffer_slice(&lock), buffer_slice(&manifest), out, error);
+    buffer_free(&lock);
+    buffer_free(&manifest);
     if (status == T4_OK && !out->is_stored)
         status = check_site(s, error);
     if (status != T4_OK || out->is_stored)
@@ -226,6 +272,33 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
     status =
         objectlog_walk(s->log, RESEED_MARK_PREFIX, "", note_epoch, &out->epoch, error);
     return status == T4_OK ? examine_slots(s, out, error) : status;
+}
+
+/* Damage or a mark may keep us from fencing it, but then nobody can lead it either. */
+t4_status
+target_fence(const struct subject *s, uint64_t *term, int64_t *revision,
+             struct error *error)
+{
+    uint64_t next = *term + 1;
+    t4_status status = recovery_fence(
+        s->donor->env, s->store, s->donor->options.set->lead.timeout_ns, &next, error);
+    struct chain_end end = {0};
+    struct jump old;
+
+    if (status != T4_OK && status != T4_E_CORRUPT && status != T4_E_INVALID)
+        return status;
+    if (status == T4_OK)
+        *term = next;
+    status = objectlog_refresh_manifest(s->log, error);
+    if (status == T4_OK)
+        status = objectlog_survey_end(s->log, UINT64_MAX, &end, error);
+    old = objectlog_end_jump(s->log, &end);
+    old.hidden = old.hidden < end.n_damaged ? old.hidden : end.n_damaged;
+    if (objectlog_look_at_lock(s->log, &(struct error){0}) == T4_OK)
+        old.above = objectlog_lock(s->log)->released_revision;
+    if (jump_highest_known(old) > *revision)
+        *revision = jump_highest_known(old);
+    return status == T4_E_CORRUPT ? T4_OK : status;
 }
 
 static t4_status

@@ -965,7 +965,7 @@ open_fleet(struct server *s)
     s->catalog = fleet_open_catalog(o, s->fleet);
     s->reseeder = reseeder_start(&(struct donor_options){
         &o->set, &o->backends, &s->backends, o->set.place.data_dir, s->fleet, s->catalog,
-        o->followed[0] != NULL, role_note_former_lock, s->role, false});
+        o->followed[0] != NULL, role_note_former_lock, s->role, false, false});
     http_set_fleet(s->http, s->fleet);
 }
 

@@ -22,7 +22,7 @@ unmark(struct visit *v, struct objectlog *c, struct lock_object *next,
     t4_status status = hold_check(v->pass->hold, error);
 
     if (next->move == MOVE_STANDBY)
-        snprintf(next->address, sizeof next->address, SWITCH_ADDRESS);
+        lock_sign(next, BY_ROLES, NULL);
     if (next->holder == 0)
         next->holder = v->pass->hold->site.change;
     next->move = MOVE_NONE;

@@ -21,7 +21,8 @@ options_for(const struct sites *s, struct object_store *store)
 {
     return (struct objectlog_options){.env = s->env,
                                       .store = store,
-                                      .address = SWITCH_ADDRESS,
+                                      .address = "",
+                                      .writer = BY_ROLES,
                                       .timeout_ns = s->timeout_ns,
                                       .use = USE_EXAMINE};
 }
@@ -154,7 +155,7 @@ seize(struct visit *v, struct objectlog *c, struct lock_object *next,
 
     *out = NULL;
     options.incarnation = next->holder = v->pass->hold->site.change;
-    snprintf(next->address, sizeof next->address, SWITCH_ADDRESS);
+    lock_sign(next, BY_ROLES, NULL);
     next->rule = RULE_OBJECT;
     next->released = next->is_watched = false;
     next->lease_ms = next->claimant = next->epoch = next->n_members = 0;

@@ -240,7 +240,7 @@ mark_lock(struct visit *v, struct error *error)
     next.released = false; /* the chain will grow */
     next.rule = RULE_OBJECT;
     next.claimant = 0;
-    next.address[0] = '\0';
+    lock_sign(&next, BY_SERVER, "");
     if (next.data_format < DATA_FORMAT_STANDBY)
         next.data_format = DATA_FORMAT_STANDBY;
     status = hold_check(v->pass->hold, error); /* sites.pml: CHECKFIRST */

@@ -285,8 +285,7 @@ is_made_anew(const struct store_memory *m, const struct lock_object *lock)
     uint64_t seen = m->place.term > m->term ? m->place.term : m->term;
 
     return store_memory_was_standby(m) &&
-           (lock->term > seen ||
-            (lock->term == seen && strcmp(lock->address, SWITCH_ADDRESS) == 0));
+           (lock->term > seen || (lock->term == seen && lock->writer == BY_ROLES));
 }
 
 t4_status

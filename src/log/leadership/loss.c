@@ -457,7 +457,8 @@ led_last(const struct leadership *l)
     uint64_t term = objectlog_manifest(l->chain)->term;
 
     return l->memory.incarnation == l->options.incarnation && l->memory.led_term > 0 &&
-           (l->memory.led_term >= term || term_is_repair_of(term, l->memory.led_term) ||
+           (l->memory.led_term >= term ||
+            lock_shows_repair_of(objectlog_lock(l->chain), term, l->memory.led_term) ||
             objectlog_manifest_is_signed(l->chain, l->memory.led_term) ||
             (l->memory.joining && l->memory.taken.was_ours && turn_is_ours(l)));
 }
@@ -547,7 +548,8 @@ find_successor(struct leadership *l, struct findings *f, struct error *error)
             memcmp(s.previous, f->tail.hash, HASH_BYTES) == 0) {
             status = put_fence(l, f->free, &s, error); /* the slot had no entries */
         } else if ((intact >= WINDOW_MAX || s.term == l->chain_term ||
-                    term_is_repair_of(l->chain_term, s.term) ||
+                    lock_shows_repair_of(objectlog_lock(l->chain), l->chain_term,
+                                         s.term) ||
                     s.term == objectlog_manifest(l->chain)->term ||
                     (led_last(l) && s.term == l->memory.led_term)) &&
                    has_entries_to(l, s.first_index) &&

@@ -21,7 +21,6 @@
 #include "log/leadership/leadership_int.h"
 #include "plugin/object/clock.h"
 
-#define OWN_ADDRESS "t4 recover"
 #define CLAIM_SECONDS 75u /* a leader with members reads the lock once a minute */
 
 static t4_status
@@ -142,13 +141,19 @@ static t4_status
 read_to_intact_end(struct objectlog *chain, uint64_t down_to, struct chain_end *end,
                    struct recovery *r, struct error *error)
 {
+    uint64_t stray = down_to == objectlog_stray_slot(chain) ? down_to : 0;
     t4_status status = objectlog_survey_end(chain, down_to, end, error);
 
+    /* A server of another history wrote it after the store was set back. */
+    if (stray != 0) {
+        end->first = stray < end->first ? stray : end->first;
+        end->n_damaged++;
+    }
     if (status == T4_OK && chain_end_is_lost(end))
-        objectlog_accept_loss(chain,
-                              &(struct objectlog_loss){.last_slot = end->last,
-                                                       .has_damaged_end = true,
-                                                       .damaged_from = end->first});
+        objectlog_accept_loss(chain, &(struct objectlog_loss){.last_slot = end->last,
+                                                              .has_damaged_end = true,
+                                                              .damaged_from = end->first,
+                                                              .stray_slot = stray});
     return status == T4_OK ? recovery_find_end(chain, r, error) : status;
 }
 
@@ -237,24 +242,49 @@ end_votes(const struct recovery_options *o, struct objectlog *chain, struct erro
 bool
 recovery_is_unfinished(const struct lock_object *lock)
 {
-    return !lock->released && strcmp(lock->address, OWN_ADDRESS) == 0;
+    return !lock->released && lock->writer == BY_RECOVERY;
+}
+
+static t4_status
+open_chain(struct env *env, struct object_store *store, uint64_t timeout_ns,
+           struct objectlog **chain, enum objectlog_found *found, struct error *error)
+{
+    struct objectlog_options options = {.env = env,
+                                        .store = store,
+                                        .address = "",
+                                        .writer = BY_RECOVERY,
+                                        .timeout_ns = timeout_ns};
+
+    env->random(env->state, &options.incarnation, sizeof options.incarnation);
+    options.incarnation |= 1;
+    return objectlog_open(&options, chain, found, error);
+}
+
+t4_status
+recovery_fence(struct env *env, struct object_store *store, uint64_t timeout_ns,
+               uint64_t *term, struct error *error)
+{
+    enum objectlog_found found;
+    struct objectlog *chain;
+    t4_status status = open_chain(env, store, timeout_ns, &chain, &found, error);
+
+    if (status == T4_OK)
+        status = found == OBJECTLOG_COMPLETE
+                     ? objectlog_take_from_members(chain, term, error)
+                     : error_set(error, T4_E_CORRUPT, "the store %s is incomplete",
+                                 object_url(store));
+    objectlog_close(chain);
+    return status;
 }
 
 t4_status
 recovery_run(const struct recovery_options *o, struct recovery *out, struct error *error)
 {
-    struct objectlog_options options = {.env = o->env,
-                                        .store = o->store,
-                                        .address = OWN_ADDRESS,
-                                        .timeout_ns = o->timeout_ns};
     struct chain_end end = {0};
     enum objectlog_found found;
     struct objectlog *chain;
-    t4_status status;
+    t4_status status = open_chain(o->env, o->store, o->timeout_ns, &chain, &found, error);
 
-    o->env->random(o->env->state, &options.incarnation, sizeof options.incarnation);
-    options.incarnation |= 1;
-    status = objectlog_open(&options, &chain, &found, error);
     if (status != T4_OK)
         return status;
     *out = (struct recovery){.lock = *objectlog_lock(chain)};

@@ -38,6 +38,10 @@ struct recovery {
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
 [[nodiscard]] t4_status recovery_run(const struct recovery_options *o,
                                      struct recovery *out, struct error *error);
+/* Only takes the lock with at least *term, and stops every writer.  *term is then the new one. */
+[[nodiscard]] t4_status recovery_fence(struct env *env, struct object_store *store,
+                                       uint64_t timeout_ns, uint64_t *term,
+                                       struct error *error);
 /* True if recovery_run() has taken this lock, and has not released it. */
 bool recovery_is_unfinished(const struct lock_object *lock);
 

@@ -107,6 +107,8 @@ objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
     has_bytes = status == T4_OK;
     if (has_bytes)
         status = segment_decode(buffer_slice(&old), &(struct segment){0});
+    if (status == T4_OK && slot != 0 && slot == c->loss.stray_slot)
+        status = T4_E_CORRUPT;
     if (status != T4_E_CORRUPT) {
         buffer_free(&old);
         return has_bytes || status == T4_E_NOTFOUND ? T4_OK : status;

@@ -48,6 +48,7 @@ struct objectlog_options {
     struct object_store *store; /* belongs to the caller */
     uint64_t incarnation;       /* of this data directory; 0: it takes no lock */
     const char *address;        /* where clients reach this server */
+    enum lock_writer writer;    /* a command signs the lock with this instead */
     /* Leadership lease to take the lock with, under OBJECT; 0: none. */
     uint64_t lease_ms;
     uint64_t timeout_ns;     /* for one request */
@@ -156,6 +157,8 @@ struct objectlog_loss {
     /* The chain ends before damaged_from, and a take-over gives up the rest (damage.h). */
     bool has_damaged_end;
     uint64_t damaged_from;
+    uint64_t
+        stray_slot; /* its intact segment is of another history, and counts as damage */
     /* If not 0: no other directory has written to the chain since this one led that term. */
     uint64_t led_term;
 };

@@ -420,7 +420,7 @@ objectlog_create_lock(struct objectlog *c, const struct lock_object *first,
     l.counter = 1;
     objectlog_new_put_id(c, l.put_id);
     if (c->options.address != NULL)
-        strncpy(l.address, c->options.address, sizeof l.address - 1);
+        lock_sign(&l, c->options.writer, c->options.address);
     lock_encode(&c->scratch, &l);
     status =
         objectlog_put(c, LOCK_KEY, buffer_slice(&c->scratch), NULL, objectlog_is_my_lock,

@@ -28,8 +28,8 @@ static const unsigned allowed[STORE_USES] = {
     [USE_FOLLOW] = ANY_OWN & ~IS(REMOVED),
     /* The others would look idle, while the writes go elsewhere. */
     [USE_COPY] = ANY_OWN & ~(IS(STANDBY) | IS(FENCED) | IS(MOVED)),
-    /* A parent that a branch has replaced is still readable.  A moved store is stale. */
-    [USE_READ_PAST] = ANY_OWN & ~(IS(MOVING) | IS(MOVED) | IS(REMOVED)),
+    /* A parent that a branch has replaced is still readable.  So is a moved store, by revision. */
+    [USE_READ_PAST] = ANY_OWN & ~(IS(MOVING) | IS(REMOVED)),
     /* A standby's registry must never get ahead of its primary's. */
     [USE_DROP_HOLDS] = ANY_OWN & ~(IS(STANDBY) | IS(FENCED)),
     [USE_FORK] = IS(PRIMARY) | IS(RETIRING) | IS(REPLACED),

@@ -181,8 +181,7 @@ take_lock(struct objectlog *c, uint64_t least, struct error *error)
 
     next.term = c->leader.term + 1 > least ? c->leader.term + 1 : least;
     next.holder = c->options.incarnation;
-    memset(next.address, 0, sizeof next.address);
-    strncpy(next.address, c->options.address, sizeof next.address - 1);
+    lock_sign(&next, c->options.writer, c->options.address);
     next.released = false;
     if (c->wanted_format > next.data_format)
         next.data_format = c->wanted_format;

@@ -18,8 +18,6 @@
 #include "format/codec/codec.h"
 #include "tools/backup/backup.h"
 
-#define RESTORE_ADDRESS "t4 backup restore" /* in the locks that it writes */
-
 /* What a save knows of a database's locks. */
 struct backup_locks {
     struct buffer listed;

@@ -114,7 +114,6 @@ static t4_status
 read_restored_lock(const struct restoration *z, struct backup_pair *p,
                    struct error *error)
 {
-    const char *address = z->is_independent ? "" : RESTORE_ADDRESS;
     struct lock_object lock;
     struct buffer text = {0};
     t4_status status = copier_get(p->backup->requests, p->live, slice_str(LOCK_KEY),
@@ -122,7 +121,8 @@ read_restored_lock(const struct restoration *z, struct backup_pair *p,
 
     if (status == T4_OK &&
         (lock_decode(buffer_slice(&text), &lock) != T4_OK ||
-         strcmp(lock.address, address) != 0 || lock.holder != z->mark.holder))
+         (z->is_independent ? lock.address[0] != '\0' : lock.writer != BY_BACKUP) ||
+         lock.holder != z->mark.holder))
         status = refuse_used(p, error);
     buffer_free(&text);
     return status;

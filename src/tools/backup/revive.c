@@ -179,12 +179,12 @@ create_lock(struct revival *v, const struct restoring_object *mark)
                                .counter = d->lock.counter,
                                .term = d->lock.term,
                                .holder = mark->holder,
-                               .address = RESTORE_ADDRESS,
                                .rule = RULE_OBJECT,
                                .released = true,
                                .released_index = d->end.last_index,
                                .released_revision = d->revision};
 
+    lock_sign(&lock, BY_BACKUP, NULL);
     /* The other marks concern only the old place. */
     if (d->lock.move == MOVE_PROMOTING || lock_is_retired(&d->lock)) {
         lock.move = d->lock.move;

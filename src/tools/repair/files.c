@@ -142,7 +142,7 @@ checkpointer_options_of(const struct repair *r)
 {
     return (struct checkpointer_options){.env = r->options->env,
                                          .store = r->store,
-                                         .address = REPAIR_ADDRESS,
+                                         .address = "",
                                          .timeout_ns = r->options->set->lead.timeout_ns,
                                          .term = r->manifest.term};
 }

@@ -299,7 +299,7 @@ static t4_status
 put_back_fault(struct pair *p, struct fault *f, struct error *error)
 {
     struct branch_folder owner = object_folder(p->own->store);
-    uint64_t term, index, changes = p->own->run->result->changes;
+    uint64_t term, index, changes = p->own->changes;
     uint8_t hash[SHA256_BYTES];
     const struct ancestry *a;
     struct pair above = *p;
@@ -316,7 +316,7 @@ put_back_fault(struct pair *p, struct fault *f, struct error *error)
         return put_back(p, f->key, error);
     above.own = repair_new(p->own->run, p->own->store, owner);
     status = put_back(&above, f->key, error);
-    f->is_mended |= p->own->run->result->changes > changes;
+    f->is_mended |= p->own->changes > changes;
     repair_free(above.own);
     return status;
 }
@@ -333,9 +333,9 @@ put_back_faults(struct pair *p, struct error *error)
     if (object_folder(r->store).id != 0)
         status = put_back(p, INHERITS_KEY, error);
     for (unsigned i = 0; i < (r->options->dry_run ? 1 : PASSES) && status == T4_OK &&
-                         changes != r->run->result->changes;
+                         changes != r->changes;
          i++) {
-        changes = r->run->result->changes;
+        changes = r->changes;
         status = repair_find_faults(r, error);
         EACH (f, r->faults)
             for (size_t k = 0; k < N_KINDS && status == T4_OK; k++)

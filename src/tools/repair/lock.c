@@ -310,11 +310,14 @@ commit_lock(struct repair *r, struct lock_object l, bool is_trusted, struct erro
         if (r->lock_at.state == STORED_INTACT &&
             (is_trusted || r->lock.move != MOVE_NONE))
             l = r->lock;
-        if (!l.released)
-            snprintf(l.address, sizeof l.address, REPAIR_ADDRESS "%s",
-                     (is_trusted ? lock_is_hosted(&l) : r->is_hosted) ? HOSTED_SUFFIX
-                                                                      : "");
-        l.term = term;
+        if (!l.released) {
+            bool is_hosted = is_trusted ? lock_is_hosted(&l) : r->is_hosted;
+
+            lock_sign(&l, BY_REPAIR, NULL);
+            if (is_hosted)
+                strcat(l.address, HOSTED_SUFFIX);
+        }
+        l.term = l.repaired_term = term;
         snprintf(how, sizeof how, "%s term %" PRIu64 " and data format %u",
                  is_trusted ? "kept, with" : "made anew, with", term, l.data_format);
         l.counter = repair_counter(r, r->lock.counter);
@@ -601,9 +604,11 @@ repair_release(struct repair *r, struct error *error)
     if (r->options->dry_run) /* an earlier run was killed while it waited */
         return write_lock(r, l, RELEASED, error);
     if (!r->run->only_releases) {
+        mutex_lock(&r->run->lock);
         buffer_append(&r->run->unreleased,
                       &(struct lock_seen){l.lineage, l.term, r->has_losses},
                       sizeof *seen);
+        mutex_unlock(&r->run->lock);
         return T4_OK;
     }
     EACH (seen, r->run->unreleased) {

@@ -21,7 +21,7 @@ repair_new(struct repair_run *run, struct object_store *store,
     r->log = objectlog_new(
         &(struct objectlog_options){.env = r->options->env,
                                     .store = r->store,
-                                    .address = REPAIR_ADDRESS,
+                                    .address = "",
                                     .use = USE_EXAMINE,
                                     .timeout_ns = r->options->set->lead.timeout_ns});
     return r;
@@ -49,7 +49,10 @@ repair_tell(struct repair *r, enum repair_news kind, const char *format, ...)
     r->run->result->changes += kind == REPAIR_CHANGE;
     r->run->result->losses += kind >= REPAIR_LOSS;
     r->has_losses |= kind >= REPAIR_LOSS;
+    r->changes += kind == REPAIR_CHANGE;
+    mutex_lock(&r->run->lock);
     r->options->tell(r->options->arg, object_url(r->store), kind, text);
+    mutex_unlock(&r->run->lock);
 }
 
 void

@@ -5,6 +5,7 @@
  */
 #include "base/env/file.h"
 #include "base/units.h"
+#include "base/usage/workers.h"
 #include "catalog/catalog.h"
 #include "catalog/record.h"
 #include "data/history/history.h"
@@ -15,6 +16,7 @@
 #include "tools/repair/repair_int.h"
 
 #define ATTEMPTS 5u /* against other writers */
+#define AT_ONCE 16u /* tenants, or branches of one depth */
 
 /* Main and its branches. */
 struct family {
@@ -23,8 +25,9 @@ struct family {
     const struct server_list *fleet;   /* its servers, if it serves main */
     const char *claim;                 /* what the object `fleet` must say, or NULL */
     struct server_list servers;        /* that host the branches */
-    struct buffer folders, queue;      /* struct branch_folder */
-    struct registry outside;           /* the lines of its outside branches */
+    struct buffer folders, level;      /* struct branch_folder: all, and those in hand */
+    struct buffer queue;               /* [run's lock] the children of those */
+    struct registry outside; /* [run's lock] the lines of its outside branches */
 };
 
 /* --- objects that servers write again ----------------------------------------------- */
@@ -96,6 +99,16 @@ find_servers(struct family *f, struct repair *r, struct stored *at, struct error
     return status;
 }
 
+/* A change of roles skips a damaged database, which keeps its standby's lock in a primary's store. */
+static bool
+is_left_closed(const struct repair *r)
+{
+    const struct site_object *site = &r->run->site;
+
+    return r->lock.move == MOVE_STANDBY && site->counter > 0 &&
+           (site->role == SITE_PRIMARY || site->role == SITE_OPENING);
+}
+
 static t4_status
 repair_once(struct family *f, struct repair *r, struct registry *children,
             struct error *error)
@@ -107,7 +120,8 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     bool has_claim = is_main && f->claim != NULL, had_roots = r->ids.cluster_id != 0;
     const struct role_facts facts = repair_role_facts(r);
 
-    if (status == T4_OK && store_role_check(&facts, USE_MAINTAIN, error) != T4_OK) {
+    if (status == T4_OK && !is_left_closed(r) &&
+        store_role_check(&facts, USE_MAINTAIN, error) != T4_OK) {
         if (store_role_of(&facts) != STORE_IS_STANDBY)
             return T4_E_INVALID;
         if (facts.lock == NULL) /* a new one would make it a second primary */
@@ -150,6 +164,7 @@ repair_database(struct family *f, struct repair *r)
 {
     uint64_t id = object_folder(r->store).id;
     struct registry children = {0};
+    struct branch_line outside = {0};
     struct error error = {0};
     t4_status status = T4_E_PRECONDITION;
 
@@ -175,12 +190,9 @@ repair_database(struct family *f, struct repair *r)
         error_hint(&error, "a server keeps changing the store; run the command again");
     if (status != T4_OK)
         repair_tell_error(r, &error);
+    mutex_lock(&f->run->lock);
     if (r->has_losses && registry_find(&f->outside, id) != NULL)
-        repair_tell(
-            r, REPAIR_NOTE,
-            "the outside branch %s reads these files; --from-copy takes them from a "
-            "standby, and t4 store reseed saves that branch from its own disks",
-            registry_find(&f->outside, id)->name);
+        outside = *registry_find(&f->outside, id);
     for (size_t i = 0; i < children.n; i++) {
         struct branch_folder child = {id, children.line[i].id};
         const struct branch_folder *other;
@@ -194,6 +206,13 @@ repair_database(struct family *f, struct repair *r)
         if (is_needed && children.line[i].is_outside)
             registry_add(&f->outside, &children.line[i]);
     }
+    mutex_unlock(&f->run->lock);
+    if (outside.id != 0)
+        repair_tell(
+            r, REPAIR_NOTE,
+            "the outside branch %s reads these files; --from-copy takes them from a "
+            "standby, and t4 store reseed saves that branch from its own disks",
+            outside.name);
     registry_free(&children);
 }
 
@@ -208,6 +227,23 @@ list_folder(void *arg, struct t4_slice key, const struct t4_object_info *info)
         (all->len == 0 || memcmp(all->data + all->len - sizeof f, &f, sizeof f) != 0))
         buffer_append(all, &f, sizeof f);
     return T4_OK;
+}
+
+static void
+visit_folder(void *family, size_t i)
+{
+    struct family *f = family;
+    struct repair *r =
+        repair_new(f->run, f->store, ((struct branch_folder *)(void *)f->level.data)[i]);
+    struct error error = {0};
+    t4_status status;
+
+    if (!f->run->only_releases)
+        repair_database(f, r);
+    status = repair_release(r, &error);
+    if (status != T4_OK && status != T4_E_PRECONDITION && !r->has_losses)
+        repair_tell_error(r, &error);
+    repair_free(r);
 }
 
 static void
@@ -227,20 +263,19 @@ repair_family(struct family *f)
     else
         repair_tell_error(r, &error);
     repair_free(r);
-    if (f->run->only_releases)
-        buffer_append_slice(&f->queue, buffer_slice(&f->folders));
-    for (size_t i = 0; i < f->queue.len; i += sizeof folder) {
-        t4_status status;
+    while (f->queue.len > 0) {
+        bool is_first = f->level.len == 0;
 
-        memcpy(&folder, f->queue.data + i, sizeof folder);
-        r = repair_new(f->run, f->store, folder);
-        if (!f->run->only_releases)
-            repair_database(f, r);
-        status = repair_release(r, &error);
-        if (status != T4_OK && status != T4_E_PRECONDITION && !r->has_losses)
-            repair_tell_error(r, &error);
-        repair_free(r);
+        buffer_free(&f->level);
+        f->level = f->queue;
+        f->queue = (struct buffer){0};
+        /* A fleet's tenants already run side by side. */
+        workers_each("t4-repair", f->claim != NULL ? 2 : AT_ONCE,
+                     f->level.len / sizeof folder, visit_folder, f);
+        if (is_first && f->run->only_releases)
+            buffer_append_slice(&f->queue, buffer_slice(&f->folders));
     }
+    buffer_free(&f->level);
     buffer_free(&f->folders);
     buffer_free(&f->queue);
     registry_free(&f->outside);
@@ -297,12 +332,37 @@ repair_tenant(const struct family *catalog, const struct record *record,
 }
 
 static void
+visit_record(void *family, size_t i)
+{
+    const struct family *catalog = family;
+    struct repair_run *run = catalog->run;
+    const struct stored_record *stored = &run->records.at[i];
+    /* A new lock keeps a dropped database from being deleted, so --force leaves those out. */
+    bool takes_dropped = run->options->copy_url != NULL && !run->options->force;
+    struct error error = {0};
+    t4_status status = T4_OK;
+    struct repair *r;
+
+    if (!stored->is_valid)
+        status = error_set(&error, T4_E_INVALID, "the record %.*s is invalid",
+                           SLICE_ARGS(stored->key));
+    else if (stored->record.state == RECORD_READY ||
+             (takes_dropped && stored_is_at_both_sites(&stored->record)))
+        status = repair_tenant(catalog, &stored->record, &error);
+    if (status == T4_OK || run->only_releases)
+        return;
+    if (stored->is_valid)
+        error_wrap(&error, "the database %s", stored->record.name);
+    r = repair_new(run, catalog->store, (struct branch_folder){0});
+    repair_tell_error(r, &error);
+    repair_free(r);
+}
+
+static void
 repair_fleet(struct family *catalog)
 {
     struct repair_run *run = catalog->run;
     struct repair *r = repair_new(run, catalog->store, (struct branch_folder){0});
-    /* A new lock keeps a dropped database from being deleted, so --force leaves those out. */
-    bool takes_dropped = run->options->copy_url != NULL && !run->options->force;
     struct error error = {0};
 
     repair_family(catalog);
@@ -314,22 +374,7 @@ repair_fleet(struct family *catalog)
             run->options->dry_run && run->result->changes > 0 ? REPAIR_NOTE : REPAIR_LOSS,
             "the databases were not checked, because the catalog cannot be read: %s",
             error.message);
-    for (size_t i = 0; i < run->records.n; i++) {
-        const struct stored_record *stored = &run->records.at[i];
-        t4_status status = T4_OK;
-
-        if (!stored->is_valid)
-            status = error_set(&error, T4_E_INVALID, "the record %.*s is invalid",
-                               SLICE_ARGS(stored->key));
-        else if (stored->record.state == RECORD_READY ||
-                 (takes_dropped && stored_is_at_both_sites(&stored->record)))
-            status = repair_tenant(catalog, &stored->record, &error);
-        if (status != T4_OK && !run->only_releases) {
-            if (stored->is_valid)
-                error_wrap(&error, "the database %s", stored->record.name);
-            repair_tell_error(r, &error);
-        }
-    }
+    workers_each("t4-repair", AT_ONCE, run->records.n, visit_record, catalog);
     repair_free(r);
 }
 
@@ -492,6 +537,7 @@ repair_store(const struct repair_options *o, struct object_store *store,
     t4_status status;
 
     *out = (struct repair_result){0};
+    mutex_init(&run.lock);
     status = repair_all(&run, store, error);
     if (status == T4_OK && run.unreleased.len > 0) {
         for (uint64_t left = (o->set->lead.lease_ns * 5 / 4 + SECOND - 1) / SECOND;
@@ -500,6 +546,7 @@ repair_store(const struct repair_options *o, struct object_store *store,
         run.only_releases = true;
         status = repair_all(&run, store, error);
     }
+    mutex_destroy(&run.lock);
     buffer_free(&run.unreleased);
     stored_records_free(&run.records);
     return status;

@@ -1,7 +1,7 @@
 /*
  * repair.h - repairs a store from what is left in it.  See README.md.
  *
- * Threads: the caller's, and those of data/verify.
+ * Threads: it repairs databases side by side, but calls `tell` from one thread at a time.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -38,7 +38,7 @@ struct repair_options {
 };
 
 struct repair_result {
-    uint64_t databases, changes, losses;
+    _Atomic uint64_t databases, changes, losses;
 };
 
 /* Covers all branches and, in a fleet, all databases.  One that fails counts as a loss. */

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/thread.h"
 #include "base/memory.h"
 #include "catalog/stored.h"
 #include "format/servers.h"
@@ -28,7 +29,8 @@ struct repair_run {
     const struct repair_options *options;
     struct repair_result *result;
     struct stored_records records; /* of a catalog */
-    struct buffer unreleased; /* struct lock_seen: locks that wait for a lease to end */
+    struct mutex lock;             /* also for `tell`, and for the lists of a family */
+    struct buffer unreleased; /* [lock] struct lock_seen: they wait for a lease to end */
     struct site_object
         site;           /* it gives the role of databases that have lost their lock */
     bool only_releases; /* that wait is over */
@@ -51,6 +53,7 @@ struct repair {
     struct objectlog *log;
     struct buffer text; /* the object that was read last */
     bool force, is_hosted, has_losses;
+    uint64_t changes;
     struct server_list servers; /* of its cluster */
 
     struct cluster_object ids;
