@@ -1,5 +1,5 @@
 /*
- * era.pml - a recovery replaces a database in its own prefix (src/reseed/seed.c).
+ * era.pml - a recovery replaces a database in its own prefix (src/recover/reseed/seed.c).
  *
  * The prefix may have been set back, its last leader may still upload, and two recoveries may run
  * at once or stop at any point.  Each fences the old chain, writes a new one in a higher epoch,

@@ -1,5 +1,5 @@
 /*
- * sites.pml - a primary A and its standby B (src/switchover, src/data/copier).
+ * sites.pml - a primary A and its standby B (src/sites/switchover, src/recover/promotion, src/data/copier).
  *
  * Each step is one request, and any process may stall for ever or for a while.  A switchover
  * races with its abort.  With -DFORCE, B may also be promoted at any moment, and so may A once it

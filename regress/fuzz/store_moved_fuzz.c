@@ -10,7 +10,7 @@
 #include "format/text.h"
 #include "format/transit.h"
 #include "must.h"
-#include "reseed/donor_int.h"
+#include "recover/reseed/donor_int.h"
 
 static void
 follow(const struct moved *m)

@@ -21,11 +21,11 @@ AREAS = {
     "authorizes": """src/service/permit.c src/node/users.c src/auth/tokens.c src/auth/simple.c src/auth/jwt.c src/auth/signer.c
         src/auth/foreign.c plugins/rbac/*.c""",
     "repairs": """src/data/checkpoint/repair*.c src/data/scrub/*.c src/log/wal/repair.c src/log/wal/recover.c
-        src/log/leadership/heal.c src/node/lead_repair.c src/node/rebuild.c src/tools/repair/*.c src/log/leadership/loss.c""",
+        src/log/leadership/heal.c src/node/lead_repair.c src/node/rebuild.c src/recover/repair/*.c src/log/leadership/loss.c""",
     "elects": """src/log/replication/vot*.c src/log/replication/lock.c src/log/replication/compare.c src/log/replication/members.c
         src/log/replication/terms.c src/log/objectlog/take.c src/log/leadership/acquire.c src/log/leadership/turn.c
         src/log/leadership/join*.c src/node/member_lock.c""",
-    "copies": """src/reseed/*.c src/switchover/*.c src/data/copier/*.c src/sites/standby/*.c src/format/copies.c src/node/catchup*.c
+    "copies": """src/recover/reseed/*.c src/sites/switchover/*.c src/data/copier/*.c src/sites/standby/*.c src/format/copies.c src/node/catchup*.c
         src/tools/backup/*.c src/sites/move/*.c""",
 }
 NOT_CODE = re.compile(r"""/\*.*?\*/ | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | ^\#(?:\\\n|[^\n])*""", re.S | re.M | re.X)

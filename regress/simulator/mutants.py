@@ -250,12 +250,12 @@ SERVER_MUTANTS = {
     "empty-server-founds-second-database": [("src/log/leadership/prefix_guard.c",
         "objectlog_mark_prefix(l->options.store, own.cluster_id, own.lineage, TIMEOUT_NS);", ";")],
     "deleted-prefix-looks-healthy": [("src/log/leadership/store_check.c", "f->verdict = MISSING;", "f->verdict = INTACT;")],
-    "disks-cannot-replace-bucket": [("src/reseed/seed.c", "status = replace(z, &z->found.lock, error);", "")],
+    "disks-cannot-replace-bucket": [("src/recover/reseed/seed.c", "status = replace(z, &z->found.lock, error);", "")],
     "lost-file-is-never-rewritten": [
         ("src/node/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
         ("src/data/checkpoint/repair.c", "status = checkpoint_anew(c, true, error);", ";")],
     "lost-segment-stops-failover": [("src/log/leadership/loss.c", "pass_gaps(l, &first, error)", "refuse(l, &first, error)")],
-    "damaged-lock-is-final": [("src/tools/repair/lock.c", "status = write_lock(r, l, how, error);", "")],
+    "damaged-lock-is-final": [("src/recover/repair/lock.c", "status = write_lock(r, l, how, error);", "")],
     "old-lock-makes-two-leaders": [
         ("src/log/objectlog/log.c", "s->term == c->term && s->fence &&", "false &&"),
         ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],

@@ -24,7 +24,7 @@
 #include "format/text.h"
 #include "format/voters.h"
 #include "log/objectlog/newest.h"
-#include "tools/repair/repair.h"
+#include "recover/repair/repair.h"
 
 #pragma GCC diagnostic ignored "-Wunused-parameter" /* most functions are callbacks */
 

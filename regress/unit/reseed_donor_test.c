@@ -21,7 +21,7 @@
 #include "format/text.h"
 #include "holdings.h"
 #include "include/t4.h"
-#include "reseed/donor_int.h"
+#include "recover/reseed/donor_int.h"
 #include "verify_bed.h"
 
 #define PATH_BYTES (SCRATCH_ROOM + 64)

@@ -19,7 +19,7 @@
 #include <stdlib.h>
 
 #include "format/jump.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 
 struct scene {
     size_t n; /* donors */

@@ -42,7 +42,7 @@
 #include "log/wal/frame_int.h"
 #include "node/core_int.h"
 #include "node/erasure_int.h"
-#include "reseed/donor_int.h"
+#include "recover/reseed/donor_int.h"
 #include "scratch.h"
 #include "tools/backup/backup.h"
 

@@ -7,8 +7,9 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/file.h"
+#include "recover/promotion/promotion.h"
 #include "site_bed.h"
-#include "switchover/switchover.h"
+#include "sites/switchover/switchover.h"
 
 #define CHANGE 77u
 #define PATIENCE_NS (40 * SECOND)

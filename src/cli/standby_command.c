@@ -17,6 +17,7 @@
 #include "cli/output.h"
 #include "cli/outside_notes.h"
 #include "plugin/object/seal.h"
+#include "recover/promotion/promotion.h"
 #include "server/fleet_start.h"
 #include "server/progress.h"
 #include "server/role.h"

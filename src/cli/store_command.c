@@ -30,7 +30,7 @@
 #include "cli/words.h"
 #include "node/node.h"
 #include "plugin/object/seal.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "sites/move/move.h"

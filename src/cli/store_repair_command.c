@@ -1,5 +1,5 @@
 /*
- * store_repair_command.c - t4 store repair.  tools/repair does the work.
+ * store_repair_command.c - t4 store repair.  recover/repair does the work.
  *
  * Threads: the main thread.
  *
@@ -19,9 +19,9 @@
 #include "data/branch/branch.h"
 #include "node/node.h"
 #include "plugin/object/probe.h"
+#include "recover/repair/repair.h"
 #include "server/progress.h"
 #include "server/run.h"
-#include "tools/repair/repair.h"
 
 struct repair_flags {
     bool dry_run, force;

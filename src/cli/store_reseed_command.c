@@ -15,7 +15,7 @@
 #include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 #include "server/progress.h"
 #include "server/run.h"
 

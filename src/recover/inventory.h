@@ -16,7 +16,7 @@
 #include "format/site.h"
 #include "log/objectlog/store_role.h"
 #include "plugin/object/fate.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 
 #define COPIES_MAX CANDIDATES_MAX
 

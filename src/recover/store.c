@@ -25,9 +25,9 @@
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
 #include "recover/recover_int.h"
+#include "recover/repair/repair.h"
 #include "sites/standby/standby.h"
 #include "tools/backup/backup.h"
-#include "tools/repair/repair.h"
 
 #define READERS 16u
 #define PATIENCE_NS                                                                      \

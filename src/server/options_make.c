@@ -15,7 +15,7 @@
 #include "catalog/catalog.h"
 #include "node/cluster.h"
 #include "plugin/object/seal.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 #include "server/etcd_flags.h"
 #include "server/options_int.h"
 #include "server/systemd.h"

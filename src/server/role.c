@@ -23,7 +23,8 @@
 #include "plugin/object/place.h"
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
-#include "reseed/reseed.h"
+#include "recover/promotion/promotion.h"
+#include "recover/reseed/reseed.h"
 #include "server/site_tenants.h"
 #include "sites/standby/standby.h"
 

@@ -13,7 +13,7 @@
 
 #include "base/metrics.h"
 #include "server/options.h"
-#include "switchover/switchover.h"
+#include "sites/switchover/switchover.h"
 
 #define ROLE_LOOK_NS UINT64_C(1000000000)
 

@@ -67,7 +67,7 @@
 #include "node/mirror.h"
 #include "plugin/backends/backends.h"
 #include "plugin/store_requests.h"
-#include "reseed/reseed.h"
+#include "recover/reseed/reseed.h"
 #include "rotation/watch.h"
 #include "server/addresses.h"
 #include "server/descriptors.h"

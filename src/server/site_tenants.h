@@ -6,7 +6,7 @@
 #ifndef SERVER_SITE_TENANTS_H
 #define SERVER_SITE_TENANTS_H
 
-#include "switchover/switchover.h"
+#include "sites/switchover/switchover.h"
 
 /* For sites.each_tenant.  It needs sites.set. */
 t4_status site_each_tenant(const struct sites *s, enum site_side side, family_fn *fn,

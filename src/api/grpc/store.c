@@ -1,5 +1,5 @@
 /*
- * store.c - the service t4.v1.Store.  src/reseed reads the messages itself.
+ * store.c - the service t4.v1.Store.  recover/reseed reads the messages itself.
  *
  * Threads: polling threads.
  *

@@ -1,0 +1,470 @@
+/*
+ * target.c - looks at what a prefix still holds, and makes a database known there.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/hints.h"
+#include "format/epoch.h"
+#include "format/servers.h"
+#include "format/site.h"
+#include "log/leadership/recovery.h"
+#include "log/objectlog/damage.h"
+#include "recover/reseed/donor_int.h"
+
+#define EPOCH_DIGITS 10
+
+static t4_status
+check_ids(const struct subject *s, uint64_t cluster_id, uint64_t lineage,
+          struct error *error)
+{
+    if (store_role_check(&(struct role_facts){.url = object_url(s->store),
+                                              .wanted = IDS_OF(&s->identity),
+                                              .found = {cluster_id, lineage}},
+                         USE_EXAMINE, error) == T4_OK)
+        return T4_OK;
+    error->status = T4_E_EXISTS;
+    return error_hint(error, "use an empty prefix");
+}
+
+static bool
+is_current(const struct subject *s, struct t4_slice lock_text,
+           struct t4_slice manifest_text)
+{
+    struct manifest_object manifest;
+    struct lock_object lock;
+    enum store_role role;
+
+    if (lock_decode(lock_text, &lock) != T4_OK)
+        return false;
+    role = store_role_of(
+        &(struct role_facts){.wanted = IDS_OF(&s->identity), .lock = &lock});
+    return role != STORE_IS_FOREIGN && role != STORE_IS_MOVED &&
+           manifest_decode(manifest_text, &manifest) == T4_OK &&
+           lock.counter >= s->identity.memory.lock_counter &&
+           manifest.counter >= s->identity.memory.manifest_counter;
+}
+
+bool
+target_is_usable(const struct subject *s, struct object_store *store)
+{
+    struct buffer lock = {0}, manifest = {0};
+    bool is_usable =
+        object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX, GLANCE,
+                   &lock, NULL, NULL) == T4_OK &&
+        object_get(store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   GLANCE, &manifest, NULL, NULL) == T4_OK &&
+        is_current(s, buffer_slice(&lock), buffer_slice(&manifest));
+
+    buffer_free(&lock);
+    buffer_free(&manifest);
+    return is_usable;
+}
+
+/* A missing object reads as empty.  If the store is wrong about that, our creation fails. */
+static t4_status
+fetch(const struct subject *s, const char *key, struct buffer *out, struct error *error)
+{
+    t4_status status = objectlog_fetch(s->log, key, SEGMENT_OBJECT_MAX, out, error);
+
+    if (status == T4_E_NOTFOUND)
+        buffer_clear(out);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
+note_slot(void *last, struct t4_slice key, const struct t4_object_info *info)
+{
+    uint64_t slot;
+
+    (void)info;
+    if (slot_key_parse(key, &slot))
+        *(uint64_t *)last = slot;
+    return T4_OK;
+}
+
+/* A leader uploads for some seconds before it notices the loss. */
+static t4_status
+examine_slots(const struct subject *s, struct target_state *out, struct error *error)
+{
+    struct buffer object = {0};
+    char key[SLOT_KEY_BYTES];
+    struct segment newest;
+    uint64_t last = UINT64_MAX;
+    t4_status status = objectlog_walk(s->log, "wal/", "", note_slot, &last, error);
+
+    if (status != T4_OK || last == UINT64_MAX)
+        return status;
+    if (epoch_of(last) > out->epoch)
+        out->epoch = epoch_of(last);
+    slot_key(key, last);
+    status = fetch(s, key, &object, error);
+    if (status == T4_E_CORRUPT) { /* a seal returns no damaged bytes */
+        buffer_clear(&object);
+        status = T4_OK;
+    }
+    /* Those without a writer come from an interrupted attempt. */
+    if (status == T4_OK && segment_decode(buffer_slice(&object), &newest) == T4_OK &&
+        newest.writer != 0) {
+        status = check_ids(s, newest.cluster_id, newest.lineage, error);
+        out->term = newest.term > out->term ? newest.term : out->term;
+        out->last_index = newest.last_index;
+    }
+    buffer_free(&object);
+    return status;
+}
+
+static t4_status
+note_epoch(void *highest, struct t4_slice key, const struct t4_object_info *info)
+{
+    char digits[EPOCH_DIGITS + 1] = "";
+    uint64_t epoch;
+
+    (void)info;
+    if (key.len != strlen(RESEED_MARK_PREFIX) + EPOCH_DIGITS)
+        return T4_OK;
+    memcpy(digits, (const char *)key.data + strlen(RESEED_MARK_PREFIX), EPOCH_DIGITS);
+    epoch = strtoull(digits, NULL, 10);
+    if (epoch <= EPOCH_MAX && epoch > *(uint64_t *)highest)
+        *(uint64_t *)highest = epoch;
+    return T4_OK;
+}
+
+t4_status
+target_announce_epoch(const struct subject *s, uint64_t start, struct error *error)
+{
+    char key[sizeof RESEED_MARK_PREFIX + EPOCH_DIGITS];
+    t4_status status;
+
+    snprintf(key, sizeof key, RESEED_MARK_PREFIX "%0*" PRIu32, EPOCH_DIGITS,
+             (uint32_t)epoch_of(start));
+    status = objectlog_create(s->log, key, slice_str(key), error);
+    return status == T4_E_EXISTS ? T4_OK : status;
+}
+
+static t4_status
+check_cluster(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    struct cluster_object cluster;
+    t4_status status = fetch(s, CLUSTER_KEY, &text, error);
+
+    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
+        status = check_ids(s, cluster.cluster_id, cluster.lineage, error);
+    buffer_free(&text);
+    return status;
+}
+
+/* That record would outlast the re-seed, and make repairs and the other site take us for a standby. */
+static t4_status
+check_site(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    struct site_object site;
+    t4_status status = fetch(s, SITE_KEY, &text, error);
+
+    if (status == T4_OK && site_decode(buffer_slice(&text), &site) == T4_OK &&
+        site_follows(&site)) {
+        error_set(error, T4_E_EXISTS, "%s is not empty: it has the remains of a standby",
+                  object_url(s->store));
+        status = error_hint(error, "add --to with an empty prefix");
+    }
+    buffer_free(&text);
+    return status == T4_E_CORRUPT ? T4_OK : status; /* a damaged one says nothing */
+}
+
+static bool
+is_to_be_replaced(const struct subject *s)
+{
+    const T4__V1__ReseedRequest *q = s->request;
+    const char *name = q->name[0] != '\0'   ? q->name
+                       : s->ancestry.n > 0  ? s->ancestry.name
+                       : s->donor->is_fleet ? FLEET_CATALOG
+                                            : OWN_DATABASE;
+
+    for (size_t i = 0; i < q->n_replaces; i++)
+        if (strcmp(q->replaces[i], name) == 0)
+            return true;
+    return false;
+}
+
+/* A missing or unreadable object reads as empty. */
+static t4_status
+fetch_old(const struct subject *s, struct old_object *o, struct buffer *text,
+          struct error *error)
+{
+    t4_status status = objectlog_fetch_version(s->log, o->key, OBJECT_TEXT_MAX, text,
+                                               &o->version, error);
+
+    o->exists = status == T4_OK || status == T4_E_CORRUPT;
+    if (status != T4_OK)
+        buffer_clear(text);
+    return o->exists || status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
+judge_roots(const struct subject *s, struct t4_slice lock_text,
+            struct t4_slice manifest_text, struct target_state *out, struct error *error)
+{
+    struct manifest_object m;
+    struct lock_object lock;
+    t4_status decoded = lock_decode(lock_text, &lock);
+    bool has_lock = decoded == T4_OK,
+         has_manifest = manifest_decode(manifest_text, &m) == T4_OK;
+    /* Every leader raises the counter, so nobody has ever used such a manifest. */
+    bool is_unfinished = has_manifest && epoch_begins_at(m.counter);
+
+    /* seed_retire_parent() knows neither the counters nor main's lineage. */
+    if (has_lock && lock.move == MOVE_PROMOTED &&
+        lock.cluster_id == s->identity.cluster_id) {
+        out->is_stored = true;
+        memcpy(out->successor, lock.moved, sizeof out->successor);
+        return T4_OK;
+    }
+    if (check_cluster(s, error) != T4_OK)
+        return error->status;
+    out->is_replaced = (out->lock.exists || out->manifest.exists) &&
+                       decoded != T4_E_UNSUPPORTED && is_to_be_replaced(s);
+    out->is_stored = !out->is_replaced && is_current(s, lock_text, manifest_text);
+    out->was_reseeded = out->is_stored && epoch_of(lock.counter) > 0;
+    if (out->is_stored)
+        return T4_OK;
+    if (!out->is_replaced &&
+        (out->lock.exists || (out->manifest.exists && !is_unfinished))) {
+        error_set(error, T4_E_EXISTS, "%s is not empty: it has %s", object_url(s->store),
+                  out->lock.exists ? LOCK_KEY : MANIFEST_KEY);
+        return error_hint(error, "add --to with an empty prefix; to use what is left "
+                                 "in this one, " RECOVER_HINT);
+    }
+    if (has_manifest) {
+        out->epoch = epoch_of(m.counter);
+        out->term = out->is_replaced ? m.term : 0;
+    }
+    if (!has_lock)
+        return T4_OK;
+    out->term = lock.term > out->term ? lock.term : out->term;
+    if (epoch_of(lock.counter) > out->epoch)
+        out->epoch = epoch_of(lock.counter);
+    return check_ids(s, lock.cluster_id, lock.lineage, error);
+}
+
+t4_status
+target_examine(const struct subject *s, struct target_state *out, struct error *error)
+{
+    struct buffer lock = {0}, manifest = {0};
+    t4_status status;
+
+    *out = (struct target_state){.lock.key = LOCK_KEY, .manifest.key = MANIFEST_KEY};
+    status = fetch_old(s, &out->lock, &lock, error);
+    if (status == T4_OK)
+        status = fetch_old(s, &out->manifest, &manifest, error);
+    if (status == T4_OK)
+        status = judge_roots(s, buffer_slice(&lock), buffer_slice(&manifest), out, error);
+    buffer_free(&lock);
+    buffer_free(&manifest);
+    if (status == T4_OK && !out->is_stored)
+        status = check_site(s, error);
+    if (status != T4_OK || out->is_stored)
+        return status;
+    status =
+        objectlog_walk(s->log, RESEED_MARK_PREFIX, "", note_epoch, &out->epoch, error);
+    return status == T4_OK ? examine_slots(s, out, error) : status;
+}
+
+/* Damage or a mark may keep us from fencing it, but then nobody can lead it either. */
+t4_status
+target_fence(const struct subject *s, uint64_t *term, int64_t *revision,
+             struct error *error)
+{
+    uint64_t next = *term + 1;
+    t4_status status = recovery_fence(
+        s->donor->env, s->store, s->donor->options.set->lead.timeout_ns, &next, error);
+    struct chain_end end = {0};
+    struct jump old;
+
+    if (status != T4_OK && status != T4_E_CORRUPT && status != T4_E_INVALID)
+        return status;
+    if (status == T4_OK)
+        *term = next;
+    status = objectlog_refresh_manifest(s->log, error);
+    if (status == T4_OK)
+        status = objectlog_survey_end(s->log, UINT64_MAX, &end, error);
+    old = objectlog_end_jump(s->log, &end);
+    old.hidden = old.hidden < end.n_damaged ? old.hidden : end.n_damaged;
+    if (objectlog_look_at_lock(s->log, &(struct error){0}) == T4_OK)
+        old.above = objectlog_lock(s->log)->released_revision;
+    if (jump_highest_known(old) > *revision)
+        *revision = jump_highest_known(old);
+    return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+static t4_status
+note_object(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)info;
+    *(bool *)found |= !slice_has_prefix(key, slice_str(PROBE_PREFIX)) &&
+                      !slice_has_prefix(key, slice_str(BRANCHES_PREFIX));
+    return *(bool *)found ? OBJECT_ENOUGH : T4_OK;
+}
+
+static t4_status
+note_cluster_key(void *out, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)info;
+    if (!slice_equal(branch_relative_key(key), slice_str(CLUSTER_KEY)))
+        return T4_OK;
+    buffer_append_slice(out, key);
+    buffer_append(out, "", 1);
+    return OBJECT_ENOUGH;
+}
+
+/* Main and its branches share a cluster id, and any of them may have come first. */
+t4_status
+target_check_family(const struct subject *s, struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(s->log);
+    struct buffer key = {0}, text = {0};
+    struct cluster_object cluster;
+    struct subject root = {0};
+    t4_status status;
+
+    options.store = object_view(s->store, (struct branch_folder){0, 0});
+    root.log = objectlog_new(&options);
+    status = fetch(&root, CLUSTER_KEY, &text, error);
+    if (status == T4_OK && text.len == 0)
+        status =
+            objectlog_walk(root.log, BRANCHES_PREFIX, "", note_cluster_key, &key, error);
+    if (key.len > 0)
+        status = fetch(&root, (const char *)key.data, &text, error);
+    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
+        status = check_ids(s, cluster.cluster_id, s->identity.lineage, error);
+    objectlog_close(root.log);
+    object_close(options.store);
+    buffer_free(&key);
+    buffer_free(&text);
+    return status;
+}
+
+/* With `cluster`, target_examine() knows whose the objects are.  Branches may come first. */
+t4_status
+target_check_empty(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    bool has_objects = false;
+    t4_status status =
+        objectlog_fetch(s->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    buffer_free(&text);
+    if (status == T4_E_NOTFOUND)
+        status = objectlog_walk(s->log, "", "", note_object, &has_objects, error);
+    if (!has_objects)
+        return status;
+    error_set(error, T4_E_EXISTS, "%s is not empty", object_url(s->store));
+    return error_hint(error, "use an empty prefix");
+}
+
+/* --- registering -------------------------------------------------------------------- */
+
+static t4_status
+add_line(void *arg, struct registry *r, struct error *error)
+{
+    const struct branch_line *line = arg;
+    struct branch_line *there = registry_find(r, line->id);
+
+    if (there == NULL && registry_find_name(r, slice_str(line->name)) != NULL) {
+        error_set(error, T4_E_EXISTS, "another branch is called %s", line->name);
+        return error_hint(error,
+                          "unfork that one, or leave out the server with the older one");
+    }
+    if (there == NULL)
+        registry_add(r, line);
+    else if (line->state != BRANCH_READY && branch_is_ready(there))
+        there->state = line->state;
+    return T4_OK;
+}
+
+static t4_status
+create_if_missing(const struct subject *s, const char *key, struct t4_slice body,
+                  struct error *error)
+{
+    t4_status status = objectlog_create(s->log, key, body, error);
+
+    return status == T4_E_EXISTS ? T4_OK : status;
+}
+
+/* The line comes first, because the parent's collector deletes a folder that has none. */
+static t4_status
+register_branch(const struct subject *s, enum branch_state state, struct error *error)
+{
+    const struct ancestry *a = &s->ancestry;
+    const ProtobufCBinaryData *inherits = &s->request->inherits;
+    struct objectlog_options options = *objectlog_options(s->log);
+    struct branch_line line = {.id = a->step[a->n - 1].id,
+                               .state = state,
+                               .created_ms =
+                                   options.env->wall_ns(options.env->state) / 1000000,
+                               .until_ms = s->request->until_ms};
+    struct buffer text = {0};
+    struct objectlog *parent;
+    t4_status status;
+
+    memcpy(line.name, a->step[a->n - 1].name, sizeof line.name);
+    if (line.until_ms != 0 && line.until_ms < line.created_ms)
+        line.until_ms = line.created_ms;
+    options.store = object_view(s->store, ancestry_owner(a, ancestry_inherited(a)));
+    parent = objectlog_new(&options);
+    status = objectlog_edit_registry(parent, add_line, &line, error);
+    objectlog_close(parent);
+    object_close(options.store);
+    registry_encode(&text, &(struct registry){.counter = 1});
+    if (status == T4_OK)
+        status = create_if_missing(s, REGISTRY_KEY, buffer_slice(&text), error);
+    if (status == T4_OK)
+        status = create_if_missing(s, INHERITS_KEY,
+                                   slice_of(inherits->data, inherits->len), error);
+    buffer_free(&text);
+    return status;
+}
+
+t4_status
+target_register(const struct subject *s, enum branch_state state, struct error *error)
+{
+    if (s->ancestry.n > 0)
+        return register_branch(s, state, error);
+    return s->place.id != 0
+               ? create_if_missing(s, FLEET_KEY, catalog_claim(s->donor->url, s->store),
+                                   error)
+               : T4_OK;
+}
+
+static t4_status
+raise_counter(void *start, struct registry *r, struct error *error)
+{
+    (void)error;
+    if (r->counter < *(uint64_t *)start)
+        r->counter = *(uint64_t *)start;
+    return T4_OK;
+}
+
+/*
+ * A standby has the lost registry, and would take a lower counter, or no registry, for damage.
+ * With a higher one, the branches that were not saved count as removed there.
+ */
+t4_status
+target_raise_registry(const struct subject *s, uint64_t start, struct error *error)
+{
+    struct buffer empty = {0};
+    t4_status status;
+
+    if (s->identity.data_format < DATA_FORMAT_BRANCHES && s->ancestry.n == 0)
+        return T4_OK;
+    registry_encode(&empty, &(struct registry){.counter = start});
+    status = objectlog_create(s->log, REGISTRY_KEY, buffer_slice(&empty), error);
+    buffer_free(&empty);
+    return status == T4_E_EXISTS
+               ? objectlog_edit_registry(s->log, raise_counter, &start, error)
+               : status;
+}
