@@ -502,6 +502,17 @@ def reseeded_from_follower(d):
 
 
 @case("single")
+def keep_earlier_disk(d):
+    east = d.world.primary
+    machine, = east.machines
+    write_some(d, 1)
+    machine.stop()
+    old = d.disk_snapshots[machine][1]
+    plan = look(d, machine.disk.path, old, "--keep=" + old)
+    yield f"does not go back to {old}" in plan["steps"][-1]["text"], "a plan says why it does not follow --keep", plan
+
+
+@case("single")
 def new_database_beside_copy(d):
     east = d.world.primary
     machine, = east.machines
@@ -511,6 +522,11 @@ def new_database_beside_copy(d):
     d.must("the new database", machine.leads)
     plan = look(d, east.store, "--endpoints=" + machine.address, "--backup=" + d.backups[-1].name)
     yield "choose it with --keep" in str(plan["steps"]), "a database that nobody has written to does not pass for the one in a backup", plan
+    machine.stop()
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store)
+    plan = look(d, east.store, d.backups[0].name)
+    yield "choose it with --keep" in str(plan["steps"]), "nor after a re-seed has jumped its revisions", plan
 
 
 @case("asynchronous")

@@ -158,8 +158,11 @@ archives(void **state)
     archive_add_segment(&object, &a, &kept, buffer_slice(&segment));
     archive_end(&object, &a);
     assert_int_equal(archive_decode(buffer_slice(&object), &again), T4_OK);
-    formats_same(&object, "archive");
     archive_free(&again);
+    object.data[8] ^= 4; /* in the number of the format */
+    assert_int_equal(archive_decode(buffer_slice(&object), &again), T4_E_CORRUPT);
+    object.data[8] ^= 4;
+    formats_same(&object, "archive");
     archive_free(&a);
     buffer_free(&fence);
     buffer_free(&segment);
@@ -282,6 +285,29 @@ texts_of_the_data_directory(void **state)
     assert_int_equal(rmdir(dir), 0); /* inspecting wrote nothing */
 }
 
+/* A re-seed may add 192 times as many terms as a repair does. */
+static void
+only_a_repair_counts_as_one(void **)
+{
+    struct lock_object l = {.data_format = DATA_FORMAT_PREVIOUS,
+                            .term = 7 + REPAIR_TERMS,
+                            .rule = RULE_LOCAL};
+    struct buffer text = {};
+
+    lock_sign(&l, BY_REPAIR, nullptr);
+    lock_encode(&text, &l);
+    assert_int_equal(lock_decode(buffer_slice(&text), &l), T4_OK);
+    assert_true(lock_is_repaired(&l));
+    l.data_format = DATA_FORMAT_NEWEST;
+    lock_sign(&l, BY_SERVER, "t4 store repair");
+    lock_encode(&text, &l);
+    assert_int_equal(lock_decode(buffer_slice(&text), &l), T4_OK);
+    assert_false(lock_is_repaired(&l));
+    assert_true(lock_shows_repair_of(&l, 7 + REPAIR_TERMS, 7));
+    assert_false(lock_shows_repair_of(&l, 7 + 192 * REPAIR_TERMS, 7));
+    buffer_free(&text);
+}
+
 int
 main(void)
 {
@@ -294,6 +320,7 @@ main(void)
         cmocka_unit_test(runs),
         cmocka_unit_test(cluster_text),
         cmocka_unit_test(lock_text),
+        cmocka_unit_test(only_a_repair_counts_as_one),
         cmocka_unit_test(manifest_text),
         cmocka_unit_test(checkpoint_text),
         cmocka_unit_test(moving_text),

@@ -556,6 +556,9 @@ lock(void)
     l->released = l->n_members == 0 && OPTION();
     ONLY_IF(format >= DATA_FORMAT_VOTES && l->n_members > 0 && OPTION(), l->epoch);
     ONLY_IF(format >= DATA_FORMAT_STANDBY && OPTION(), l->promoted_index);
+    l->writer =
+        format >= DATA_FORMAT_LOCK_WRITERS ? EACH_OF(BY_SERVER, BY_BACKUP) : BY_SERVER;
+    ONLY_IF(format >= DATA_FORMAT_LOCK_WRITERS && OPTION(), l->repaired_term);
     THERE_AND_BACK(lock, l, T4_OK);
 }
 

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "format/jump.h"
 #include "format/transit.h"
 #include "recover/recover_int.h"
 
@@ -260,6 +261,27 @@ check_objects(struct recovery_plan *p)
                                   copied->state == STATE_SOUND && refill_standby(p)));
 }
 
+/*
+ * A re-seed's jump would hide every backup, even if it took an empty disk.  But an entry has one
+ * revision at most, so a database with 3 entries has never had the state of a backup at revision 50.
+ */
+static bool
+has_too_few_entries(const struct found_database *d, int64_t revision)
+{
+    struct era_list eras;
+    uint32_t causes = 0;
+
+    if (database_summary(d, &eras).eras == NULL || eras.era[0].after > 0 ||
+        (eras.era[0].cause != ERA_RESEED && eras.era[0].revision > 2) ||
+        jump_lies_between(0, revision))
+        return false;
+    for (uint32_t k = 0; k < eras.n; k++)
+        causes |= ERA_BIT(eras.era[k].cause);
+    return (causes & (ERA_BIT(ERA_RESEED) | ERA_BIT(ERA_RESTORE))) ==
+               ERA_BIT(ERA_RESEED) &&
+           (uint64_t)revision > d->summary.last_index;
+}
+
 /* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
 static bool
 has_higher_revision(const struct recovery_plan *p, const struct found_copy *backup)
@@ -267,7 +289,9 @@ has_higher_revision(const struct recovery_plan *p, const struct found_copy *back
     const struct found_database *d = own_database(backup);
 
     /* The revisions of a restored copy have jumped, so they only show that it is not empty. */
-    return d != NULL && p->best != NULL && d->revision > p->best->revision &&
+    return d != NULL && p->best != NULL &&
+           (d->revision > p->best->revision ||
+            has_too_few_entries(p->best, d->revision)) &&
            (backup->kind != KIND_RESTORED_COPY || p->best->revision <= 1);
 }
 
