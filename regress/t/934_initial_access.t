@@ -135,8 +135,35 @@ def single_database():
                   ["OK\n", None], "client certificates are enough for a single database")
 
 
+def after_a_jump():
+    def jump(server, url):
+        shutil.rmtree(server.data_dir)
+        pki.must(pki.t4("recover", "--object-store=" + url, "--accept-loss", "--take-over-now", "--above-revision=100"))
+        server.start()
+
+    os.mkdir(pki.path("broken"))
+    pki.write("broken/broken.lua", b"#!t4 lua name=broken\nfunction (")
+    url = "file://" + pki.path("store")
+    with Single([FAST, CLOSED, "--object-store=" + url, "--script-dir=" + pki.path("broken")]) as server:
+        assert server.start(wait=False).wait() != 0
+        os.remove(pki.path("broken/broken.lua"))
+        jump(server, url)
+        TAP.equal([admits(server), admits(server, root(server))], [False, True], "a jump of revisions does not make a new database look used")
+    url = "file://" + pki.path("used")
+    with Single([FAST, OPEN, "--object-store=" + url]).start() as server:
+        must(server, "put", "k", "v")
+        server.stop()
+        server.options[server.options.index(OPEN)] = CLOSED
+        jump(server, url)
+        TAP.ok(admits(server), "nor does it close a database that has keys")
+        must(server, "del", "k")
+        lose_disk(server)
+        TAP.ok(admits(server), "or one that has had keys since")
+
+
 new_fleet()
 open_fleet()
 several_servers()
 single_database()
+after_a_jump()
 TAP.done()

@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/accounts/accounts.h"
+#include "format/jump.h"
 #include "format/wire/failure.h"
 #include "node/mirror.h"
 #include "server/exposure.h"
@@ -137,6 +138,42 @@ read_proposal(const struct run_options *o, struct buffer *password, struct error
     return st;
 }
 
+/*
+ * A jump raises the revision without a write, and compacts all before it.  Nothing then shows
+ * whether an empty database once had keys, so it counts as new, which is the safe mistake.
+ */
+static t4_status
+ask_if_unwritten(struct service *service, int64_t revision, bool *is_unwritten,
+                 struct error *error)
+{
+    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse *keys;
+    struct buffer bytes = {0};
+    struct node_status own;
+    uint8_t all = 0;
+    t4_status st;
+
+    *is_unwritten = revision <= 1;
+    if (!jump_lies_between(1, revision))
+        return T4_OK;
+    node_status(service_node(service), &own);
+    if (own.revision > 1 && own.revision > own.compacted_revision)
+        return T4_OK;
+    if (own.revision < revision)
+        return error_set(error, T4_E_BUSY, "waiting for the leader's keys");
+    get.key = get.range_end = (ProtobufCBinaryData){1, &all};
+    get.count_only = true;
+    st = server_call(service, "/etcdserverpb.KV/Range", &get.base, &bytes, error);
+    if (st == T4_OK) {
+        keys = etcdserverpb__range_response__unpack(NULL, bytes.len, bytes.data);
+        CHECK(keys != NULL);
+        *is_unwritten = keys->count == 0;
+        etcdserverpb__range_response__free_unpacked(keys, NULL);
+    }
+    buffer_free(&bytes);
+    return st;
+}
+
 /* It asks the leader, because this server may still be catching up. */
 static t4_status
 ask_if_unused(struct service *service, bool *is_unused, struct error *error)
@@ -149,10 +186,11 @@ ask_if_unused(struct service *service, bool *is_unused, struct error *error)
     if (st == T4_OK) {
         auth = etcdserverpb__auth_status_response__unpack(NULL, bytes.len, bytes.data);
         CHECK(auth != NULL && auth->header != NULL);
-        *is_unused = !auth->enabled && auth->header->revision <= 1 &&
-                     auth->authrevision <= AUTH_REVISION_WITH_ROOT;
+        *is_unused = false;
         if (auth->enabled)
             st = await_authentication(service, st, error);
+        else if (auth->authrevision <= AUTH_REVISION_WITH_ROOT)
+            st = ask_if_unwritten(service, auth->header->revision, is_unused, error);
         etcdserverpb__auth_status_response__free_unpacked(auth, NULL);
     }
     buffer_free(&bytes);
