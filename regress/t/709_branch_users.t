@@ -139,11 +139,26 @@ def with_an_open_parent():
         root = enable(server)
         add_user(root, "deleted")
         fork(root, "a")
-        auth(root, "AuthDisable")
-        for step, fields in ("UserRevokeRole", {"name": "root", "role": "root"}), ("UserDelete", {"name": "root"}), ("UserDelete", {"name": "deleted"}):
-            auth(server.client, step, **fields)
-            users = auth(log_in(server, "a", "root"), "UserList").users
-        TAP.equal(users, ["root"], "a parent without authentication takes every user from its branch, except root")
+        fork(root, "own")
+        auth(log_in(server, "own", "root"), "UserChangePassword", name="root", password="own")
+        first = log_in(server, "a", "root")
+        auth(root, "UserChangePassword", name="root", password="new")
+        auth(log_in(server, "main", "root", "new"), "AuthDisable")
+
+        def ways_in():
+            return [word for word in (password_of("root"), "new", "again") if login(server, "a", "root", word) == OK] + ["token"] * bool(rights(first))
+
+        auth(server.client, "UserDelete", name="deleted")
+        auth(server.client, "UserRevokeRole", name="root", role="root")
+        TAP.equal(ways_in(), ["new"], "an open parent that demotes root does not bring back a replaced password")
+        second = log_in(server, "a", "root", "new")
+        TAP.equal(auth(second, "UserList").users, ["root"], "the branch loses every other user, and root keeps its role")
+        auth(server.client, "UserDelete", name="root")
+        TAP.equal([ways_in(), rights(second)], [[], ""], "deleting root ends the passwords and tokens that the branch has inherited")
+        TAP.equal(auth(log_in(server, "own", "root", "own"), "UserList").users, ["root"], "a root with a password of its own stays")
+        auth(server.client, "UserAdd", name="root", password="again")
+        TAP.equal([ways_in(), rights(second), rights(log_in(server, "a", "root", "again"))], [["again"], "", "rw"],
+                  "the parent's next root opens the branch again")
 
 
 def in_a_fleet(key):

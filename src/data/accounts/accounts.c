@@ -560,21 +560,11 @@ has_same_password(const struct auth_user *user, const struct auth_user *then)
             sha256_is(user->password_hash, then->password_hash.data));
 }
 
-/* While authentication is off, root may be deleted or demoted.  That would lock a branch. */
-static bool
-has_given_up_root(const struct accounts *parent)
-{
-    const struct account *root = account_named(&parent->users, slice_str("root"));
-
-    return !parent->state.enabled &&
-           (root == NULL || !auth_user_has_role(&root->user, root->name));
-}
-
+/* `parent` holds the bytes of `now`. */
 static void
 inherit_user(struct accounts **result, struct account *own, const struct auth_user *then,
-             struct account *parent)
+             const struct auth_user *now, struct account *parent)
 {
-    const struct auth_user *now = &parent->user;
     struct auth_user user = own->user;
     struct account *derived;
 
@@ -597,6 +587,33 @@ inherit_user(struct accounts **result, struct account *own, const struct auth_us
     derived = derive(own, parent);
     derived->user = user;
     table_put(&edit(result)->users, derived);
+}
+
+/*
+ * While authentication is off, root may be demoted or deleted.  A branch needs its root, so that
+ * keeps its roles.  But a deletion hides whether the password had been replaced, so it ends it.
+ */
+static void
+inherit_given_up_root(struct accounts **result, struct account *own, struct account *then,
+                      const struct accounts *parent)
+{
+    struct account *root = account_named(&parent->users, own->name);
+    struct auth_user now = {.no_password = true, .tokens_since = parent->state.revision};
+
+    if (root != NULL)
+        now = root->user;
+    now.roles = then->user.roles;
+    now.n_roles = then->user.n_roles;
+    inherit_user(result, own, &then->user, &now, root != NULL ? root : then);
+}
+
+static bool
+has_given_up_root(const struct accounts *parent)
+{
+    const struct account *root = account_named(&parent->users, slice_str("root"));
+
+    return !parent->state.enabled &&
+           (root == NULL || !auth_user_has_role(&root->user, root->name));
 }
 
 enum { MAY_READ = 1, MAY_WRITE = 2, MAY_CALL = 4 };
@@ -680,12 +697,14 @@ accounts_inherit(struct accounts *own, const struct accounts *at_fork,
         struct account *then = account_named(&at_fork->users, user->name);
         struct account *now = account_named(&parent->users, user->name);
 
-        if (slice_equal(user->name, slice_str("root")) && has_given_up_root(parent))
+        if (then == NULL)
             continue;
-        if (then != NULL && now == NULL)
+        if (slice_equal(user->name, slice_str("root")) && has_given_up_root(parent))
+            inherit_given_up_root(&result, user, then, parent);
+        else if (now == NULL)
             table_remove(&edit(&result)->users, user->name);
-        else if (then != NULL)
-            inherit_user(&result, user, &then->user, now);
+        else
+            inherit_user(&result, user, &then->user, &now->user, now);
     }
     for (size_t i = 0; i < own->roles.n; i++) {
         struct account *role = own->roles.row[i].account;

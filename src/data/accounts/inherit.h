@@ -12,8 +12,8 @@
  * Returns a reference to `own`, less whatever `at_fork` has and `parent` no longer has.  An
  * inherited password follows the parent's, and the parent's revocations of tokens apply.  What
  * the parent has gained is not added.  If `at_fork` is NULL, everything counts as inherited.
- * Its users may have the SHA-256 of their hash.  A parent without authentication cannot take root
- * away, and one that never had users takes nothing.
+ * Its users may have the SHA-256 of their hash.  A parent that gives up root takes only its password
+ * and tokens away, and one that never had users takes nothing.
  *
  * The name of a user lies in the bytes of `own`, so it stays valid as long as either.
  */
