@@ -102,7 +102,7 @@ auth:
   podAnnotations: {}
 
 persistence:
-  enabled: true
+  enabled: true # false needs a bucket, and auth.enabled or auth.open, because a generated password would be lost
   storageClass: "" # default: the cluster's; "-": none. Choose block storage, not NFS
   accessMode: ReadWriteOnce
   size: 10Gi

@@ -31,7 +31,7 @@ VARIANTS = {
         "auth": {"enabled": True, "existingSecret": "c", "clientSecretName": "d", "users": {"e": {"noPassword": True}}},
         "imagePullSecrets": [{"name": "f"}], "nodeSelector": {"g": "1"}, "tolerations": [{"operator": "Exists"}],
         "podLabels": {"h": "true"}, "podAnnotations": {"i": "j"}, "persistence": {"storageClass": "-"}},
-    "no volume": {"persistence": {"enabled": False}, "serviceAccount": {"create": False},
+    "no volume": {"persistence": {"enabled": False}, "auth": {"open": True}, "serviceAccount": {"create": False},
                   "s3": {"bucket": "b", "credentials": {"accessKeyId": "a", "secretAccessKey": "b"}}},
 }
 

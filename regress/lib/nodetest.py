@@ -132,7 +132,7 @@ def three_servers():
 
 
 def users():
-    sh(commands("Users")[0])
+    sh("\n".join(commands("Users")))
     return example("Users")
 
 
@@ -140,6 +140,12 @@ def generated_root():
     """Moves the generated password into a Secret as the guide says, and returns the flag that logs in with it."""
     sh("\n".join(commands("Root's password")))
     return "--user=root:" + secret("t4-passwords")["root"]
+
+
+def reset_root():
+    """Gives root the password of ROOT."""
+    sh("\n".join(commands("A lost password")))
+    settle()
 
 
 def install(values, verb="install", chart="contrib/helm", wait=True):

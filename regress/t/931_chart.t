@@ -52,11 +52,32 @@ def refusals():
                            ("fleet.operator=true", "set fleet.enabled"),
                            ("fleet.enabled=true,fleet.operator=true,s3.bucket=b", "needs tls.enabled"),
                            ("azure.account=abc", "both azure.account and azure.container"),
-                           ("replicaCount=3,s3.bucket=b,persistence.enabled=false", "without persistence")):
+                           ("replicaCount=3,s3.bucket=b,persistence.enabled=false", "without persistence"),
+                           ("s3.bucket=b,persistence.enabled=false", "set auth.enabled or auth.open")):
         done = template({}, "--set=" + values)
         TAP.ok(done.returncode != 0 and reason in done.stderr, "refused: " + values, done.stderr)
     TAP.ok("--elections=majority" in template({}, "--set=replicaCount=3,s3.bucket=b,config.elections=majority").stdout,
            "three servers can elect by majority")
+    for flag in ("--is-upgrade", "--set=standby.of=s3://a/b", "--set=auth.open=true", "--set=auth.enabled=true,auth.existingSecret=s",
+                 "--set=tls.enabled=true,tls.secretName=s,tls.clientCertAuth=true"):
+        done = template({}, "--set=s3.bucket=b,persistence.enabled=false", flag)
+        TAP.ok(done.returncode == 0, "no volume is needed with " + flag, done.stderr)
+
+
+def notes():
+    """helm template leaves out the notes, so a copy of the chart includes them in an object."""
+    def of(*flags):
+        text = yaml.safe_load(output("helm", "template", "t4", chart, "--kube-version=1.30.0", "-s", "templates/notes.yaml", *flags))["notes"]
+        return [phrase for phrase in ("initial-password", "nyone who can reach", "If this command works") if phrase in text]
+
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(CHART, folder + "/t4")
+        with open(chart + "/templates/notes.yaml", "w") as file:
+            file.write('notes: {{ include "t4/templates/NOTES.txt" . | toJson }}')
+        TAP.equal([of(), of("--set=auth.open=true")], [["initial-password"], ["nyone who can reach"]], "an installation's notes say who has access")
+        TAP.equal([of("--is-upgrade"), of("--is-upgrade", "--set=auth.open=true")], [["nyone who can reach", "If this command works"]] * 2,
+                  "an upgrade's notes warn that the database may be open, and promise no password")
+        TAP.equal(of("--is-upgrade", "--set=auth.enabled=true,auth.existingSecret=s"), [], "with auth.enabled, they need no warning")
 
 
 def container():
@@ -87,6 +108,11 @@ def access():
         pod.stop()
         pod.create().passes()
         TAP.equal(pod.exec("put", "k", "v", root, PATIENT), "OK\n", "root's password outlives the pod")
+        pod.stop()
+        (pod.volume("tmp") / "new").write_text("chosen")
+        said = pod.exec("auth", "reset-root", pod.local("--data-dir=/var/lib/t4"), pod.local("--new-user-password-file=/tmp/new"))
+        pod.create().passes()
+        TAP.ok(pod.exec("put", "k", "v", "--user=root:chosen", PATIENT) == "OK\n", "a copy of the pod can replace it", said)
     with Release(render({"auth": {"open": True}})) as release, Release(render({})) as upgraded:
         pod = release.pods[0].create()
         pod.passes()
@@ -207,6 +233,12 @@ def fleet(store):
         TAP.ok("https://blue.db.svc:" in created and at("blue", "put", "k", "v") == "OK\n",
                "a fleet serves a database under its host name and the wildcard certificate", created, pod.log_tail())
         TAP.ok("blue" in at("many", "database", "list", pod.root()), "the release's own Service selects no database")
+        pod.stop()
+        (pod.volume("tmp") / "new").write_text("chosen")
+        said = pod.exec("auth", "reset-root", "--s3-prefix=fleet/catalog",
+                        *map(pod.local, ("--data-dir=/var/lib/t4/catalog", "--new-user-password-file=/tmp/new")))
+        pod.create().passes()
+        TAP.ok("blue" in pod.exec("database", "list", "--user=root:chosen", PATIENT), "a copy of the pod can replace the catalog's password", said)
 
 
 def served_certificate(pod):
@@ -274,6 +306,7 @@ def cluster(release):
 
 manifests()
 refusals()
+notes()
 container()
 access()
 stores()

@@ -50,6 +50,11 @@ app.kubernetes.io/component: server
 {{- if or .Values.s3.bucket .Values.gcs.bucket (.Values.azure).container .Values.objectStoreSecret }}true{{ end -}}
 {{- end }}
 
+{{/* A certificate does not protect a fleet's catalog, because its tenants have them too. */}}
+{{- define "t4.needsPassword" -}}
+{{- if not (or .Values.auth.enabled (and .Values.tls.clientCertAuth (not (include "t4.fleet" .)))) }}true{{ end -}}
+{{- end }}
+
 {{/* What the servers and the Job share. */}}
 {{- define "t4.pod" -}}
 automountServiceAccountToken: false

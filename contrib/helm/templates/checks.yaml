@@ -47,6 +47,10 @@
   {{- fail "without persistence, writes must wait for a bucket: set one, with config.walSyncUpload=true for one server or config.followerWaitMode=none for a cluster" }}
 {{- end }}
 
+{{- if and $.Release.IsInstall (include "t4.needsPassword" $) (not (or .persistence.enabled .auth.open (.standby).of)) }}
+  {{- fail "without persistence, root's generated password would be lost with its pod: set auth.enabled or auth.open. If the database exists already, auth.open does not change it" }}
+{{- end }}
+
 {{- if eq (toString .config.elections) "majority" }}
   {{- if lt (int .replicaCount) 3 }}
     {{- fail "config.elections=majority needs a replicaCount of at least 3" }}

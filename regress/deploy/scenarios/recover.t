@@ -35,4 +35,6 @@ with Scenario(TAP, "recover") as scenario:
     node.settle()
     TAP.equal(node.client("get", "k", scenario.endpoint, root), "k\nuploaded\n", "the cluster goes on with what the bucket has")
     TAP.ok("user name is empty" in run("t4", "get", "k", scenario.endpoint).stderr, "it still needs a login")
+    node.reset_root()
+    TAP.equal(node.client("get", "k", scenario.endpoint, node.ROOT), "k\nuploaded\n", "the guide replaces root's password in a cluster")
 TAP.done()

@@ -32,6 +32,9 @@ with Scenario(TAP, "upgrade-open") as scenario:
     with Witness(TAP, scenario.endpoint) as witness:
         node.upgrade({})
         witness.check("a release without a login locks nobody out")
+    notes = sh("helm get notes t4")
+    TAP.ok("anyone who can reach" in notes and "initial-password" not in notes, "the notes still warn of it", notes)
+    TAP.equal(sh(re.search("kubectl .* user list", notes)[0]), "", "their command shows that it is open")
 
 with Scenario(TAP, "upgrade") as scenario:
     values = node.three_servers() | node.users() | {"extraArgs": ["--data-format=6"]}

@@ -16,6 +16,15 @@ from nodetest import PASSWORDS, ROOT, WEB, Scenario, get, inline, sh
 
 TAP = t4test.Tap()
 
+with Scenario(TAP, "users-later") as scenario:
+    node.install({})
+    root = node.generated_root()
+    node.upgrade(node.users())
+    TAP.equal([node.client("put", "/shop/k", "v", scenario.endpoint, user) for user in (root, WEB)], ["OK\n"] * 2,
+              "in the guide's order, root keeps its generated password, and the other users get theirs")
+    node.reset_root()
+    TAP.equal(node.client("get", "/shop/k", scenario.endpoint, ROOT), "/shop/k\nv\n", "the guide replaces a lost password of root")
+
 with Scenario(TAP, "users") as scenario:
     # There is no Prometheus, so the test follows the ServiceMonitor itself.
     node.define("monitoring.coreos.com/v1", "ServiceMonitor", "Namespaced")
