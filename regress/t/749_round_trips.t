@@ -24,10 +24,10 @@ MANY, AT_ONCE = 12, 8
 tap = t4test.Tap()
 
 
-def newest(store, pattern):
+def newest(store, pattern, n=MANY):
     """The keys of the last objects that were written, oldest first."""
     written = dict.fromkeys(line.split()[1] for line in store.requests() if line.startswith("put "))
-    return fnmatch.filter(written, pattern)[-MANY:]
+    return fnmatch.filter(written, pattern)[-n:]
 
 
 def overlap(store, keys, job):
@@ -41,7 +41,8 @@ def overlap(store, keys, job):
         result = pool.submit(job)
         has_read = storetest.until(has_read_others, 20) and not result.done()
         store.control()
-        return has_read, result.result()
+        value = result.result()
+    return has_read and "get %s OK" % keys[0] in store.requests()[before:], value
 
 
 def check_command(store, words, what, keys):
@@ -72,11 +73,14 @@ with storetest.DirStore() as store, storetest.server(store) as server:
         rest.post("/checkpoints", {})
     for i in range(MANY):
         client.put(b"%d" % i)
+    server.kill()  # its own reads must not count
     for words in "gc --dry-run", "verify":
         check_command(store, words, "checkpoints", newest(store, "checkpoint/*")[::-1])
-    check_command(store, "gc --dry-run", "runs", newest(store, "run/*")[::-1])
+    runs = [key for key in newest(store, "run/*", 3 * MANY) if int(key.rpartition("-")[2]) <= MANY]  # no checkpoint has later ones
+    check_command(store, "gc --dry-run", "runs", sorted(runs, key=lambda key: -int(key.rpartition("-")[2])))
     check_command(store, "verify", "segments", newest(store, "wal/*"))
 
+    server.start()
     for i in range(MANY):
         rest.post("/branches", {"name": "b%02d" % i})
     locks = newest(store, "branches/*/leader-lock")
