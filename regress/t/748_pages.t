@@ -12,7 +12,6 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import pasttest
-import storetest
 import t4test
 from etcdclient import Client, api
 from resttest import Rest, key_path
@@ -48,7 +47,7 @@ def grpc_diff(client, last, limit):
     return [(d, origins[d.revision]) for page in pages for d in page.changes]
 
 
-with storetest.DirStore() as store, storetest.server(store) as server:
+with t4test.T4() as server:
     client, rest = Client(server.start().address), Rest(server)
     client.put(b"first")
     put_all(client, [key for i in range(KEYS) for key in (b"k/%04d" % (i * 7 % KEYS), b"hot")])

@@ -210,10 +210,21 @@ has_advanced(const struct list *l, const struct travel_request *q)
 static bool
 describe_history(const struct travel_context *c, const char *name, struct buffer *out)
 {
-    struct past_database d;
-    bool is_open = travel_open(c, name, &d, &(struct error){0}) == T4_OK;
+    struct past_database d = {0};
+    struct error ignored = {0};
+    t4_status status = travel_open_store(c, name, &d.store, &ignored);
 
-    if (is_open) {
+    if (status == T4_OK) {
+        d.log = objectlog_new(&(struct objectlog_options){
+            .env = c->env, .store = d.store, .timeout_ns = c->timeout_ns});
+        status = objectlog_refresh_manifest(d.log, &ignored);
+    }
+    if (status ==
+        T4_E_CORRUPT) { /* a built-in store has no manifest until its first upload */
+        travel_close(&d);
+        status = travel_open(c, name, &d, &ignored);
+    }
+    if (status == T4_OK) {
         const struct manifest_object *m = objectlog_manifest(d.log);
         const uint64_t facts[] = {object_folder(d.store).id,
                                   m->lineage,
@@ -226,7 +237,7 @@ describe_history(const struct travel_context *c, const char *name, struct buffer
         buffer_append(out, facts, sizeof facts);
     }
     travel_close(&d);
-    return is_open;
+    return status == T4_OK;
 }
 
 /* --- the items of a batch ----------------------------------------------------------- */
