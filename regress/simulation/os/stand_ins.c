@@ -262,6 +262,12 @@ progress_show(const char *format, ...)
     (void)format;
 }
 
+bool
+progress_begin_wait(void)
+{
+    return false;
+}
+
 void
 progress_ask(void (*ask)(void *arg, char *text, size_t n), void *arg)
 {
