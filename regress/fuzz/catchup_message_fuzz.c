@@ -9,8 +9,8 @@
 
 #include "chance.h"
 #include "must.h"
-#include "node/catchup_message_int.h"
-#include "node/peer_message_int.h"
+#include "node/catchup/catchup_message_int.h"
+#include "node/member/peer_message_int.h"
 #include "some_eras.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

@@ -10,8 +10,8 @@
 
 #include "chance.h"
 #include "must.h"
-#include "node/check_message_int.h"
-#include "node/peer_message_int.h"
+#include "node/checking/check_message_int.h"
+#include "node/member/peer_message_int.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 int check_message_fuzz(unsigned long rounds, uint64_t seed);

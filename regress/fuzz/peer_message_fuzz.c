@@ -13,7 +13,7 @@
 #include "format/entry.h"
 #include "format/segment.h"
 #include "must.h"
-#include "node/peer_message_int.h"
+#include "node/member/peer_message_int.h"
 #include "some_eras.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

@@ -14,17 +14,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 AREAS = {
-    "acknowledges": """src/node/sync.c src/node/publication.c src/node/member_log.c src/node/member_waits.c src/log/wal/append.c
+    "acknowledges": """src/node/commit/sync.c src/node/commit/publication.c src/node/member/member_log.c src/node/member/member_waits.c src/log/wal/append.c
         src/log/objectlog/append.c src/log/leadership/upload.c src/log/replication/leader.c src/log/replication/follower.c""",
     "deletes": """src/data/checkpoint/collect.c src/data/checkpoint/retire.c src/data/checkpoint/pins.c src/data/mvcc/compact.c
-        src/log/wal/drop.c src/node/reclaim.c src/catalog/drop.c src/catalog/erase.c src/catalog/purge.c src/catalog/copy_prune.c""",
-    "authorizes": """src/service/permit.c src/node/users.c src/auth/tokens.c src/auth/simple.c src/auth/jwt.c src/auth/signer.c
+        src/log/wal/drop.c src/node/keeper/reclaim.c src/catalog/drop.c src/catalog/erase.c src/catalog/purge.c src/catalog/copy_prune.c""",
+    "authorizes": """src/service/permit.c src/node/evaluation/users.c src/auth/tokens.c src/auth/simple.c src/auth/jwt.c src/auth/signer.c
         src/auth/foreign.c plugins/rbac/*.c""",
     "repairs": """src/data/checkpoint/repair*.c src/data/scrub/*.c src/log/wal/repair.c src/log/wal/recover.c
-        src/log/leadership/heal.c src/node/lead_repair.c src/node/rebuild.c src/recover/repair/*.c src/log/leadership/loss.c""",
+        src/log/leadership/heal.c src/node/lead/lead_repair.c src/node/checking/rebuild.c src/recover/repair/*.c src/log/leadership/loss.c""",
     "elects": """src/log/replication/vot*.c src/log/replication/lock.c src/log/replication/compare.c src/log/replication/members.c
         src/log/replication/terms.c src/log/objectlog/take.c src/log/leadership/acquire.c src/log/leadership/turn.c
-        src/log/leadership/join*.c src/node/member_lock.c""",
+        src/log/leadership/join*.c src/node/member/member_lock.c""",
     "copies": """src/recover/reseed/*.c src/sites/switchover/*.c src/data/copier/*.c src/sites/standby/*.c src/format/copies.c src/node/catchup*.c
         src/tools/backup/*.c src/sites/move/*.c""",
 }

@@ -169,9 +169,9 @@ MUTANTS = {
 
 LEADER = "src/log/replication/leader.c"
 VOUCHES = "|| names_us(c, &c->set))"
-NO_SWEEP = [("src/node/engine_sweep.c", "engine_check_ns == 0 || " + rest, "engine_check_ns != 1 || " + rest)
+NO_SWEEP = [("src/node/engine/engine_sweep.c", "engine_check_ns == 0 || " + rest, "engine_check_ns != 1 || " + rest)
             for rest in ("core_engine_stats", "atomic_load")]
-SELF_TEST = "src/node/self_test.c"
+SELF_TEST = "src/node/keeper/self_test.c"
 
 # Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
 SERVER_MUTANTS = {
@@ -179,14 +179,14 @@ SERVER_MUTANTS = {
         (LEADER, VOUCHES, "|| names_us(c, &c->set) || c->o.lost_entries)"),
         ("src/log/replication/follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0")],
     "old-disk-leads": [(LEADER, VOUCHES, "|| names_us(c, &c->set) || !c->o.lost_entries)")],
-    "write-after-its-cutoff": [("src/node/outcomes.c", "id->serial <= cutoff->serial", "false")],
+    "write-after-its-cutoff": [("src/node/evaluation/outcomes.c", "id->serial <= cutoff->serial", "false")],
     "doubt-is-not-settled": [("src/service/doubt.c", "state == OUTCOME_HIDDEN || is_late", "true")],
     "cloned-leader": [("src/api/peer/twin.c", "!n->yields && must_yield(n, &own, twin)", "false")],
     "second-merge": [
         ("src/travel/merge_base.c", "merge_is_recorded(m, key) ?", "false ?"),
         ("src/travel/merge_base.c", "m->has_gap = !b->was_never_merged;", "")],
     "physical-compaction-skips-followers": [
-        ("src/node/engine_thread.c", "wants_freeze = mvcc_compaction_needs_flush(t->core->mvcc);",
+        ("src/node/engine/engine_thread.c", "wants_freeze = mvcc_compaction_needs_flush(t->core->mvcc);",
          "wants_freeze = t->core->leading && mvcc_compaction_needs_flush(t->core->mvcc);")],
     "cut-off-leader-reports-a-leader": [
         ("src/node/status.c", "METRIC_HAS_LEADER, health.leader != 0", "METRIC_HAS_LEADER, health.leader || n->core.leading")],
@@ -213,7 +213,7 @@ SERVER_MUTANTS = {
     "flipped-bit-hides-system-record": [
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
         ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "(!keys_ascend(c->table, p) && p->kind == PAGE_BRANCH)"),
-        ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), *NO_SWEEP],
+        ("src/node/evaluation/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), *NO_SWEEP],
     "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| !with_records)", "|| true || !with_records)"), *NO_SWEEP],
     "damaged-index-page": [
         ("plugins/lmdb/tree.c", "first < n && !encloses(", "false && !encloses("),
@@ -224,13 +224,13 @@ SERVER_MUTANTS = {
         ("plugins/lmdb/view.c", "view_used_pages(&v) > environment->mapped_pages", "false"),
         ("plugins/lmdb/lmdb.c", "*in_use <= *file", "true")],
     "damaged-log-stops-checkpoints": [("src/data/history/log_read.c", "? read_chain(log, place, &p, error)", "? T4_E_CORRUPT")],
-    "damaged-log-stops-single-server": [("src/node/recover.c", "bool can_heal =", "bool can_heal = false &&")],
+    "damaged-log-stops-single-server": [("src/node/evaluation/recover.c", "bool can_heal =", "bool can_heal = false &&")],
     "zeroed-sector-reuses-revision": [("src/log/wal/recover.c", "compare_with_progress(s);", ";")],
     "fast-clock-deletes-history": [
         ("src/data/checkpoint/window.c", "w->age[i].ms < w->length_ms &&", "false &&"),
-        ("src/node/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
+        ("src/node/core/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
     "clock-deletes-dropped-database": [("src/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
-    "clock-set-after-start": [("src/node/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
+    "clock-set-after-start": [("src/node/core/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
     "short-listing-loses-branch": [
         ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))"),
         ("src/data/checkpoint/collect.c", "status = pins_prove_none(g, error);", ";")],
@@ -252,7 +252,7 @@ SERVER_MUTANTS = {
     "deleted-prefix-looks-healthy": [("src/log/leadership/store_check.c", "f->verdict = MISSING;", "f->verdict = INTACT;")],
     "disks-cannot-replace-bucket": [("src/recover/reseed/seed.c", "status = replace(z, &z->found.lock, error);", "")],
     "lost-file-is-never-rewritten": [
-        ("src/node/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
+        ("src/node/lead/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
         ("src/data/checkpoint/repair.c", "status = checkpoint_anew(c, true, error);", ";")],
     "lost-segment-stops-failover": [("src/log/leadership/loss.c", "pass_gaps(l, &first, error)", "refuse(l, &first, error)")],
     "damaged-lock-is-final": [("src/recover/repair/lock.c", "status = write_lock(r, l, how, error);", "")],
@@ -260,7 +260,7 @@ SERVER_MUTANTS = {
         ("src/log/objectlog/log.c", "s->term == c->term && s->fence &&", "false &&"),
         ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],
     "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
-    "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
+    "upload-counts-during-loss": [("src/node/commit/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
     "missed-segment-spoils-restore": [("src/data/history/find.c", "is_short && !has_arrived(r)", "false")],
     "missed-fence-ends-server": [("src/log/objectlog/log.c", "&& denies_fence", "&& false")],
     "missed-run-index-ends-server": [("src/log/leadership/joint.c", "l->is_clustered && j->had > 0", "false")],
@@ -270,13 +270,13 @@ SERVER_MUTANTS = {
     "missed-ancestry-denies-branch": [("src/fleet/branches.c", "read_ancestry(*out, name, error)",
                                        "object_ancestry(*out, &(const struct ancestry *){0}, error)")],
     "reseeded-voter-needs-store": [("src/log/leadership/clustered.c", "l->options.wants_majority && strncmp", "false && strncmp")],
-    "voter-hands-over-after-upload": [("src/node/member_step.c", "c->by_votes && metric_get", "false && metric_get"),
+    "voter-hands-over-after-upload": [("src/node/member/member_step.c", "c->by_votes && metric_get", "false && metric_get"),
                                       ("members.c", "best == CLUSTER_MAX || !cannot_finish(c)", "true")],
-    "stalled-voters-look-healthy": [("src/node/member.c", "cluster_lacks_voters(c)", "false")],
-    "disk-before-restore-cannot-vote": [("src/node/member.c", "p->msg.is_outdated = theirs < m->own.generation;",
+    "stalled-voters-look-healthy": [("src/node/member/member.c", "cluster_lacks_voters(c)", "false")],
+    "disk-before-restore-cannot-vote": [("src/node/member/member.c", "p->msg.is_outdated = theirs < m->own.generation;",
                                          "if (theirs != m->own.generation) return false;")],
     "slow-server-goes-unnoticed": [("fitness.c", "return c->now < c->peer[i].pace.slow_until;", "return false;")],
-    "leader-without-bucket-stays": [("src/node/member_fitness.c", "tick->trouble |= TROUBLE_STORE;", ";")],
+    "leader-without-bucket-stays": [("src/node/member/member_fitness.c", "tick->trouble |= TROUBLE_STORE;", ";")],
     "slow-leader-yields-to-slow-servers": [("fitness.c", "return faster >= fitness_majority(c);", "return time > 0;"),
                                            ("fitness.c", "return theirs < own;", "return true;")],
     # Each leaves a standby's store invalid only until a later request.
@@ -312,7 +312,7 @@ SERVER_MUTANTS = {
         ("src/doctor/background.c", "examine_scrub(e, fleet);", "")],
     "doctor-misses-hung-disk": [(SELF_TEST, "(status = write_to_disk(t, error)) == T4_OK", "true")],
     "doctor-misses-full-disk": [("src/doctor/background.c", "lacks_room && !e->status.disk_full", "false")],
-    "entry-of-any-size": [("src/node/apply.c", "(error = check_size(e, f)) != ETCD_OK ||", "")],
+    "entry-of-any-size": [("src/node/evaluation/apply.c", "(error = check_size(e, f)) != ETCD_OK ||", "")],
 }
 
 # These need a rare mix of faults, so their seeds are told which to use.

@@ -556,7 +556,7 @@ at_server(struct event *e)
 
         if (p->queued_at != 0 && p->queued_at <= S.healed_at)
             break;
-        /* As node/member.c does. */
+        /* As node/member/member.c does. */
         if (p->generation != n->file.generation && p->m.kind == MSG_APPEND &&
             (p->m.commit > 0 || p->m.last > 0)) {
             p->m.install = true;

@@ -206,6 +206,13 @@ sub function_problems {
     return @problems;
 }
 
+# A subfolder without a README.md belongs to its parent.
+sub sources_of {
+    my ($dir) = @_;
+    return map { substr $_, length "$dir/" } glob("$dir/*.c"),
+        $dir =~ m{/src/} ? grep { !-e dirname($_) . '/README.md' } glob "$dir/*/*.c" : ();
+}
+
 sub readme_problems {
     my ($root) = @_;
     my ($rule) = read_layers($root);
@@ -225,8 +232,10 @@ sub readme_problems {
             push @problems, "$folder/README.md: there is no $name" unless path_of($root, $folder, $name);
         }
         push @problems, map { "$folder/$_ does not say what it does, nor does the README" }
-            grep { !$named{$_} && join('', slurp_lines("$root/$folder/$_")) !~ m{\A/\*[\s*]+\Q$_\E - \S} }
-            map { substr $_, length "$root/$folder/" } glob "$root/$folder/*.c";
+            grep {
+                my $name = s{.*/}{}r;
+                !$named{$name} && join('', slurp_lines("$root/$folder/$_")) !~ m{\A/\*[\s*]+\Q$name\E - \S};
+            } sources_of("$root/$folder");
     }
     return @problems;
 }
@@ -285,11 +294,11 @@ sub symbols_of {
 
 sub folder_order_problems {
     my ($root, $build, $folder) = @_;
-    my @names = map { m{([^/]+)\.c$} } glob "$root/src/$folder/*.c";
+    my @names = map { s/\.c$//r } sources_of("$root/src/$folder");
     my $found = symbols_of(map { "$build/src/$folder/$_.o" } @names);
     my %symbols = map { ($_ => $found->{"$build/src/$folder/$_.o"}) } @names;
     return order_problems($folder, \%symbols,
-        join('', slurp_lines("$root/src/$folder/README.md")) =~ /^\| `(\w+)\.c`/gm);
+        join('', slurp_lines("$root/src/$folder/README.md")) =~ m{^\| `([\w/]+)\.c`}gm);
 }
 
 sub read_symbols {

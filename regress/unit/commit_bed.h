@@ -9,7 +9,7 @@
 
 #include "node_bed.h"
 
-#include "node/member_int.h"
+#include "node/member/member_int.h"
 #include "node/node_int.h"
 
 #define MARK_BYTES 32u

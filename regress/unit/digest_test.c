@@ -14,7 +14,7 @@
 #include "data/mvcc/mvcc.h"
 #include "data/mvcc/running_hash.h"
 #include "engine_bed.h"
-#include "node/checking_int.h"
+#include "node/checking/checking_int.h"
 
 #define ENTRIES 30000u
 

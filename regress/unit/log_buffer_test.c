@@ -11,8 +11,8 @@
 #include <cmocka.h>
 #include <sched.h>
 
-#include "node/gather_int.h"
-#include "node/log_buffer_int.h"
+#include "node/commit/gather_int.h"
+#include "node/commit/log_buffer_int.h"
 
 #define FOREVER_NS UINT64_C(86400000000000)
 #define MS UINT64_C(1000000)

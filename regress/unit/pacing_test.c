@@ -12,8 +12,8 @@
 
 #include "base/usage/overload.h"
 #include "data/checkpoint/checkpoint_int.h"
-#include "node/pacing_int.h"
-#include "node/request_int.h"
+#include "node/commit/pacing_int.h"
+#include "node/core/request_int.h"
 
 #define MB UINT64_C(1000000)
 #define LIMIT (1000 * MB)

@@ -16,9 +16,9 @@
 #include "fleet/cluster_message_int.h"
 #include "format/segment.h"
 #include "format/travel/travel.h"
-#include "node/catchup_message_int.h"
-#include "node/check_message_int.h"
-#include "node/peer_message_int.h"
+#include "node/catchup/catchup_message_int.h"
+#include "node/checking/check_message_int.h"
+#include "node/member/peer_message_int.h"
 #include "service/forward_int.h"
 #include "service/member_health.h"
 

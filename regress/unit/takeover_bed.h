@@ -471,7 +471,7 @@ has(const char *words, const char *word)
     return strstr(words, word) != NULL;
 }
 
-/* Follows node/recover.c. */
+/* Follows node/evaluation/recover.c. */
 static t4_status
 open_log(struct server *s, const char *flags)
 {
@@ -629,7 +629,7 @@ log_end(const struct server *s)
     return last > flushed ? last : flushed;
 }
 
-/* The entry ends with "entry " and its letter.  Its eras follow node/eras.c. */
+/* The entry ends with "entry " and its letter.  Its eras follow node/core/eras.c. */
 static void
 write_entry(struct server *s, char letter)
 {

@@ -2,7 +2,7 @@
  * bounds.h - the limits on size, from a request to a snapshot.
  *
  * Whatever one stage accepts, every later stage must be able to carry (I12).  So the limits
- * stand together, and the compiler checks their order.  node/apply.c refuses an entry that is
+ * stand together, and the compiler checks their order.  node/evaluation/apply.c refuses an entry that is
  * too large, and nothing after that point may refuse anything for its size.
  *
  * SPDX-License-Identifier: Apache-2.0

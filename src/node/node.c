@@ -10,8 +10,8 @@
 #include "base/shortage.h"
 #include "base/units.h"
 #include "base/usage/usage.h"
-#include "node/disk_int.h"
-#include "node/member_int.h"
+#include "node/core/disk_int.h"
+#include "node/member/member_int.h"
 #include "node/node_int.h"
 #include "node/shared_quota.h"
 

@@ -11,14 +11,14 @@
 #ifndef NODE_NODE_INT_H
 #define NODE_NODE_INT_H
 
-#include "node/checking_int.h"
-#include "node/erasure_int.h"
-#include "node/lead_int.h"
-#include "node/replace_int.h"
+#include "node/checking/checking_int.h"
+#include "node/commit/sync_int.h"
+#include "node/engine/replace_int.h"
+#include "node/keeper/erasure_int.h"
+#include "node/keeper/self_test_int.h"
+#include "node/keeper/upkeep_int.h"
+#include "node/lead/lead_int.h"
 #include "node/restore.h"
-#include "node/self_test_int.h"
-#include "node/sync_int.h"
-#include "node/upkeep_int.h"
 
 /* whole_state.c; the thread is `worker`. */
 struct whole_state {

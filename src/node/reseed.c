@@ -7,7 +7,7 @@
 
 #include "base/hints.h"
 #include "base/units.h"
-#include "node/member_int.h"
+#include "node/member/member_int.h"
 #include "node/node_int.h"
 
 #define POLL_NS (5 * MILLISECOND)

@@ -5,7 +5,7 @@
  */
 #include "node/unfinished.h"
 
-#include "node/evaluation_int.h"
+#include "node/evaluation/evaluation_int.h"
 #include "node/node_int.h"
 
 void

@@ -17,7 +17,7 @@
 #include "base/usage/usage.h"
 #include "data/snapshot/snapshot.h"
 #include "data/sort/sort.h"
-#include "node/member_int.h"
+#include "node/member/member_int.h"
 #include "node/node_int.h"
 
 /* etcd requires a peer URL in a snapshot. This is its default; a restore replaces it. */

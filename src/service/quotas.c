@@ -1,7 +1,7 @@
 /*
  * quotas.c - turns quotas into the limits of accounts, and lists them with their use.
  *
- * base/usage enforces the limits of users.  node/quotas.c enforces those of prefixes.
+ * base/usage enforces the limits of users.  node/evaluation/quotas.c enforces those of prefixes.
  *
  * Any thread.
  *

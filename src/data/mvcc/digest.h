@@ -3,7 +3,7 @@
  *
  * The digest of a set is the sum of its members' digests, so it can be computed in pieces.
  * They find accidents, not attacks.  Servers of different versions compare them, so any
- * change needs new kinds of messages (node/check_message_int.h).  Pure functions.
+ * change needs new kinds of messages (node/checking/check_message_int.h).  Pure functions.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

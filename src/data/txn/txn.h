@@ -3,7 +3,7 @@
  *
  * Evaluation is deterministic.  It depends only on its arguments and on the newest state,
  * seen through a struct mvcc_reader over everything evaluated so far, durable or not.  It
- * collects the effects in a struct txn, and the caller (node/apply.c) writes the log entry
+ * collects the effects in a struct txn, and the caller (node/evaluation/apply.c) writes the log entry
  * and the memtable.  Responses are encoded on the way.
  *
  * API threads call txn_validate_*(), which are pure, before a request is queued; the

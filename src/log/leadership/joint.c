@@ -289,7 +289,7 @@ choose_beginning(struct leadership *l, struct chain_floor *place)
         return clean ? BEGIN_BY_CHECKPOINT : BEGIN_RESTORED;
     /* What is left of such a log is all in the checkpoint. */
     clean |= !l->is_clustered && join_has_lost_its_end(l) && behind;
-    /* With a longer log, node/filling.c starts over once it misses a file of the base. */
+    /* With a longer log, node/engine/filling.c starts over once it misses a file of the base. */
     base_is_gone = l->base_index != 0 && !manifest_lists(m, l->base_term, l->base_index);
     if ((clean || join_is_member(l)) && behind &&
         (l->local_end == 0 || !readable || base_is_gone ||

@@ -278,7 +278,7 @@ struct leadership_wait {
     void (*done)(struct leadership_wait *w, bool proven);
     struct leadership_wait *next;
     uint64_t until_ns;
-    /* In a cluster (node/member_waits.c): what must be published, and the term to confirm. */
+    /* In a cluster (node/member/member_waits.c): what must be published, and the term to confirm. */
     uint64_t index, term;
     int64_t revision;
     bool is_brief; /* done() reads one key at most, so a busy thread may call it */

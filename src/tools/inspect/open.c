@@ -188,8 +188,10 @@ open_engine(struct inspection *i, struct error *error)
         o->env->stat(o->env->state, dir, &(struct env_stat){0}, NULL) == T4_OK) {
         error_set(error, status, "%s has no data of the storage engine \"%s\"", dir,
                   o->engine_name);
-        error_hint(error, "if the server uses another engine, name it with "
-                          "--storage-engine; otherwise start the server, which fills the folder");
+        error_hint(
+            error,
+            "if the server uses another engine, name it with "
+            "--storage-engine; otherwise start the server, which fills the folder");
     } else if (status == T4_E_NOTFOUND) {
         error_set(error, status,
                   "%s has only a log: the storage engine %s does not exist", o->data_dir,
@@ -264,7 +266,7 @@ read_engine(struct inspection *i, struct error *error)
     return status;
 }
 
-/* Reads the compacted revision: a record of space 's' (node/recover.c). */
+/* Reads the compacted revision: a record of space 's' (node/evaluation/recover.c). */
 static t4_status
 read_compacted(struct inspection *i, struct error *error)
 {
