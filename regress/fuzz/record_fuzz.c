@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "catalog/record.h"
 #include "damage.h"
+#include "fleet/catalog/record.h"
 #include "must.h"
 
 static const char *const seeds[] = {

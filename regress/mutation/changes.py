@@ -17,7 +17,7 @@ AREAS = {
     "acknowledges": """src/node/commit/sync.c src/node/commit/publication.c src/node/member/member_log.c src/node/member/member_waits.c src/log/wal/append.c
         src/log/objectlog/append.c src/log/leadership/upload.c src/log/replication/leader.c src/log/replication/follower.c""",
     "deletes": """src/data/checkpoint/collect.c src/data/checkpoint/retire.c src/data/checkpoint/pins.c src/data/mvcc/compact.c
-        src/log/wal/drop.c src/node/keeper/reclaim.c src/catalog/drop.c src/catalog/erase.c src/catalog/purge.c src/catalog/copy_prune.c""",
+        src/log/wal/drop.c src/node/keeper/reclaim.c src/fleet/catalog/drop.c src/fleet/catalog/erase.c src/fleet/catalog/purge.c src/fleet/catalog/copy_prune.c""",
     "authorizes": """src/service/permit.c src/node/evaluation/users.c src/auth/tokens.c src/auth/simple.c src/auth/jwt.c src/auth/signer.c
         src/auth/foreign.c plugins/rbac/*.c""",
     "repairs": """src/data/checkpoint/repair*.c src/data/scrub/*.c src/log/wal/repair.c src/log/wal/recover.c

@@ -19,7 +19,7 @@ import sys
 
 # The rest is not simulated, or fails only because of bad input.
 FOLDERS = ("src/log", "src/data", "src/node", "src/travel", "src/auth", "src/service", "src/api/peer",
-           "src/fleet", "src/catalog", "src/tools", "src/plugin/engine",
+           "src/fleet", "src/fleet/catalog", "src/tools", "src/plugin/engine",
            "src/plugin/object", "plugins/lmdb", "plugins/dir")
 ERROR = re.compile(r"\b(error_(set|wrap|file|system)|core_fatal|LOG_ERROR|LOG_WARN)\(|(return|=) (T4_E_|ETCD_(?!OK))")
 # The literal that follows, up to an escape or a macro.

@@ -199,14 +199,14 @@ SERVER_MUTANTS = {
     "cut-off-server-leads-dropped-tenant": [("src/fleet/instance.c", "? tenant_confirm : NULL", "? NULL : NULL")],
     "restored-catalog-strands-tenants": [("src/fleet/member_id.c", "s->id = view.member_id;", "")],
     "restored-catalog-deletes-tenant": [
-        ("src/catalog/drop.c", "if (is_marked(f)) return T4_OK;", "if (true) return T4_OK;")],
-    "dry-run-attaches": [("src/catalog/attach.c", "if (status == T4_OK && !w->in.attach->dry_run)", "if (status == T4_OK)")],
-    "template-ignores-moment": [("src/catalog/seed.c", 'member_int(o, "template_revision")', "0")],
-    "creation-ignores-snapshot": [("src/catalog/seed.c", "else if (snapshot != NULL)", "else if (false)")],
-    "replacement-reuses-revisions": [("src/catalog/seed.c", "s->work->in.create->keep_revisions ?", "true ?")],
-    "old-password-stays": [("src/catalog/change.c", "status = set_password(w, &old, password);", "(void)set_password;")],
-    "sleep-does-nothing": [("src/catalog/requests.c", '"Sleep", change_sleep', '"Sleep", show_database')],
-    "wake-does-nothing": [("src/catalog/requests.c", '"Wake", change_wake', '"Wake", show_database')],
+        ("src/fleet/catalog/drop.c", "if (is_marked(f)) return T4_OK;", "if (true) return T4_OK;")],
+    "dry-run-attaches": [("src/fleet/catalog/attach.c", "if (status == T4_OK && !w->in.attach->dry_run)", "if (status == T4_OK)")],
+    "template-ignores-moment": [("src/fleet/catalog/seed.c", 'member_int(o, "template_revision")', "0")],
+    "creation-ignores-snapshot": [("src/fleet/catalog/seed.c", "else if (snapshot != NULL)", "else if (false)")],
+    "replacement-reuses-revisions": [("src/fleet/catalog/seed.c", "s->work->in.create->keep_revisions ?", "true ?")],
+    "old-password-stays": [("src/fleet/catalog/change.c", "status = set_password(w, &old, password);", "(void)set_password;")],
+    "sleep-does-nothing": [("src/fleet/catalog/requests.c", '"Sleep", change_sleep', '"Sleep", show_database')],
+    "wake-does-nothing": [("src/fleet/catalog/requests.c", '"Wake", change_wake', '"Wake", show_database')],
     "tenant-sleeps-with-lease": [
         ("src/fleet/instance.c", "if (node_has_running_lease(n) || !is_stored(n) ||", "if (!is_stored(n) ||"),
         ("src/fleet/instance.c", "!node_has_running_lease(n) &&", "")],
@@ -229,7 +229,7 @@ SERVER_MUTANTS = {
     "fast-clock-deletes-history": [
         ("src/data/checkpoint/window.c", "w->age[i].ms < w->length_ms &&", "false &&"),
         ("src/node/core/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
-    "clock-deletes-dropped-database": [("src/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
+    "clock-deletes-dropped-database": [("src/fleet/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
     "clock-set-after-start": [("src/node/core/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
     "short-listing-loses-branch": [
         ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))"),

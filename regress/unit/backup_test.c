@@ -5,7 +5,7 @@
  */
 #include <inttypes.h>
 
-#include "catalog/stored.h"
+#include "fleet/catalog/stored.h"
 #include "format/servers.h"
 #include "holdings.h"
 #include "site_bed.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/usage/usage.h"
-#include "catalog/catalog_int.h"
+#include "fleet/catalog/catalog_int.h"
 #include "fleet/network.h"
 #include "format/archive.h"
 #include "format/servers.h"

@@ -8,7 +8,6 @@
 
 #include "base/memory.h"
 #include "base/units.h"
-#include "catalog/record.h"
 #include "data/accounts/quota.h"
 #include "data/accounts/signers.h"
 #include "data/checkpoint/checkpoint_int.h"
@@ -18,6 +17,7 @@
 #include "data/script/receipt.h"
 #include "data/script/record.h"
 #include "data/scrub/overdue.h"
+#include "fleet/catalog/record.h"
 #include "format/ages.h"
 #include "format/archive.h"
 #include "format/branch_limits.h"

@@ -14,7 +14,6 @@
 #include <unistd.h>
 
 #include "base/env/env.h"
-#include "catalog/record.h"
 #include "cli/context.h"
 #include "cli/endpoints.h"
 #include "cli/kubeadm.h"
@@ -23,6 +22,7 @@
 #include "cli/target.h"
 #include "cli/unused.h"
 #include "cli/words.h"
+#include "fleet/catalog/record.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/cert/cert.h"

@@ -9,7 +9,6 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "catalog/catalog.h"
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
 #include "cli/context.h"
@@ -19,6 +18,7 @@
 #include "cli/settings_file.h"
 #include "cli/unused.h"
 #include "cli/words.h"
+#include "fleet/catalog/catalog.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "server/values.h"

@@ -11,8 +11,8 @@
 
 #include "base/encode.h"
 #include "base/env/text.h"
-#include "catalog/record.h"
 #include "cli/endpoints.h"
+#include "fleet/catalog/record.h"
 #include "server/run.h"
 
 /* The keys of the operator's Secret, beside "endpoints". */

@@ -9,10 +9,10 @@
 #include <stdio.h>
 
 #include "base/env/when.h"
-#include "catalog/record.h"
 #include "cli/answer_table.h"
 #include "cli/command.h"
 #include "cli/output.h"
+#include "fleet/catalog/record.h"
 
 #define LABEL_COLUMNS 26
 

@@ -1,5 +1,5 @@
 /*
- * database_print.h - the output of t4 database.  The trees are those of catalog/message.h.
+ * database_print.h - the output of t4 database.  The trees are those of fleet/catalog/message.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "base/memory.h"
-#include "catalog/record.h"
 #include "cli/database_print.h"
+#include "fleet/catalog/record.h"
 
 /* --- labels ------------------------------------------------------------------------- */
 

@@ -11,8 +11,6 @@
 #include "base/env/env.h"
 #include "base/units.h"
 #include "base/usage/workers.h"
-#include "catalog/message.h"
-#include "catalog/record.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
@@ -22,6 +20,8 @@
 #include "cli/target.h"
 #include "cli/words.h"
 #include "doctor/doctor.h"
+#include "fleet/catalog/message.h"
+#include "fleet/catalog/record.h"
 #include "server/progress.h"
 #include "server/run.h"
 

@@ -9,7 +9,7 @@
 #define CLI_OUTSIDE_NOTES_H
 
 #include "cli/command.h"
-#include "rotation/census.h"
+#include "fleet/rotation/census.h"
 
 /* Returns the store's outside branches, as far as it can be read. */
 struct name_list find_outside_branches(struct object_store *store, uint64_t timeout_ns);

@@ -9,8 +9,8 @@
 #include <time.h>
 
 #include "api/tls/tls.h"
-#include "catalog/record.h"
 #include "doctor/doctor.h"
+#include "fleet/catalog/record.h"
 
 static T4__V1__Finding *
 own_finding(const struct invocation *v)

@@ -1,5 +1,5 @@
 /*
- * store_keys_command.c - t4 store keys.  src/rotation does the work.
+ * store_keys_command.c - t4 store keys.  src/fleet/rotation does the work.
  *
  * Threads: the main thread.
  *

@@ -10,8 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "catalog/message.h"
 #include "doctor/doctor_int.h"
+#include "fleet/catalog/message.h"
 #include "plugin/object/clock.h"
 
 static bool

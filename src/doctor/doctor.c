@@ -10,8 +10,8 @@
 
 #include "base/memory.h"
 #include "base/units.h"
-#include "catalog/message.h"
 #include "doctor/doctor_int.h"
+#include "fleet/catalog/message.h"
 #include "node/self_test.h"
 #include "plugin/object/place.h"
 #include "service/catalog.h"

@@ -8,8 +8,8 @@
 #ifndef DOCTOR_DOCTOR_INT_H
 #define DOCTOR_DOCTOR_INT_H
 
-#include "catalog/record.h"
 #include "doctor/doctor.h"
+#include "fleet/catalog/record.h"
 
 enum check_id {
 #define CHECK_ROW(id, ...) FOUND_##id,

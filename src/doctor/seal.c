@@ -7,8 +7,8 @@
 
 #include "doctor/doctor_int.h"
 #include "fleet/backups.h"
+#include "fleet/rotation/watch.h"
 #include "node/standby.h"
-#include "rotation/watch.h"
 
 static void
 examine_plain_copy(struct exam *e, const struct settings *set)

@@ -6,7 +6,7 @@
 #ifndef SERVER_FLEET_START_H
 #define SERVER_FLEET_START_H
 
-#include "catalog/catalog.h"
+#include "fleet/catalog/catalog.h"
 #include "server/options.h"
 
 /* INVALID: the data directory is of the other kind.  A fleet's is created. */

@@ -12,7 +12,7 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "catalog/catalog.h"
+#include "fleet/catalog/catalog.h"
 #include "node/cluster.h"
 #include "plugin/object/seal.h"
 #include "recover/reseed/reseed.h"

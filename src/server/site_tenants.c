@@ -10,7 +10,7 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/usage/workers.h"
-#include "catalog/stored.h"
+#include "fleet/catalog/stored.h"
 #include "log/leadership/recovery.h"
 
 #define WALKERS 64u

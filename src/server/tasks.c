@@ -9,8 +9,8 @@
 
 #include "base/env/thread.h"
 #include "base/memory.h"
-#include "catalog/catalog.h"
 #include "data/branch/branch.h"
+#include "fleet/catalog/catalog.h"
 #include "tools/backup/backup.h"
 #include "tools/script/files.h"
 

@@ -4,8 +4,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/route.h"
-#include "catalog/message.h"
-#include "catalog/record.h"
+#include "fleet/catalog/message.h"
+#include "fleet/catalog/record.h"
 #include "pb/t4pb/database.pb-c.h"
 
 /* Sends c->in, whose settings become the field `database`.  The caller frees the result. */

@@ -13,7 +13,7 @@
 
 #include "base/env/thread.h"
 #include "base/memory.h"
-#include "catalog/stored.h"
+#include "fleet/catalog/stored.h"
 #include "format/servers.h"
 #include "log/objectlog/objectlog.h"
 #include "log/objectlog/site.h"

@@ -6,7 +6,7 @@
 #ifndef RESEED_DONOR_INT_H
 #define RESEED_DONOR_INT_H
 
-#include "catalog/catalog.h"
+#include "fleet/catalog/catalog.h"
 #include "fleet/reseed.h"
 #include "format/voters.h"
 #include "log/objectlog/objectlog.h"

@@ -9,7 +9,7 @@
 #ifndef MOVE_ONLINE_H
 #define MOVE_ONLINE_H
 
-#include "catalog/catalog.h"
+#include "fleet/catalog/catalog.h"
 
 typedef t4_status mover_record_fn(void *arg, struct t4_slice record, struct error *error);
 

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/hints.h"
-#include "catalog/copies.h"
+#include "fleet/catalog/copies.h"
 #include "log/objectlog/site.h"
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"

@@ -9,9 +9,9 @@
 #define BACKUP_BACKUP_H
 
 #include "base/settings/settings.h"
-#include "catalog/record.h"
+#include "fleet/catalog/record.h"
+#include "fleet/rotation/census.h"
 #include "plugin/object/object.h"
-#include "rotation/census.h"
 
 struct backup_progress {
     uint64_t done, all, unchanged, failed; /* databases, without the catalog */

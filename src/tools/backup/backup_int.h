@@ -12,9 +12,9 @@
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "base/units.h"
-#include "catalog/catalog.h"
-#include "catalog/stored.h"
 #include "data/copier/copier.h"
+#include "fleet/catalog/catalog.h"
+#include "fleet/catalog/stored.h"
 #include "format/codec/codec.h"
 #include "tools/backup/backup.h"
 
