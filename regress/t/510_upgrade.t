@@ -303,6 +303,18 @@ def deployed_before():
         TAP.ok("outside keys=" in failure(root.run, "m.attach", "7"), "deployed4: the module is still a deployer's")
 
 
+def loads():
+    with t4test.T4(PATIENT) as server:
+        unpack(os.path.join(HERE, "..", "upgrade", "loads7.tar.xz"), server)
+        server.options.append("--object-store=file://%s/store" % server.directory)
+        at = "--endpoints=" + server.start().address
+        exported = must(end(begin("export", "--prefix=a/", "--format=yaml", "-", at)))
+        TAP.equal(re.findall("own|stored|logged", exported), ["own"], "loads7: an export still leaves out the keys of triggers")
+        TAP.equal(re.findall("stored|logged", must(end(begin("role", "get", "r", at)))), ["logged", "stored"], "loads7: the role has both grants")
+        must(end(begin("script", "rollback", "--load=2", at)))
+        TAP.ok("a/stored" in must(end(begin("script", "show", "m", at))), "loads7: the last load can be rolled back")
+
+
 def quotas():
     with t4test.T4() as server:
         expected = unpack(os.path.join(HERE, "..", "upgrade", "quotas4.tar.xz"), server)
@@ -579,6 +591,7 @@ def main():
     outside_branch()
     revoked_before()
     deployed_before()
+    loads()
     receipts()
     announced_member()
     forwarded_writes()

@@ -26,6 +26,7 @@
   make.py T4 accounts   makes accounts7.tar.xz: a re-seeded store with a signing key, and a branch with inherited users
   make.py T4 merged     makes merged7.tar.xz: a store with an undone merge, and one that wrote no revision
   make.py T4 probes     makes probes7.tar.xz: a store with history that is set aside, and an answered request for uploads
+  make.py T4 loads      makes loads7.tar.xz: a store with two loads, two grants, and keys that a trigger wrote
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -495,6 +496,20 @@ def make_large(name):
         pack(name, {"store": store.path}, {})
 
 
+def make_loads(name):
+    with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url, "--checkpoint-interval=1s", *PATIENT], century_ahead(store)) as server:
+        scripts = Scripts(start(server).address)
+        for copy in "stored", "logged":
+            scripts.load("m", 'trigger{name = "t", after = "put", prefix = "a/own", call = function() kv.put("a/%s", "") end}' % copy)
+            scripts.put(b"a/own", b"1")
+            if copy == "stored":
+                must(ask(server, "role", "add", "r"))
+                checkpoint(server)
+            must(ask(server, "role", "grant-permission", "r", "read", copy))
+        server.kill()
+        pack(name, {"store": store.path}, {})
+
+
 def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
@@ -503,6 +518,7 @@ def main():
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
               "forwarded7": make_forwarded, "accounts7": make_accounts, "merged7": make_merged, "probes7": make_probes,
+              "loads7": make_loads,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
