@@ -135,6 +135,7 @@ clients_see_log(struct server *s, const char *line)
     members_see_log(s, line);
     guests_see_log(line);
     sick_see_log(line);
+    losses_see_log(s, line);
     if (s->own_flags != NULL || strstr(line, " database=") != NULL)
         return;
     if (strstr(line, " INFO writes commit ") != NULL)

@@ -198,6 +198,7 @@ void times_check_end(void);
  * False: the message names no object that a fault has harmed.
  */
 bool losses_restore_named(const char *message);
+void losses_see_log(const struct server *s, const char *line);
 
 /* --- formats.c ----------------------------------------------------------------------- */
 

@@ -297,6 +297,15 @@ set_trouble(const struct loss *l, void (*begin_or_end)(enum trouble kind))
         begin_or_end(TROUBLE_LOCK);
 }
 
+static uint64_t lock_recreated_at;
+
+void
+losses_see_log(const struct server *s, const char *line)
+{
+    if (s == world.keeper && strstr(line, "this server recreated it") != NULL)
+        lock_recreated_at = sim_now();
+}
+
 /*
  * No new server may take an older lock.  But a single server may replace that lock first, and if
  * it uploads before it answers, any server may then take over.
@@ -305,8 +314,7 @@ static void
 meet_new_server(const struct loss *l)
 {
     if (spare_serves_empty(l->database) &&
-        (!world.commits_by_upload ||
-         store_first_writer(l->object) != world.keeper->machine))
+        (!world.commits_by_upload || lock_recreated_at < l->began))
         sim_fail("served-when-gone", "a server with an empty disk serves %s",
                  l->database);
 }

@@ -15,7 +15,6 @@
 
 #include "base/crc32c.h"
 #include "base/memory.h"
-#include "format/objects.h"
 
 #define KEY_BYTES 1400
 #define POLL_NS (50 * MILLISECOND) /* for a cancellation, or the end of a hang */
@@ -26,7 +25,6 @@ struct object {
     struct buffer body;
     struct t4_object_info info;
     uint64_t written_at;
-    const struct machine *first_writer; /* since it was created or set back */
 };
 
 struct t4_store {
@@ -166,15 +164,6 @@ remove_object(struct object *o)
     memmove(o, o + 1, (size_t)(objects + --n_objects - o) * sizeof *o);
 }
 
-/* A claim only asks the holder to answer, and takes nothing. */
-static bool
-is_claim(struct t4_slice body)
-{
-    struct lock_object lock;
-
-    return lock_decode(body, &lock) == T4_OK && lock.claimant != 0;
-}
-
 static t4_status
 replace(struct write *w)
 {
@@ -190,8 +179,6 @@ replace(struct write *w)
                                    slice_of(o->info.tag, o->info.tag_length))))
         return T4_E_PRECONDITION;
     o = set_object(w->request.key, &w->body, sim_now());
-    if (o->first_writer == NULL && !is_claim(buffer_slice(&o->body)))
-        o->first_writer = w->request.machine;
     w->info = info_of(o);
     if (store_observer != NULL)
         store_observer(o->key, buffer_slice(&o->body));
@@ -330,14 +317,6 @@ store_written_at(const char *url)
     const struct object *o = object_at(key_of(url));
 
     return o != NULL ? o->written_at : 0;
-}
-
-const struct machine *
-store_first_writer(const char *url)
-{
-    const struct object *o = object_at(key_of(url));
-
-    return o != NULL ? o->first_writer : NULL;
 }
 
 /* --- faults ------------------------------------------------------------------------- */

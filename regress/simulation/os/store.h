@@ -75,8 +75,6 @@ void store_damage(const char *url);
 void store_wreck(const char *url);
 /* When did a request last write the object?  0: it is missing. */
 uint64_t store_written_at(const char *url);
-/* Whose request was the first to write it, since it was lost or set back?  Claims do not count. */
-const struct machine *store_first_writer(const char *url);
 
 /* Sees each object that is stored.  The key begins with the bucket.  It must not wait. */
 extern void (*store_observer)(const char *key, struct t4_slice body);
