@@ -235,7 +235,7 @@ def fleet(store):
         TAP.ok("blue" in at("many", "database", "list", pod.root()), "the release's own Service selects no database")
         pod.stop()
         (pod.volume("tmp") / "new").write_text("chosen")
-        said = pod.exec("auth", "reset-root", "--s3-prefix=fleet/catalog",
+        said = pod.exec("auth", "reset-root", "--object-store=s3://bucket/fleet/catalog",
                         *map(pod.local, ("--data-dir=/var/lib/t4/catalog", "--new-user-password-file=/tmp/new")))
         pod.create().passes()
         TAP.ok("blue" in pod.exec("database", "list", "--user=root:chosen", PATIENT), "a copy of the pod can replace the catalog's password", said)

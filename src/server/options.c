@@ -220,8 +220,12 @@ read_from_file(struct options_reader *r, const struct setting *s,
 }
 
 static t4_status
-read_variables(struct options_reader *r, bool own_store)
+read_variables(struct options_reader *r, const struct given_settings *given)
 {
+    const struct setting *url =
+        setting_find(SETTINGS_SERVER, "object-store", strlen("object-store"));
+    /* A command gets its server's variables, and t4 recover prints commands with a URL. */
+    bool has_url = given->for_command && options_found(r, url)->source == FROM_FLAG;
     t4_status st = T4_OK;
 
     for (char *const *entry = r->environment; *entry != NULL && st == T4_OK; entry++)
@@ -234,7 +238,9 @@ read_variables(struct options_reader *r, bool own_store)
         if (r->found[i].source == FROM_FLAG || value == NULL ||
             (s->takers & SETTINGS_SERVER) == 0)
             continue;
-        if (own_store &&
+        if (has_url && name_matches("s3-bucket s3-prefix gcs-bucket gcs-prefix", s->name))
+            continue;
+        if (given->own_store &&
             name_matches("object-store s3-bucket s3-prefix gcs-bucket gcs-prefix",
                          s->name)) {
             options_warn(r->out,
@@ -339,7 +345,7 @@ run_options_make(const struct given_settings *given, char *const *environment,
     options_warn_public(&r);
     st = read_given(&r, given);
     if (st == T4_OK)
-        st = read_variables(&r, given->own_store);
+        st = read_variables(&r, given);
     if (st == T4_OK)
         st = read_values(&r);
     if (st == T4_OK && given->etcd != NULL && out->set.process.config != NULL)
