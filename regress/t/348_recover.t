@@ -444,6 +444,27 @@ def new_disks(d):
     yield done.returncode == 0 and "later writes" in done.stdout, "disks that have never had a leader do not vouch for the last writes", done
 
 
+@case("lock")
+def waiting_pod(d):
+    """A pod sees only the store and its own directory, and Kubernetes keeps its server running."""
+    east = d.world.primary
+    first = east.machines[0]
+    d.must("the members", lambda: any(commits_on_all(machine, "") for machine in east.machines))
+    yield [step["action"] for step in look(d, first.disk.path)["steps"]] == ["stop"], "a running member must be asked at its endpoint"
+    east.kill()
+    for machine in east.machines:
+        machine.swap_disk()
+    east.start()
+    d.must("the new servers", lambda: all("no contact with" in machine.last_log() for machine in east.machines))
+    plan = look(d, first.disk.path, "--take-over-now")
+    yield "--accept-loss" in plan["steps"][0]["words"] and plan["unseen"] and "stop" not in [step["action"] for step in plan["steps"]], \
+        "a new server that waits for lost members need not stop", plan
+    d.world.environment |= {"T4_S3_BUCKET": "of-the-pod", "T4_S3_PREFIX": "prod"}
+    has_worked = d.operator.do(plan["steps"][0])
+    del d.world.environment["T4_S3_BUCKET"], d.world.environment["T4_S3_PREFIX"]
+    yield has_worked and serves(d, first), "its command works with a pod's variables, and the waiting servers go on"
+
+
 @case("majority")
 def nothing_applied(d):
     east = d.world.primary

@@ -132,6 +132,21 @@ lock_names(const struct found_database *stored, const struct found_database *d)
                : cluster_same_directory(d->incarnation, lock->holder);
 }
 
+bool
+lead_is_newcomer(const struct recovery_plan *p, const struct found_copy *c)
+{
+    const struct found_copy *store = inventory_store_at(p->inventory, c->address);
+    const struct found_database *stored = own_database(store), *own = own_database(c);
+
+    if (c->endpoint != nullptr || own == nullptr || stored == nullptr ||
+        c->peer_address[0] == '\0' || lock_names(stored, own))
+        return false;
+    EACH_DATABASE (d, c)
+        if (!database_contains(copy_find(store, d->name), d))
+            return false;
+    return true;
+}
+
 static struct heirs
 find_heirs(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -335,7 +350,8 @@ begin_from_store(struct recovery_plan *p, struct found_database *d, bool is_chec
     stop_abandoned(p);
     EACH_COPY (c, p->inventory)
         if (d->name[0] == '\0' && is_primary_directory(p, c) &&
-            (d->lock.n_members == 0 || own_database(c)->summary.last_index > 0))
+            (d->lock.n_members == 0 ||
+             (own_database(c)->summary.last_index > 0 && !lead_is_newcomer(p, c))))
             step_stop(p, c);
     s = free_lock(p, d, false, is_checked || has_no_sign);
     step_word(p, s, "--above-revision=%" PRId64,

@@ -137,7 +137,8 @@ is_blocked(struct recovery_plan *p, const struct found_copy *keep)
                      "Check the credentials and the seal key for %s. If you have lost "
                      "them for good, choose another copy with --keep.",
                      c->name);
-        else if (c->is_running && c->endpoint == NULL && !has_refusal)
+        else if (c->is_running && c->endpoint == NULL && !has_refusal &&
+                 !lead_is_newcomer(p, c))
             step_add(p, ACTION_STOP, c,
                      "A server is using %s. Name it with --endpoints; if it does not "
                      "answer there, stop it.",

@@ -120,6 +120,11 @@ struct start {
 bool plan_locks(struct recovery_plan *p, struct start *start);
 /* True if that directory is the holder or a member of the lock. */
 bool lock_names(const struct found_database *stored, const struct found_database *d);
+/*
+ * True for a member's directory that the lock does not name, and that has only what the store has.
+ * Its server does not lead, and may not answer until another does.  So a plan needs no endpoint.
+ */
+bool lead_is_newcomer(const struct recovery_plan *p, const struct found_copy *c);
 /* Adds nothing unless voters are running. */
 void lead_offer_alone(struct recovery_plan *p);
 /* The lock is released, or the single server that holds it has stopped, as after a failed start. */
