@@ -274,13 +274,13 @@ has_too_few_entries(const struct found_database *d, int64_t revision)
 
     if (database_summary(d, &eras).eras == NULL || eras.era[0].after > 0 ||
         (eras.era[0].cause != ERA_RESEED && eras.era[0].revision > 2) ||
-        jump_lies_between(0, revision))
+        jump_lies_between(0, revision) || !jump_lies_between(0, d->revision))
         return false;
     for (uint32_t k = 0; k < eras.n; k++)
         causes |= ERA_BIT(eras.era[k].cause);
     return (causes & (ERA_BIT(ERA_RESEED) | ERA_BIT(ERA_RESTORE))) ==
                ERA_BIT(ERA_RESEED) &&
-           (uint64_t)revision > d->summary.last_index;
+           (uint64_t)revision > 1 + d->summary.last_index;
 }
 
 /* A snapshot cannot be compared, but a higher revision is a reason to look at it. */
