@@ -16,6 +16,8 @@
 
 struct timer;
 
+#define OUTCOME_HIDDEN_MESSAGE "forwarded writes may end with an unknown outcome"
+
 enum outcome_state {
     OUTCOME_PENDING,
     OUTCOME_COMMITTED,

@@ -711,12 +711,20 @@ service_join(struct service *s, const struct service_peers *peers)
 void
 route_stop(struct router *t)
 {
+    bool is_waiting;
+
     node_on_expiry(t->service->node, NULL, NULL);
     mutex_lock(&t->lock);
     t->stopping = true;
     while (t->n_submitting > 0)
         condition_wait(&t->changed, &t->lock);
+    is_waiting = t->doubted.first != NULL;
+    for (size_t i = 0; i < SENT_LISTS; i++)
+        is_waiting |= t->sent[i].first != NULL;
     mutex_unlock(&t->lock);
+    if (is_waiting)
+        LOG_INFO(OUTCOME_HIDDEN_MESSAGE, "reason", "this server is closing the database",
+                 NULL);
     timer_stop(&t->timer);
     tick(&t->timer); /* fails what is held, sent or in doubt */
 }

@@ -128,7 +128,6 @@ clients_see_log(struct server *s, const char *line)
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
     if (strstr(line, " INFO no longer leading ") != NULL ||
-        strstr(line, " INFO closed database=") != NULL ||
         strstr(line, " may end with an unknown outcome ") != NULL)
         s->unsure_at = sim_now();
     voters_see_log(s, line);

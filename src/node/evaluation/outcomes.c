@@ -8,8 +8,6 @@
 #include "format/wire/fields.h"
 #include "node/node_int.h"
 
-#define HIDDEN_MESSAGE "forwarded writes may end with an unknown outcome"
-
 #define EACH_OUTCOME(all, o)                                                             \
     for (uint32_t i_ = 0; i_ < OUTCOME_LISTS; i_++)                                      \
         for (struct outcome *o = (all)->list[i_].first; o != NULL; o = o->next)
@@ -56,7 +54,7 @@ hide_pending(struct evaluation *e, uint64_t term, uint64_t index, const char *wh
             any = true;
         }
     if (any)
-        LOG_INFO(HIDDEN_MESSAGE, "reason", why, NULL);
+        LOG_INFO(OUTCOME_HIDDEN_MESSAGE, "reason", why, NULL);
 }
 
 /* --- responses that depend on keys -------------------------------------------------- */
@@ -116,7 +114,7 @@ build(struct evaluation *e, struct outcome *o, bool has_keys)
     is_built = has_keys && evaluate_again(e, o) == ETCD_OK;
     if (!is_built)
         LOG_INFO(
-            HIDDEN_MESSAGE, "reason",
+            OUTCOME_HIDDEN_MESSAGE, "reason",
             has_keys
                 ? "this server has too little memory for them, or cannot read its engine"
                 : "this server has not loaded their keys yet",
