@@ -6,7 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/usage/workers.h"
 #include "data/copier/follower_int.h"
 
 #define REGISTRY_EVERY 3u /* glances at a dormant branch without children */
@@ -14,6 +13,7 @@
 struct glance {
     const struct follower *follower;
     const struct followed *b;
+    struct thread thread;
     struct buffer body;
     bool is_unchanged;
 };
@@ -70,15 +70,16 @@ skips_registry(const struct followed *b)
            registry_names(&b->registry, names, sizeof names) == 0;
 }
 
-static void
-glance_at(void *all, size_t i)
+static void *
+glance_main(void *glance)
 {
-    struct glance *g = (struct glance *)all + i;
+    struct glance *g = glance;
 
     g->is_unchanged = has_same_lock(g) &&
                       (followed_is_dormant(g->b) || has_same_manifest(g)) &&
                       (skips_registry(g->b) || has_same_registry(g));
     buffer_free(&g->body);
+    return NULL;
 }
 
 void
@@ -88,10 +89,12 @@ follower_glance(const struct follower *f, struct followed *const *at, size_t n)
     struct glance g[COPIER_THREADS_MAX];
 
     CHECK(n <= COPIER_THREADS_MAX);
-    for (size_t i = 0; i < n; i++)
-        g[i] = (struct glance){.follower = f, .b = at[i]};
-    workers_each("t4-copier", COPIER_THREADS_MAX, n, glance_at, g);
     for (size_t i = 0; i < n; i++) {
+        g[i] = (struct glance){.follower = f, .b = at[i]};
+        thread_start_or_run(&g[i].thread, "t4-copier", glance_main, &g[i]);
+    }
+    for (size_t i = 0; i < n; i++) {
+        thread_join(&g[i].thread);
         at[i]->n_glances++;
         if (g[i].is_unchanged)
             at[i]->visited_ns = at[i]->fresh_ns = began_ns;
