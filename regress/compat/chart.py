@@ -62,8 +62,8 @@ def leaves(value, at=""):
 
 
 def effects(site, values):
-    """Each object, and where each value lands. Values are marked by "my" or by the digits 77."""
-    for name, rendered in deploytest.render(values).items():
+    """Each object of an existing release, and where each value lands. Values are marked by "my" or by the digits 77."""
+    for name, rendered in deploytest.render(values, "--is-upgrade").items():
         yield "%s: %s" % (site, name)
         for at, value in leaves(rendered):
             # Kubernetes refuses an upgrade that changes a selector.
