@@ -814,6 +814,18 @@ def skipped_tenant_reseeded(d):
     yield advice_keeps(d, "blue") and not list(store.rglob("skipped")), "after a re-seed, it no longer counts as skipped"
 
 
+@case("majority", standby=True, hosted="fleet")
+def skipped_tenant_of_all_members(d):
+    store, west = promote_without(d, "db/blue.*/**/*", but_last=True), d.world.primary
+    west.start()
+    for m in west.machines:
+        d.must("the catalog", lambda m=m: d.world.t4("database", "list", "--endpoints=" + m.address).returncode == 0)
+        d.world.t4("get", "k", "--database=blue", "--consistency=s", "--command-timeout=2s", "--endpoints=" + m.address)
+    shutil.rmtree(next(store.glob("db/blue.*")))
+    said = d.world.t4("store", "reseed", "--endpoints=" + ",".join(m.address for m in west.machines), "--to=" + west.store).stdout
+    yield re.search("saved blue .* revisions continue at", said), "a standby's disks jump, even if all are intact", said
+
+
 @case("single", standby=True, hosted="fleet")
 def sleeper_after_switchover(d):
     east, west = d.world.sites

@@ -717,7 +717,7 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
     p->n_saved += !p->is_bad[best];
     if (p->is_bad[best])
         say(p, "cannot use %s on %s: %s", name_of(d), name, r->defect);
-    else if (jumps)
+    else if (jumps || jump_lies_between(kept, r->revision))
         say(p,
             "saved %s from %s up to revision %" PRId64 "; another disk may have later "
             "writes, so revisions continue at %" PRId64,

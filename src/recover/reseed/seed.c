@@ -433,6 +433,9 @@ begin(struct seed *z, struct subject *s, struct error *error)
         return error_set(error, T4_E_INVALID, "the request does not fit this copy");
     z->term = q->term;
     z->above = q->jump_above;
+    /* Even if every member is intact, their primary may have had later writes (I10). */
+    if (z->above == 0 && !q->keeps_leading && was_standby(s))
+        z->above = 1;
     if (z->found.is_replaced && (status = fence_old_chain(z, error)) != T4_OK)
         return status;
     z->term += SKIPPED_TERMS;
