@@ -657,6 +657,15 @@ def outgrown_host(cluster, promotes):
     return main, own
 
 
+def moved_store(cluster):
+    """--replace does not revive a store that has moved"""
+    server = single(cluster)
+    durable_put(server, b"key")
+    server.stop()
+    t4("store", "move", "--object-store=" + cluster.store.plain_url, "--to=file://%s/next" % cluster.store.folder)
+    assert "has moved to" in reseed(*directories([server]), target(cluster, "same"), "--replace=main", "--accept-loss", status=1)
+
+
 def stale_host(cluster, how):
     """a host's old copy of a branch does not silently replace that of the branch's own server"""
     main, own = outgrown_host(cluster, how == "promoted")
@@ -1075,7 +1084,7 @@ def run(case):
     return ""
 
 
-CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
+CASES = [(moved_store,), (running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
          (late_upload,), (late_segments,), (twice_from_one_disk,), (stale_host, "stopped"), (kept_promotion, "stopped"),

@@ -393,6 +393,24 @@ epochs_of_earlier_attempts(const struct seed *z)
     return found > from && found - from < ATTEMPTS_MAX * RANDOM_EPOCHS ? found - from : 0;
 }
 
+static t4_status
+open_copy(struct seed *z, struct error *error)
+{
+    const struct copy *copy = &z->copy;
+    t4_status status = copy_open(z->subject, false, &z->copy, error);
+
+    if (status != T4_OK)
+        return status;
+    if (copy->term > z->request->term ||
+        (!z->request->keeps_leading && copy->last_index != z->request->last_index))
+        return has_changed(error);
+    /* Without a checkpoint the chain would begin at slot 0, where the old one is. */
+    if (z->found.is_replaced && copy->base.index == 0)
+        return error_set(error, T4_E_CORRUPT,
+                         "it is empty, so it cannot replace anything");
+    return T4_OK;
+}
+
 /*
  * The old chain may be in term 9 at revision 500, and our copy in term 7 at revision 300.  We then
  * fence it with term 10, take a term far above that, and jump from 500.  A running leader instead
@@ -405,10 +423,14 @@ fence_old_chain(struct seed *z, struct error *error)
     t4_status status;
 
     if (z->request->keeps_leading)
-        return T4_OK;
+        return z->found.term > z->term ? has_changed(error) : T4_OK;
     if (z->above == 0)
         return error_set(error, T4_E_INVALID, "only a jump can replace a database");
-    status = target_fence(z->subject, &term, &z->above, error);
+    /* A copy that cannot replace the chain must leave it alone. */
+    status = open_copy(z, error);
+    copy_close(&z->copy);
+    if (status == T4_OK)
+        status = target_fence(z->subject, &term, &z->above, error);
     if (status == T4_OK)
         status = target_examine(z->subject, &z->found, error);
     z->term = term;
@@ -485,17 +507,10 @@ write_data(struct seed *z, struct error *error)
 {
     struct checkpoint_object *c = &z->checkpoint;
     struct copy *copy = &z->copy;
-    t4_status status = copy_open(z->subject, false, copy, error);
+    t4_status status = open_copy(z, error);
 
     if (status != T4_OK)
         return status;
-    if (copy->term > z->request->term ||
-        (!z->request->keeps_leading && copy->last_index != z->request->last_index))
-        return has_changed(error);
-    /* Without a checkpoint the chain would begin at slot 0, where the old one is. */
-    if (z->found.is_replaced && copy->base.index == 0)
-        return error_set(error, T4_E_CORRUPT,
-                         "it is empty, so it cannot replace anything");
     if (z->start <= copy->voters.epoch) /* voters would take the lock for an old one */
         z->start = epoch_start(epoch_of(copy->voters.epoch) + 1);
     if (!z->request->keeps_leading)

@@ -228,6 +228,14 @@ judge_roots(const struct subject *s, struct t4_slice lock_text,
         return error->status;
     out->is_replaced = (out->lock.exists || out->manifest.exists) &&
                        decoded != T4_E_UNSUPPORTED && is_to_be_replaced(s);
+    /* Its mark is all that keeps this store from serving beside its successor. */
+    if (out->is_replaced && has_lock && !s->donor->options.is_primary &&
+        (lock.move == MOVE_DONE || lock.move == MOVE_BEGUN)) {
+        error_set(error, T4_E_EXISTS, "%s has moved to %s", object_url(s->store),
+                  lock.moved);
+        return error_hint(error,
+                          "name that store with --to; if it is lost, " RECOVER_HINT);
+    }
     out->is_stored = !out->is_replaced && is_current(s, lock_text, manifest_text);
     out->was_reseeded = out->is_stored && epoch_of(lock.counter) > 0;
     if (out->is_stored)
