@@ -34,6 +34,8 @@ struct list {
     struct buffer key;
     int64_t revision;
     uint64_t cost; /* the bytes that it read; 0: do not read ahead */
+    bool
+        is_too_sparse; /* a batch has not filled a page, so more would only double the work */
 
     t4_report *batch;      /* may be NULL */
     struct buffer history; /* from which the batch was read */
@@ -389,6 +391,9 @@ read_batch(const struct travel_context *c, struct travel_request q, travel_fn *r
     l->batch = travel_report_new();
     is_good = read_items(*c, &q, read, l) == T4_OK && l->batch->n_warnings == 0;
     report->bytes_read += l->batch->bytes_read;
+    /* Transactions for whose details there was no room are still in memory. */
+    if (q.op == TRAVEL_REVISIONS && (q.with_changes || q.with_managers))
+        return is_good;
     bytes = report_bytes(&q, l->batch);
     for (size_t i = 0; q.with_origins && i < l->batch->n_transactions; i++)
         bytes += TRAVEL_ITEM_BYTES + transaction_bytes(l->batch->transactions[i]);
@@ -530,14 +535,18 @@ travel_take_page(const struct travel_context *c, struct travel_request *q,
     if (q->op == TRAVEL_REVISIONS)
         page.limit = travel_revisions_limit(q);
     l = take_list(c, page);
-    if (l->cost > 0 && has_advanced(l, q))
+    if (l->cost > 0 && has_advanced(l, q) && !l->is_too_sparse) {
         first = find_or_read(c, &page, read, l, report);
+        l->is_too_sparse = first == SIZE_MAX && l->batch != NULL;
+    }
     if (first != SIZE_MAX) {
         copy_page(c, &page, l, first, report);
         if (q->with_origins && copy_origins(l, q, report))
             q->with_origins = false;
     }
-    if (first != SIZE_MAX && report->more)
+    if (l->is_too_sparse)
+        drop_batch(l);
+    if (l->is_too_sparse || (first != SIZE_MAX && report->more))
         put_back(c->pages, l);
     else
         free_lists(l);
