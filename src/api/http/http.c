@@ -32,7 +32,7 @@
 #include "service/mirror.h"
 #include "service/predefined.h"
 
-#define REASON_BYTES 256
+#define REASON_BYTES 1024 /* the advice is at the end of a reason */
 #define MORE_METRICS 8
 
 struct http_server {
