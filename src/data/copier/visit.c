@@ -357,10 +357,13 @@ check_history(struct visit *v)
         return round_check_end(&v->r);
     if ((status = compare_with_source(v, &copy, &relation)) != T4_OK)
         return status;
-    if (relation == COPY_UNKNOWN)
-        return error_set(v->r.error, T4_E_PRECONDITION,
-                         "nothing shows that %s still has the writes of its copy",
-                         object_url(v->follower->options.source));
+    if (relation == COPY_UNKNOWN) {
+        error_set(v->r.error, T4_E_PRECONDITION,
+                  "nothing shows that %s still has the writes of its copy",
+                  object_url(v->follower->options.source));
+        return error_hint(v->r.error,
+                          "if it does, start the copy again in an empty prefix");
+    }
     if (relation != COPY_SAME && relation != COPY_BEHIND)
         return round_diverged(&v->r);
     b->continued_slot = source->archive.next_slot;
