@@ -351,20 +351,21 @@ class Server:
     def start(self, wait=True):
         """Starts the process and returns self when it answers a linearizable read."""
         assert self.process is None
+        argv = self.argv()
         # The tests' own T4_* variables are not server settings.
         environment = {name: value for name, value in os.environ.items()
                        if not name.startswith(("T4_", "ETCD"))}
         if isinstance(self, T4) and self.directory.startswith("/dev/shm/") and os.path.exists(SPARSE_RESERVE):
             environment.setdefault("LD_PRELOAD", SPARSE_RESERVE)
         # A test that is not about logins would pay for a password check in each command. The last release lacks the setting.
-        if isinstance(self, T4) and self.opens_new_fleet and "--fleet" in self.argv() and self.binary == T4.binary:
+        if isinstance(self, T4) and self.opens_new_fleet and "--fleet" in argv and self.binary == T4.binary:
             environment["T4_INITIAL_ACCESS"] = "open"
         environment.update(self.environment)
         # Linux shares the CPU between sessions first. In a session of its own, as under systemd,
         # the server's low-priority threads do not starve beside other tests.
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
-                self.argv(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 env=environment, cwd=self.directory, start_new_session=self.has_own_session)
         if wait:
             self.wait_ready()

@@ -434,7 +434,8 @@ def damaged():
         forget_the_log(store)
         victims = largest_files(content)
         back = move_aside(store, victims)
-        with server(store, "--take-over-now", *NEVER) as instance:
+        # A synchronous server would refuse writes until the files are back.
+        with server(store, "--take-over-now", "--wal-sync-upload=false", *NEVER) as instance:
             instance.start()
             client = client_of(instance)
             failed, good, fine = [], [], []
