@@ -276,6 +276,17 @@ lacks_majority(const struct lock_object *lock, struct heirs h)
            (h.intact == 0 || 2 * h.undamaged <= lock->n_members);
 }
 
+const struct found_copy *
+lead_built_in_directory(const struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        if (c->kind == KIND_DIRECTORY && c->is_built_in && c->path != nullptr &&
+            (own_database(c) == nullptr || copy_is_kept(c)) && p->primary != nullptr &&
+            strcmp(c->address, p->primary->address) == 0)
+            return c;
+    return nullptr;
+}
+
 static enum way
 way_of(const struct recovery_plan *p, const struct found_database *stored)
 {
@@ -299,6 +310,10 @@ way_of(const struct recovery_plan *p, const struct found_database *stored)
         return era;
     /* Nothing says that such servers are lost, if none of them was named. */
     if (has_own_servers(stored) && (best == nullptr || !best->copy->is_branch_server))
+        return WAY_START;
+    /* A directory that we cannot read may still have later writes, and its server repairs it. */
+    if (best == nullptr && stored->name[0] == '\0' &&
+        lead_built_in_directory(p) != nullptr)
         return WAY_START;
     if (!lock_admits(stored, best, h) || revision_to_pass(p, stored) > 0)
         return era;

@@ -120,6 +120,8 @@ struct start {
 bool plan_locks(struct recovery_plan *p, struct start *start);
 /* True if that directory is the holder or a member of the lock. */
 bool lock_names(const struct found_database *stored, const struct found_database *d);
+/* Returns the directory that holds the primary's built-in store, unless it was given up. */
+const struct found_copy *lead_built_in_directory(const struct recovery_plan *p);
 /*
  * True for a member's directory that the lock does not name, and that has only what the store has.
  * Its server does not lead, and may not answer until another does.  So a plan needs no endpoint.

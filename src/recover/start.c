@@ -181,29 +181,27 @@ undo_redirection(struct recovery_plan *p, const struct found_copy *c, const char
 static bool
 start_damaged_directory(struct recovery_plan *p, struct start *start, const char *url)
 {
-    EACH_COPY (c, p->inventory)
-        if (c->kind == KIND_DIRECTORY && c->is_built_in && c->path != NULL &&
-            (own_database(c) == NULL || copy_is_kept(c)) && p->primary != NULL &&
-            url == p->primary->url && strcmp(c->address, p->primary->address) == 0) {
-            /* The server may have led without taking the lock, so a released one proves nothing. */
-            if (start->losses.losses.len == 0)
-                step_loses_after(p, &start->losses, own_database(p->primary),
-                                 "that only the damaged directory had");
-            step_loses(&start->losses, NULL, USERS_LOSS);
-            /* The other files make the server jump (I10), and refuse a store that is too old. */
-            add_start_flags(
-                p,
-                step_add(p, ACTION_START, c,
-                         "Start the server on %s, which it repairs from its built-in "
-                         "store. If it says that the file identity or the log is "
-                         "damaged, move only that file, or the folder wal, out of that "
-                         "directory and keep it, and start the server again. For other "
-                         "damage, follow the server's hint.",
-                         c->name),
-                start, false, url);
-            return true;
-        }
-    return false;
+    const struct found_copy *c = lead_built_in_directory(p);
+
+    if (c == nullptr || url != p->primary->url)
+        return false;
+    /* The server may have led without taking the lock, so a released one proves nothing. */
+    if (start->losses.losses.len == 0)
+        step_loses_after(p, &start->losses, own_database(p->primary),
+                         "that only the damaged directory had");
+    step_loses(&start->losses, NULL, USERS_LOSS);
+    /* The other files make the server jump (I10), and refuse a store that is too old. */
+    add_start_flags(
+        p,
+        step_add(p, ACTION_START, c,
+                 "Start the server on %s, which it repairs from its built-in "
+                 "store. If it says that the file identity or the log is "
+                 "damaged, move only that file, or the folder wal, out of that "
+                 "directory and keep it, and start the server again. For other "
+                 "damage, follow the server's hint.",
+                 c->name),
+        start, false, url);
+    return true;
 }
 
 static void

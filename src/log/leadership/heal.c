@@ -13,13 +13,14 @@
 /* A read of the chain after the newest checkpoint. */
 struct reading {
     struct leadership *l;
-    uint64_t end;     /* the last entry so far */
-    uint64_t own_end; /* up to here, the chain has the entries that this log had */
-    uint64_t term;    /* no entry of this log had a higher one; 0: unknown */
-    uint64_t foreign; /* the first entry of the chain with a higher term; 0: none */
-    uint64_t last;    /* take() gets the entries up to here */
-    uint64_t taken;   /* the last one that it has accepted */
-    bool met_damage;  /* the entries before a damaged segment are good all the same */
+    uint64_t end;        /* the last entry so far */
+    uint64_t own_end;    /* up to here, the chain has the entries that this log had */
+    uint64_t term;       /* no entry of this log had a higher one; 0: unknown */
+    uint64_t foreign;    /* the first entry of the chain with a higher term; 0: none */
+    uint64_t generation; /* of the chain's last reset entry; 0: none was read */
+    uint64_t last;       /* take() gets the entries up to here */
+    uint64_t taken;      /* the last one that it has accepted */
+    bool met_damage;     /* the entries before a damaged segment are good all the same */
     wal_replay_fn *take;
     void *arg;
 };
@@ -57,6 +58,8 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     CHECK(entry_decode_head(&head, &e)); /* the reader has checked it */
     if (r->foreign == 0 && r->term != 0 && e.term > r->term)
         r->foreign = index;
+    if (e.kind == ENTRY_RESET)
+        r->generation = e.reset.generation;
     reach(r, index, segment->term);
     if (index > r->last)
         return T4_OK;
@@ -105,6 +108,18 @@ static bool
 has_replaced(const struct reading *chain, uint64_t index)
 {
     return chain->foreign != 0 && chain->foreign <= index;
+}
+
+/*
+ * True if t4 recover has given up this log's end.  A built-in store may be several terms behind its
+ * server, so the terms do not show that, and the reset entry would be taken to fill the gap.
+ */
+static bool
+was_given_up(const struct reading *chain, const struct wal_remains *r)
+{
+    return chain->l->options.built_in && r->has_end &&
+           chain->generation > r->generation &&
+           objectlog_lock(chain->l->chain)->writer == BY_RECOVERY;
 }
 
 /* True if the chain has every entry that the log or the engine still shows. */
@@ -210,6 +225,8 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
             &chain, larger(l->memory.place.last_index, plan.remains.object_frontier));
         bool can_repair = !is_forked && fills_gap(&chain, &plan.remains, flushed);
 
+        if (was_given_up(&chain, &plan.remains))
+            return wal_set_aside(options, l->data_dir, folder, error);
         if (!is_forked && has_every_write(&chain, &plan.remains, flushed) &&
             (!can_repair || newest(l)->index > plan.remains.last))
             return wal_set_aside(options, l->data_dir, folder, error);
