@@ -1349,9 +1349,9 @@ def damage_after_last_upload(d):
     write_some(d, 2)
     with d.frozen():
         empty(path_of(east.store))
-    d.must("its report", lambda: "uploads are paused" in machine.last_log())
-    machine.ask("", "/v3/kv/put", {"key": "dW5zZW50"}, 1)
+    machine.ask("", "/v3/kv/put", {"key": "dW5zZW50"}, 1)  # once the server has reported the loss, it logs no more writes
     d.must("its entry", lambda: any(b"unsent" in path.read_bytes() for path in Path(machine.disk.path).glob("wal/*.wal")))
+    d.must("its report", lambda: "uploads are paused" in machine.last_log())
     machine.kill()
     set_store_back(d)
     damage_last_write(machine.disk, key=b"unsent")
