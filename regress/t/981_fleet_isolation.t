@@ -44,6 +44,7 @@ OWN_ROUTES = set("""
     list_operations get_operation get_history get_diff list_revisions get_activity get_moment list_quotas set_user_quota
     remove_user_quota set_role_quota remove_role_quota set_prefix_quota remove_prefix_quota get_restore_points list_marks
     add_mark remove_marks apply_keys undo restore_keys restore_database list_scripts load_scripts get_script put_script delete_script
+    list_loads roll_back_load list_script_errors
     list_script_versions roll_back_script call_function list_calls kill_call list_triggers switch_trigger explain_triggers
     get_snapshot run_transaction list_checkpoints create_checkpoint verify_checkpoint verify_store collect_garbage compact
     defragment get_hash get_diagnosis list_usage disconnect_client revoke_tokens watch_keys""".split())
@@ -64,7 +65,8 @@ OWN_METHODS = methods(
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission""",
     Branch="""Read History Diff Window Restore List Fork Merge Reset Promote Unfork Revisions Activity Mark Checkpoint Verify
         Collect Apply Undo Unmark Contents Forget Forgotten Set""",
-    Script="Call Load List Get Rollback Remove SetTrigger Explain Running Kill", Server="Describe Diagnose",
+    Script="Call Load Loads List Get Rollback RollbackLoad Remove SetTrigger Explain Running Kill Errors",
+    Server="Describe Diagnose",
     Usage="List Disconnect RevokeTokens")
 # For methods that refuse an empty request before they look at the caller.
 FIELDS = {"key": b"a", "name": "a", "peerURLs": ["http://192.0.2.1:2380"], "TTL": 5}

@@ -342,6 +342,9 @@ travel_request(void)
 
     q->op = ANY_OF(TRAVEL_READ, TRAVEL_APPLY);
     UNSENT(q->selection);
+    UNSENT(q->only_branch);
+    UNSENT(q->needs_no_time);
+    UNSENT(q->is_batch);
     TEXTS(&q->branch, &q->other, &q->at_mark, &q->before_mark, &q->from_store,
           &q->change.accept, &q->text);
     SLICES(&q->key, &q->range_end, &q->object, &q->name_space, &q->etcd_prefix,

@@ -139,8 +139,7 @@ struct travel_request {
     /* These are not on the wire. */
     const char *only_branch; /* LIST: only the branches on the way to this one; or NULL */
     bool needs_no_time;      /* HISTORY: the report's `at` may lack its time */
-    bool
-        is_batch; /* it reads many pages, whose memory is charged already (travel/pages.c) */
+    bool is_batch;           /* many pages, whose memory is charged already */
 };
 
 /* What each branch in a report really is. */
