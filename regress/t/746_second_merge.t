@@ -175,8 +175,9 @@ def base_is_gone():
         b.merge("stage", "main")  # in none
         delete(stage, *maps[:2])
         b.forget("stage")
-        assert storetest.until(lambda: stage.put(b"z", os.urandom(1 << 16)) and  # until the runs are folded
-                               not call(stage, "History", key=maps[0].key).changes, 120)
+        preview = "branch", "merge", "stage", "--into=main", "--strategy=theirs", "--prefix=/registry/", "--dry-run"
+        assert storetest.until(lambda: stage.put(b"z", os.urandom(1 << 16)) and  # until a fold has dropped the deletions
+                               ask(b.of["main"], *preview)[0] == 1, 120)
         b.set("stage", twin=None, z="1")
         before = values(main)
         TAP.equal((b.merge("stage", "main", "--strategy=theirs"), values(main)), ([first, second, "twin"], before),
