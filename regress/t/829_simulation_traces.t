@@ -28,13 +28,13 @@ FEW = (f"--count={SEEDS}", "--rate=5", "--list", "--keep-going")
 PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(add|del|empty|fill|is|long|set|abbrev)|
     pthread_(\w*attr_|once|equal|[gs]etspecific|key_delete|mutex_consistent)|inet_|[hn]to[hn]|isoc\d+_|ctype_|f(get|put|open_?cookie)|
     stack_chk|longjmp|tls_get|errno_|libc_|cxa_|sched_cpucount|uflow|fdelt|assert_|sigsetjmp|fread|explicit_bzero|sprintf)\w*|
-    [mc]alloc|realloc|free|posix_memalign|qsort(_r)?|bsearch|t(search|find|delete)|bcmp|open_memstream|atoi|to(low|upp)er|
+    [mc]alloc|realloc|free|posix_memalign|qsort(_r)?|bsearch|t(search|find|delete)|bcmp|open_memstream|fmemopen|atoi|to(low|upp)er|
     __progname|program_invocation_short_name|
     random|  # libmicrohttpd 1.0 calls it, and without srandom() its numbers are always the same
     (__xpg_)?basename|dirname|fnmatch|gai_strerror|getnameinfo|gmtime_r|timegm|tzset|dlerror|dl_iterate_phdr|environ|__environ|
     std(in|out|err)|f(close|eof|error|flush|ileno|seek|tell|write)|put(s|c|char)|(un)?getc\w*|clearerr|setv?buf|
     sem_(init|post|destroy)|
-    alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|trunc""", re.VERBOSE)
+    alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|round|trunc""", re.VERBOSE)
 # The simulation's own.
 OWN = re.compile(r"backtrace\w*|[gs]etcontext|makecontext|exit|getopt_long|getrusage|opt(arg|err|ind)|mprotect|sigaltstack|wait4")
 

@@ -408,7 +408,8 @@ def fleet(browser):
             assert server.show("blue")["quota_bytes"] == 8 << 30
         with ui.test("the overview has the list of t4 doctor"):
             ui.open("overview")
-            ui.shows("No. The database full has run out of space")
+            ui.shows("No. The catalog has authentication off")
+            ui.shows("The database full has run out of space")
             found = json.loads(server.t4("doctor", "--json", *PATIENT)[1])["findings"]
             expect(ui.find(".finding code")).to_have_text([finding["command"] for finding in found])
 
