@@ -141,8 +141,7 @@ write_yaml(struct buffer *out, const struct keyfile *k, struct error *error)
          yaml_emitter_emit(&e, &event) && yaml_document_end_event_initialize(&event, 1) &&
          yaml_emitter_emit(&e, &event) && yaml_emitter_flush(&e);
     yaml_emitter_delete(&e);
-    return ok ? T4_OK
-              : error_set(error, T4_E_NOMEM, "there is no memory for the YAML text");
+    return ok ? T4_OK : error_set(error, T4_E_NOMEM, "out of memory while writing YAML");
 }
 
 t4_status

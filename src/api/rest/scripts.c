@@ -497,7 +497,7 @@ static const struct rest_field module_fields[] = {
     REQUIRED("time", TIME, "When it was loaded."),
     OPTIONAL("source", BYTES, "Only when you read a single module."),
     OPTIONAL("unchanged", BOOL, "After a load: this source was already current."),
-    OPTIONAL("removed", BOOL, "After a load or its rollback: the module is no longer loaded."),
+    OPTIONAL("removed", BOOL, "Whether this load or rollback removed the module."),
     REQUIRED("functions", TEXT, "Its functions. Only the current version fills these lists.", .list = true),
     REQUIRED("read_only", TEXT, "Those that never write.", .list = true),
     REQUIRED("triggers", TEXT, "Its triggers.", .list = true),
