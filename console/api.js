@@ -12,7 +12,7 @@ const OPAQUE = ["args", "result", "details"];
 // session.js fills this in. login() resolves once there is a new token.
 export const auth = { token: null, login: null, database: null, isStandby: false };
 
-// An RFC 9457 problem. `detail` says what to do.
+// An RFC 9457 problem. errors.js words it. One that the console makes has no `type`, and its `detail` is shown.
 export class Problem extends Error {
   constructor(status, body) {
     super(body.title || `The server responded with status ${status}`);
@@ -54,22 +54,40 @@ export const keyPath = (key, resource = "keys") =>
 
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
 
+// The heartbeat in main.js keeps this up to date. While the server is not responding, `lostSince` is the time of
+// its last answer.
+export const pulse = { revision: null, lostSince: null };
+
+let waitingReads = new AbortController();
+// A frozen server leaves requests hanging, and so would their views, even after another server has taken over.
+export function abandonReads() {
+  waitingReads.abort(new DOMException("No answer", "TimeoutError"));
+  waitingReads = new AbortController();
+}
+
 function connectionLost(method, cause) {
-  if (cause.name === "AbortError") return cause;
+  if (cause?.name === "AbortError") return cause;
   return new Problem(0, {
     title: "The server is not responding",
     retryable: true,
     detail:
       method === "GET"
-        ? "Check that it is running and that this machine can reach it."
+        ? "Check that it is running and that this machine can reach it. The console keeps trying."
         : "The request may or may not have taken effect. Check before you try again.",
   });
 }
 
-async function send(method, path, { query, body, headers, signal }) {
+// import() for modules that load on demand. Browsers remember a failed import, so only a reload tries it again.
+export const lazy = path =>
+  import(path).catch(e =>
+    Promise.reject(e instanceof TypeError ? Object.assign(connectionLost("GET"), { needsReload: true }) : e),
+  );
+
+async function send(method, path, { query, body, headers, signal, onanswer }) {
   if (auth.isStandby && method === "GET" && path.startsWith("/keys")) query = { ...query, serializable: true };
   const url = ROOT + path + queryString(query).replace("?", path.includes("?") ? "&" : "?");
   const isRaw = body instanceof Blob;
+  if (method === "GET") signal = AbortSignal.any([waitingReads.signal, signal].filter(Boolean));
   for (let tries = 1; ; tries++) {
     const token = auth.token;
     const response = await fetch(url, {
@@ -85,6 +103,7 @@ async function send(method, path, { query, body, headers, signal }) {
         ...headers,
       },
     }).catch(e => Promise.reject(connectionLost(method, e)));
+    onanswer?.();
     if (response.ok) return response;
     const problem = new Problem(response.status, fromWire(await response.json().catch(() => ({}))));
     // The server runs only a few reads of the past at a time.
@@ -127,14 +146,12 @@ async function* readEvents(response) {
 // Reads server-sent events, and resumes after a broken connection. EventSource cannot send a token.
 export async function stream(path, query, signal, onevent, onconnected) {
   const headers = { Accept: "text/event-stream" };
-  let delay = 500;
   while (!signal.aborted) {
     try {
       for await (const e of readEvents(await send("GET", path, { query, signal, headers }))) {
         const data = e.data && fromWire(JSON.parse(e.data));
         if (e.event === "error") throw new Problem(data.status, data);
         if (e.id) headers["Last-Event-ID"] = e.id;
-        delay = 500;
         onconnected(true);
         if (data) onevent(e.event, data);
       }
@@ -143,7 +160,6 @@ export async function stream(path, query, signal, onevent, onconnected) {
       if (e instanceof Problem && !e.retryable && e.status !== 401) throw e;
     }
     onconnected(false);
-    await sleep(delay);
-    delay = Math.min(delay * 2, 15000);
+    await sleep(1000);
   }
 }

@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame around the pages: navigation, the user and the server's status.
 
-import { auth, get, optional, Problem } from "./api.js";
+import { abandonReads, auth, get, lazy, optional, Problem, pulse, request } from "./api.js";
 import { escaped, plain } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
+import { explain } from "./errors.js";
 import { find } from "./find.js"; // not lazy, or a fast typist would lose the first keystrokes
 import { clock, hms, setClock } from "./format.js";
 import { href, route, set } from "./router.js";
 import { hasRole, homePrefix, logOut, me, readablePrefixes, server, startSession, switchUser } from "./session.js";
 import { help, pageKeys, setup } from "./shortcuts.js";
-import { button, errorBox, poll } from "./ui.js";
+import { button, checkViews, errorBox, poll } from "./ui.js";
 
+// After this long without an answer, the console says so. After the longer time, it sends its reads again.
+const LATE_MS = 3000;
+const LOST_MS = 10000;
 const isCatalog = () => server.database === "catalog";
 // The pages that fit into a phone's bottom bar.
 const PHONE_BAR = ["overview", "keys", "changes", "branches"];
@@ -47,6 +51,7 @@ const more = button("More", () => openMenu(!nav.classList.contains("open")), "",
 let current = null;
 let pages = []; // those in this user's menu
 let titlePrefix = "";
+let answeredAt = 0;
 let isCritical = false; // another server or a tenant may be in trouble without an alarm here
 
 function openMenu(open) {
@@ -92,7 +97,7 @@ function buildFrame() {
       h(
         "p.switch",
         {},
-        button("Switch branch", async () => (await import("./switcher.js")).switchBranch(), "link"),
+        button("Switch branch", async () => (await lazy("./switcher.js")).switchBranch(), "link"),
       ),
     prefixChoice(),
     Object.entries(GROUPS).map(([heading, group]) => [
@@ -122,19 +127,14 @@ async function openPage(id) {
   pageKeys(null);
   try {
     if (!entry) throw new Problem(404, { title: "This page does not exist", detail: "Choose a page from the menu." });
-    const { default: start } = await import(`./page-${id}.js`);
+    const { default: start } = await lazy(`./page-${id}.js`);
     if (signal.aborted) return;
     main.className = id;
     main.scrollTop = 0;
     Object.assign(visit, start(fill(main), route().q, signal));
     pageKeys(visit.keys);
   } catch (e) {
-    // Browsers remember a failed import, so only a reload tries it again.
-    if (!signal.aborted)
-      fill(
-        main,
-        errorBox(e, () => location.reload()),
-      );
+    if (!signal.aborted) fill(main, errorBox(e));
   }
 }
 
@@ -165,32 +165,58 @@ function verdict({ alarms: [alarm], members: { reachable, total } }) {
   return [total > 1 ? `Healthy, ${members}` : "Healthy"];
 }
 
-async function showStatus() {
-  const lines = (kind, ...texts) =>
-    fill(
-      $("#pulse"),
-      h(`i.${kind}`),
-      texts.map((text, i) => [i > 0 && h("br"), text]),
-    );
+function showPulse(kind, ...texts) {
+  $("#pulse").className = kind;
+  fill(
+    $("#pulse"),
+    h("i"),
+    texts.filter(Boolean).map(text => h("span", {}, text)),
+  );
+}
+
+function showOutage(title, text = "") {
+  pulse.lostSince ??= answeredAt;
+  const since = answeredAt ? `This page shows the state of ${hms(answeredAt)}, and recovers by itself.` : "";
+  const message = `${title}. ${text} ${since}`.replace("  ", " ");
+  document.documentElement.toggleAttribute("data-outage", true);
+  showPulse("bad", title, "Retrying");
+  if ($("#outage").textContent !== message) fill($("#outage"), message);
+}
+
+async function readStatus() {
+  const timers = [setTimeout(showOutage, LATE_MS, "The server is not responding"), setTimeout(abandonReads, LOST_MS)];
+  const onanswer = () => timers.forEach(clearTimeout); // a login may follow, and take any time
+  return request("GET", "/status", { onanswer }).finally(onanswer);
+}
+
+// Tells every view whether the server answers, and whether the database has changed.
+async function heartbeat() {
+  let status;
   try {
-    const status = await get("/status", {}, AbortSignal.timeout(20000));
-    Object.assign(server, { outside_branch: null }, status);
-    setClock(status.time);
-    fill($("#cluster"), status.database ?? status.name);
-    // In a fleet, only a few routes reach the catalog without its name.
-    auth.database = isCatalog() ? status.database : null;
-    auth.isStandby = Boolean(status.standby);
-    showBranch(status);
-    lines(
-      status.alarms.length || isCritical ? "bad" : "good",
-      ...verdict(status).filter(Boolean),
-      ...(status.standby ? [`Standby, ${Math.ceil(status.standby.lag_ms / 1000)} s behind`] : []),
-      `rev ${status.revision}`,
-      hms(clock()),
-    );
+    status = await readStatus();
   } catch (e) {
-    lines("bad", e.message, "Retrying");
+    return showOutage(e.title, e.type && explain(e, { unavailable: "" }).text);
   }
+  Object.assign(server, { outside_branch: null }, status);
+  setClock(status.time);
+  fill($("#cluster"), status.database ?? status.name);
+  // In a fleet, only a few routes reach the catalog without its name.
+  auth.database = isCatalog() ? status.database : null;
+  auth.isStandby = Boolean(status.standby);
+  showBranch(status);
+  showPulse(
+    status.alarms.length || isCritical ? "bad" : "good",
+    ...verdict(status),
+    status.standby && `Standby, ${Math.ceil(status.standby.lag_ms / 1000)} s behind`,
+    `rev ${status.revision}`,
+    hms(clock()),
+  );
+  const wasLost = pulse.lostSince !== null;
+  Object.assign(pulse, { revision: status.revision, lostSince: null });
+  answeredAt = clock();
+  document.documentElement.removeAttribute("data-outage");
+  fill($("#outage"));
+  checkViews(wasLost);
 }
 
 async function diagnose() {
@@ -202,13 +228,14 @@ async function boot() {
   try {
     await startSession();
   } catch (e) {
-    return fill(main, errorBox(e, boot));
+    fill(main, errorBox(e));
+    return setTimeout(boot, 2000);
   }
-  await showStatus();
+  await heartbeat();
   buildFrame();
   if (!location.hash && isCatalog() && me.admin) history.replaceState(null, "", href("databases"));
-  poll(showStatus, 2000);
-  diagnose().then(() => isCritical && showStatus());
+  poll(heartbeat, 1000);
+  diagnose();
   poll(diagnose, 10000);
   addEventListener("hashchange", show);
   show();

@@ -4,6 +4,7 @@
 import { get, iso } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
+import { explain } from "./errors.js";
 import { findingList, readFindings } from "./findings.js";
 import { bytes, clock, count, hms, num, when } from "./format.js";
 import { momentName, readDiff, readMoment, resolveOrOldest } from "./revisions.js";
@@ -100,7 +101,7 @@ function wayBack(prefix) {
   const jump = (page, parameter) =>
     readMoment(input.value || input.placeholder).then(
       moment => go(page, { [parameter]: moment, prefix }),
-      e => fill(error, plain(e.detail)),
+      e => fill(error, explain(e).text),
     );
   function onsubmit(e) {
     e.preventDefault();

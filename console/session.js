@@ -5,7 +5,7 @@ import { auth, get, post, request } from "./api.js";
 import { plain, toBinary } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
 import { here, storageKey } from "./place.js";
-import { button, choice, field, toolbar } from "./ui.js";
+import { button, choice, describe, field, toolbar } from "./ui.js";
 
 export let me = null;
 let pendingLogin = null;
@@ -69,7 +69,7 @@ function showLogin(done, isOptional) {
       done();
     } catch (problem) {
       const refusal = pasted ? "The server does not accept this token." : "The user name or password is wrong.";
-      fill(error, problem.status === 401 ? refusal : `${problem.message}. ${problem.detail}`);
+      fill(error, problem.status === 401 ? refusal : describe(problem));
     }
   }
   const methods = [

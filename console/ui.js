@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The controls that all pages share.
 
-import { sleep } from "./api.js";
-import { escaped, folderOf, plain, plainLines } from "./bytes.js";
+import { get, pulse, sleep } from "./api.js";
+import { escaped, folderOf, plain } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
+import { explain } from "./errors.js";
 import { href } from "./router.js";
 
 const withClass = (tag, name) => (name ? `${tag}.${name}` : tag);
@@ -107,13 +108,25 @@ export const empty = (heading, text, ...actions) =>
 // Only problems from the API have a status. Anything else is a bug in the console.
 const logIfBug = e => e.status === undefined && console.error(e);
 
-export function errorBox(e, retry) {
+// The console's only way to put an error into words. See errors.js for `advice`.
+export function describe(e, advice) {
+  const { title, text } = explain(e, advice);
+  return plain(`${title}. ${text}`);
+}
+
+// Not while the server is down, or the browser would replace the console with its own error page.
+const reloadConsole = () => get("/whoami").then(() => location.reload());
+
+// Calls retry() by itself, if the error may pass.
+export function errorBox(e, retry, advice) {
   logIfBug(e);
-  return h(
+  const { title, text } = explain(e, advice);
+  if (e.needsReload) retry = reloadConsole;
+  const box = h(
     "div.problem",
     { role: "alert" },
-    h("h2", {}, e.title || "This page failed"),
-    h("p", {}, plainLines(e.detail || e.message)),
+    h("h2", {}, title),
+    h("p", {}, text),
     retry &&
       toolbar(
         button("Try again", retry),
@@ -121,6 +134,8 @@ export function errorBox(e, retry) {
         e.status === 403 && link("Show my permissions", "access", {}, "button"),
       ),
   );
+  if (retry && (e.retryable || e.status >= 500)) follow(box, retry, { every: 2000 });
+  return box;
 }
 
 export const skeleton = (lines = 6) =>
@@ -130,39 +145,125 @@ export const skeleton = (lines = 6) =>
     Array.from({ length: lines }, () => h("i")),
   );
 
+const nameOf = control => control.ariaLabel ?? control.textContent;
+const controlsNamed = (name, el) =>
+  [...el.querySelectorAll("a, button, input, select, summary, [tabindex]")].filter(c => nameOf(c) === name);
+
+// Returns a function that puts the focus back, on the control of the same name if redrawing `el` has replaced it.
+export function keepFocus(el) {
+  const old = document.activeElement;
+  if (!el.contains(old)) return () => {};
+  const index = controlsNamed(nameOf(old), el).indexOf(old);
+  return () => {
+    if (document.activeElement !== document.body && document.activeElement.checkVisibility()) return;
+    const same = old.isConnected ? old : controlsNamed(nameOf(old), el)[index];
+    (same ?? $("#main")).focus({ preventScroll: true });
+  };
+}
+
 const latestLoad = new WeakMap();
-// Fills `el` with show(await read()). The latest call for an element wins. A skeleton appears only
-// if the response is slow, so fast pages do not flicker.
+// Fills `el` with show(await read()). The latest call for an element wins.
+// A skeleton appears only if the response is slow, so fast pages do not flicker.
 export async function load(el, read, show, lines) {
   const timer = setTimeout(() => !el.childElementCount && fill(el, skeleton(lines)), 120);
-  const isLatest = () => latestLoad.get(el) === timer;
   latestLoad.set(el, timer);
+  function draw(content) {
+    if (latestLoad.get(el) !== timer) return;
+    const refocus = keepFocus(el);
+    fill(el, content());
+    refocus();
+  }
   try {
     const response = await read();
-    if (isLatest()) fill(el, show(response));
+    draw(() => show(response));
   } catch (e) {
-    if (e.name !== "AbortError" && isLatest())
-      fill(
-        el,
-        errorBox(e, () => load(fill(el), read, show, lines)),
-      );
+    // A screen reader would announce the same error at every retry.
+    const isShown = $(":scope > .problem > p", el)?.textContent === explain(e).text;
+    if (e.name !== "AbortError" && !isShown) draw(() => errorBox(e, () => load(el, read, show, lines)));
   } finally {
     clearTimeout(timer);
   }
 }
 
-// Like load(), but leaves a selection alone, and gives the focus back to the same control.
-export async function refresh(el, read, show, lines) {
-  const nameOf = control => control.ariaLabel ?? control.textContent;
-  if (!getSelection().isCollapsed && el.contains(getSelection().anchorNode)) return;
-  let focused;
-  function showAgain(response) {
-    focused = el.contains(document.activeElement) && nameOf(document.activeElement);
+const views = new Map(); // element to check()
+const hasSelection = el => !getSelection().isCollapsed && el.contains(getSelection().anchorNode);
+
+// `isUrgent` after the console's own write and after an outage.
+export function checkViews(isUrgent) {
+  for (const [el, check] of views)
+    if (el.isConnected) check(isUrgent);
+    else views.delete(el);
+}
+addEventListener("t4-changed", () => checkViews(true));
+
+// Keeps a view of the present true, while `el` is in the document. It calls reload() when the database has a new
+// revision or, for what changes without one, `every` so many ms. hasChanged() may find that the view is still right.
+// While isHeld(), or while the user selects text, `el` only says that it is out of date, and offers to reload.
+export function follow(el, reload, { every, isHeld, hasChanged } = {}) {
+  let [revision, readAt, isDirty, isBusy] = [pulse.revision, Date.now(), false, false];
+  const note = h("p.stale", { role: "status" }, "This is out of date. ", button("Reload", update, "link"));
+  async function update() {
+    const refocus = keepFocus(note);
+    note.remove();
+    refocus();
+    await reload();
+  }
+  async function check(isUrgent) {
+    isDirty ||= isUrgent || (every ? Date.now() - readAt >= every : pulse.revision !== revision);
+    // Redrawing a pressed button would swallow the click.
+    if (!isDirty || isBusy || (!isUrgent && el.matches(":active"))) return;
+    [revision, readAt, isDirty, isBusy] = [pulse.revision, Date.now(), false, true];
+    try {
+      if (hasChanged && !(await hasChanged())) note.remove();
+      else if (isHeld?.() || (!isUrgent && hasSelection(el))) admit();
+      else await update();
+    } catch (e) {
+      if (e.name !== "AbortError") logIfBug(e);
+      admit();
+    }
+    isBusy = false;
+  }
+  function admit() {
+    isDirty = true;
+    if (!note.isConnected) el.append(note);
+  }
+  views.set(el, check);
+}
+
+// load() and follow() in one. It redraws only if the response differs. Returns a function that loads again at once.
+export function live(el, read, show, { lines, ...options } = {}) {
+  let shown; // the response on the screen, as JSON
+  let newer; // the promise of the response that hasChanged() has asked for
+  function take() {
+    const response = newer ?? read();
+    newer = null;
+    return response;
+  }
+  function draw(response) {
+    shown = JSON.stringify(response);
     return show(response);
   }
-  await load(el, read, showAgain, lines);
-  [...el.querySelectorAll("a, button")].find(control => nameOf(control) === focused)?.focus({ preventScroll: true });
+  function redraw() {
+    shown = null;
+    return load(el, take, draw, lines);
+  }
+  function reload() {
+    newer = null;
+    return redraw();
+  }
+  async function hasChanged() {
+    newer = Promise.resolve(read());
+    const differs = (await newer.then(JSON.stringify, () => "failed")) !== shown;
+    if (!differs) newer = null;
+    return differs;
+  }
+  follow(el, redraw, { hasChanged, ...options });
+  reload();
+  return reload;
 }
+
+// Like load(), but leaves a selection alone.
+export const refresh = (el, ...more) => hasSelection(el) || load(el, ...more);
 
 // Waits for the section above, so that it cannot push this one down while the user reads.
 export const after = async (above, response) => (await Promise.all([above, response]))[1];
@@ -214,11 +315,9 @@ export function table(heads, rows, none, order) {
   return h("div.scroll", {}, h("table", {}, h("thead", {}, head), h("tbody", {}, rows.map(row))));
 }
 
-export const describe = e => plain(`${e.message}. ${e.detail || ""}`);
-
 // Shows a form, and passes its values to submit(). If that fails, the form stays open with the error.
 // Without submit(), the dialog only informs.
-export function ask({ heading, text, fields, action, danger, submit, cancel }) {
+export function ask({ heading, text, fields, action, danger, submit, cancel, advice }) {
   const error = h("p.error", { role: "alert" });
   const ok = h(withClass("button.primary", danger && "danger"), {}, action);
   async function onsubmit(e) {
@@ -228,8 +327,8 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
       if ((await submit?.(Object.fromEntries(new FormData(form)))) !== false) dialog.close();
     } catch (problem) {
       logIfBug(problem);
-      if (dialog.open) fill(error, describe(problem)).scrollIntoView();
-      else toast(describe(problem));
+      if (dialog.open) fill(error, describe(problem, advice)).scrollIntoView();
+      else toast(describe(problem, advice));
     }
     ok.disabled = false;
   }

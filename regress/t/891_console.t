@@ -50,7 +50,7 @@ def delivery(server):
     at = server.address
     files = {"/ui/" + f.name: f.read_bytes() for f in pathlib.Path(t4test.SRC_DIR, "console").iterdir()
              if f.suffix in (".html", ".css", ".js", ".svg")}
-    TAP.ok(0 < sum(map(len, files.values())) <= 280000, "the console takes at most 280 KB")
+    TAP.ok(0 < sum(map(len, files.values())) <= 320000, "the console takes at most 320 KB")
     TAP.equal([path for path, content in files.items() if fetch(at, path).body != content
                or gzip.decompress(fetch(at, path, {"Accept-Encoding": "br, gzip"}).body) != content], [],
               "each file arrives intact, plain or compressed, without a login")
